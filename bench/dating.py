@@ -24,7 +24,7 @@ import pandas as pd
 
 import snapkit
 from snapkit import archive
-from snapkit.analysis.clock import INDEX_TIME_PAIRS, TOLERANCE, Clock, IndexTimePair, read_pairs, times
+from snapkit.analysis.actions.clock import INDEX_TIME_PAIRS, TOLERANCE, Clock, IndexTimePair, read_pairs, times
 from snapkit.schema.codec import UNIX_EPOCH, pack
 from snapkit.schema.types import BY_TABLE
 

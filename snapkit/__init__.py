@@ -14,10 +14,10 @@ if TYPE_CHECKING:  # the names in _LAZY, for type checkers and editors
     from snapkit.analysis.access.who import who_could as who_could
     from snapkit.analysis.access.who import who_did as who_did
     from snapkit.analysis.actions import actions as actions
-    from snapkit.analysis.changes import Changes as Changes
-    from snapkit.analysis.compare import compare as compare
+    from snapkit.analysis.diff.compare import compare as compare
+    from snapkit.analysis.diff.history import history as history
+    from snapkit.analysis.diff.result import Changes as Changes
     from snapkit.analysis.health.workload import health as health
-    from snapkit.analysis.history import history as history
     from snapkit.analysis.log import open_log as open_log
     from snapkit.analysis.timeline import timeline as timeline
     from snapkit.analysis.triage import triage as triage
@@ -38,16 +38,16 @@ if TYPE_CHECKING:  # the names in _LAZY, for type checkers and editors
 _LAZY = {
     "Case": ("snapkit.overview.case", "Case"),
     "Catalog": ("snapkit.fleet.catalog", "Catalog"),
-    "Changes": ("snapkit.analysis.changes", "Changes"),
+    "Changes": ("snapkit.analysis.diff.result", "Changes"),
     "Client": ("snapkit.client.client", "Client"),
     "Limits": ("snapkit.archive", "Limits"),
     "Snapshot": ("snapkit.snapshot", "Snapshot"),
     "actions": ("snapkit.analysis.actions", "actions"),
     "browse": ("snapkit.jupyter.browse", "browse"),
-    "compare": ("snapkit.analysis.compare", "compare"),
+    "compare": ("snapkit.analysis.diff.compare", "compare"),
     "handout": ("snapkit.overview.page", "handout"),
     "health": ("snapkit.analysis.health.workload", "health"),
-    "history": ("snapkit.analysis.history", "history"),
+    "history": ("snapkit.analysis.diff.history", "history"),
     "open": ("snapkit.snapshot", "open_snapshot"),
     "open_log": ("snapkit.analysis.log", "open_log"),
     "rebuild": ("snapkit.restore.rebuild", "rebuild"),

@@ -17,6 +17,7 @@ import pytest
 
 import snapkit
 from snapkit.errors import SnapshotError
+from tests import agents
 
 ROOT = Path(__file__).resolve().parent.parent
 DATA = ROOT / "data"
@@ -41,9 +42,14 @@ hypothesis.settings.register_profile(
 )
 hypothesis.settings.load_profile("snapkit")
 
+SETTINGS_OF_TESTS = ("NOMAD_BIN", "SNAPKIT_VERDICTS", "SNAPKIT_SCREENSHOTS", "SNAPKIT_WEB_UI")
+
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Keep the settings and the history of IPython's kernels in a temporary folder."""
+    """Keep the shell's cluster and secrets from all tests and kernels, and IPython's files in a temporary folder."""
+    for name in list(os.environ):
+        if name.startswith(("NOMAD_", "SNAPKIT_")) and name not in SETTINGS_OF_TESTS:
+            del os.environ[name]
     folder = TemporaryDirectory(ignore_cleanup_errors=True)
     os.environ["IPYTHONDIR"] = folder.name
     config.add_cleanup(folder.cleanup)
@@ -108,3 +114,17 @@ def open_() -> Iterator[Callable[..., snapkit.Snapshot]]:
     """Call `snapkit.open()`, and close the snapshot when the test ends."""
     with ExitStack() as stack:
         yield lambda *args, **kwargs: stack.enter_context(snapkit.open(*args, **kwargs))
+
+
+@pytest.fixture(autouse=True)
+def _nomad_bin(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let snapkit find the same Nomad binary as the test agents."""
+    if request.node.get_closest_marker("nomad"):
+        monkeypatch.setenv("NOMAD_BIN", agents.binary())
+
+
+@pytest.fixture(params=agents.RELEASES)
+def each_release(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> str:
+    """Run a test once with each release that `make nomad` installs."""
+    monkeypatch.setenv("NOMAD_BIN", agents.installed(request.param))
+    return request.param

@@ -1046,6 +1046,6 @@ VERDICTS: Mapping[str, dict[str, Any]] = json.loads((ORACLES / "verdicts.json").
 def verdict_of(name: str) -> dict[str, Any]:
     """Return what a real server did with a damaged archive. Skip the test if nobody recorded it yet."""
     if name not in VERDICTS:
-        record = "SNAPKIT_VERDICTS=record NOMAD_BIN=<Nomad 2.0.5> pytest tests/cluster/test_verdicts.py"
+        record = "SNAPKIT_VERDICTS=record NOMAD_BIN=<Nomad 2.0.5> pytest tests/client/test_verdicts.py"
         pytest.skip(f"No server's verdict on {name!r} is recorded. `{record}` records it.")
     return VERDICTS[name]

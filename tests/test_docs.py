@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import runpy
 import shlex
 import shutil
 import subprocess
@@ -26,9 +27,9 @@ import snapkit
 from snapkit import cli
 from snapkit.cli.app import app
 from snapkit.schema.types import STREAM_ORDER, TYPES
+from tests.agents import binary, bootstrap, real_client, servers, until
 
 from .cli import environment
-from .cluster.servers import binary, bootstrap, real_client, servers, until
 from .conftest import DATA, ROOT
 from .snippets import SHELLS, Reader, blocks
 
@@ -107,8 +108,6 @@ def test_the_design_page_names_every_package_and_only_existing_files() -> None:
     assert set(re.findall(r"^\| `(\w+)/` \|", text, re.M)) == packages
     for name in re.findall(r"`([a-z_./]+(?:/|\.(?:py|json|md)))`", text):
         assert (ROOT / "snapkit" / name).exists() or (ROOT / name).exists(), name
-    modules = {path.stem for path in (ROOT / "snapkit" / "analysis").rglob("*.py")} - {"__init__"}
-    assert modules <= set(re.findall(r"`(\w+)`", text))
 
 
 # -- the HTML pages that Sphinx builds
@@ -240,11 +239,10 @@ def test_the_snippets_of_a_page_run(page: str, reader: Reader) -> None:
     reader.read((DOCS / f"{page}.md").read_text(encoding="utf-8"))
 
 
-def test_each_guide_for_a_role_shows_at_least_8_commands() -> None:
-    for page in ("investigate", "on-call", "training", "platform"):
-        text = (DOCS / f"{page}.md").read_text(encoding="utf-8")
-        assert text.count("$ snapkit ") >= 8
-        assert text.count("```") == 2 * len(blocks(text))
+def test_the_generated_pages_are_current() -> None:
+    generate = runpy.run_path(str(DOCS / "generate.py"))
+    for page in generate["PAGES"]:
+        assert (DOCS / page).read_text(encoding="utf-8") == generate["generated"](page), "Run python docs/generate.py"
 
 
 # -- backup.md

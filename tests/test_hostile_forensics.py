@@ -13,9 +13,9 @@ from hypothesis import strategies as st
 
 import snapkit
 from snapkit.analysis.access.who import rights, rights_changes, subjects, who_could, who_did
-from snapkit.analysis.changes import Changes
-from snapkit.analysis.clock import Clock
-from snapkit.analysis.compare import compare
+from snapkit.analysis.actions.clock import Clock
+from snapkit.analysis.diff.compare import compare
+from snapkit.analysis.diff.result import Changes
 from snapkit.analysis.sizes import By, duplication, growth, sizes
 from snapkit.errors import SnapshotError
 from snapkit.redact.leaks import leaks

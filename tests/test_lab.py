@@ -16,8 +16,8 @@ import pytest
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.jupyter import lab as jupyter
 from snapkit.jupyter import lab_command, lab_environment, prepare_lab, shared
-from snapkit.jupyter.training import is_copy
-from snapkit.jupyter.training.learner import NOT_KEPT
+from snapkit.training import is_copy
+from snapkit.training.learner import NOT_KEPT
 
 from .cli import failed, fine, run
 from .conftest import DATA, ORACLES, ROOT
@@ -88,7 +88,7 @@ def test_shared_files_are_in_the_wheel_or_next_to_the_package(tmp_path: Path, mo
     assert shared("data") == DATA
     package = tmp_path / "site" / "snapkit"
     package.mkdir(parents=True)
-    monkeypatch.setattr(jupyter, "__file__", str(package / "jupyter" / "lab.py"))
+    monkeypatch.setattr("snapkit.bundled.__file__", str(package / "bundled.py"))
     with pytest.raises(SourceError, match="data/ is missing"):
         shared("data")
     shutil.copytree(ROOT / "notebooks", package / "_share" / "notebooks")

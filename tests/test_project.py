@@ -67,7 +67,7 @@ def test_the_wheel_contains_notebooks_data_and_types(wheel: zipfile.ZipFile) -> 
     names = set(wheel.namelist())
     assert {"snapkit/py.typed", "snapkit/cli/app.py", "snapkit/schema/nomad_types.json"} <= names
     assert "snapkit/config/labconfig/default_setting_overrides.json" in names
-    assert {"snapkit/_share/pages/checks.md", "snapkit/_share/pages/preflight.md"} <= names
+    assert {"snapkit/checks/checks.toml", "snapkit/restore/checks.toml"} <= names
     for source in ("notebooks", "data"):
         files = [path.relative_to(ROOT) for path in tracked() if path.is_relative_to(ROOT / source)]
         assert files

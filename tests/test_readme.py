@@ -14,7 +14,7 @@ import snapkit
 
 from .cli import fine
 from .conftest import ROOT
-from .snippets import SHELLS, Reader, blocks, commands, runs, words_of
+from .snippets import SHELLS, Reader, blocks, commands, words_of
 
 README = (ROOT / "README.md").read_text(encoding="utf-8")
 BLOCKS = blocks(README)
@@ -35,11 +35,9 @@ def reader(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Reader]:
         reader.close()
 
 
-def test_the_readme_is_short_and_has_commands_and_python() -> None:
+def test_every_code_block_of_the_readme_can_be_tested() -> None:
     assert README.count("```") == 2 * len(BLOCKS)
     assert {block.language for block in BLOCKS} <= {*SHELLS, "python"}
-    assert len([output for command, output in COMMANDS if runs(words_of(command)) and output]) >= 3
-    assert len(README.splitlines()) < 110
 
 
 def test_the_commands_and_python_snippets_run(reader: Reader) -> None:

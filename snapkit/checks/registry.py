@@ -1,12 +1,12 @@
-"""Registers the checks of verify. Their texts are in the tables of docs/checks.md."""
+"""Registers the checks of verify. Their texts are in checks.toml."""
 
 from __future__ import annotations
 
-import re
+import tomllib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from pathlib import Path
-from typing import TYPE_CHECKING, TypeAlias, cast
+from importlib.resources import files
+from typing import TYPE_CHECKING, TypeAlias
 
 from snapkit.report.findings import LEVELS as LEVELS
 from snapkit.report.findings import Finding, Severity
@@ -41,29 +41,24 @@ class Check:
         return Finding(self.id, severity or self.severity, place, message, advice or self.advice)
 
 
-def read_checks(page: str, levels: Sequence[str]) -> dict[str, Check]:
-    """Return the checks in the tables of a page of the documentation. `levels` has the level of each section."""
-    package = Path(__file__).parents[1]
-    path = package / "_share" / "pages" / page  # in an installed wheel
-    if not path.exists():
-        path = package.parent / "docs" / page
-    _, *sections = path.read_text(encoding="utf-8").split("\n## ")
+def read_checks(package: str) -> dict[str, Check]:
+    """Return the checks in the `checks.toml` of a package, by ID."""
+    text = files(package).joinpath("checks.toml").read_text(encoding="utf-8")
     checks = {}
-    for level, section in zip(levels, sections, strict=True):
-        for row in re.findall(r"^\| `(.+?)` \| (\w+) \| (.+) \| (.+) \|$", section, re.MULTILINE):
-            check_id, severity, title, advice = row
-            checks[check_id] = Check(check_id, cast("Severity", severity), level, title, advice)
+    for section in tomllib.loads(text)["section"]:
+        for row in section["check"]:
+            checks[row["id"]] = Check(level=section["level"], **row)
     return checks
 
 
-#: All checks by ID. The last section has the checks for `--target`.
-CHECKS = read_checks("checks.md", (*LEVELS, REHEARSAL, "framing"))
+#: All checks of `verify`, by ID.
+CHECKS = read_checks(__package__)
 
 
 def check(check_id: str, columns: Columns | None = None, *, level: str = "") -> Callable[[Run], Run]:
     """Register the function of a check. See `Check` for the columns. The default of `level` is that of the section."""
     if check_id not in CHECKS:
-        raise LookupError(f"docs/checks.md has no row for the check {check_id}.")
+        raise LookupError(f"checks.toml has no entry for the check {check_id}.")
     known = CHECKS[check_id]
 
     def register(run: Run) -> Run:

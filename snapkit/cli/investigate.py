@@ -21,7 +21,7 @@ from snapkit.schema.types import BY_TABLE, table_name
 
 if TYPE_CHECKING:
     from snapkit.analysis.actions import Action
-    from snapkit.analysis.changes import Changes
+    from snapkit.analysis.diff.result import Changes
     from snapkit.analysis.log import Log
     from snapkit.snapshot import Snapshot
 
@@ -48,7 +48,7 @@ def triage(
     """
     from snapkit.analysis.health.workload import Workload, headline
     from snapkit.analysis.triage import triage as find_leads
-    from snapkit.analysis.triage_rules import load_rules
+    from snapkit.analysis.triage.rule_files import load_rules
 
     chosen = load_rules(rules)
     with opened_all(files, identity) as snapshots, opened_log(log, snapshots) as raft_log:
@@ -101,7 +101,7 @@ def diff(
     difference counts.
     """
     from snapkit.analysis.actions import find_actions_between
-    from snapkit.analysis.compare import compare
+    from snapkit.analysis.diff.compare import compare
 
     _require_two(files, live, stale)
     form = form_of(json_, format_)
@@ -193,7 +193,7 @@ def history(
     The runs of a dispatched or periodic job are in the history of that job. More snapshots show more versions, and a
     Raft log shows all that it has, with exact times and authors.
     """
-    from snapkit.analysis.history import history as history_of
+    from snapkit.analysis.diff.history import history as history_of
 
     if not files and log is None:
         advice = f"Example: `snapkit history {shlex.quote(object_)} monday.snap tuesday.snap`"

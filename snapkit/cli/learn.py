@@ -90,8 +90,8 @@ def lab(
     if reset is not None and not training:
         raise SnapshotError("--reset only works with --training.", advice="Example: snapkit lab --training --reset 2")
     if training:
-        from snapkit.jupyter.lab import IN_LAB
-        from snapkit.jupyter.training import is_copy, prepare_training
+        from snapkit.bundled import IN_LAB
+        from snapkit.training import is_copy, prepare_training
 
         new = Path("snapkit-training")
         folder = folder or next(filter(is_copy, (Path(), new, Path("snapkit-lab") / IN_LAB)), new)
@@ -109,7 +109,7 @@ def lab(
 
 def _reset(folder: Path, which: str) -> None:
     """Start exercises again, and print where the old work is."""
-    from snapkit.jupyter.training import reset_training
+    from snapkit.training import reset_training
 
     number = None
     if which != "all":

@@ -62,7 +62,7 @@ def log(
     -o writes a timeline for Timesketch (.csv, .jsonl) or .parquet. With --append: exit status 1 if entries are missing.
     """
     from snapkit.analysis.log import LIMITS, open_log, select
-    from snapkit.analysis.log_audit import is_audit_log, read
+    from snapkit.analysis.log.audit import is_audit_log, read
 
     require_free(overwrite, output, inputs=[source, *(snapshots or ())])
     conditions: dict[str, Any] = {"tokens": token or (), "namespace": namespace}
@@ -127,7 +127,7 @@ def _coverage(opened: Log) -> str:
 
 
 def _append(opened: Log, path: Path, json_: bool) -> None:
-    from snapkit.analysis.log_audit import append
+    from snapkit.analysis.log.audit import append
 
     added = append(opened, path)
     result = {"Path": str(path), "Writes": added.writes, "Missing": added.missing}

@@ -238,7 +238,7 @@ def _require_address(client: Client, typed: str) -> None:
 
 def _show(recovery: Recovery, json_: bool, reveal: bool) -> None:
     """Print a line for each object, the fields that change in live ones, and the items of variables."""
-    from snapkit.analysis.changes import field_lines
+    from snapkit.analysis.diff.result import field_lines
     from snapkit.snapshot.export import records
 
     steps, fields, tokens = recovery.steps, recovery.fields, recovery.tokens(reveal=reveal)

@@ -163,7 +163,7 @@ def _node_ids(nodes: Sequence[str], names: Mapping[str, str]) -> list[str]:
 
 def _events(snapshots: Sequence[Snapshot], wanted: Wanted) -> pd.DataFrame:
     """Return the events that meet all given conditions."""
-    from snapkit.analysis.clock import Clock
+    from snapkit.analysis.actions.clock import Clock
     from snapkit.analysis.timeline import select
     from snapkit.analysis.timeline import timeline as timeline_of
 

@@ -7,7 +7,7 @@ import time
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
-from snapkit.analysis.packed import index_of
+from snapkit.analysis.records.packed import index_of
 from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError, ServerError
 from snapkit.errors import SnapshotError
 from snapkit.schema.types import index_row

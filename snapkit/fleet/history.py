@@ -1,7 +1,7 @@
 """Builds the history of an object from the store: the states that it had in a series of snapshots.
 
 The exact time of a change is unknown. It happened after one snapshot and before the next. `snapkit.history()`, which
-also finds times and authors, is in `snapkit.analysis.history`.
+also finds times and authors, is in `snapkit.analysis.diff.history`.
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 import msgpack
 import pandas as pd
 
-from snapkit.analysis.changed_object import ChangedObject
-from snapkit.analysis.changes import field_lines, short_value, text_diff
+from snapkit.analysis.diff.changed_object import ChangedObject
+from snapkit.analysis.diff.result import field_lines, short_value, text_diff
 from snapkit.errors import NotInSnapshotError, suggest
 from snapkit.fleet.schema import require_table
 from snapkit.report.frames import TIME, typed_frame

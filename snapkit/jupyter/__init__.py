@@ -1,7 +1,8 @@
-"""Browsers, charts and a course for Jupyter. Jupyter's packages are imported only when they are needed."""
+"""Widgets and charts for Jupyter. Jupyter's packages are imported only when they are needed."""
 
+from snapkit.bundled import shared
 from snapkit.jupyter.charts import Chart, bar_chart, growth_chart, timeline_chart
-from snapkit.jupyter.lab import lab_command, lab_environment, prepare_lab, shared
+from snapkit.jupyter.lab import lab_command, lab_environment, prepare_lab
 
 __all__ = [
     "Chart",

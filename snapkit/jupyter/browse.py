@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import pandas as pd
 
-from snapkit.analysis.changes import Changes
+from snapkit.analysis.diff.result import Changes
 from snapkit.client.client import Client
 from snapkit.errors import SnapshotError
 from snapkit.fleet.catalog import Catalog
@@ -22,7 +22,7 @@ from snapkit.restore.restore import Plan
 from snapkit.snapshot import Snapshot, open_snapshot
 
 if TYPE_CHECKING:
-    from snapkit.analysis.history import ActionTable
+    from snapkit.analysis.diff.history import ActionTable
     from snapkit.analysis.log import Log
     from snapkit.jupyter.changes import ChangesBrowser, Comparison
     from snapkit.jupyter.explorer import SnapshotBrowser
@@ -139,8 +139,8 @@ def browse_changes(sides: Sequence[Any], log: Log | None = None, reveal: bool = 
 
 def _compare(sides: Sequence[Any], log: Log | None, reveal: bool) -> Comparison:
     """Compare the first and the last of these snapshots. A client is its cluster as it is now."""
-    from snapkit.analysis.compare import compare
-    from snapkit.analysis.history import actions_between
+    from snapkit.analysis.diff.compare import compare
+    from snapkit.analysis.diff.history import actions_between
     from snapkit.jupyter.changes import Comparison
 
     snapshots = list(map(_opened, sides))

@@ -13,10 +13,10 @@ import numpy as np
 import pandas as pd
 
 from snapkit.analysis.actions import RIGHTS
-from snapkit.analysis.changed_fields import noun
-from snapkit.analysis.changes import Changes
-from snapkit.analysis.history import ActionTable
-from snapkit.analysis.leads import Triage
+from snapkit.analysis.diff.history import ActionTable
+from snapkit.analysis.diff.result import Changes
+from snapkit.analysis.records.changed_fields import noun
+from snapkit.analysis.triage.leads import Triage
 from snapkit.jupyter.grid import first_rows, rest
 from snapkit.jupyter.grid_columns import cut
 from snapkit.jupyter.tree import Node, TreeBuilder, record_kind

@@ -12,8 +12,8 @@ import pandas as pd
 
 from snapkit.analysis.access.who import who_could_write
 from snapkit.analysis.actions import RIGHTS
-from snapkit.analysis.changes import Changes
-from snapkit.analysis.history import ActionTable
+from snapkit.analysis.diff.history import ActionTable
+from snapkit.analysis.diff.result import Changes
 from snapkit.analysis.timeline import timeline
 from snapkit.analysis.triage import triage
 from snapkit.client.client import Client

@@ -17,8 +17,8 @@ import numpy as np
 import numpy.typing as npt
 import pandas as pd
 
-from snapkit.analysis.clock import NAT, nanoseconds
-from snapkit.analysis.history import ActionTable, actions_between
+from snapkit.analysis.actions.clock import NAT, nanoseconds
+from snapkit.analysis.diff.history import ActionTable, actions_between
 from snapkit.errors import SnapshotError
 from snapkit.jupyter.browser import Browser, by_index, has_object
 from snapkit.jupyter.change_rows import changed_fields

@@ -3,33 +3,21 @@
 from __future__ import annotations
 
 import importlib.util
-import json
 import os
-import platform
 import shutil
 import sys
 from pathlib import Path
-from typing import Any
 
-from snapkit.errors import SnapshotError, SourceError
+from snapkit.bundled import IN_LAB, notebook_for_this_python, shared
+from snapkit.errors import SnapshotError
 
 SHARED = ("notebooks", "data")
 START = "00-start-here.ipynb"
-IN_LAB = Path("notebooks", "training")  # the folder of the course
-
-
-def shared(name: str) -> Path:
-    """Return the folder `notebooks` or `data` of snapkit, from a checkout or an installed wheel."""
-    package = Path(__file__).parents[1]
-    for folder in (package / "_share" / name, package.parent / name):
-        if folder.is_dir():
-            return folder
-    raise SourceError(f"{name}/ is missing", str(package.parent), "Install snapkit again.")
 
 
 def prepare_lab(folder: str | os.PathLike[str]) -> Path:
     """Copy the notebooks and their data to `folder`, and return the folder of notebooks. It replaces no files."""
-    from snapkit.jupyter.training.setup import prepare_training  # which imports this module
+    from snapkit.training.setup import prepare_training  # imports pandas
 
     folder = Path(folder)
     prepare_training(folder / IN_LAB)  # first, because the loop below does not replace its notebooks
@@ -48,29 +36,6 @@ def prepare_lab(folder: str | os.PathLike[str]) -> Path:
                     shutil.copyfile(file, target)
                 target.chmod(0o600)  # a snapshot has every token of its cluster
     return folder / "notebooks"
-
-
-def notebook_for_this_python(path: Path) -> str:
-    """Return a notebook with the metadata of this Python's kernel."""
-    content = json.loads(path.read_text(encoding="utf-8"))
-    content["metadata"] |= notebook_metadata()
-    return json.dumps(content, indent=1, ensure_ascii=False) + "\n"
-
-
-def notebook_metadata() -> dict[str, Any]:
-    """Return what JupyterLab would add to a notebook when it is opened. Without it, the notebook counts as changed."""
-    return {
-        "kernelspec": {"display_name": "Python 3 (ipykernel)", "language": "python", "name": "python3"},
-        "language_info": {
-            "codemirror_mode": {"name": "ipython", "version": 3},
-            "file_extension": ".py",
-            "mimetype": "text/x-python",
-            "name": "python",
-            "nbconvert_exporter": "python",
-            "pygments_lexer": "ipython3",
-            "version": platform.python_version(),
-        },
-    }
 
 
 def lab_command(notebooks: Path, arguments: list[str]) -> list[str]:

@@ -69,7 +69,7 @@ class CourseHandler(APIHandler):
     @web.authenticated
     @authorized
     async def post(self) -> None:
-        from snapkit.jupyter.training import open_course
+        from snapkit.training import open_course
 
         root = Path(self.contents_manager.root_dir).absolute()
         try:

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from snapkit.archive import age
+from snapkit.bundled import notebook_metadata
 from snapkit.checks import verify
 from snapkit.errors import SnapshotError
 from snapkit.files import atomic
@@ -22,7 +23,6 @@ from snapkit.jupyter.browser import Browser, raft_index, snapshot_stem, write_ne
 from snapkit.jupyter.changes import ChangesBrowser
 from snapkit.jupyter.explorer import SnapshotBrowser
 from snapkit.jupyter.findings import ReportBrowser
-from snapkit.jupyter.lab import notebook_metadata
 from snapkit.jupyter.widgets import button, field, hide_static, ipywidgets, prose, strip
 from snapkit.overview.case import DEFAULT as CASE_FILE
 from snapkit.overview.case import Case

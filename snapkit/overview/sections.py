@@ -17,7 +17,7 @@ import pandas as pd
 
 from snapkit.analysis.access import who
 from snapkit.analysis.actions import ActionTimes, describe_actions, find_actions_between, names_of_tokens
-from snapkit.analysis.compare import compare
+from snapkit.analysis.diff.compare import compare
 from snapkit.analysis.log import Log
 from snapkit.analysis.sizes import By, growth, sizes
 from snapkit.analysis.timeline import format_time_range, timeline

@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import numpy as np
 import pandas as pd
 
-from snapkit.analysis.clock import NAT, nanoseconds
+from snapkit.analysis.actions.clock import NAT, nanoseconds
 from snapkit.report.html import brief, render
 
 if TYPE_CHECKING:
-    from snapkit.analysis.clock import Flags, Integers
+    from snapkit.analysis.actions.clock import Flags, Integers
 
 LINES = 50  # one for each kind of event
 LEFT, WIDTH, RIGHT = 170, 640, 120  # pixels: the names of kinds, the time axis, and the space for later events

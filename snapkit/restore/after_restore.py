@@ -18,8 +18,8 @@ from math import inf
 from typing import Any
 from urllib.parse import quote
 
-from snapkit.analysis.changes import Changes
-from snapkit.analysis.compare import compare
+from snapkit.analysis.diff.compare import compare
+from snapkit.analysis.diff.result import Changes
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError, ServerError
 from snapkit.client.result import last_writes

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from functools import cache
 from typing import Any, Literal, TypeAlias
 
-from snapkit.analysis.compare import compare
+from snapkit.analysis.diff.compare import compare
 from snapkit.client.result import last_writes
 from snapkit.schema.types import TYPES
 from snapkit.snapshot import Snapshot

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 from urllib.parse import quote
 
-from snapkit.analysis.field_diff import differences as field_differences
+from snapkit.analysis.records.field_diff import differences as field_differences
 from snapkit.client.client import ApiResponse, Client
 from snapkit.client.cluster_errors import PermissionDeniedError, ServerError
 from snapkit.errors import RecordError

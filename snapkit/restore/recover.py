@@ -15,7 +15,7 @@ from functools import cache, partial
 from typing import Unpack
 from urllib.parse import quote
 
-from snapkit.analysis.compare import compare
+from snapkit.analysis.diff.compare import compare
 from snapkit.archive import Source
 from snapkit.archive.age import Identity
 from snapkit.arguments import check_arguments

@@ -10,7 +10,7 @@ from typing import Any
 
 import pandas as pd
 
-from snapkit.analysis.changed_fields import noun
+from snapkit.analysis.records.changed_fields import noun
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.old_names import with_old_attributes
 from snapkit.report.frames import typed_frame

@@ -8,7 +8,7 @@ from typing import Any
 
 import msgspec
 
-from snapkit.analysis.changes import Changes
+from snapkit.analysis.diff.result import Changes
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError
 from snapkit.report.findings import Report

@@ -1,4 +1,4 @@
-"""Texts that several modules print: the findings of docs/preflight.md, and `nomad` commands to paste."""
+"""Texts that several modules print: the findings of checks.toml, and `nomad` commands to paste."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from snapkit.checks.registry import read_checks
 #: The checks before and after a restore, by ID. Their advice loses its full stop, because stored plans have none there.
 CHECKS = {
     check_id: replace(check, advice=check.advice.removesuffix("."))
-    for check_id, check in read_checks("preflight.md", ("preflight", "check")).items()
+    for check_id, check in read_checks(__package__).items()
 }
 
 

@@ -28,7 +28,7 @@ from snapkit.archive import age, spool
 from snapkit.archive.age import IdentityError, IdentityMissingError, RecipientError, WrongIdentityError
 from snapkit.errors import ArchiveError, LimitError, RecordError, SnapshotError, SourceError
 from tests import forge
-from tests.cluster.raw import large
+from tests.client.raw import large
 from tests.conftest import error_of, path_of
 
 IDENTITY, OTHER = (pyrage.x25519.Identity.generate() for _ in range(2))

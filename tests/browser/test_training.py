@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from playwright.sync_api import expect
 
-from snapkit.jupyter.training import prepare_training
+from snapkit.training import prepare_training
 from tests.browser.contrast import faint
 from tests.browser.driving import PANEL, PICTURES, THEMES, Lab, picture, run_all, use_theme, wait_until_idle
 

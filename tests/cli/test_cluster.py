@@ -27,8 +27,8 @@ from snapkit import Client
 from snapkit.client import connection
 from snapkit.server.server import Faults, ServedCluster
 from tests import forge
+from tests.client.raw import Raw, contents, http, listening
 
-from ..cluster.raw import Raw, contents, http, listening
 from ..conftest import DATA, RAFT_DIRECTORIES, path_of
 from . import Ran, command, environment, failed, fine, run
 
@@ -41,9 +41,6 @@ NAMED = "nomad-127.0.0.1-20261123T220836Z-96.snap"
 @pytest.fixture(autouse=True)
 def _nobodys_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(connection, "RETRY_DELAYS", (0.001,))
-    for name in list(os.environ):
-        if name.startswith("NOMAD_"):
-            monkeypatch.delenv(name)
 
 
 def process(*arguments: object, **kwargs: Any) -> subprocess.CompletedProcess[bytes]:

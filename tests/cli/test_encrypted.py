@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import shlex
 import sys
 from pathlib import Path
@@ -26,9 +25,6 @@ TO_ME = str(IDENTITY.to_public())
 @pytest.fixture(autouse=True)
 def _no_environment(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(connection, "RETRY_DELAYS", (0.001,))
-    for name in list(os.environ):
-        if name.startswith(("NOMAD_", "SNAPKIT_")):
-            monkeypatch.delenv(name)
 
 
 @pytest.fixture

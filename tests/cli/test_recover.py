@@ -33,9 +33,6 @@ LOST = ("jobs", "payments", "payments", "variables", "payments", "psp/credential
 @pytest.fixture
 def friday(monkeypatch: pytest.MonkeyPatch) -> Iterator[ServedCluster]:
     monkeypatch.setattr(connection, "RETRY_DELAYS", (0.001,))
-    for name in list(os.environ):
-        if name.startswith("NOMAD_"):
-            monkeypatch.delenv(name)
     with snapkit.serve(FRIDAY) as cluster:
         monkeypatch.setenv("NOMAD_ADDR", cluster.address)
         monkeypatch.setenv("NOMAD_TOKEN", cluster.token)

@@ -35,9 +35,6 @@ CONFIRM = "f806eeae"  # the first characters of the recorded cluster's ID
 def _nobodys_cluster(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setattr(connection, "RETRY_DELAYS", (0.001,))
     monkeypatch.chdir(tmp_path)
-    for name in list(os.environ):
-        if name.startswith(("NOMAD_", "SNAPKIT_")):
-            monkeypatch.delenv(name)
 
 
 def restore(*arguments: object, **kwargs: Any) -> Ran:

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 import snapkit
-from snapkit.analysis.changes import Changes
+from snapkit.analysis.diff.result import Changes
 from snapkit.jupyter import change_rows
 from snapkit.jupyter.browser import is_recoverable
 from snapkit.jupyter.change_rows import object_html

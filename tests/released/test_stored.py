@@ -23,16 +23,14 @@ import pandas as pd
 import pytest
 
 import snapkit
-from snapkit import formats
-from snapkit.analysis import log_audit
+from snapkit import formats, training
+from snapkit.analysis.log import audit as log_audit
 from snapkit.analysis.triage import load_rules
 from snapkit.errors import SnapshotError
 from snapkit.fleet.check import REPORTED
 from snapkit.fleet.check import check as check_fleet
 from snapkit.fleet.store import Store
 from snapkit.formats import Format
-from snapkit.jupyter import training
-from snapkit.jupyter.training.learner import PROGRESS, CourseFolder
 from snapkit.overview.case import Case
 from snapkit.redact.pseudonyms import Pseudonyms
 from snapkit.redact.redactor import redact
@@ -41,6 +39,7 @@ from snapkit.report.hash_chain import canonical
 from snapkit.restore import journal
 from snapkit.restore.restore import Plan, resume, rollback
 from snapkit.schema.codec import unpack
+from snapkit.training.learner import PROGRESS, CourseFolder
 from tests.cli import fine, run
 
 HERE = Path(__file__).parent

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from bench.dating import UNTRUSTED
-from snapkit.analysis.clock import INDEX_TIME_PAIRS
+from snapkit.analysis.actions.clock import INDEX_TIME_PAIRS
 from snapkit.redact.profiles import kept_fields
 from snapkit.schema import types
 from snapkit.schema.types import (

@@ -15,11 +15,11 @@ import nbformat
 import pytest
 
 import snapkit
-from snapkit.jupyter import training
+from snapkit import training
 from snapkit.jupyter.lab import shared
-from snapkit.jupyter.training import live, story
-from snapkit.jupyter.training.exercises import PLANS
-from snapkit.jupyter.training.learner import Exercise, Reply, is_copy
+from snapkit.training import live, story
+from snapkit.training.exercises import PLANS
+from snapkit.training.learner import Exercise, Reply, is_copy
 
 from ..conftest import ROOT, path_of
 from . import incident

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 
 import msgpack
 
-from snapkit.jupyter import training
+from snapkit import training
 
 exercise = training.exercise(1)
 path = exercise.folder / "backup.snap"

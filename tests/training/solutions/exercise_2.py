@@ -1,7 +1,7 @@
 """Solution of exercise 2, as a learner may write it."""
 
 import snapkit
-from snapkit.jupyter import training
+from snapkit import training
 
 exercise = training.exercise(2)
 backup = snapkit.open(exercise.folder / "backup.snap", key="training")

@@ -1,7 +1,7 @@
 """Solution of exercise 3, as a learner may write it."""
 
 import snapkit
-from snapkit.jupyter import training
+from snapkit import training
 
 exercise = training.exercise(3)
 shelf = sorted(exercise.folder.glob("*.snap"))

@@ -1,8 +1,8 @@
 """Solution of exercise 4, as a learner may write it."""
 
 import snapkit
+from snapkit import training
 from snapkit.analysis.access.who import subjects
-from snapkit.jupyter import training
 
 exercise = training.exercise(4)
 evening, night, morning = (

@@ -1,7 +1,7 @@
 """Solution of exercise 5, as a learner may write it."""
 
 import snapkit
-from snapkit.jupyter import training
+from snapkit import training
 from snapkit.restore.recover import recover
 
 exercise = training.exercise(5)

@@ -1,7 +1,7 @@
 """Solution of exercise 6, as a learner may write it."""
 
 import snapkit
-from snapkit.jupyter import training
+from snapkit import training
 from snapkit.restore.restore import apply, plan
 
 drill = training.exercise(6)

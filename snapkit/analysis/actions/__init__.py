@@ -1,0 +1,304 @@
+"""Lists what people did, in words and as a table.
+
+Registering a job also writes a version, a submission, evaluations, allocations, a summary and a deployment. Here that
+is one action, with the number of evaluations and allocations that followed. A Raft log names the time and the author of
+each action. Without one, snapshots still bound the time. `snapkit.analysis.actions.ledger` finds the actions.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import ExitStack
+from dataclasses import replace
+from datetime import UTC, datetime
+from functools import cached_property, partial
+from typing import TYPE_CHECKING
+
+from snapkit.analysis.access.scopes import MANAGEMENT, explain, explain_acl
+from snapkit.analysis.actions.ledger import ledger
+from snapkit.analysis.actions.objects import BY_NOMAD, RIGHTS, Action, rights_of
+from snapkit.analysis.records.changed_fields import content_of, describe_changes, describe_programs, noun
+from snapkit.analysis.records.one_cluster import require_one_cluster
+from snapkit.archive import Source
+from snapkit.report.frames import TIME, typed_frame
+from snapkit.report.text import counted, told_apart
+from snapkit.schema.codec import NIL, Mask, as_list, pack, pick, text_field, unpack
+from snapkit.snapshot import Snapshot, enter_snapshot
+from snapkit.snapshot.keyring import VariableReader
+from snapkit.snapshot.secrets import masker
+
+if TYPE_CHECKING:
+    import pandas as pd
+
+    from snapkit.analysis.actions.clock import Clock
+    from snapkit.analysis.log import Log
+
+__all__ = ["BY_NOMAD", "RIGHTS", "Action", "content_of"]  # other modules import these from here
+
+#: The actions whose details say what is different.
+_DESCRIBED = ("created", "changed", "registered", "dispatched", "bootstrapped", "copied")
+SAME_CONTENT = "same content as before; it may have been different in between"
+
+
+# -- as a table
+
+
+def actions(*snapshots: Source | Snapshot, log: Log | None = None, reveal: bool = False) -> pd.DataFrame:
+    """Return what people did, one row for each action.
+
+    Args:
+        snapshots: One or more snapshots of a cluster, in any order.
+        log: The Raft log of one of its servers, from `snapkit.open_log()`. It adds exact times and authors.
+        reveal: Show secrets in the summaries.
+
+    Returns:
+        Time, TimeEarliest, TimeLatest (datetime64[ns, UTC]; Time is NaT if only the window is known), Token (str; its
+        name, empty if unknown), Action, Table (str), Key (object; tuples), Summary (str; a sentence without its
+        subject), Accessor (str), Index (UInt64; without a log, that of a deletion is the highest possible one), Rights
+        (boolean; whether it changed who may do what), Consequences (Int64; how many evaluations and allocations
+        followed from it). In order of time.
+
+    Raises:
+        SnapshotError: A snapshot can't be read, or they are of different clusters.
+    """
+    with ExitStack() as stack:
+        opened = [enter_snapshot(stack, each) for each in snapshots]
+        return frame_of(find_actions(opened, log, reveal=reveal), names_of_tokens(opened, log), ActionTimes(opened))
+
+
+def names_of_tokens(snapshots: Iterable[Snapshot], log: Log | None = None) -> dict[str, str]:
+    """Return the name of each token that snapshots or a log know, by AccessorID."""
+    names = {} if log is None else dict(log.tokens)
+    for snapshot in snapshots:
+        for (accessor,), record in snapshot.records("acl_tokens").items():
+            names[accessor] = text_field(pick(record, {"Name": None}).get(b"Name"))
+    return names
+
+
+def frame_of(actions: Sequence[Action], tokens: Mapping[str, str], times: ActionTimes) -> pd.DataFrame:
+    """Return actions as `actions()` does."""
+    columns = {
+        "Time": TIME, "TimeEarliest": TIME, "TimeLatest": TIME, "Token": "str", "Action": "str", "Table": "str",
+        "Key": "object", "Summary": "str", "Accessor": "str", "Index": "UInt64", "Rights": "boolean",
+        "Consequences": "Int64",
+    }  # fmt: skip
+    rows = [
+        (each.time, earliest, latest, tokens.get(each.accessor, ""), each.action, each.table, each.key,
+         summary(each, tokens), each.accessor, each.index, each.changes_rights, each.consequences)
+        for each, (earliest, latest) in zip(actions, times.windows(actions), strict=True)
+    ]  # fmt: skip
+    return typed_frame(columns, rows)
+
+
+def summary(action: Action, tokens: Mapping[str, str]) -> str:
+    """Return an action as a sentence without its subject: `created token svc-backup: management`."""
+    sentence = f"{action.action} {name_of(action, tokens)}"
+    if action.detail:
+        return f"{sentence}: {action.detail}"
+    return sentence
+
+
+def name_of(action: Action, tokens: Mapping[str, str]) -> str:
+    """Return what a person calls the object of an action: `policy anonymous`, `job shop/web`."""
+    key = "/".join(map(str, action.key))
+    if not action.key:
+        if action.table == "scheduler_config":
+            return "the scheduler configuration"
+        if action.action == "forced":
+            return "a garbage collection"
+        if action.action == "restored":
+            return "the cluster"
+        return f"a {noun(action.table)} that no snapshot holds"
+    if action.table == "jobs":
+        return f"job {key}"
+    if action.table == "acl_tokens":
+        return f"token {tokens.get(key) or key[:8]}"
+    record = unpack(action.after or action.before or NIL)
+    name = record.get(b"Name") if isinstance(record, dict) else None
+    return f"{noun(action.table)} {text_field(name) or key}"
+
+
+def describe_actions(
+    actions: Sequence[Action], tokens: Mapping[str, str], times: ActionTimes
+) -> Iterator[tuple[str, str, str]]:
+    """Yield when each action happened, by which token, and what it was."""
+    tokens = told_apart(tokens)
+    for action, when in zip(actions, times.describe(actions), strict=True):
+        token = tokens.get(action.accessor) or action.accessor[:8] or "unknown"
+        yield when, "Nomad" if action.action in BY_NOMAD else token, summary(action, tokens)
+
+
+class ActionTimes:
+    """Finds the time of each action: exact, or the earliest and latest possible time."""
+
+    def __init__(self, snapshots: Sequence[Snapshot]) -> None:
+        self._snapshots = snapshots
+
+    @cached_property
+    def _clock(self) -> Clock:
+        from snapkit.analysis.actions.clock import Clock
+
+        return Clock.of(*self._snapshots)
+
+    def windows(self, actions: Sequence[Action]) -> list[tuple[int | None, int | None]]:
+        """Return the earliest and latest possible time of each action, in Unix nanoseconds; None if it is unknown."""
+        undated = [action for action in actions if action.time is None]
+        since, until = ([action.limits[side] for action in undated] for side in (0, 1))
+        limits = iter(self._clock.limits(since, until) if undated else ())  # reading the clock takes time
+        return [next(limits) if action.time is None else (action.time, action.time) for action in actions]
+
+    def describe(self, actions: Sequence[Action]) -> Iterator[str]:
+        """Yield when each action happened, to the second: the moment, or the time between two."""
+        return (time_text(first, last) for first, last in self.windows(actions))
+
+
+def time_text(first: int | None, last: int | None) -> str:
+    """Return a moment or the time between two, given in Unix nanoseconds: `2026-12-24 09:00:00 to 10:00:00`."""
+    if last is not None and last != first:
+        last += 10**9 - 1  # round up, because the action may have happened within this second
+    seconds = (None if time is None else datetime.fromtimestamp(time // 10**9, UTC) for time in (first, last))
+    earliest, latest = ("" if time is None else f"{time:%Y-%m-%d %H:%M:%S}" for time in seconds)
+    if earliest == latest:
+        return earliest or "unknown"
+    if not latest:
+        return f"after {earliest}"
+    if not earliest:
+        return f"before {latest}"
+    return f"{earliest} to {latest.removeprefix(earliest[:11])}"  # the same day is not repeated
+
+
+# -- finding them
+
+
+def find_actions(
+    snapshots: Sequence[Snapshot], log: Log | None = None, *, reveal: bool = False, **which: bool
+) -> list[Action]:
+    """Return what people did, in order, with the differences in words. `which` has arguments of `ledger()`."""
+    require_one_cluster(snapshots, log)
+    words = _Words(snapshots, reveal)
+    return [words.describe(action) for action in ledger(snapshots, log, **which)]
+
+
+#: Returns what people did after the first snapshot; with only one, all that it shows.
+find_actions_between = partial(find_actions, between=True)
+
+
+# -- in words
+
+
+def mask_of(snapshots: Sequence[Snapshot], reveal: bool) -> Mask:
+    """Return the mask of the last snapshot, or that of a log if there is none."""
+    if reveal:
+        return None
+    if snapshots:
+        return snapshots[-1].mask
+    return masker()
+
+
+class _Words:
+    """Says in the details of actions what is different after them: rights in words, else the fields that changed."""
+
+    def __init__(self, snapshots: Sequence[Snapshot], reveal: bool) -> None:
+        self._snapshots = sorted(snapshots, key=lambda snapshot: snapshot.meta.index or 0)
+        self._variables = VariableReader(self._snapshots)
+        self._mask = mask_of(self._snapshots, reveal)
+
+    def describe(self, action: Action) -> Action:
+        """Return an action with the difference in its details."""
+        if action.action not in _DESCRIBED or action.was_overwritten:
+            return action
+        words = self._items(action) if action.table == "variables" else _difference(action, self._mask)
+        return replace(action, detail=", ".join(part for part in (action.detail, words) if part))
+
+    def _items(self, action: Action) -> str:
+        """Return which items of a variable changed. Their values are shown only if secrets are revealed."""
+        if action.before is None or action.after is None:
+            return ""
+        was, now = self._variables.items(action.before), self._variables.items(action.after)
+        if was is None or now is None:
+            return "its items are unknown, because the root key is missing"
+        if self._mask is None:
+            names = [name for name in sorted({*was, *now}) if was.get(name) != now.get(name)]
+            return ", ".join(f"item {name} {was.get(name, 'missing')} → {now.get(name, 'removed')}" for name in names)
+        parts = [f"item {name} removed" for name in sorted(was.keys() - now.keys())]
+        parts += [f"item {name} added" for name in sorted(now.keys() - was.keys())]
+        for name in sorted(was.keys() & now.keys()):
+            if was[name] != now[name]:
+                extent = resembles(was[name], now[name])
+                parts.append(f"item {name} changed{extent} to {self._known_value(action, name, now[name])}")
+        return ", ".join(parts)
+
+    def _known_value(self, action: Action, name: str, value: str) -> str:
+        """Return `its value in monday.snap` if an item already had a new value in that snapshot, else `a new value`."""
+        earlier = [each for each in self._snapshots if (each.meta.index or 0) < action.between[0]]
+        for snapshot in reversed(earlier):
+            items = self._variables.items(snapshot.records("variables").get(action.key))
+            if items is not None and items.get(name) == value:
+                return f"its value in {snapshot.meta.source}"
+        return "a new value"
+
+
+def _difference(action: Action, mask: Mask) -> str:
+    """Return what is different after an action. For a new job, return what it runs, if secrets are revealed.
+
+    Command lines and variables can hold secrets, and no schema says where.
+    """
+    before, after = action.before, action.after
+    if after is None:
+        return ""
+    if action.changes_rights and before is not None and content_of(before) == content_of(after):
+        return SAME_CONTENT
+    if action.table == "acl_policies":
+        return _rights(action)
+    if action.table == "acl_tokens":
+        return _rights_of_token(after)
+    if action.table == "nodes" and before is not None:
+        before, after = (pack(pick(node, {"Meta": None})) for node in (before, after))
+    if before is not None:
+        return describe_changes(action.table, before, after, mask)
+    if action.table == "jobs" and mask is None:
+        return describe_programs(after)
+    return ""
+
+
+def _rights(action: Action) -> str:
+    """Return what a policy allows, and what it allowed before."""
+    whom = "its tokens"
+    if action.key == ("anonymous",):
+        whom = "everybody, even without a token,"
+    allows = f"{whom} may {rights_of(action.after, explain_acl) or 'do nothing'}"
+    if action.before is None:
+        return allows
+    if rights_of(action.before) == rights_of(action.after):
+        return "same rights as before"
+    return f"{allows} (before: {rights_of(action.before, explain_acl) or 'nothing'})"
+
+
+def _rights_of_token(packed: bytes) -> str:
+    token = unpack(packed)
+    if token.get(b"Type") == b"management":
+        return f"may do {explain(MANAGEMENT, 'all')}"
+    policies = ", ".join(map(text_field, as_list(token.get(b"Policies"))))
+    roles = len(as_list(token.get(b"Roles")))
+    parts = [f"policies {policies}"] if policies or not roles else []
+    if roles:
+        parts.append(counted(roles, "role"))
+    return ", ".join(parts)
+
+
+def resembles(was: str, now: str) -> str:
+    """Describe a change that is easy to overlook. Return "" for other changes.
+
+    A new password differs in nearly all characters. A changed account number, or a key of somebody else that was
+    chosen to look alike, does not.
+    """
+    if len(was) != len(now) or len(now) < 12 or was == now:  # short texts are often alike by chance
+        return ""
+    different = sum(old != new for old, new in zip(was, now, strict=True))
+    if different * 6 <= len(now):
+        return f" in {different} of {len(now)} characters"
+    has_same_ends = was[:3] == now[:3] and was[-3:] == now[-3:]
+    is_key_or_number = now.isalnum() and sum(letter.isdigit() for letter in now) >= 4  # and not a word
+    if has_same_ends and is_key_or_number:
+        return ", but not its beginning and end,"
+    return ""

@@ -1,0 +1,334 @@
+"""Finds what people did to jobs in a period, and what Nomad did that looks like it.
+
+Each registration, stop or rollback leaves a version of the job, and each scaling an event. A purge deletes all of that,
+and leaves only an evaluation. Of a job that was registered and purged within one period, a copy may be left in its
+allocations. docs/own-writes.md says how to tell the work of people from that of Nomad.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from functools import cached_property
+from typing import Any, NamedTuple
+
+from snapkit.analysis.actions.objects import Action
+from snapkit.analysis.actions.periods import Deletion, Period
+from snapkit.analysis.health.records import Periodic, decoded
+from snapkit.analysis.health.schedule import next_run
+from snapkit.analysis.records.changed_fields import changes_of
+from snapkit.analysis.records.packed import (
+    Key,
+    can_end,
+    index_of,
+    is_dead,
+    job_of,
+    moment,
+    number,
+    scaling_events,
+    tagged_jobs,
+)
+from snapkit.schema.codec import EMPTY_MAP, NIL, Buffer, pack, pick, split_map, text_field, unpack
+from snapkit.snapshot.actors import job_registrations
+from snapkit.snapshot.ids import RUN, job_of_run
+
+#: The detail of a purge that perhaps came too late.
+ALREADY_GONE = "perhaps Nomad had already deleted it, because it had ended"
+#: Fields that always differ between a job and its runs.
+_RUN_FIELDS = (b"ID", b"Name", b"ParentID", b"Periodic", b"Dispatched", b"DispatchIdempotencyToken")
+#: What is read of the allocations, evaluations and deployments of jobs.
+_OF_JOBS = dict.fromkeys(
+    ("Namespace", "JobID", "CreateIndex", "ModifyIndex", "CreateTime", "ModifyTime", "TriggeredBy", "StatusDescription")
+)
+
+
+class _Evaluation(NamedTuple):
+    """An evaluation that was created in the period. Nomad creates one for each change of a job."""
+
+    job: Key
+    trigger: str  # the reason, such as `job-register`
+    at: int  # its Raft index
+    time: int | None
+
+
+class JobActions:
+    """Finds the actions of a period on jobs in its versions, evaluations, allocations and deployments."""
+
+    def __init__(self, period: Period) -> None:
+        self._period = period
+
+    def find(self) -> Iterator[Action]:
+        """Yield the actions, each with the number of evaluations and allocations that followed until the next one."""
+        purges = [*self._purges(), *self._deletions_without_evaluation(), *self._registrations_of_purged.values()]
+        actions = [*self._new_versions(), *purges, *self._scalings()]
+        consequences = self._consequences(actions)
+        return (replace(action, consequences=consequences[action]) for action in actions)
+
+    def _action(self, action: str, job: Key, detail: str = "", **more: Any) -> Action:
+        return Action(action, "jobs", job, self._period.indexes, detail, **more)
+
+    # -- versions: registered, stopped, rolled back, or the start of a run
+
+    def _new_versions(self) -> Iterator[Action]:
+        """Yield the action that made each new version of a job. Later versions of a run are Nomad's work."""
+        names = dict.fromkeys(("Version", "SubmitTime", "Stop", "ParentID", "CreateIndex", "JobModifyIndex"))
+        for (namespace, name, _), old, record in self._period.differing("job_versions"):
+            job, index = (namespace, name), index_of(record, "JobModifyIndex")
+            if record is None or index <= self._period.since or index == index_of(old, "JobModifyIndex"):
+                continue  # it is gone, a restore brought it back, or a server only marked it as stable
+            fields, before = pick(record, names), self._version_before(job, index)
+            time, parent = moment(fields, "SubmitTime"), text_field(fields.get(b"ParentID"))
+            run = str(name).removeprefix(parent)  # `/periodic-1766536800` of `backup/periodic-1766536800`
+            if parent and RUN.match(run):
+                if index == number(fields, "CreateIndex"):
+                    yield self._start_of_run((namespace, parent), run, record, index, time)
+            elif rollback := self._rollback(job, index, record, before):
+                yield rollback
+            elif fields.get(b"Stop"):
+                time = self._times.get((job, "job-deregister", index))
+                yield self._action("stopped", job, index=index, time=time, before=before, after=record)
+            else:
+                accessor, detail = self._tokens.get((job, index), ""), f"version {number(fields, 'Version')}"
+                yield self._action(
+                    "registered", job, detail, index=index, time=time, accessor=accessor, before=before, after=record
+                )
+
+    def _version_before(self, job: Key, index: int) -> bytes | None:
+        """Return the last version of a job before an index; None if no snapshot has it."""
+        versions = self._period.job_versions.get(job, {})
+        return versions.get(max((each for each in versions if each < index), default=-1))
+
+    @cached_property
+    def _tokens(self) -> dict[tuple[Key, int | None], str]:
+        """The token that registered a version of a job, by job and index."""
+        found = (each for each in job_registrations(self._period.after) if each.certain and each.by == "token")
+        return {(each.key[:2], each.index): each.id for each in found}
+
+    def _start_of_run(self, job: Key, run: str, record: bytes, index: int, time: int | None) -> Action:
+        """Return the action that started a run of a job, such as `/dispatch-…` or `/periodic-1766536800`.
+
+        These are the cases, in order:
+            dispatched     somebody dispatched the job, or gave the run other values than the job has
+            launched       it was due by the schedule
+            forced         it was not due, and no earlier run was missed
+            unclear        perhaps a leader made up for a missed run, as it does after its election and after a restore
+        """
+        version = self._version_before(job, index)
+        request = run_as_job(record, version)
+        has_other_values = version is not None and any(changes_of("jobs", version, request))
+        if run.startswith("/dispatch-") or has_other_values:
+            return self._action("dispatched", job, index=index, time=time, before=version, after=request)
+        planned = _planned(run)
+        if version is None or not planned or _next_due(version, planned - 10**9) in (0, planned):
+            return self._action("launched", job, "by its schedule", index=index, time=time)
+        if _next_due(version, self._last_launch(job, planned)) >= planned:
+            return self._action("forced a run of", job, index=index, time=time)
+        detail = "late by a new leader, or somebody forced it"
+        return self._action("launched", job, detail, index=index, time=time, is_unclear=True)
+
+    def _last_launch(self, job: Key, until: int) -> int:
+        """Return when the last known run of a periodic job before a time started; 0 if none is known."""
+        launched = self._period.state_before("periodic_launches").get(job, EMPTY_MAP)
+        runs = [run.removeprefix(job[1]) for namespace, run in self._period.job_versions if namespace == job[0]]
+        times = [moment(pick(launched, {"Launch": None}), "Launch") or 0, *map(_planned, runs)]
+        return max((time for time in times if time < until), default=0)
+
+    def _rollback(self, job: Key, index: int, record: bytes, before: bytes | None) -> Action | None:
+        """Return the action of a version that Nomad itself made of an older one. None for other versions.
+
+        The deployment that failed says so. If it is gone, the time tells: such a version keeps that of the older one.
+        Example: version 1 was submitted at 9:00, version 2 at 10:00, and version 3 again at 9:00. Whatever a person
+        registers, scales or reverts has a new time.
+        """
+        failure, original = self._failures.get((job, index)), self._original(job, index, record)
+        deployment = f"the deployment of version {index_of(before, 'Version')}"
+        if failure is not None:
+            # Deployments have a time since Nomad 1.10.
+            time = moment(failure, "ModifyTime") or self._times.get((job, "deployment-watcher", index))
+            reason = f"because {deployment} failed"
+            if text_field(failure.get(b"StatusDescription")).startswith("Deployment marked as failed"):
+                reason = f"because somebody marked {deployment} as failed"
+        elif original is not None and 0 < index_of(record, "SubmitTime") < index_of(before, "SubmitTime"):
+            time, reason = None, f"perhaps because {deployment} failed"
+        else:
+            return None
+        target = "to an older version" if original is None else f"to version {original}"
+        detail = f"{target}, {reason}"
+        return self._action("rolled back", job, detail, index=index, time=time, before=before, after=record)
+
+    def _original(self, job: Key, index: int, record: bytes) -> int | None:
+        """Return the number of the last earlier version that was submitted at the same time; None if there is none."""
+        submitted = index_of(record, "SubmitTime")
+        earlier = [version for at, version in self._period.job_versions[job].items() if at < index]
+        same = (index_of(each, "Version") for each in earlier if index_of(each, "SubmitTime") == submitted)
+        return max(same, default=None)
+
+    @cached_property
+    def _failures(self) -> dict[tuple[Key, int], Mapping[bytes, Any]]:
+        """The fields of the failed deployment behind each rollback, by the job and the index of the rollback."""
+        deployments = [pick(record, _OF_JOBS) for record in self._period.state("deployments").values()]
+        return {
+            (job_of(fields), number(fields, "ModifyIndex")): fields
+            for fields in deployments
+            if "rolling back to job version" in text_field(fields.get(b"StatusDescription"))
+        }
+
+    # -- purges, and what is left of purged jobs
+
+    def _purges(self) -> Iterator[Action]:
+        """Yield the purges of jobs and of single runs that left an evaluation.
+
+        These are the cases, in order. A job that was only stopped still exists, and is none of them:
+            a run            Nomad removes finished runs without an evaluation, so somebody purged it
+            a deleted job    somebody purged it, unless it had ended and Nomad deleted it first
+            an unknown job   somebody registered and purged it between the two snapshots
+        """
+        for job, evaluation in self._deregistrations.items():
+            last = self._deleted[job].record if job in self._deleted else None
+            purge = self._action("purged", job, index=evaluation.at, time=evaluation.time, before=last)
+            if run := RUN.search(job[1]):
+                name, detail = job[1][: run.start()], job[1][run.start() + 1 :]
+                yield replace(purge, action="purged a run of", key=(job[0], name), detail=detail)
+            elif last is not None:
+                # Nomad deletes a dead job together with its evaluations. A purge that comes after that still creates an
+                # evaluation. So if there is no other one, Nomad may have been first.
+                if self._may_be_collected(job, last) and self._evaluations_left[job] == 1:
+                    purge = replace(purge, detail=ALREADY_GONE, is_unclear=True)
+                yield purge
+            elif job not in self._known_jobs and job[1]:
+                registration = self._registrations_of_purged.get(job)
+                holders = "neither of these two snapshots has" if self._period.before else "this snapshot does not have"
+                yield replace(purge, detail=f"{holders} it", before=registration.after if registration else None)
+
+    def _deletions_without_evaluation(self) -> Iterator[Action]:
+        """Yield the other deletions of jobs: by Nomad after they ended, or by a purge whose evaluation is gone."""
+        for job, deletion in self._deleted.items():
+            if job in self._deregistrations or deletion.record is None:
+                continue
+            purge = self._action("purged", job, before=deletion.record)
+            purge = replace(purge, between=(self._period.since, deletion.latest))
+            if self._may_be_collected(job, deletion.record):
+                yield replace(purge, action="collected", detail="because it had ended")
+            else:
+                ending = "only ended" if can_end(deletion.record) else "was only stopped"
+                detail = f"perhaps it {ending}, and Nomad deleted it later"
+                yield replace(purge, detail=detail, is_unclear=True)
+
+    def _may_be_collected(self, job: Key, last: bytes) -> bool:
+        return is_dead(last) and job not in self._tagged
+
+    @cached_property
+    def _tagged(self) -> set[Key]:
+        return tagged_jobs(self._period.state_before("job_versions"))
+
+    @cached_property
+    def _deleted(self) -> Mapping[Key, Deletion]:
+        """The deletions of known jobs. Runs are left out."""
+        deletions = self._period.deletions("jobs")
+        return {each.key: each for each in deletions if each.record is not None and not RUN.search(str(each.key[1]))}
+
+    @cached_property
+    def _deregistrations(self) -> Mapping[Key, _Evaluation]:
+        """The evaluation that the last stop or purge of each job left."""
+        return {each.job: each for each in self._evaluations if each.trigger == "job-deregister"}
+
+    @cached_property
+    def _evaluations_left(self) -> Counter[Key]:
+        """The number of evaluations of each job at the end of the period, the old ones included."""
+        return Counter(job_of(pick(each, _OF_JOBS)) for each in self._period.after.records("evals").values())
+
+    @cached_property
+    def _known_jobs(self) -> set[Key]:
+        return {*self._period.state_before("jobs"), *self._period.state("jobs")}
+
+    @cached_property
+    def _registrations_of_purged(self) -> Mapping[Key, Action]:
+        """The registration of each job that survives only as a copy in an allocation."""
+        found = {}
+        for record in self._new_records("allocs"):
+            fields = split_map(record)
+            job = job_of({name.encode(): unpack(fields.get(name, NIL)) for name in ("Namespace", "JobID")})
+            if job in self._known_jobs or RUN.search(job[1]):
+                continue
+            copy = unpack(fields.get("Job", NIL))
+            if isinstance(copy, dict):
+                accessor = ""
+                if not copy.get(b"Version"):  # later versions may keep the token of an earlier one
+                    accessor = text_field(copy.get(b"NomadTokenID"))
+                index, time = number(copy, "JobModifyIndex"), moment(copy, "SubmitTime")
+                found[job] = self._action(
+                    "registered", job, f"version {copy.get(b'Version')}, and purged since",
+                    index=index, time=time, accessor=accessor, after=bytes(fields["Job"]),
+                )  # fmt: skip
+        return found
+
+    # -- scaling
+
+    def _scalings(self) -> Iterator[Action]:
+        """Yield the successful scalings. Events without a count are only messages, such as those of an autoscaler."""
+        for key, _, record in self._period.differing("scaling_events"):
+            for group, event in scaling_events(record or EMPTY_MAP):
+                index, count = number(event, "CreateIndex"), event.get(b"Count")
+                if index > self._period.since and count is not None and not event.get(b"Error"):
+                    detail = f"group {group} from {event.get(b'PreviousCount')} to {count}"
+                    if reason := text_field(event.get(b"Message")):
+                        detail += f" ({reason})"
+                    yield self._action("scaled", key, detail, index=index, time=moment(event, "Time"))
+
+    # -- evaluations and allocations
+
+    def _new_records(self, table: str) -> Iterator[Buffer]:
+        was = self._period.state_before(table)
+        return (record for key, record in self._period.state(table).items() if key not in was)
+
+    @cached_property
+    def _evaluations(self) -> Sequence[_Evaluation]:
+        """The new evaluations, in order."""
+        evaluations = []
+        for record in self._new_records("evals"):
+            fields = pick(record, _OF_JOBS)
+            trigger, at = text_field(fields.get(b"TriggeredBy")), number(fields, "CreateIndex")
+            evaluations.append(_Evaluation(job_of(fields), trigger, at, moment(fields, "CreateTime")))
+        return sorted(evaluations, key=lambda each: each.at)
+
+    @cached_property
+    def _times(self) -> dict[tuple[Key, str, int], int | None]:
+        """The time of each new evaluation by its job, trigger and index."""
+        return {(each.job, each.trigger, each.at): each.time for each in self._evaluations}
+
+    def _consequences(self, actions: Sequence[Action]) -> Counter[Action]:
+        """Count the new evaluations and allocations after each action on a job, up to the next one."""
+        known: dict[Key, dict[int, Action]] = defaultdict(dict)  # the actions on each job by index
+        for action in actions:
+            if action.index:
+                known[action.key].setdefault(action.index, action)
+        allocations = (pick(record, _OF_JOBS) for record in self._new_records("allocs"))
+        results = [(job_of(fields), number(fields, "CreateIndex")) for fields in allocations]
+        results += [(each.job, each.at) for each in self._evaluations]
+        followed: Counter[Action] = Counter()
+        for (namespace, run), created in results:
+            on_job = known[namespace, job_of_run(run)]
+            if earlier := [index for index in on_job if index <= created]:
+                followed[on_job[max(earlier)]] += 1
+        return followed
+
+
+def run_as_job(run: bytes, job: bytes | None) -> bytes:
+    """Return a run with those fields of its job that always differ, so that the two can be compared."""
+    record, parent = unpack(run), {} if job is None else unpack(job)
+    record |= {name: parent[name] for name in _RUN_FIELDS if name in parent}
+    return pack(record)
+
+
+def _planned(run: str) -> int:
+    """Return the time of a run such as `/periodic-1766536800`, in Unix nanoseconds; 0 for other texts."""
+    found = re.match(r"/periodic-(\d{1,10})", run)
+    return int(found[1]) * 10**9 if found else 0
+
+
+def _next_due(job: bytes, time: int) -> int:
+    """Return when a periodic job is due after a time, both in Unix nanoseconds. 0: it can't be calculated."""
+    schedule = decoded(split_map(job).get("Periodic", NIL), Periodic)
+    return next_run(schedule, time) if schedule else 0

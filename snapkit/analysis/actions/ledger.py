@@ -1,0 +1,209 @@
+"""Lists what was written to a cluster, from a series of snapshots and a Raft log.
+
+Snapshots show the difference between two moments. A log also has the writes in between, with their times and authors.
+`diff`, `history`, `triage` and the timeline are views of this list.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any
+
+from snapkit.analysis.actions.jobs import JobActions, run_as_job
+from snapkit.analysis.actions.objects import BY_NOMAD, ROUTINE, Action, node_actions, object_actions
+from snapkit.analysis.actions.periods import Period, periods
+from snapkit.analysis.records.changed_fields import content_of
+from snapkit.analysis.records.packed import Key
+from snapkit.report.text import counted
+from snapkit.snapshot import Snapshot
+from snapkit.snapshot.ids import RUN, job_of_run
+
+if TYPE_CHECKING:
+    from snapkit.analysis.log import Log, LogWrite
+
+#: Actions that snapshots know better. For example, the log says that a job was registered, and not that Nomad rolled it
+#: back.
+_BETTER_IN_SNAPSHOTS = (*BY_NOMAD, "forced a run of", "restored")
+SAME_TIME = 10**9  # nanoseconds between two records of one action
+
+
+def ledger(
+    snapshots: Sequence[Snapshot], log: Log | None = None, *, between: bool = False, routine: bool = False
+) -> list[Action]:
+    """Return what people wrote, in order, and what Nomad did that looks like it.
+
+    Args:
+        snapshots: Snapshots of a cluster, in any order.
+        log: The Raft log of one of its servers.
+        between: Only what was written after the first snapshot, if there are several.
+        routine: Include the actions in `ROUTINE`.
+    """
+    ordered = sorted(snapshots, key=lambda snapshot: snapshot.meta.index or 0)
+    since = (ordered[0].meta.index or 0) if between and len(ordered) > 1 else 0
+    actions = [action for period in periods(ordered) if period.until > since for action in actions_in(period)]
+    if log is not None:
+        actions = _with_log(actions, log, ordered)
+    actions = [each for each in actions if each.latest_index > since and (routine or each.action not in ROUTINE)]
+    actions.sort(key=lambda action: action.latest_index)
+    return _merge_scalings(list(_mark_put_back(actions)))
+
+
+def actions_in(period: Period) -> Iterator[Action]:
+    """Yield what people did in a period, and what Nomad did that looks like it, in no order."""
+    for action in (*object_actions(period), *JobActions(period).find(), *node_actions(period)):
+        since, until = action.limits
+        if period.restored and since < until and action.before is not None and action.after is None:
+            action = replace(action, detail="perhaps lost when somebody restored the cluster", is_unclear=True)
+        yield action
+    if period.restored:
+        count = counted(len(period.restored), "object")
+        detail = f"{count} went back to an earlier version, of index {max(period.restored)} or before"
+        yield Action("restored", "cluster_metadata", (), period.indexes, detail)
+
+
+# -- what a Raft log adds
+
+
+def _with_log(actions: Sequence[Action], log: Log, snapshots: Sequence[Snapshot]) -> list[Action]:
+    """Return the actions of the log, and those that only snapshots have.
+
+    If both have an action, it comes from the log, with details from the snapshots. Those that are better in snapshots
+    come from there.
+    """
+    in_snapshots = {(action.table, action.key, action.index): action for action in actions}
+    combined = []
+    written: dict[tuple[str, Key, bool], list[int]] = defaultdict(list)  # indexes by object and whether it was deleted
+    for action in _actions_of_log(log, snapshots):
+        written[action.table, action.key, action.after is None].append(action.index or 0)
+        same = in_snapshots.get((action.table, action.key, action.index))
+        if same is None:
+            combined.append(action)
+        elif not _is_better_in_snapshots(same):
+            combined.append(_with_details(action, same))
+    for action in actions:
+        in_log = written[action.table, action.key, action.after is None]
+        if _is_better_in_snapshots(action) or not _is_in_log(action, log, in_log):
+            combined.append(action)
+    return combined
+
+
+def _is_better_in_snapshots(action: Action) -> bool:
+    """Whether an action comes from the snapshots, although the log covers it.
+
+    A node registers itself, so the log does not count new nodes and changed metadata as writes of people.
+    """
+    return action.action in _BETTER_IN_SNAPSHOTS or (action.table == "nodes" and action.action in ("added", "changed"))
+
+
+def _is_in_log(action: Action, log: Log, written: Sequence[int]) -> bool:
+    """Whether the log has an action that snapshots show.
+
+    Example: snapshots show that a policy was deleted after index 50, and by 80. A log from 51 to 80 has this deletion.
+    A log from 60 has it only if one of its entries deleted the policy. `written`: the indexes of such entries, or for
+    other actions, of those that wrote the object.
+    """
+    since, until = action.limits
+    first = min(since + 1, until)
+    has_gap = any(first <= end and start <= until for start, end in log.gaps)
+    is_covered = log.first <= first and until <= log.last and not has_gap
+    return is_covered or any(since < index <= until for index in written)
+
+
+def _with_details(action: Action, same: Action) -> Action:
+    """Return an action of the log with what the same action in snapshots has."""
+    return replace(
+        action,
+        detail=action.detail if same.is_unclear else same.detail or action.detail,  # the log is certain
+        before=action.before or same.before,
+        after=action.after or same.after,
+        consequences=same.consequences,
+    )
+
+
+def _actions_of_log(log: Log, snapshots: Sequence[Snapshot]) -> Iterator[Action]:
+    """Yield what people did according to the log."""
+    indexes = [0, *(snapshot.meta.index or 0 for snapshot in snapshots), 2**63]
+
+    def period(index: int) -> tuple[int, int]:
+        """Return the indexes of the snapshots before and after an entry."""
+        after = bisect_left(indexes, index, lo=1)
+        return indexes[after - 1], indexes[after]
+
+    jobs: dict[Key, bytes] = {}  # the last version of each job
+    for row in log.rows(people=True):
+        if row.write.table and not row.was_refused:
+            yield _from_log(row, period(row.entry.index), jobs)
+        if row.write.table == "jobs" and row.write.record is not None:
+            jobs[row.write.key] = row.write.record
+    for entry, age in log.forced_collections():
+        detail = f"an evaluation was deleted after {age:,} seconds, and by default Nomad keeps them for an hour"
+        yield Action("forced", "evals", (), period(entry.index), detail, entry.index, entry.time)
+
+
+def _from_log(row: LogWrite, period: tuple[int, int], jobs: Mapping[Key, bytes]) -> Action:
+    """Return a write of the log as an action. `jobs` has the last version of each job.
+
+    The first version of a run, such as `batch/dispatch-1`, means that somebody dispatched the job `batch`. Then the
+    action is on this job, and shows how the run differs from it.
+    """
+    write, entry = row.write, row.entry
+    done = write.action.removesuffix(" the ACLs with")  # `bootstrapped the ACLs with`
+    key, before, after = write.key, row.before, write.record
+    if write.table == "jobs" and before is None and after is not None and RUN.search(str(key[1])):
+        done, key = "dispatched", (key[0], job_of_run(str(key[1])))
+        before = jobs.get(key)
+        after = run_as_job(after, before)
+    accessor = row.author.id if row.author.kind == "token" else ""
+    return Action(
+        done, write.table, key, period, write.detail, entry.index, entry.time, accessor, before=before, after=after
+    )
+
+
+# -- several actions on one object
+
+
+def _mark_put_back(actions: Iterable[Action]) -> Iterator[Action]:
+    """Yield actions in order, with a mark on those that put a job or rights back to what they were.
+
+    Example: a policy was `read`, then `write`, and now it is `read` again.
+    """
+    contents: dict[tuple[str, Key], list[Any]] = defaultdict(list)  # what each object was so far; None if unknown
+    for action in actions:
+        if action.after is not None and (action.changes_rights or action.action == "registered"):
+            former = contents[action.table, action.key]
+            if not former:
+                former.append(content_of(action.before))  # what it was before its first action
+            content = None if action.was_overwritten else content_of(action.after)
+            is_old = content is not None and content in former and content != former[-1]
+            action = replace(action, put_back=is_old and action.action in ("changed", "registered"))
+            former.append(content)
+        yield action
+
+
+def _merge_scalings(actions: Sequence[Action]) -> list[Action]:
+    """Return actions in order. Each scaling takes the place of the version of the job that it created.
+
+    Nomad writes the version first, and then the scaling event.
+    """
+    merged: list[Action | None] = list(actions)
+    newest: dict[Key, int] = {}  # the place of the newest registration of each job
+    for place, action in enumerate(actions):
+        if action.action == "registered":
+            newest[action.key] = place
+        elif action.action == "scaled" and action.key in newest:
+            place_of_version = newest.pop(action.key)
+            version = actions[place_of_version]
+            if abs((action.time or 0) - (version.time or 0)) <= SAME_TIME:
+                merged[place_of_version] = None
+                merged[place] = replace(
+                    action,
+                    accessor=action.accessor or version.accessor,
+                    before=version.before,
+                    after=version.after,
+                    put_back=version.put_back,
+                    consequences=action.consequences + version.consequences,
+                )
+    return [action for action in merged if action is not None]

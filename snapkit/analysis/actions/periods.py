@@ -1,0 +1,165 @@
+"""Compares a cluster before and after a period: the time between two snapshots.
+
+A `Period` says which records differ, which ones were deleted, and whether somebody restored the cluster in between.
+Records stay packed, because decoding whole tables takes long.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cache, cached_property
+from typing import NamedTuple, TypeAlias
+
+from snapkit.analysis.records.packed import Key, Records, differing, index_of, went_back
+from snapkit.schema.types import BY_TABLE, index_row
+from snapkit.snapshot import Snapshot
+from snapkit.snapshot.keyring import VariableReader
+
+#: A function that returns the records of a table, given its name. It reads a table only when it is asked for it.
+State: TypeAlias = Callable[[str], Records]
+#: The tables that are compared to detect a restore. They are small, and one of them usually changes soon.
+_RESTORE_TABLES = (
+    "nodes", "jobs", "acl_policies", "acl_tokens", "variables", "root_keys", "acl_roles", "node_pools", "namespaces",
+)  # fmt: skip
+#: The rows of the Index table that every deletion of a job updates (state_store.go, DeleteJobTxn).
+_ROWS_OF_JOBS = ("jobs", "job_summaries", "scaling_events")
+
+
+def periods(snapshots: Sequence[Snapshot]) -> Iterator[Period]:
+    """Yield the period before each snapshot. The earliest snapshot comes first."""
+    variables, job_versions = VariableReader(snapshots), _job_versions(snapshots)
+    before: Snapshot | None = None
+    state_before: State = lambda _: {}  # noqa: E731
+    for after in snapshots:
+        state = _state_of(after, state_before)
+        yield Period(before, after, state_before, state, job_versions, variables)
+        before, state_before = after, state
+
+
+def _state_of(snapshot: Snapshot, state_before: State) -> State:
+    """Return the state at the time of a snapshot. It takes what a salvaged snapshot lost from the state before."""
+    if snapshot.salvage is None:
+        return cache(snapshot.records)
+    return cache(lambda table: {**state_before(table), **snapshot.records(table)})
+
+
+def _job_versions(snapshots: Sequence[Snapshot]) -> Mapping[Key, Mapping[int, bytes]]:
+    """Return the packed versions of each job in all snapshots, by its key and then by the index of the registration."""
+    versions: dict[Key, dict[int, bytes]] = defaultdict(dict)
+    for snapshot in snapshots:
+        for (namespace, job, _), record in snapshot.records("job_versions").items():
+            versions[namespace, job].setdefault(index_of(record, "JobModifyIndex"), bytes(record))
+    return versions
+
+
+class Deletion(NamedTuple):
+    """A record that was deleted. `Period.deletions()` has an example."""
+
+    key: Key  # empty if no snapshot holds the record
+    record: bytes | None
+    latest: int  # the Raft index at or before which it was deleted
+    candidates: int = 0  # how many records may have been deleted at `latest`: one of them was. 0: this one was before
+
+    @property
+    def likely_index(self) -> int | None:
+        """The index of the deletion, if this is the only candidate; None if it is unknown."""
+        return self.latest if self.candidates == 1 else None
+
+
+@dataclass(frozen=True)
+class Period:
+    """The time between two consecutive snapshots, or before the first one."""
+
+    before: Snapshot | None  # the snapshot at its beginning; None before the first one
+    after: Snapshot  # the snapshot at its end
+    state_before: State  # the records at its beginning; none before the first snapshot
+    state: State  # the records at its end
+    job_versions: Mapping[Key, Mapping[int, bytes]]  # see `_job_versions()`
+    variables: VariableReader
+
+    @cached_property
+    def since(self) -> int:
+        """The Raft index of the snapshot at its beginning."""
+        return 0 if self.before is None else self.before.meta.index or 0
+
+    @cached_property
+    def until(self) -> int:
+        """The Raft index of the snapshot at its end. If unknown, it is higher than all others."""
+        return self.after.meta.index or 2**63
+
+    @property
+    def indexes(self) -> tuple[int, int]:
+        """The Raft indexes of the two snapshots: `since` and `until`."""
+        return self.since, self.until
+
+    @cached_property
+    def last_writes(self) -> Mapping[str, int]:
+        """The index of the last write to each table, by its name in the Index table."""
+        return {key[0]: index_of(record, "Value") for key, record in self.after.records("indexes").items()}
+
+    def differing(self, table: str) -> Iterator[tuple[Key, bytes | None, bytes | None]]:
+        """Yield the key of each record that differs, with the record before and after. None: it did not exist."""
+        return differing(self.state_before(table), self.state(table))
+
+    @cached_property
+    def restored(self) -> list[int]:
+        """The indexes of the older versions that a restore brought back. Empty if there was no restore."""
+        if self.before is None or self.before.salvage is not None:
+            return []  # missing records may have been lost with the damage
+        indexes = [
+            (index_of(old), index_of(new))
+            for table in _RESTORE_TABLES
+            for _, old, new in self.differing(table)
+            if new is not None
+        ]
+        return [now for was, now in indexes if went_back(was, now, self.since)]
+
+    # -- deletions
+
+    def deletions(self, table: str) -> list[Deletion]:
+        """Return what was deleted from a table.
+
+        Nomad's Index table has the index of the last write to each table. Example: it says 50 for `nodes`, but no node
+        has the ModifyIndex 50. So the last write deleted a node. The nodes that are missing now are the candidates:
+
+            missing      deleted at 50
+            n1           n1
+            n1 and n2    one of them, and the other one before
+            none         a node that no snapshot holds
+        """
+        last_write, was_deletion = self._last_write(table)
+        missing = list(self._missing_records(table, last_write))
+        if not was_deletion:
+            return missing
+        candidates = sum(each.latest == last_write for each in missing)
+        if candidates == 0:
+            return [*missing, Deletion((), None, last_write, candidates=1)]
+        return [each._replace(candidates=candidates) if each.latest == last_write else each for each in missing]
+
+    def _last_write(self, table: str) -> tuple[int, bool]:
+        """Return the index of the last write to a table, and whether it was a deletion, because no record has it.
+
+        Each deletion of a job updates several rows of the Index table. So no job was deleted after the lowest of them.
+        """
+        names = _ROWS_OF_JOBS if table == "jobs" else (table,)
+        rows = {name: self.last_writes.get(index_row(name), 0) for name in names}
+        last_write = min((index for index in rows.values() if index > self.since), default=None)
+        if last_write is None or self.after.salvage is not None:  # records that are lost would look deleted
+            return self.until, False
+        # An event of a node, for example, changes the row of `nodes`, but not the node's ModifyIndex.
+        stamped = [name for name, index in rows.items() if index == last_write and BY_TABLE[name].stamped]
+        newest = (max(map(index_of, self.state(name).values()), default=0) for name in stamped)
+        return last_write, any(index < last_write for index in newest)
+
+    def _missing_records(self, table: str, last_write: int) -> Iterator[Deletion]:
+        """Yield the records that the end of the period lacks, or that were created again."""
+        if not BY_TABLE[table].key:
+            return  # the only record of such a table is never deleted
+        for key, old, new in self.differing(table):
+            created = index_of(new, "CreateIndex")
+            if old is not None and (new is None or created != index_of(old, "CreateIndex")):
+                # A record that was created again must have been deleted before that. A restore can bring back an old
+                # index, which does not limit the time of the deletion.
+                yield Deletion(key, old, min(last_write, created - 1) if created > self.since else last_write)

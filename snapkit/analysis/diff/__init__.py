@@ -1,0 +1,1 @@
+"""Compares snapshots object by object, and lists the history of an object."""

@@ -1,0 +1,170 @@
+"""Says what changed in an object between two snapshots, and whether that is only routine."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Any, Literal, TypeAlias
+
+from snapkit.analysis.actions.objects import USER_CREATED_TABLES, USER_TABLES
+from snapkit.analysis.records.changed_fields import changes_of
+from snapkit.analysis.records.field_diff import FieldChange, differences
+from snapkit.analysis.records.packed import index_of
+from snapkit.errors import RecordError
+from snapkit.schema.codec import NIL, is_list, is_map, pick, split_map, text_field, unpack
+from snapkit.schema.types import RecordType
+from snapkit.snapshot.ids import RUN, job_of_run
+
+ObjectChange: TypeAlias = Literal["added", "removed", "changed"]
+#: Tables about other tables. Every write to the cluster changes them.
+BOOKKEEPING = {"indexes", "time_table"}
+#: Fields of any record that say when, or at which index, it was last written. Every routine update changes them.
+_AGE = re.compile(
+    r"(?:^|\.)(?:ModifyIndex|ModifyTime|AllocModifyIndex|JobModifyIndex|LastAllocUpdateIndex|LastMissedHeartbeatIndex"
+    r"|SnapshotIndex|StatusUpdatedAt|UpdateTime)$"
+)
+#: Fields that a client updates with every fingerprint of its host.
+_FINGERPRINT = re.compile(r'^Attributes\["unique\.storage\.bytes(?:free|total)"\]$')
+#: What a server sets when somebody writes an object, also with the same content: the table, a space, and the field.
+_WRITTEN_AGAIN = re.compile(
+    r"(?:jobs|job_versions) (?:Version|Stable|SubmitTime|NomadTokenID)|\w+ Create(?:Index|Time)"
+)
+
+
+@dataclass(frozen=True)
+class ChangedObject:
+    """An object that differs between two snapshots.
+
+    Three properties say how much that matters. `compare()` leaves out what `is_equal`. It hides what `is_noise`, unless
+    somebody asks for noise. What `concerns_people` is listed first.
+    """
+
+    kind: RecordType
+    key: tuple[Any, ...]
+    change: ObjectChange
+    before: bytes | None  # the earlier record, packed; None if it was added
+    after: bytes | None  # the later record, packed; None if it was removed
+    by_no_person: bool = False  # what `routine_of()` finds: Nomad deleted an ended job, or encrypted a variable again
+
+    @cached_property
+    def fields(self) -> tuple[FieldChange, ...]:
+        """The fields that changed. Empty if the object was added or removed."""
+        if self.before is None or self.after is None or self.kind.table in BOOKKEEPING:
+            return ()
+        try:
+            return tuple(differences(self.before, self.after, self.kind.type))
+        except RecordError as error:
+            raise error.at(f"table {self.kind.table}, {key_text(self.key)}") from error
+
+    @cached_property
+    def noise(self) -> tuple[str, ...]:
+        """For each of `fields`, why the change is routine, such as `heartbeat`, or "" if it is not.
+
+        Example: a new version of a job changes `Version`. That is `rewritten` if nothing but such fields changed.
+        """
+        reasons = tuple(map(self._noise_of, self.fields))
+        others = [change.path for change, reason in zip(self.fields, reasons, strict=True) if not reason]
+        if all(_WRITTEN_AGAIN.fullmatch(f"{self.kind.table} {path}") for path in others):
+            return tuple(reason or "rewritten" for reason in reasons)
+        return reasons
+
+    def _noise_of(self, change: FieldChange) -> str:
+        table, path = self.kind.table, change.path
+        if self.by_no_person and table == "variables" and path in ("Data", "KeyID"):
+            return "re-encrypted"
+        if _AGE.search(path):
+            return "age"
+        if table == "nodes" and _FINGERPRINT.match(path):
+            return "heartbeat"
+        if table == "acl_policies" and path.startswith("RulesJSON"):
+            return "copy"  # of Rules. Servers add it when somebody reads the policy
+        is_copy_of_job = table == "allocs" and path.startswith("Job.") and path != "Job.Version"
+        if is_copy_of_job and any(other.path == "Job.Version" for other in self.fields):
+            return "copy"  # of a new version, which is itself listed
+        was_empty = not unpack(change.before or NIL)
+        if path == "Hash" and was_empty:
+            return "computed"  # from the other fields, when a server restored its state
+        if change.change == "changed" and was_empty and not unpack(change.after or NIL):
+            return "empty"  # for example nil became "" or 0, because another release of Nomad wrote the record
+        return ""
+
+    @property
+    def is_equal(self) -> bool:
+        """Whether only the order of its maps differs."""
+        is_compared = self.change == "changed" and self.kind.table not in BOOKKEEPING
+        return is_compared and not (self._is_surely_no_noise or self.fields)
+
+    @cached_property
+    def is_noise(self) -> bool:
+        """Whether only routine updates, such as heartbeats, changed the object. An added or removed one is no noise."""
+        if self.kind.table in BOOKKEEPING:
+            return True
+        return self.change == "changed" and not self._is_surely_no_noise and all(self.noise)
+
+    @cached_property
+    def _is_surely_no_noise(self) -> bool:
+        """Whether a quick look finds a text or number that no routine update changes. If not, `noise` decides.
+
+        It skips whatever may have a reason in `_noise_of()`. Finding the `fields` takes `compare()` much longer.
+        """
+        if self.before is None or self.after is None or self.by_no_person or not self.kind.struct:
+            return False
+        fields_before = split_map(self.before)
+        for name, packed in split_map(self.after).items():
+            was, now = bytes(fields_before.get(name, NIL)), bytes(packed)
+            may_be_noise = name == "Hash" or _AGE.search(name) or _WRITTEN_AGAIN.fullmatch(f"{self.kind.table} {name}")
+            if was == now or may_be_noise or any(is_map(value[0]) or is_list(value[0]) for value in (was, now)):
+                continue
+            if unpack(was) != unpack(now) and (unpack(was) or unpack(now)):
+                return True
+        return False
+
+    @property
+    def concerns_people(self) -> bool:
+        """Whether people manage the object, and it has other content, is gone, or went down."""
+        table = self.kind.table
+        is_run = table == "jobs" and RUN.search(str(self.key[1]))  # such as `backup/periodic-1798065869`
+        if self.by_no_person or self.is_noise or is_run:
+            return False
+        if self.before is None or self.after is None:
+            return table in (*USER_TABLES, *USER_CREATED_TABLES, "jobs", "nodes")
+        if table == "variables":
+            return True  # changes_of() can't read their encrypted data
+        if table not in (*USER_TABLES, "jobs", "nodes"):
+            return False
+        return _went_down(table, self.before, self.after) or bool(changes_of(table, self.before, self.after))
+
+    @property
+    def last(self) -> bytes:
+        """The last known record."""
+        return self.after or self.before or NIL
+
+    @property
+    def index(self) -> int:
+        """The Raft index of the last known write; 0 if unknown."""
+        return index_of(self.last)
+
+    @property
+    def job(self) -> tuple[str, str]:
+        """The namespace and ID of the job that the object belongs to. A run belongs to the job that started it."""
+        field = "ID" if self.kind.table == "jobs" else self.kind.belongs_to.get("jobs")
+        if field is None:
+            return "", ""
+        record = pick(self.last, {"Namespace": None, field: None})
+        return text_field(record.get(b"Namespace")), job_of_run(text_field(record.get(field.encode())))
+
+
+def _went_down(table: str, before: bytes, after: bytes) -> bool:
+    """Whether a node went down, or a job ended that should always run."""
+    was, now = (pick(record, {"Status": None, "Type": None}) for record in (before, after))
+    if was.get(b"Status") == now.get(b"Status"):
+        return False
+    if table == "jobs":
+        return now.get(b"Status") == b"dead" and now.get(b"Type") in (b"service", b"system")
+    return table == "nodes" and now.get(b"Status") == b"down"
+
+
+def key_text(key: tuple[Any, ...]) -> str:
+    """Return a key as text, with slashes between its parts."""
+    return "/".join(map(str, key))

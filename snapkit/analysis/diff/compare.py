@@ -1,0 +1,258 @@
+"""Compares two snapshots, object by object and field by field.
+
+Records with equal bytes are skipped without decoding, so a comparison of similar snapshots is fast.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import ExitStack
+from functools import cache
+from typing import Any
+from urllib.parse import unquote_plus
+
+from snapkit.analysis.actions.objects import routine_of
+from snapkit.analysis.diff.changed_object import BOOKKEEPING, ChangedObject, ObjectChange, key_text
+from snapkit.analysis.diff.result import Changes, Sources
+from snapkit.analysis.records.field_diff import FieldChange
+from snapkit.analysis.records.packed import differing, index_of, is_dead, tagged_jobs, went_back
+from snapkit.archive import Progress, Source
+from snapkit.errors import NotInSnapshotError
+from snapkit.progress import with_progress
+from snapkit.report.findings import Finding
+from snapkit.report.text import counted, listed
+from snapkit.schema.codec import NIL, unpack
+from snapkit.schema.types import TYPES, table_type
+from snapkit.snapshot import Meta, Snapshot, enter_snapshot
+from snapkit.snapshot.keyring import VariableReader
+from snapkit.snapshot.secrets import masker
+
+_MAX_RESTORED = 5  # restored objects that their finding names; it counts the rest
+_ALTERED = "One snapshot was altered. Compare with other copies."
+_MAX_ALTERED = 10  # altered objects that get a finding each; one more finding counts the rest
+
+
+@with_progress("Comparing")
+def compare(
+    a: Source | Snapshot,
+    b: Source | Snapshot,
+    *,
+    tables: Iterable[str] | None = None,
+    noise: bool = False,
+    reveal: bool = False,
+    key: bytes | str | None = None,
+    progress: Progress | None = None,
+) -> Changes:
+    """Compare two snapshots.
+
+    Args:
+        a: The earlier snapshot: anything that `open()` takes, or an open Snapshot (which stays open).
+        b: The later snapshot.
+        tables: Compare only these tables.
+        noise: Include routine updates, such as new indexes and times, heartbeats, the Index table, copies of jobs in
+            allocations, and objects that were written again with the same content.
+        reveal: Show secrets.
+        key: The key of the fingerprints that replace secrets. The default is that of a snapshot that is already open.
+        progress: Called with the bytes read so far and the total, first for opening the files, then for comparing.
+
+    Raises:
+        NotInSnapshotError: There is no such table.
+        SnapshotError: A snapshot can't be opened, or a record can't be read.
+    """
+    with ExitStack() as stack:
+        old, new = (enter_snapshot(stack, side, progress=progress) for side in (a, b))
+        mask = next((side.mask for side in (a, b) if isinstance(side, Snapshot)), masker())
+        if reveal:
+            mask = None
+        elif key is not None:
+            mask = masker(key)
+        objects = tuple(_compare_tables(_tables(old, new, tables), old, new, progress))
+        findings = tuple(_find_problems(old, new, objects))
+        return Changes(old.meta, new.meta, objects, findings, tuple(_sources(old, new, objects)), noise, mask)
+
+
+def _tables(a: Snapshot, b: Snapshot, names: Iterable[str] | None) -> list[str]:
+    """Return the requested tables, or all tables of both snapshots, those that snapkit knows first."""
+    available = {str(name) for side in (a, b) for name in side.table_sizes}
+    known = [kind.table for kind in TYPES if kind.table in available]
+    if names is None:
+        return known + sorted(available - set(known))
+    names = list(dict.fromkeys(names))
+    for name in names:
+        a.columns(name)  # raises an error if there is no such table
+    return names
+
+
+def _compare_tables(
+    names: Sequence[str], a: Snapshot, b: Snapshot, progress: Progress | None
+) -> Iterator[ChangedObject]:
+    sizes = [sum(side.table_sizes.get(name, 0) for side in (a, b)) for name in names]
+    for place, name in enumerate(names, 1):
+        yield from _compare_table(name, a, b)
+        if progress is not None:
+            progress(sum(sizes[:place]), sum(sizes))
+
+
+def _compare_table(name: str, a: Snapshot, b: Snapshot) -> Iterator[ChangedObject]:
+    kind = table_type(name)
+    assert kind is not None  # because `_tables()` has only tables that exist
+    variables = VariableReader((a, b))
+    tagged = cache(lambda: tagged_jobs(a.records("job_versions")))
+    for key, before, after in differing(a.records(name), b.records(name)):
+        change: ObjectChange = "changed"
+        if before is None:
+            change = "added"
+        elif after is None:
+            change = "removed"
+        # Nomad deletes a job that has ended, for example. Such an object differs, but `Changes.managed` leaves it out.
+        if name == "jobs":
+            by_no_person = before is not None and after is None and is_dead(before) and key not in tagged()
+        else:
+            by_no_person = routine_of(name, before, after, variables, taken=b.meta.taken) != ""
+        item = ChangedObject(kind, key, change, before, after, by_no_person)
+        if not item.is_equal:
+            yield item
+
+
+def _sources(a: Snapshot, b: Snapshot, objects: Iterable[ChangedObject]) -> Iterator[Sources]:
+    """Yield the submitted sources of jobs with a new version, if both snapshots have them."""
+    for item in (each for each in objects if (each.kind.table, each.change) == ("jobs", "changed")):
+        versions = index_of(item.before, "Version"), index_of(item.after, "Version")
+        if versions[0] != versions[1]:
+            before, after = _source(a, (*item.key, versions[0])), _source(b, (*item.key, versions[1]))
+            if before is not None and after is not None and before != after:
+                yield Sources(item.key, versions, before, after)
+
+
+def _source(snapshot: Snapshot, key: tuple[Any, ...]) -> str | None:
+    try:
+        submission = snapshot.get("job_submissions", *key, reveal=True)
+    except NotInSnapshotError:
+        return None  # Nomad before 1.6.6 stores no submissions, and later releases none that are too large
+    if not isinstance(submission, dict) or not isinstance(submission.get("Source"), str):
+        return None
+    flags = submission.get("VariableFlags")
+    variables = sorted(flags.items()) if isinstance(flags, dict) else ()
+    given = [f"-var {name}={unquote_plus(str(value))}" for name, value in variables]  # the state has them escaped
+    lines = [submission["Source"], *given, submission.get("Variables")]
+    return "".join(f"{str(line).rstrip()}\n" for line in lines if line)
+
+
+# -- findings about the pair
+
+
+def _find_problems(a: Snapshot, b: Snapshot, objects: Sequence[ChangedObject]) -> Iterator[Finding]:
+    """Yield findings about the pair of snapshots, such as another cluster or a restore between them."""
+    old, new = a.meta, b.meta
+    for side, name in ((a, "first"), (b, "second")):
+        if side.salvage is not None:
+            message = f"The {name} snapshot was salvaged, so missing objects may have been lost with the damage."
+            yield Finding("compare.salvaged", "warning", "", message, "Compare with an undamaged copy.")
+    if old.cluster_id and new.cluster_id and old.cluster_id != new.cluster_id:
+        message = f"The snapshots are of different clusters ({old.cluster_id} and {new.cluster_id})."
+        yield Finding("compare.other-cluster", "warning", "", message, "Compare two snapshots of one cluster.")
+        return
+    if old.taken is not None and new.taken is not None and new.taken < old.taken:
+        times = " and ".join(f"{meta.taken:%Y-%m-%d %H:%M:%S}" for meta in (new, old))
+        message = f"The second snapshot was taken before the first ({times} UTC)."
+        advice = "Additions shown here were removals. Give the earlier snapshot first."
+        yield Finding("compare.order", "note", "", message, advice)
+        return
+    # A salvaged first snapshot may lack records that the second has. They would look restored, so ignore its index.
+    since = 0 if a.salvage is not None else old.index or 0
+    # The ModifyIndex of an object says what happened to it. Example: the first snapshot has the index 200. There, an
+    # object has 150. In the second snapshot, it has
+    #     100: it was restored
+    #     150: nobody wrote it. If it differs, the snapshot was altered
+    #     250: somebody wrote it in between. Perhaps it was recreated, or rewritten with the same content
+    yield from _find_restore(old, new, since, objects)
+    changed = [item for item in objects if item.change == "changed"]
+    yield from _find_rewritten(changed, since)
+    yield from _find_recreated(changed, since)
+    altered = list(_find_altered(changed))
+    yield from altered[:_MAX_ALTERED]
+    if len(altered) > _MAX_ALTERED:
+        message = f"{len(altered) - _MAX_ALTERED:,} more objects differ although nobody wrote them."
+        yield Finding("compare.altered", "warning", "", message, _ALTERED)
+
+
+def _find_restore(old: Meta, new: Meta, since: int, objects: Sequence[ChangedObject]) -> Iterator[Finding]:
+    """Report a restore between the two snapshots, if the later one has an older state. `since`: the earlier index."""
+    advice = "Somebody restored an earlier state in between."
+    index = new.index if new.id else None  # a bare state.bin may be of any index after its last write
+    for name, before, after in (("index", old.index, index), ("term", old.term, new.term)):
+        if before is not None and after is not None and after < before:
+            message = f"Raft's {name} went back from {before} to {after}."
+            yield Finding("compare.went-back", "warning", "", message, advice)
+    restored = []  # the name of each object, and its index in both snapshots
+    for item in objects:
+        if item.after is None or item.kind.table in BOOKKEEPING:
+            continue
+        was, now = index_of(item.before), index_of(item.after)
+        if went_back(was, now, since):
+            restored.append((f"{item.kind.table} {key_text(item.key)}", was, now))
+    if restored:
+        version = f", of index {max(now for _, _, now in restored)} or before"
+        # With 100 and then 150, an object was restored, too: the first snapshot, of index 200, would have that version.
+        if any(was < now for _, was, now in restored):
+            version = f": from before the first snapshot (index {since}), which does not have it"
+        message = f"{counted(len(restored), 'object')} went back to an earlier version{version}."
+        names = [f"{name} ({was or 'none'} to {now})" for name, was, now in restored]
+        yield Finding("compare.restored", "warning", listed(names, _MAX_RESTORED), message, advice)
+
+
+def _find_rewritten(changed: Iterable[ChangedObject], since: int) -> Iterator[Finding]:
+    """Report objects that somebody wrote with the same content. `since`: the index of the earlier snapshot."""
+    for item in changed:
+        was, now = index_of(item.before), index_of(item.after)
+        was_written = now > max(was, since)
+        if not was_written or not item.is_noise or _is_recreated(item, since):
+            continue
+        # Servers also write jobs, for example their status. That keeps the SubmitTime.
+        is_registered = item.kind.table == "jobs" and any(change.path == "SubmitTime" for change in item.fields)
+        if item.kind.only_people_write or is_registered:
+            indexes = f"ModifyIndex {was} became {now}"
+            message = f"It has the same content again, and may have been different in between ({indexes})."
+            advice = "`snapkit history` shows it, with snapshots from in between."
+            yield Finding("compare.rewritten", "note", _place(item), message, advice)
+
+
+def _find_recreated(changed: Iterable[ChangedObject], since: int) -> Iterator[Finding]:
+    """Report objects that were replaced by new ones with the same name."""
+    for item in changed:
+        if _is_recreated(item, since):
+            was, now = (index_of(record, "CreateIndex") for record in (item.before, item.after))
+            message = f"The object was deleted and created again in between (CreateIndex {was} became {now})."
+            yield Finding("compare.recreated", "note", _place(item), message, "`snapkit timeline` shows when.")
+
+
+def _is_recreated(item: ChangedObject, since: int) -> bool:
+    was, now = (index_of(record, "CreateIndex") for record in (item.before, item.after))
+    return item.kind.reuses_names and now > max(was, since)
+
+
+def _find_altered(changed: Iterable[ChangedObject]) -> Iterator[Finding]:
+    """Report objects that differ although nobody wrote them. Servers change the index with every write."""
+    for item in changed:
+        index = index_of(item.after)
+        if item.kind.tracks_writes and index == index_of(item.before) > 0:
+            fields = zip(item.fields, item.noise, strict=True)
+            paths = [field.path for field, noise in fields if not noise and _is_alteration(field)]
+            if paths:
+                shown = f"{', '.join(paths[:3])}{' and more' if len(paths) > 3 else ''}"
+                message = f"It differs ({shown}) although nobody wrote it (ModifyIndex {index} in both)."
+                yield Finding("compare.altered", "warning", _place(item), message, _ALTERED)
+
+
+def _place(item: ChangedObject) -> str:
+    return f"table {item.kind.table}, {key_text(item.key)}"
+
+
+def _is_alteration(change: FieldChange) -> bool:
+    """Whether a non-empty value was replaced, or an entry of a map or list was added or removed.
+
+    A newer release of Nomad fills in empty fields when it starts or restores.
+    """
+    if change.change in ("added", "removed"):
+        return change.path.endswith("]")
+    return bool(unpack(change.before or NIL) and unpack(change.after or NIL))

@@ -1,0 +1,246 @@
+"""Lists actions with every field that they changed: those on one object, which are its history, or all in a period."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack
+from dataclasses import replace
+from itertools import groupby
+from typing import TYPE_CHECKING, Any
+
+import pandas as pd
+
+from snapkit.analysis.actions import ActionTimes, describe_actions, find_actions, frame_of, mask_of, names_of_tokens
+from snapkit.analysis.actions.objects import Action
+from snapkit.analysis.diff.changed_object import ChangedObject
+from snapkit.analysis.diff.result import Changes, field_html, field_lines, object_json, text_diff
+from snapkit.analysis.records.changed_fields import changes_of, programs_of
+from snapkit.archive import Source
+from snapkit.archive.locations import shown
+from snapkit.errors import NotInSnapshotError, SnapshotError, suggest
+from snapkit.report.html import escaped, plain, table
+from snapkit.schema.codec import Mask
+from snapkit.schema.types import BY_TABLE, table_name
+from snapkit.snapshot import Snapshot, enter_snapshot
+from snapkit.snapshot.ids import job_of_run, resolve_prefix
+from snapkit.snapshot.keyring import VariableReader
+
+if TYPE_CHECKING:
+    from snapkit.analysis.log import Log
+
+
+def history(name: str, *snapshots: Source | Snapshot, log: Log | None = None, reveal: bool = False) -> ActionTable:
+    """Return every version of an object, with its time, its author and all changed fields.
+
+    The runs of a dispatched or periodic job are in the history of that job.
+
+    Args:
+        name: The table and the key of the object, such as `jobs/shop/web`. Short IDs work.
+        snapshots: Snapshots of a cluster, in any order. None are needed if there is a log.
+        log: The Raft log of one of its servers, from `snapkit.open_log()`. It adds exact times and authors.
+        reveal: Show secrets.
+
+    Raises:
+        NotInSnapshotError: Nobody wrote such an object.
+        SnapshotError: A snapshot can't be read, or they are of different clusters.
+    """
+    with ExitStack() as stack:
+        opened = [enter_snapshot(stack, each) for each in snapshots]
+        if log is not None:
+            opened += [each for each in log.snapshots if each not in opened]
+        elif not opened:
+            raise SnapshotError("history() needs a snapshot or a log.")
+        actions = _select_object(name, find_actions(opened, log, routine=True))
+        versions = ActionTable(list(_condense(actions)), opened, log, reveal)
+        versions.to_frame()  # finds and keeps all changes. Those of variables can't be read from closed snapshots
+        return versions
+
+
+def actions_between(snapshots: Sequence[Snapshot], log: Log | None = None, reveal: bool = False) -> ActionTable | None:
+    """Return what people did after the first snapshot; with only one, all that it shows.
+
+    None: going back in time, or to another cluster, has no actions.
+    """
+    since, until = (snapshot.meta.index or 0 for snapshot in (snapshots[0], snapshots[-1]))
+    if len({snapshot.meta.cluster_id for snapshot in snapshots}) > 1 or until < since:
+        return None
+    return ActionTable(find_actions(snapshots, log, between=True), snapshots, log, reveal)
+
+
+class ActionTable:
+    """Some actions, with the fields that each changed and the objects that changed as a result.
+
+    Attributes:
+        frame: The actions, as `actions()` returns them.
+        lines: When each happened, by which token, and what it was, as text.
+    """
+
+    def __init__(
+        self, actions: Sequence[Action], snapshots: Sequence[Snapshot], log: Log | None = None, reveal: bool = False
+    ) -> None:
+        tokens, times = names_of_tokens(snapshots, log), ActionTimes(snapshots)
+        self.frame = frame_of(actions, tokens, times)
+        self.lines = list(describe_actions(actions, tokens, times))
+        self._actions = actions
+        # Snapshots that belong to the log, such as the state beside it, are no files that a user could open.
+        files = [snapshot for snapshot in snapshots if log is None or snapshot not in log.snapshots]
+        self._files = sorted((snapshot.meta.index or 0, snapshot.meta.source) for snapshot in files)
+        self._changes: dict[int, list[dict[str, Any]]] = {}
+        self._variables = VariableReader(snapshots)
+        self._mask = mask_of(snapshots, reveal)
+
+    def changes(self, place: int) -> list[dict[str, Any]]:
+        """Return each field that an action changed: Path, Change, Before, After, and Diff for text of several lines."""
+        if place not in self._changes:
+            self._changes[place] = list(_changes(self._actions[place], self._variables, self._mask))
+        return self._changes[place]
+
+    def files(self, place: int) -> tuple[str, str]:
+        """Return the last snapshot before an action and the first one after it. A missing one is ""."""
+        since, until = self._actions[place].between
+        earlier = ["", *(file for index, file in self._files if index <= since)]
+        later = [*(file for index, file in self._files if index >= until), ""]
+        return earlier[-1], later[0]
+
+    def to_frame(self) -> pd.DataFrame:
+        """Return `frame` with Earlier and Later (str; see `files()`) and Changes (object; see `changes()`)."""
+        places = range(len(self._actions))
+        earlier, later = ([shown(self.files(place)[side]) for place in places] for side in (0, 1))
+        changes = pd.Series([self.changes(place) for place in places], index=self.frame.index, dtype="object")
+        return self.frame.assign(Earlier=earlier, Later=later, Changes=changes)
+
+    def to_text(self) -> str:
+        """Return each action, and below it the snapshots around it and the fields that it changed."""
+        lines = []
+        for place, line in enumerate(self.lines):
+            lines.append(plain("  ".join(line)))
+            if between := _between(*self.files(place)):
+                lines.append(plain(f"    {between}"))
+            lines += [text for change in self.changes(place) for text in field_lines(change)]
+        return "".join(f"{line}\n" for line in lines)
+
+    __repr__ = to_text
+
+    def _repr_html_(self) -> str:
+        rows = []
+        for place, (when, token, summary) in enumerate(self.lines):
+            fields = "".join(field_html(change) for change in self.changes(place))
+            files = f"<div><small>{escaped(_between(*self.files(place)))}</small></div>"
+            rows.append([escaped(when), escaped(token), f"{escaped(summary)}{files}{fields}"])
+        return table(rows, ("When (UTC)", "Token", "What"))
+
+    def results(self, place: int, changes: Changes) -> list[ChangedObject]:
+        """Return the other objects that changed because of an action on a job, such as its allocations.
+
+        Example: a job was registered at the indexes 50 and 80. What was written from 50 to 79 is a result of the first.
+        """
+        action = self._actions[place]
+        if action.table != "jobs" or action.index is None:
+            return []
+        indexes = [each.index for each in self._actions if each.key == action.key and each.index is not None]
+        next_action = min((index for index in indexes if index > action.index), default=2**64)
+        others = (item for item in changes.of_job(action.key) if (item.kind.table, item.key) != ("jobs", action.key))
+        return [item for item in others if action.index <= item.index < next_action]
+
+    def record(self, place: int) -> Any:
+        """Return the whole object after an action, or before it if it was deleted; None if nothing has it."""
+        action = self._actions[place]
+        if action.was_overwritten:
+            return None
+        return object_json(action.after or action.before, BY_TABLE[action.table], self._mask)
+
+
+def _between(earlier: str, later: str) -> str:
+    if earlier and later:
+        return f"between {earlier} and {later}"
+    if earlier:
+        return f"after {earlier}"
+    if later:
+        return f"before {later}"
+    return ""
+
+
+def _select_object(name: str, actions: Sequence[Action]) -> list[Action]:
+    """Return the actions on an object, such as `jobs/shop/web`."""
+    word, _, key = name.partition("/")
+    if (table := table_name(word)) not in BY_TABLE:
+        known = {"/".join((each.table, *map(str, each.key))) for each in actions if each.key}
+        meant = sorted(each for each in known if each.endswith(f"/{name}"))  # `jobs/shop/web` for `shop/web`
+        advice = f"Did you mean {', '.join(meant[:5])}?" if meant else suggest(table, list(BY_TABLE))
+        raise NotInSnapshotError(f"There is no table {table!r:.60}.", "", advice)
+    if table == "jobs":
+        key = job_of_run(key)  # a run is in the history of its job
+    by_key: dict[tuple[str, ...], list[Action]] = {}
+    for action in actions:
+        if action.table == table:
+            by_key.setdefault(tuple(map(str, action.key)), []).append(action)
+    requested = tuple(key.split("/", len(BY_TABLE[table].key) - 1)) if key else ()
+    requested = resolve_prefix(requested, by_key, f"table {table}")
+    if requested not in by_key:
+        written = sorted("/".join((table, *each)) for each in by_key if each)
+        advice = suggest(name, written) if written else "`snapkit timeline` lists all actions."
+        raise NotInSnapshotError(f"No snapshot or log shows that somebody wrote {name!r:.100}.", "", advice)
+    return by_key[requested]
+
+
+def _condense(actions: Sequence[Action]) -> Iterator[Action]:
+    """Yield actions without details that the list of changes repeats. Consecutive runs by a schedule become one."""
+    for action, group in groupby(actions, key=lambda each: each.action):
+        alike = list(group)
+        if action == "launched" and len(alike) > 1:
+            yield replace(alike[-1], detail=f"{len(alike):,} runs by its schedule, the last one at this time")
+        elif action == "dispatched":
+            yield from (replace(each, detail="") for each in alike)
+        elif action == "registered":  # of `version 4, image 1.4.2 → 1.5.0`, keep the version
+            yield from (replace(each, detail=each.detail.partition(",")[0]) for each in alike)
+        else:
+            yield from alike
+
+
+def _changes(action: Action, variables: VariableReader, mask: Mask) -> Iterator[dict[str, Any]]:
+    """Yield each field of an object that an action changed: the items of a variable, and what a new job runs."""
+    if action.was_overwritten:
+        return
+    if action.table == "variables":
+        items_before, items_after = variables.items(action.before) or {}, variables.items(action.after) or {}
+        for name in sorted({*items_before, *items_after}):
+            before, after = items_before.get(name), items_after.get(name)
+            if before == after:
+                continue
+            if mask is not None:  # a missing item stays None
+                before, after = (item and mask(item.encode()) for item in (before, after))
+            yield _row(name, before, after)
+    elif action.before is not None and action.after is not None:
+        for field in changes_of(action.table, action.before, action.after):
+            before, after = field.values(mask)
+            if before is None:  # a whole task, say: a row for each of its fields
+                yield from (_row(path, None, value) for path, value in _leaves(field.path, after))
+            elif after is None:
+                yield from (_row(path, value, None) for path, value in _leaves(field.path, before))
+            else:
+                yield _row(field.path, before, after, field.change)
+    elif action.table == "jobs" and action.after is not None and mask is None:
+        # A new job: its images, commands, arguments and variables. Any of them can hold a secret, so a mask hides all.
+        yield from (_row(path, None, value) for path, value in programs_of(action.after))
+
+
+def _leaves(path: str, value: Any) -> Iterator[tuple[str, Any]]:
+    """Yield each value in an object that is not empty, with its path."""
+    if isinstance(value, dict):
+        for name, item in value.items():
+            yield from _leaves(f"{path}.{name}", item)
+    elif isinstance(value, list) and any(isinstance(item, dict | list) for item in value):
+        for place, item in enumerate(value):
+            name = item.get("Name") if isinstance(item, dict) else None
+            yield from _leaves(f'{path}["{name}"]' if name else f"{path}[{place}]", item)
+    elif value not in (None, "", 0, False, []):
+        yield path, value
+
+
+def _row(path: str, before: Any, after: Any, change: str = "changed") -> dict[str, Any]:
+    """Return a row of `ActionTable.changes()`. `change` is for a field that had a value before and after."""
+    if before is None:
+        change = "added"
+    elif after is None:
+        change = "removed"
+    return {"Path": path, "Change": change, "Before": before, "After": after, "Diff": text_diff(before, after)}

@@ -1,0 +1,433 @@
+"""Lists the writes in a server's Raft log: who changed which object, and when.
+
+The log has only accepted writes. It never has reads, rejected requests, `alloc exec` or the addresses of clients.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import cached_property
+from pathlib import Path
+from typing import Any, NamedTuple, Self
+
+import pandas as pd
+
+from snapkit.analysis.log.authors import SERVER, UNKNOWN, Author, Authors
+from snapkit.analysis.log.versions import GONE, REFUSED, ObjectVersions, ObjectWrite, objects_of, request_json
+from snapkit.analysis.records.changed_fields import describe_changes, noun
+from snapkit.analysis.records.one_cluster import require_one_cluster
+from snapkit.archive import Source, copies
+from snapkit.errors import NotInSnapshotError, SnapshotError, SourceError
+from snapkit.progress import with_progress
+from snapkit.raftlog.entries import CONFIGURATION, Entries, Entry, read_entries
+from snapkit.raftlog.requests import RequestType, command_type, field_of, fields_of, request_type_of
+from snapkit.report.frames import TIME, typed_frame
+from snapkit.schema.codec import EMPTY_MAP, Mask, pick, text_field, to_json, unpack
+from snapkit.schema.types import ANY, BY_TABLE, TYPES, Type
+from snapkit.snapshot import Snapshot, open_snapshot
+from snapkit.snapshot.ids import UUID, resolve_prefix
+from snapkit.snapshot.secrets import masker
+
+#: The limits of every Raft log, as text for reports.
+LIMITS = (
+    "This is a log of authorized writes, not of access. It never holds reads, `alloc exec`, refused requests or "
+    "callers' addresses. A write may have had no effect, and the newest ones may not be committed."
+)
+NOTHING = ObjectWrite("", (), "")  # of an entry that changes no object, or can't be read
+EVAL_GC_THRESHOLD = 3600 * 10**9  # nanoseconds that Nomad keeps an evaluation, unless eval_gc_threshold is set
+ONE_COLLECTION = 60 * 10**9  # nanoseconds in which all deletions belong to one garbage collection
+
+
+@with_progress("Reading")
+def open_log(
+    source: str | os.PathLike[str],
+    *snapshots: Source | Snapshot,
+    recovered: bool = False,
+    key: bytes | str | None = None,
+    progress: Any = None,
+) -> Log:
+    """Open the Raft log of a server. The server can be running, because nothing is locked or changed.
+
+    Args:
+        source: The server's data directory, its raft folder, a raft.db, or a wal folder.
+        snapshots: Snapshots of the same cluster. They have the names of tokens that were deleted since.
+        recovered: Include deleted entries that are still in the files. They may be damaged.
+        key: The key of the fingerprints that replace secrets. The default is a new key for each process.
+        progress: Called with the bytes read so far and the total, while snapshots are opened.
+
+    Raises:
+        SnapshotError: There is no log, none of it can be read, or a snapshot can't be opened or is of another cluster.
+    """
+    entries = read_entries(Path(source), recovered=recovered)
+    states, notes, folder = [], list(entries.damage), entries.source.parent
+    for state in copies(folder / "snapshots").values() or [folder]:  # older ones have the names of deleted tokens
+        try:
+            states.append(open_snapshot(state, progress=progress))
+        except SnapshotError as error:
+            # A new server has no snapshot yet. Its log has every write from the beginning.
+            if state != folder or not isinstance(error, SourceError):
+                notes.append(f"The state beside the log can't be read, so names of tokens may be missing. {error}")
+    beside = Log(entries, states, notes, key=key, recovered=recovered)
+    # One from before a restore can be of another cluster.
+    states = [state for state in states if state.meta.cluster_id == beside.cluster_id]
+    given = [s if isinstance(s, Snapshot) else open_snapshot(s, progress=progress) for s in snapshots]
+    require_one_cluster(given, beside)
+    return Log(entries, [*states, *given], notes, key=key, recovered=recovered)
+
+
+class LogWrite(NamedTuple):
+    """An object that an entry wrote."""
+
+    entry: Entry
+    author: Author
+    type: str  # Nomad's name of the request
+    write: ObjectWrite  # the object, and what was done to it
+    before: bytes | None = None  # the previous version of the object, packed; None if unknown or if there was none
+    summary: str = ""  # a sentence without its subject, such as `registered shop/web, version 4`
+
+    @property
+    def was_refused(self) -> bool:
+        """Whether the servers did not do what the entry asks for."""
+        return self.write.action == REFUSED
+
+
+class Log:
+    """The Raft log of a server.
+
+    Attributes:
+        source: The raft.db or the folder of the WAL.
+        first: The index of the first entry.
+        last: The index of the last entry.
+        gaps: The first and last index of each run of entries that is missing.
+        notes: What could not be read, as sentences.
+        snapshots: The state beside the log and the given snapshots, the newest last.
+    """
+
+    def __init__(
+        self,
+        entries: Entries,
+        snapshots: Sequence[Snapshot],
+        notes: Iterable[str] = (),
+        key: bytes | str | None = None,
+        recovered: bool = False,
+    ) -> None:
+        self._recovered = recovered
+        self.source = str(entries.source)
+        self._entries = {entry.index: entry for entry in entries.entries}
+        self.first, self.last = min(self._entries, default=0), max(self._entries, default=0)
+        self.gaps = entries.gaps
+        self.notes = tuple(notes)
+        self.snapshots = sorted(snapshots, key=lambda snapshot: snapshot.meta.index or 0)
+        self._mask = masker(key)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def newer(self) -> Log:
+        """Return the log again, with the entries that the server wrote in the meantime."""
+        entries = read_entries(Path(self.source), recovered=self._recovered)
+        log = Log(entries, self.snapshots, dict.fromkeys((*self.notes, *entries.damage)), recovered=self._recovered)
+        log._mask = self._mask  # so that a secret keeps its fingerprint
+        return log
+
+    def close(self) -> None:
+        """Close the snapshots from which the log reads names."""
+        for snapshot in self.snapshots:
+            snapshot.close()
+
+    @cached_property
+    def cluster_id(self) -> str | None:
+        """The ID of the cluster; None if unknown. A restore replaces the first one, so the newest state counts."""
+        for snapshot in reversed(self.snapshots):
+            if snapshot.meta.cluster_id:
+                return snapshot.meta.cluster_id
+        for entry in self._entries.values():
+            request = request_type_of(entry)
+            if request is not None and request.name == "ClusterMetadata":
+                return str(field_of(fields_of(entry), "ClusterID") or "") or None
+        return None
+
+    # -- writes and entries
+
+    @cached_property
+    def _authors(self) -> Authors:
+        return Authors(tuple(self._entries.values()), self.snapshots)
+
+    @cached_property
+    def writes(self) -> pd.DataFrame:
+        """The writes of people, one row for each object.
+
+        A write counts as a person's if it was sent with an ACL token. It also counts if the log does not say who sent
+        it, and Nomad's servers, clients and tasks do not send such requests by themselves.
+
+        Returns:
+            The index Index (UInt64; the entry, which may have several rows) and these columns:
+
+            - Time (datetime64[ns, UTC]): the time by the leader's clock.
+            - Token, Accessor (str): the name and the AccessorID of the token; empty if unknown.
+            - Action (str): what was done, such as `registered`.
+            - Table (str), Key (object; a tuple): the object.
+            - Summary (str): a sentence without its subject.
+            - Recovered (boolean): whether the entry was deleted from the log.
+        """
+        return _frame(self.rows(people=True)).drop(columns=["By", "Type"])
+
+    @cached_property
+    def entries(self) -> pd.DataFrame:
+        """All entries, including those of Nomad's servers, clients and tasks.
+
+        Returns:
+            The columns of `writes`, and By (str; `token`, `task`, `node`, `server` or `unknown`) and Type (str; Nomad's
+            name of the request).
+        """
+        return _frame(self.rows(people=False))
+
+    def _of_object(self, table: str, key: tuple[Any, ...]) -> list[LogWrite]:
+        """Return the writes of one object, whose ID may be shortened."""
+        if table not in BY_TABLE:
+            raise NotInSnapshotError(f"There is no table {table!r:.60}.", "", "`snapkit inspect FILE` lists all.")
+        if len(key) == 1 and isinstance(key[0], tuple):
+            key = key[0]  # as the column Key has it
+        requested = tuple(map(str, key))
+        rows = list(self.rows(people=False, table=table))
+        keys = [tuple(map(str, row.write.key)) for row in rows]
+        requested = resolve_prefix(requested, dict.fromkeys(keys), f"table {table}")
+        if requested not in keys:
+            advice = f"It covers the entries {self.first:,} to {self.last:,}."
+            raise NotInSnapshotError(f"The log has no write of {table} {'/'.join(requested)!r:.80}.", "", advice)
+        return [row for row, key in zip(rows, keys, strict=True) if key == requested]
+
+    def record(self, table: str, *key: Any, index: int) -> bytes:
+        """Return an object as it was right after an entry, packed as in state.bin.
+
+        Raises:
+            NotInSnapshotError: The log has no complete version of the object, or it was deleted by then.
+        """
+        rows = [row for row in self._of_object(table, key) if row.entry.index <= index]
+        versions = [row for row in rows if row.write.record is not None or row.write.action in GONE]
+        name = f"{table} {'/'.join(map(str, key))}"
+        if not versions:
+            advice = f"Give a later --index: the log has the entries {self.first:,} to {self.last:,}."
+            raise NotInSnapshotError(f"The log has no version of {name} at index {index:,}.", "", advice)
+        last, record = versions[-1].entry.index, versions[-1].write.record
+        if record is None:
+            message = f"The object {name} was already deleted (at index {last:,})."
+            raise NotInSnapshotError(message, "", f"Give --index {last - 1}.")
+        return record
+
+    @property
+    def tokens(self) -> Mapping[str, str]:
+        """The name of each ACL token that the log and its snapshots know, by AccessorID."""
+        return self._authors.names["acl_tokens"]
+
+    def records(self, table: str, index: int) -> dict[tuple[Any, ...], bytes]:
+        """Return the objects of a table as they were right after an entry, by key.
+
+        The result lacks an object if the log has no complete version of it.
+        """
+        records: dict[tuple[Any, ...], bytes] = {}
+        for row in self.rows(people=False, table=table):
+            if row.entry.index > index:
+                break
+            if row.write.action in GONE:
+                records.pop(row.write.key, None)
+            elif row.write.record is not None:
+                records[row.write.key] = row.write.record
+        return records
+
+    def get(self, index: int, *, reveal: bool = False) -> dict[str, Any]:
+        """Return a complete entry, with the fields that `nomad operator raft logs` prints.
+
+        Args:
+            index: The index of the entry.
+            reveal: Show secrets.
+
+        Raises:
+            NotInSnapshotError: The log has no such entry.
+            RecordError: The entry can't be read.
+        """
+        entry = self._entries.get(index)
+        if entry is None:
+            advice = f"It has the entries {self.first:,} to {self.last:,}."
+            raise NotInSnapshotError(f"The log has no entry {index:,}.", self.source, advice)
+        moment = to_json(entry.appended, Type("time"))
+        result: dict[str, Any] = {"Index": index, "Term": entry.term, "LogType": entry.log_type, "Time": moment}
+        request = request_type_of(entry)
+        if request is not None:
+            fields = fields_of(entry)
+            author = self._authors.of(request, fields)
+            result |= {"By": author.kind, "ByID": author.id, "ByName": author.name}
+            result["CommandType"] = command_type(request)
+            result["Body"] = request_json(fields, None if reveal else self._mask)
+        elif entry.type == CONFIGURATION:
+            result["Body"] = to_json(unpack(entry.data), ANY)
+        if entry.recovered:
+            result["Recovered"] = True
+        return result
+
+    def forced_collections(self) -> Iterator[tuple[Entry, int]]:
+        """Yield the garbage collections that somebody forced, each with the age in seconds of a deleted evaluation.
+
+        Nomad deletes an evaluation an hour after it ended. If younger ones are deleted, somebody asked for it.
+        """
+        written: dict[tuple[Any, ...], int] = {}  # the time of the last write of each evaluation
+        last = 0  # the time of the last forced collection
+        for row in self.rows(people=False, table="evals"):
+            key, time = row.write.key, row.entry.time
+            if time is None:
+                continue
+            if row.write.action not in GONE:
+                written[key] = time
+                continue
+            age = time - written.get(key, 0)  # of an evaluation from before the log: more than an hour
+            # `nomad eval delete` also deletes young ones, but it sends a token.
+            if row.author.kind != "token" and age < EVAL_GC_THRESHOLD and time - last > ONE_COLLECTION:
+                yield row.entry, age // 10**9
+                last = time
+
+    # -- rows
+
+    def rows(self, people: bool, table: str | None = None) -> Iterator[LogWrite]:
+        """Yield the writes in the log, in order.
+
+        Args:
+            people: Only writes of people, as in `writes`.
+            table: Only writes to this table.
+        """
+        first = self.gaps[-1][1] + 1 if self.gaps else self.first
+        versions = ObjectVersions(self.snapshots, first)
+        written_by = {table}
+        if table == "jobs":
+            written_by.add("deployments")  # a deployment that fails can roll back its job
+        for entry in self._entries.values():
+            request = request_type_of(entry)
+            if request is None:
+                if not people and table is None:
+                    yield LogWrite(entry, SERVER, entry.log_type, NOTHING, summary="wrote an internal Raft entry")
+            elif table is None or request.table in written_by:
+                try:
+                    rows = self._writes(entry, request, versions, people)
+                    yield from (row for row in rows if table in (None, row.write.table))
+                except (SnapshotError, KeyError, TypeError, ValueError) as error:
+                    reason = error.message if isinstance(error, SnapshotError) else "its fields have other types"
+                    summary = f"sent a damaged request: {reason}"
+                    yield LogWrite(entry, UNKNOWN, command_type(request), NOTHING, summary=summary)
+
+    def _writes(self, entry: Entry, request: RequestType, versions: ObjectVersions, people: bool) -> Iterator[LogWrite]:
+        """Yield the objects that a request wrote, and add them to `versions`. `people`: only yield writes of people."""
+        fields = fields_of(entry)
+        author = self._authors.of(request, fields)
+        by_people = author.kind in ("token", "unknown")
+        if people and not by_people and request.sender == "nomad" and request.table != "deployments":
+            return  # people do not write these objects, so nobody asks for their previous versions
+        for write in objects_of(request, fields):
+            write, before = versions.add(entry.index, write)
+            if by_people or not people:
+                compared = before if by_people else None  # other summaries do not say what changed
+                summary = _describe(write, compared, self._authors, self._mask)
+                yield LogWrite(entry, author, command_type(request), write, before, summary)
+
+
+def _frame(writes: Iterator[LogWrite]) -> pd.DataFrame:
+    columns = {
+        "Index": "UInt64", "Time": TIME, "Token": "str", "Accessor": "str", "Action": "str", "Table": "str",
+        "Key": "object", "Summary": "str", "By": "str", "Type": "str", "Recovered": "boolean",
+    }  # fmt: skip
+    rows = []
+    for entry, author, type_, write, _, summary in writes:
+        token = author if author.kind == "token" else UNKNOWN
+        rows.append(
+            (entry.index, entry.time, token.name, token.id, write.action, write.table, write.key, summary,
+             author.kind, type_, entry.recovered)
+        )  # fmt: skip
+    return typed_frame(columns, rows).set_index("Index")
+
+
+def _describe(write: ObjectWrite, before: bytes | None, authors: Authors, mask: Mask) -> str:
+    """Return a sentence without its subject, such as `registered shop/web, version 4: image 1.4.2 → 1.5.0`."""
+    if not write.table:
+        return write.action
+    sentence = f"{write.action} {_name(write, before, authors)}"
+    if write.detail:
+        sentence += f", {write.detail}"
+    if write.record is None or before is None:
+        return sentence
+    if changes := describe_changes(write.table, before, write.record, mask):
+        return f"{sentence}: {changes}"
+    return sentence
+
+
+def _name(write: ObjectWrite, before: bytes | None, authors: Authors) -> str:
+    """Return what people call an object: `node client1`, or `node 1b2c3d4e` if its name is unknown."""
+    key = "/".join(map(str, write.key))
+    if write.table == "jobs":
+        return key
+    name = key
+    if write.key and UUID.fullmatch(str(write.key[-1])):
+        fields = pick(write.record or before or EMPTY_MAP, {"Name": None})
+        name = text_field(fields.get(b"Name")) or authors.names.get(write.table, {}).get(key) or key
+    if UUID.fullmatch(name):
+        name = name[:8]
+    return f"{noun(write.table)} {name}".strip()
+
+
+# -- selecting and converting writes
+
+
+def select(
+    frame: pd.DataFrame,
+    *,
+    tokens: Sequence[str] = (),
+    namespace: str | None = None,
+    since: pd.Timestamp | None = None,
+    until: pd.Timestamp | None = None,
+) -> pd.DataFrame:
+    """Return the rows of `Log.writes` that meet all given conditions.
+
+    Args:
+        frame: The rows.
+        tokens: Names of tokens, or at least the first four characters of their AccessorIDs. "" selects writes whose
+            token is unknown.
+        namespace: The namespace of the objects.
+        since: Only writes at this time or later.
+        until: Only writes at this time or earlier.
+    """
+    if tokens:
+        short = tuple(token for token in tokens if len(token) >= 4)
+        frame = frame[frame["Token"].isin([*tokens]) | frame["Accessor"].str.startswith(short)]
+    if namespace is not None:
+        frame = frame.loc[[each == namespace for each in namespaces(frame)]]
+    if since is not None:
+        frame = frame[frame["Time"] >= since]
+    if until is not None:
+        frame = frame[frame["Time"] <= until]
+    return frame
+
+
+def namespaces(frame: pd.DataFrame) -> list[str | None]:
+    """Return the namespace of the object of each row. None if it has none."""
+    in_namespaces = {kind.table for kind in TYPES if kind.key[:1] == ("Namespace",)} | {"namespaces"}
+    objects = zip(frame["Table"], frame["Key"], strict=True)
+    return [str(key[0]) if key and table in in_namespaces else None for table, key in objects]
+
+
+def as_timeline(frame: pd.DataFrame) -> pd.DataFrame:
+    """Return rows of `Log.writes` with the columns of a timeline, so that `timeline.write()` can export them."""
+    rows = frame.reset_index()
+    senders = rows["Token"].where(rows["Token"] != "", "Unknown")
+    jobs = [key[1] if table == "jobs" and key else None for table, key in zip(rows["Table"], rows["Key"], strict=True)]
+    return pd.DataFrame(
+        {
+            **dict.fromkeys(("Time", "TimeEarliest", "TimeLatest"), rows["Time"]),
+            "Kind": "log." + rows["Action"].str.replace(" ", "-"),
+            **{name: rows[name] for name in ("Table", "Key")},
+            "Namespace": pd.array(namespaces(frame), dtype="str"),
+            "Job": pd.array(jobs, dtype="str"),
+            "Message": senders + " " + rows["Summary"],
+            **{name: rows[name] for name in ("Index", "Token", "Accessor")},
+        }
+    )

@@ -1,0 +1,148 @@
+"""Finds out who sent the requests in a Raft log: people, tasks, nodes, or the servers themselves.
+
+Each entry has the secret of the token that its request was sent with. The owner of the secret is looked up in snapshots
+and in the log itself. `docs/raft-log.md` has the rule for what counts as written by a person.
+
+Source: Nomad's nomad/auth/auth.go, nomad/leader.go, nomad/alloc_endpoint.go, nomad/structs/identity.go.
+"""
+
+from __future__ import annotations
+
+import base64
+import json
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from typing import Any, Literal, NamedTuple, TypeAlias
+
+from snapkit.analysis.records.packed import number
+from snapkit.errors import SnapshotError
+from snapkit.raftlog.entries import Entry
+from snapkit.raftlog.requests import RequestType, field_of, fields_of, request_type_of
+from snapkit.schema.codec import EMPTY_LIST, EMPTY_MAP, NIL, Buffer, pick, split_list, split_map, text_field
+from snapkit.snapshot import Snapshot
+
+#: The sender: an ACL token, a task by its workload identity, a node or a server by themselves, or `unknown` if the log
+#: does not say.
+Kind: TypeAlias = Literal["token", "task", "node", "server", "unknown"]
+
+#: The triggers of the evaluations in AllocUpdateDesiredTransition if a person stopped allocations.
+_TRIGGERS_BY_PEOPLE = ("alloc-stop", "job-register")
+#: The first words of the description in DeploymentStatusUpdate if a person paused, resumed or failed a deployment.
+_DESCRIPTIONS_BY_PEOPLE = ("Deployment is paused", "Deployment is running", "Deployment marked as failed")
+#: Nomad's own requests that people can send with their token.
+_ALSO_WITH_TOKENS = ("EvalDelete", "ServiceRegistrationDeleteByID")
+#: Tables that servers copy from the authoritative region. Only the log of that region has the authors.
+REPLICATED = ("acl_policies", "acl_tokens", "acl_roles", "acl_auth_methods", "acl_binding_rules", "namespaces",
+              "node_pools")  # fmt: skip
+#: The tables whose records have a secret -> what sends requests with it, and the field with the ID.
+_OWNERS: Mapping[str, tuple[Kind, str]] = {"acl_tokens": ("token", "AccessorID"), "nodes": ("node", "ID")}
+
+
+class Author(NamedTuple):
+    """The sender of a request."""
+
+    kind: Kind  # `token`, `task`, `node`, `server` or `unknown`
+    id: str = ""  # the AccessorID of a token, or the ID of an allocation or node; empty if unknown
+    name: str = ""  # the name of a token or node, or `namespace/job` for a task; empty if unknown
+
+
+SERVER, UNKNOWN = Author("server"), Author("unknown")
+
+
+class Authors:
+    """The owners of all secrets in a log and its snapshots."""
+
+    def __init__(self, entries: Iterable[Entry], snapshots: Iterable[Snapshot]) -> None:
+        self.names: dict[str, dict[str, str]] = {table: {} for table in _OWNERS}  # by table and ID
+        self._secrets: dict[str, Author] = {}
+        self._entries = {entry.index: entry for entry in entries}
+        self._registrations: dict[str, int] = {}  # ID of an evaluation -> index of the job's registration before it
+        for entry in entries:
+            if (request := request_type_of(entry)) is not None:
+                with suppress(SnapshotError):  # the entry is reported as damaged when it is read
+                    self._add_from_request(request, fields_of(entry))
+        for snapshot in snapshots:
+            for table, (_, key) in _OWNERS.items():
+                for record in snapshot.objects(table, dict.fromkeys((key, "Name", "SecretID")), reveal=True):
+                    self._add(table, record)
+
+    def _add_from_request(self, request: RequestType, fields: Mapping[str, Buffer]) -> None:
+        value = fields.get(request.field, NIL)
+        if request.name in ("NodeRegister", "ACLTokenUpsert", "ACLTokenBootstrap"):
+            for item in split_list(value) if request.name == "ACLTokenUpsert" else [value]:
+                record = split_map(item)
+                names = _OWNERS[request.table][1], "Name", "SecretID"
+                self._add(request.table, {name: field_of(record, name) for name in names})
+        elif request.name == "EvalUpdate":
+            for item in split_list(value):
+                evaluation = pick(item, {"ID": None, "JobModifyIndex": None})
+                self._registrations[text_field(evaluation.get(b"ID"))] = number(evaluation, "JobModifyIndex")
+        # No table has the secrets of leaders. They are found in requests that only leaders send.
+        secret = str(field_of(fields, "AuthToken") or "")
+        if request.sender == "nomad" and request.name not in _ALSO_WITH_TOKENS and "." not in secret:
+            self._secrets.setdefault(secret, SERVER)  # a JWT has dots, and names its owner itself
+
+    def _add(self, table: str, record: Mapping[str, Any]) -> None:
+        """Add a token or a node."""
+        kind, key = _OWNERS[table]
+        identity, name, secret = (str(record.get(field) or "") for field in (key, "Name", "SecretID"))
+        self.names[table][identity] = name
+        if secret:
+            self._secrets[secret] = Author(kind, identity, name)
+
+    def of(self, request: RequestType, fields: Mapping[str, Buffer]) -> Author:
+        """Return who sent a request."""
+        if secret := str(field_of(fields, "AuthToken") or ""):
+            known = self._secrets.get(secret) or _from_jwt(secret) or UNKNOWN
+            # A leader also uses its own secret to create a token when a person logs in by single sign-on.
+            if known is SERVER and request.name == "ACLTokenUpsert":
+                return UNKNOWN
+            return known
+        if request.name == "ScalingEventRegister":
+            return self._of_scaling(fields)
+        if request.name == "OneTimeTokenUpsert":  # only the owner of a token can ask for its one-time secret
+            accessor = str(field_of(fields, "AccessorID") or "")
+            return Author("token", accessor, self.names["acl_tokens"].get(accessor, ""))
+        return SERVER if _is_from_server(request, fields) else UNKNOWN
+
+    def _of_scaling(self, fields: Mapping[str, Buffer]) -> Author:
+        """Return who scaled a job: the sender of the registration that caused the event's evaluation."""
+        event = pick(fields.get("ScalingEvent", EMPTY_MAP), {"EvalID": None})
+        entry = self._entries.get(self._registrations.get(text_field(event.get(b"EvalID")), 0))
+        if entry is not None and (request := request_type_of(entry)) is not None and request.name == "JobRegister":
+            return self.of(request, fields_of(entry))
+        return UNKNOWN
+
+
+def _is_from_server(request: RequestType, fields: Mapping[str, Buffer]) -> bool:
+    """Whether a server sent a request without a token by itself."""
+    if request.name == "AllocUpdateDesiredTransition":
+        evals = (pick(item, {"TriggeredBy": None}) for item in split_list(fields.get("Evals", EMPTY_LIST)))
+        return not any(text_field(each.get(b"TriggeredBy")) in _TRIGGERS_BY_PEOPLE for each in evals)
+    if request.name == "DeploymentStatusUpdate":
+        update = pick(fields.get("DeploymentUpdate", EMPTY_MAP), {"StatusDescription": None})
+        return not text_field(update.get(b"StatusDescription")).startswith(_DESCRIPTIONS_BY_PEOPLE)
+    if request.sender == "nomad":
+        return True
+    if request.name == "VarApplyState" and field_of(fields, "Op") == "lock-release":
+        return True  # the lock has expired
+    # Requests from outside must name a region. A server leaves it empty in its own requests.
+    return "Region" in fields and not field_of(fields, "Region") and request.table not in REPLICATED
+
+
+def _from_jwt(secret: str) -> Author | None:
+    """Return the task or node whose identity a JWT is; None if it is not a JWT of Nomad.
+
+    The signature is not checked, because a server did that before it accepted the request.
+    """
+    parts = secret.split(".")
+    if len(parts) != 3:
+        return None
+    try:
+        claims = json.loads(base64.urlsafe_b64decode(parts[1] + "=" * (-len(parts[1]) % 4)))
+        if "nomad_node_id" in claims:
+            return Author("node", str(claims["nomad_node_id"]))
+        job = f"{claims['nomad_namespace']}/{claims['nomad_job_id']}"
+        return Author("task", str(claims["nomad_allocation_id"]), job)
+    except (ValueError, KeyError, TypeError, RecursionError):
+        return None

@@ -1,0 +1,280 @@
+"""Finds the objects that each request in the Raft log wrote, and what they were before.
+
+A request has either whole objects, such as the new version of a policy, or only the IDs of objects, such as a deletion.
+`objects_of()` makes an `ObjectWrite` of each. `ObjectVersions` follows the writes from the beginning of the log, so
+that it knows the previous version of each object.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from functools import cache, cached_property
+from itertools import chain
+from typing import Any, NamedTuple
+
+import msgpack
+
+from snapkit.analysis.records.packed import Key, index_of
+from snapkit.errors import RecordError
+from snapkit.raftlog.requests import REQUEST, RequestType, field_of, plain
+from snapkit.report.html import brief
+from snapkit.schema.codec import EMPTY_MAP, NIL, Buffer, Mask, is_list, is_map, split_list, split_map, to_json, unpack
+from snapkit.schema.types import BY_TABLE
+from snapkit.snapshot import Snapshot
+from snapkit.snapshot.keys import keys
+
+#: Actions after which an object does not exist.
+GONE = ("deleted", "purged")
+#: What a write was if the servers refused it.
+REFUSED = "tried to write"
+MOST_TEXT = 61  # characters of the message of a scaling event
+#: The tables whose objects are never complete in a request: clients send only the state of their allocations, servers
+#: plan allocations without their job, and they fill in the scheduler configuration.
+_ALWAYS_PARTIAL = ("allocs", "scheduler_config")
+#: The actions whose requests have only some fields of the object.
+_PARTIAL_ACTIONS = ("deleted", "locked", "unlocked")
+
+
+class ObjectWrite(NamedTuple):
+    """An object that a request wrote."""
+
+    table: str  # the object's table; empty if the request changes no table
+    key: Key
+    action: str  # what was done, such as `deleted`; empty if the object was created or changed
+    record: bytes | None = None  # the complete object, packed; None if the request has only a part of it
+    detail: str = ""  # an addition to the action, such as `group cache to 5`
+    expected: int | None = None  # the ModifyIndex that the object must have; 0 if it must not exist. None: any
+
+
+# -- the objects in a request
+
+
+def objects_of(request: RequestType, values: Mapping[str, Buffer]) -> Iterator[ObjectWrite]:
+    """Yield the objects that a request wrote, given its packed fields. If it names none, yield one without a key.
+
+    If a later part of the request is damaged, the objects before it are yielded first.
+    """
+    action, detail = _action(request, values), _detail(request, values)
+    is_complete = request.table not in _ALWAYS_PARTIAL and action not in _PARTIAL_ACTIONS
+    is_conditional = request.name == "VarApplyState" and field_of(values, "Op") in ("cas", "delete-cas")
+    names_any = False
+    for key, record in _keys_and_records(request, values):
+        names_any = True
+        expected = index_of(record) if is_conditional else None
+        yield ObjectWrite(request.table, key, action, record if is_complete else None, detail, expected)
+    if not names_any:
+        yield ObjectWrite(request.table, (), action)
+    job = values.get("Job", NIL)
+    if request.table == "deployments" and is_map(memoryview(job)[0]):
+        # The deployment failed, and its job has `auto_revert`. So this request also writes the last stable version.
+        yield ObjectWrite("jobs", keys(BY_TABLE["jobs"], [job])[0], "rolled back", bytes(job))
+
+
+def _action(request: RequestType, values: Mapping[str, Buffer]) -> str:
+    """Return what was done to the objects. Some requests say it in a field and not only in their type."""
+    match request.name:
+        case "JobDeregister" if not field_of(values, "Purge"):
+            return "stopped"
+        case "NodeUpdateDrain" if not field_of(values, "DrainStrategy"):
+            return "ended the drain of"
+        case "NodeUpdateEligibility":
+            return f"made {field_of(values, 'Eligibility')}"
+        case "JobVersionTag" if not field_of(values, "Tag"):
+            return "removed the tag of a version of"
+        case "VarApplyState":
+            operations = {"delete": "deleted", "delete-cas": "deleted", "lock-acquire": "locked"}
+            return (operations | {"lock-release": "unlocked"}).get(str(field_of(values, "Op")), "")
+        case "DeploymentStatusUpdate":
+            status = field_of(split_map(values.get("DeploymentUpdate", EMPTY_MAP)), "Status")
+            return {"paused": "paused", "failed": "failed", "running": "resumed"}.get(str(status), request.action)
+    return request.action
+
+
+def _detail(request: RequestType, values: Mapping[str, Buffer]) -> str:
+    """Return the tag of a job version, or the new count of a scaled group; "" for other requests."""
+    if request.name == "JobVersionTag":
+        return str(field_of(values, "Name"))
+    if request.name != "ScalingEventRegister":
+        return ""
+    detail, event = f"group {field_of(values, 'TaskGroup')}", split_map(values.get("ScalingEvent", EMPTY_MAP))
+    if (count := field_of(event, "Count")) is not None:
+        detail += f" to {count}"
+    if message := field_of(event, "Message"):
+        detail += f" ({brief(str(message), MOST_TEXT)})"
+    return detail
+
+
+#: Fields with a map of objects by their IDs, such as `Updates: {"n1": {…}}`.
+_MAPS_BY_ID = ("Allocs", "NodeEvents", "Updates")
+#: Fields with only some values of an object -> the field with its ID, as in `Claims: [{"VolumeID": "v1", …}]`.
+_PARTS_OF_OBJECTS = {"Claims": "VolumeID", "DeploymentUpdate": "DeploymentID"}
+
+
+def _keys_and_records(request: RequestType, values: Mapping[str, Buffer]) -> Iterator[tuple[Key, bytes | None]]:
+    """Yield the key of each object in a request, and the object itself if the request has more than its ID."""
+    content = values.get(request.field, NIL)
+    if request.table not in BY_TABLE or memoryview(content) == NIL:
+        return
+    if request.name == "JobBatchDeregister":
+        yield from ((job, None) for job in _jobs(content))
+        return
+    if request.field in _MAPS_BY_ID:
+        yield from (((identity,), None) for identity in split_map(content))
+        return
+    kind = BY_TABLE[request.table]
+    namespace = [str(field_of(values, "Namespace") or "default")] if "Namespace" in kind.key else []
+    for item in split_list(content) if is_list(memoryview(content)[0]) else [content]:
+        if not is_map(memoryview(item)[0]):  # an ID, as in `JobID: "web"` or `Names: ["ops", "dev"]`
+            yield (*namespace, str(plain(unpack(item)))), None
+        elif request.field in _PARTS_OF_OBJECTS:
+            yield (*namespace, str(field_of(split_map(item), _PARTS_OF_OBJECTS[request.field]))), None
+        else:  # an object, as in `Node: {"ID": "n1", …}` or `Policies: [{"Name": "ops", …}]`
+            yield keys(kind, [item])[0], bytes(item)
+
+
+def _jobs(packed: Buffer) -> dict[tuple[str, str], dict[str, Any]]:
+    """Return the jobs that a JobBatchDeregister deletes, with its options: `{("shop", "web"): {"Purge": True}}`.
+
+    Its keys are maps, such as `{"ID": "web", "Namespace": "shop"}`, which Python does not allow. So all maps are read
+    as lists of pairs.
+    """
+    jobs = {}
+    try:
+        for key, options in msgpack.unpackb(packed, raw=True, strict_map_key=False, object_pairs_hook=list) or ():
+            job = {name: plain(value) for name, value in key}
+            jobs[job[b"Namespace"], job[b"ID"]] = {plain(name): plain(value) for name, value in options or ()}
+    except (ValueError, TypeError, KeyError, msgpack.UnpackException) as error:
+        raise RecordError("The request has no map of jobs.") from error
+    return jobs
+
+
+#: Fields that have IDs in some requests, although `REQUEST` says that they have objects.
+_IDS_OR_OBJECTS = ("Allocs", "Evals", "Namespaces")
+
+
+def request_json(values: Mapping[str, Buffer], mask: Mask) -> dict[str, Any]:
+    """Return a request in the form of Nomad's JSON."""
+    request: dict[str, Any] = {}
+    for name, packed in values.items():
+        if name == "Jobs":
+            request[name] = {"/".join(map(str, key)): options for key, options in _jobs(packed).items()}
+            continue
+        value = unpack(packed)
+        if name in _IDS_OR_OBJECTS and isinstance(value, list) and all(isinstance(item, bytes) for item in value):
+            request[name] = [plain(item) for item in value]
+        else:
+            request |= to_json({name.encode(): value}, REQUEST, mask)
+    return request
+
+
+# -- the versions of each object
+
+
+class ObjectVersions:
+    """Knows the last version of each object, while the writes of a log are added in order.
+
+    It begins with the newest snapshot before a write, and adds the writes since then.
+    """
+
+    def __init__(self, snapshots: Sequence[Snapshot], first: int) -> None:
+        """Begin. The log lacks no entry from the index `first` on. If that is 1, what it lacks never existed."""
+        self._snapshots = snapshots  # the newest last
+        self._first = first
+        self._reached: Snapshot | None = None  # the last snapshot before the current entry
+        self._ahead = [snapshot for snapshot in snapshots if snapshot.meta.index]  # those after it
+        self._written: dict[tuple[str, Key], bytes | None] = {}  # since then, by table and key. None: deleted
+        self._indexes: dict[Key, int | None] = {}  # since then, of variables. 0: deleted. None: unknown
+        self._newest_version: dict[Key, int] = {}  # key of a job -> its newest version
+        self._records = cache(Snapshot.records)
+
+    def add(self, index: int, write: ObjectWrite) -> tuple[ObjectWrite, bytes | None]:
+        """Add a write. Return it with its action in words, and the object's last complete version before it."""
+        if not write.table or not write.key:
+            return write._replace(action=write.action or "changed"), None
+        while self._ahead and (self._ahead[0].meta.index or 0) < index:
+            self._reached = self._ahead.pop(0)
+            self._written.clear()  # the snapshot has all of it
+            self._indexes.clear()
+        before = self._last_version(write.table, write.key)
+        if write.table == "variables" and not self._is_accepted(index, write):
+            detail = "refused because its ModifyIndex was another"
+            return write._replace(action=REFUSED, record=None, detail=detail), before
+        done = "changed" if before is not None else self._first_write(index, write.table, write.key)
+        # Some writes have only a part of the object, such as a node's new status. Then the last complete version stays.
+        if write.action in GONE or write.record is not None:
+            self._written[write.table, write.key] = write.record
+        if write.table == "jobs" and (write.action == "stopped" or write.record is not None):
+            number = self._number_version(index, write.key, is_new=done == "created")
+            if number is not None and write.record is not None:
+                write = write._replace(detail=f"version {number}")
+        return write._replace(action=write.action or done), before
+
+    @property
+    def _has_all_writes(self) -> bool:
+        """Whether the log has all writes since the reached snapshot, or since the beginning if there is none."""
+        if self._reached is None:
+            return self._first == 1
+        return self._reached.salvage is None and (self._reached.meta.index or 0) >= self._first - 1
+
+    def _is_accepted(self, index: int, write: ObjectWrite) -> bool:
+        """Whether a variable had the expected ModifyIndex before a write, as far as that is known.
+
+        It is unknown from the first lock on, because servers also refuse to write a locked variable.
+        """
+        current = None
+        if write.key in self._indexes:
+            current = self._indexes[write.key]
+        elif self._has_all_writes:
+            variable = None
+            if self._reached is not None:
+                variable = self._records(self._reached, "variables").get(write.key)
+            is_locked = split_map(variable or EMPTY_MAP).get("Lock", NIL) != NIL
+            current = None if is_locked else index_of(variable)
+        if None not in (write.expected, current) and write.expected != current:
+            return False
+        if current is None or write.action in ("locked", "unlocked"):
+            self._indexes[write.key] = None
+        else:
+            self._indexes[write.key] = 0 if write.action in GONE else index
+        return True
+
+    def _last_version(self, table: str, key: Key) -> bytes | None:
+        """Return the last complete version of an object; None if it is unknown or does not exist."""
+        record: Buffer | None = None
+        if (table, key) in self._written:
+            record = self._written[table, key]
+        elif self._reached is not None:
+            record = self._records(self._reached, table).get(key)
+        return None if record is None else bytes(record)
+
+    def _first_write(self, index: int, table: str, key: Key) -> str:
+        """Return what a write did to an object without a known version: `created`, `changed`, or `wrote` if unknown."""
+        if (table, key) in self._written or self._has_all_writes:
+            return "created"
+        # A later snapshot can say when the object was created. For an entry at index 20, a `CreateIndex` of 10 proves
+        # that it existed, and 20 that this entry created it. 30 proves nothing: it may be a new object.
+        for snapshot in self._ahead:
+            created = index_of(self._records(snapshot, table).get(key), "CreateIndex")
+            if 0 < created <= index:
+                return "created" if created == index else "changed"
+        return "wrote"
+
+    def _number_version(self, index: int, job: Key, is_new: bool) -> int | None:
+        """Return the number of the job version that an entry created; None if it is unknown.
+
+        The request does not have the number, because servers assign it when they apply the entry.
+        """
+        number = self._versions_in_snapshots.get((*job, index))
+        if number is None and is_new:
+            number = 0
+        elif number is None and job in self._newest_version:
+            number = self._newest_version[job] + 1
+        if number is not None:
+            self._newest_version[job] = number
+        return number
+
+    @cached_property
+    def _versions_in_snapshots(self) -> dict[Key, int]:
+        """The versions of jobs in snapshots, by namespace, ID and the index of their entry."""
+        records = chain.from_iterable(each.records("job_versions").items() for each in self._snapshots)
+        return {(namespace, job, index_of(record, "JobModifyIndex")): v for (namespace, job, v), record in records}

@@ -1,0 +1,148 @@
+"""Finds the fields of an object that people changed, and says the changes in a sentence.
+
+All views of changes, such as `diff` and `triage`, ask here which fields count.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from functools import lru_cache
+from typing import Any
+
+from snapkit.analysis.records.field_diff import FieldChange, differences
+from snapkit.analysis.records.packed import json_of
+from snapkit.report.text import listed, shortened
+from snapkit.schema.codec import Mask, decompress_payload, entries, maps, pack, text_field, unpack
+from snapkit.schema.types import BY_TABLE, Type
+
+#: A missing value, and nil, "", 0, {}, [], False and b"" as they are packed.
+_EMPTY = (None, b"\xc0", b"\xa0", b"\x00", b"\x80", b"\x90", b"\xc2", b"\xc4\x00")
+MOST_CHANGES = 3  # changes in a sentence
+MOST_TEXT = 60  # characters of a value in a sentence
+MOST_PARTS = 10  # images, commands, argument lists and variables of a new job in a sentence
+MOST_PROGRAM = 200  # characters of each of them
+#: The options of a driver that say what a task runs.
+_PROGRAM = ("image", "entrypoint", "command", "args")
+
+#: Fields that a server sets when it applies an entry, or that are not useful in a description. The expression must
+#: match the complete path, because people use the same names in maps such as Env.
+_SET_BY_SERVERS = re.compile(
+    r"(?:TaskGroups\[[^]]*\]\.Scaling\.)?(?:(?:Create|Modify|JobModify)Index|(?:Create|Modify|Submit|Update)Time|Version"
+    r"|Status|StatusDescription|Stable|Hash|NomadTokenID|KeyID|VersionTag|LastDrain|SecretID|PreviousCount"
+    r"|RulesJSON.*|Lock(?:\..*)?)"
+)
+#: What people set for a node.
+_SET_FOR_NODES = ("SchedulingEligibility", "DrainStrategy", "Meta")
+
+
+@lru_cache(maxsize=10_000)
+def is_set_by_people(path: str, table: str = "") -> bool:
+    """Whether people set a field. Only that is a change for `diff`, its exit status, `history` and `triage`."""
+    if table == "nodes":
+        return path.startswith(_SET_FOR_NODES)
+    return not _SET_BY_SERVERS.fullmatch(path)
+
+
+def content_of(record: bytes | None) -> dict[bytes, Any] | None:
+    """Return an object without what servers set themselves."""
+    fields = None if record is None else unpack(record)
+    if not isinstance(fields, dict):
+        return None
+    return {name: value for name, value in fields.items() if is_set_by_people(text_field(name))}
+
+
+@lru_cache(maxsize=2_000)  # triage needs the same changes for its rules and for several sentences
+def changes_of(table: str, before: bytes, after: bytes) -> Sequence[FieldChange]:
+    """Return the differences between two versions of a packed object, without the fields that servers set.
+
+    Images are shown, although the other values in Config are masked because they may be secrets. Payloads are
+    decompressed and shown as text. The items of variables are encrypted, so they are left out.
+    """
+    changes = []
+    for change in differences(before, after, BY_TABLE[table].type):
+        if change.path == "Payload":
+            was, now = (packed and _decompressed(packed) for packed in (change.before, change.after))
+            change = change._replace(before=was, after=now, kind=Type("string"))
+        is_encrypted = (table, change.path) == ("variables", "Data")
+        is_empty = change.before in _EMPTY and change.after in _EMPTY
+        if is_encrypted or is_empty or not is_set_by_people(change.path, table):
+            continue
+        if change.path.endswith(".Config.image"):
+            change = change._replace(secret=False)
+        changes.append(change)
+    return changes
+
+
+def _decompressed(payload: bytes) -> bytes:
+    """Return the packed payload of a dispatched job as packed text; unchanged if it is not compressed."""
+    value = unpack(payload)
+    text = decompress_payload(value) if isinstance(value, bytes) else None
+    return payload if text is None else pack(text)
+
+
+def programs_of(job: bytes) -> Iterator[tuple[str, str]]:
+    """Yield what the tasks of a job run: the path and the text of each image, command, argument list and variable."""
+    for group in maps(json_of("jobs", job), "TaskGroups"):
+        for task in maps(group, "Tasks"):
+            path = f'TaskGroups["{group.get("Name")}"].Tasks["{task.get("Name")}"]'
+            config = dict(entries(task, "Config"))
+            for name in _PROGRAM:
+                value = config.get(name)
+                if isinstance(value, list):
+                    value = " ".join(map(str, value))
+                if value:
+                    yield f"{path}.Config.{name}", str(value)
+            yield from ((f"{path}.Env.{name}", str(value)) for name, value in entries(task, "Env"))
+
+
+# -- sentences
+
+
+def noun(table: str) -> str:
+    """Return the word for an object of a table, such as `node`."""
+    return ((BY_TABLE[table].event if table in BY_TABLE else "") or table).replace("_", " ").removeprefix("acl ")
+
+
+def describe_changes(table: str, before: bytes, after: bytes, mask: Mask) -> str:
+    """Return the differences between two versions of an object as one line: `image 1.4.2 → 1.5.0, Count 2 → 4`."""
+    parts = dict.fromkeys(_describe(change, mask) for change in changes_of(table, before, after))
+    return listed(list(parts), MOST_CHANGES)
+
+
+def describe_programs(job: bytes) -> str:
+    """Return what the tasks of a job run as one line, with secrets: `image redis:7, args --port 6379`."""
+    parts = [f"{_label(path)} {shortened(' '.join(value.split()), MOST_PROGRAM)}" for path, value in programs_of(job)]
+    return listed(parts, MOST_PARTS)
+
+
+def _describe(change: FieldChange, mask: Mask) -> str:
+    """Return a change as `Count 2 → 4`, or as `Count changed` if its values are secret or long."""
+    label = _label(change.path)
+    values = change.values(mask)
+    if change.change == "moved":
+        return f"{label} changed"
+    if (change.secret and mask) or any(isinstance(value, dict | list) or "\n" in str(value) for value in values):
+        return f"{label} {change.change}"
+    was, now = ("none" if value in (None, "") else str(value) for value in values)
+    repository = f"{was.rpartition(':')[0]}:"
+    if change.path.endswith(".Config.image") and now.startswith(repository):  # only the tag differs
+        was, now = was.removeprefix(repository), now.removeprefix(repository)
+    was, now = (text if len(text) <= MOST_TEXT else f"{text[:MOST_TEXT]}…" for text in (was, now))
+    if change.change == "added":
+        return f"{label} {now} added"
+    if change.change == "removed":
+        return f"{label} {was} removed"
+    return f"{label} {was} → {now}"
+
+
+def _label(path: str) -> str:
+    """Return a short name for the field at a path: `front Count` for `TaskGroups["front"].Count`."""
+    if match := re.search(r'(TaskGroups|Tasks)\["([^"]+)"\]$', path):
+        return f"{'group' if match[1] == 'TaskGroups' else 'task'} {match[2]}"
+    if match := re.search(r'TaskGroups\["([^"]+)"\]\.(\w+)$', path):
+        return f"{match[1]} {match[2]}"
+    # `Env.LEVEL`, or `image` for `Config.image`. Of all other paths, the last name is enough.
+    if match := re.search(r"(?:^|\.)((?:Env|Meta|Config)(?:\.|\[).*)$", path):
+        return match[1].removeprefix("Config.")
+    return re.sub(r"\[\d+\]$", "", path).rpartition(".")[2]

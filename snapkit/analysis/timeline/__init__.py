@@ -1,0 +1,264 @@
+"""Builds a timeline of a cluster from one or more snapshots.
+
+If a record has a time, the event gets it. If it has only a Raft index, the event gets an earliest and a latest time,
+which `actions.clock` estimates from other records. The messages don't say who did something. If a record names
+the token that was used, the column Token has it.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import ExitStack
+from fnmatch import fnmatchcase
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import numpy as np
+import pandas as pd
+import pyarrow as pa
+import pyarrow.compute as pc
+import pyarrow.csv
+import pyarrow.parquet
+
+from snapkit.analysis.actions.clock import NAT, Clock, times
+from snapkit.analysis.records.one_cluster import require_one_cluster
+from snapkit.analysis.timeline.events import Event, events_of
+from snapkit.archive import Progress, Source
+from snapkit.errors import SnapshotError
+from snapkit.files import publish, refuse_existing, temporary_name
+from snapkit.progress import with_progress
+from snapkit.report.spreadsheets import harmless_table
+from snapkit.report.text import printable_json
+from snapkit.snapshot import Snapshot, enter_snapshot
+
+if TYPE_CHECKING:
+    from numpy.typing import NDArray
+
+
+@with_progress("Dating")
+def timeline(*sources: Source | Snapshot, clock: Clock | None = None, progress: Progress | None = None) -> pd.DataFrame:
+    """Build the timeline of a cluster from one or more of its snapshots.
+
+    Several snapshots give more exact times. They also show deletions: records that are missing in the next snapshot.
+    For a salvaged snapshot no deletions are reported, because its missing records may have been lost with the damage.
+
+    Args:
+        sources: Anything that `snapkit.open()` takes, or open snapshots, in any order.
+        clock: The clock that dates Raft indexes. By default it is made from all given snapshots.
+        progress: Called with the bytes read so far and the total while files are opened, then with steps of the work.
+
+    Returns:
+        One row for each event, in order of time. Events without a time are placed by their index. Expiry times may be
+        in the future. The columns:
+
+        - Time (datetime64[ns, UTC]): when it happened; NaT if unknown.
+        - TimeEarliest, TimeLatest (datetime64[ns, UTC]): the limits of an unknown time, NaT if there is no limit. If
+          Time is known, both are the same as Time.
+        - Kind (str): one word, such as `job.submitted`.
+        - Table (str), Key (object; a tuple): the record with the event; the key is () if unknown.
+        - Namespace, Job, Node (str): the job's namespace and ID, and the node's ID.
+        - Message (str): one sentence.
+        - Index (UInt64): the Raft index of the write. That of a deleted record is the highest possible one, and Message
+          also has the lowest. It is missing if several deletions could be the last write to the table.
+        - Token (str): the AccessorID of the token that was used. Only registrations of job versions and the last
+          request to drain a node can have one, and only if the record names it for certain.
+
+    Raises:
+        SnapshotError: There is no source, one can't be opened or read, or they are of different clusters.
+    """
+    if not sources:
+        raise SnapshotError("timeline() needs at least one snapshot.")
+    with ExitStack() as stack:
+        snapshots = [enter_snapshot(stack, source, progress=progress) for source in sources]
+        snapshots.sort(key=lambda each: (each.meta.index or 0, each.meta.created.value if each.meta.created else 0))
+        require_one_cluster(snapshots)
+        return _date(events_of(snapshots, progress), clock or Clock.of(*snapshots))
+
+
+def _date(events: Sequence[Event], clock: Clock) -> pd.DataFrame:
+    """Return the timeline of some events, with times or time ranges from the clock."""
+    moments, indexes = _times_and_indexes(events, clock)
+    exact = moments != NAT
+    # A deletion or restore happened between two indexes, such as 100 and 200, those of two snapshots. Other events have
+    # one index, which is both limits.
+    limits = [event.between or (index, index) for event, index in zip(events, indexes.tolist(), strict=True)]
+    since, until = np.array(limits, np.uint64).reshape(-1, 2).T
+    earliest, latest = clock.windows(since, until)
+    # An event without a time is placed by the last known time up to its index. If only its limits are known, this is
+    # the time of the first snapshot, which is later than write 100.
+    last_known = clock.last_known(np.where(indexes > 0, indexes, since), after=(indexes == 0) & (since < until))
+    order = np.lexsort((until, np.where(exact, moments, last_known)))
+    frame = pd.DataFrame(
+        {
+            "Time": times(moments),
+            "TimeEarliest": times(np.where(exact, moments, earliest)),
+            "TimeLatest": times(np.where(exact, moments, latest)),
+            "Kind": pd.array([event.kind for event in events], dtype="str"),
+            "Table": pd.array([event.table for event in events], dtype="str"),
+            "Key": pd.Series([event.key for event in events], dtype="object"),
+            "Namespace": pd.array([event.namespace for event in events], dtype="str"),
+            "Job": pd.array([event.job for event in events], dtype="str"),
+            "Node": pd.array([event.node for event in events], dtype="str"),
+            "Message": pd.array([f"{event.subject} {event.predicate}" for event in events], dtype="str"),
+            "Index": pd.array([index or None for index in indexes.tolist()], dtype="UInt64"),
+            "Token": pd.array([event.token for event in events], dtype="str"),
+        }
+    )
+    return frame.iloc[order].reset_index(drop=True)
+
+
+def _times_and_indexes(events: Sequence[Event], clock: Clock) -> tuple[NDArray[np.int64], NDArray[np.uint64]]:
+    """Return the time of each event, or `NAT`, and its index, or 0.
+
+    If the clock says that the index was not written at that time, the uncertain one of the two is dropped.
+    """
+    moments = np.array([NAT if event.time is None else event.time for event in events], np.int64)
+    indexes = np.array([event.index for event in events], np.uint64)
+    time_is_uncertain = np.array([event.time_may_be_older for event in events], bool)
+    index_is_uncertain = np.array([event.index_may_be_later for event in events], bool)
+    contradicts = (indexes > 0) & (moments != NAT) & ~clock.agrees(indexes, moments)
+    moments[contradicts & time_is_uncertain] = NAT
+    indexes[contradicts & index_is_uncertain] = 0
+    return moments, indexes
+
+
+# -- selecting, formatting and writing events
+
+
+def select(
+    frame: pd.DataFrame,
+    *,
+    kinds: Sequence[str] = (),
+    tables: Sequence[str] = (),
+    jobs: Sequence[str] = (),
+    nodes: Sequence[str] = (),
+    since: pd.Timestamp | None = None,
+    until: pd.Timestamp | None = None,
+) -> pd.DataFrame:
+    """Return the events that meet all given conditions.
+
+    Args:
+        frame: The result of `timeline()`.
+        kinds: Kinds, or their first words, such as `acl_token`. `*` and `?` work.
+        tables: Tables.
+        jobs: IDs of jobs, also with their namespace. `*` and `?` work.
+        nodes: IDs of nodes, or their first characters.
+        since: Only events that happened, or may have happened, at this time or later.
+        until: Only events that happened, or may have happened, at this time or earlier.
+    """
+    if kinds:
+        words = [(kind, kind.split(".")[0]) for kind in frame["Kind"]]
+        frame = frame.loc[[any(fnmatchcase(word, kind) for kind in kinds for word in each) for each in words]]
+    if tables:
+        frame = frame[frame["Table"].isin(tables)]
+    if jobs:
+        names = zip(frame["Namespace"].fillna(""), frame["Job"].fillna(""), strict=True)
+        frame = frame.loc[[matches_job(jobs, namespace, job) for namespace, job in names]]
+    if nodes:
+        frame = frame[frame["Node"].fillna("").str.startswith(tuple(nodes))]
+    if since is not None:
+        frame = frame[frame["TimeLatest"].isna() | (frame["TimeLatest"] >= since)]
+    if until is not None:
+        frame = frame[frame["TimeEarliest"].isna() | (frame["TimeEarliest"] <= until)]
+    return frame.reset_index(drop=True)
+
+
+def matches_job(patterns: Iterable[str], namespace: str, job: str) -> bool:
+    """Whether one of some patterns, such as `web*` or `shop/web`, matches a job."""
+    return any(fnmatchcase(name, pattern) for pattern in patterns for name in (job, f"{namespace}/{job}"))
+
+
+def format_time_range(
+    event: Mapping[Any, Any],
+    format_time: Callable[[pd.Timestamp], str],
+    format_range: Callable[[pd.Timestamp, pd.Timestamp], str],
+) -> str:
+    """Return the time of an event as text: a time, a range, or `before` or `after` a time."""
+    if pd.notna(event["Time"]):
+        return format_time(event["Time"])
+    earliest, latest = event["TimeEarliest"], event["TimeLatest"]
+    if pd.isna(earliest):
+        if pd.notna(latest):
+            return f"before {format_time(latest)}"
+        return "unknown"
+    if pd.isna(latest):
+        return f"after {format_time(earliest)}"
+    return format_range(earliest, latest)
+
+
+def write(frame: pd.DataFrame, target: str | Path, *, format: str | None = None, overwrite: bool = False) -> None:
+    """Write a timeline to a file with mode 0600. The file appears only when it is complete.
+
+    CSV and JSON lines begin with the columns that Timesketch needs, and Parquet has the columns of `timeline()`:
+
+    - `message`: the event's message.
+    - `datetime` (ISO 8601, UTC): when it happened. If that is unknown, the earliest time, else the latest, else 1970.
+    - `timestamp_desc`: which of these times it is.
+
+    Keys are lists of text.
+
+    Args:
+        frame: The result of `timeline()`, or some rows of it.
+        target: The file.
+        format: `csv`, `jsonl` or `parquet`. The default is the target's suffix.
+        overwrite: Whether to replace an existing file.
+
+    Raises:
+        TargetExistsError: The target exists.
+        SnapshotError: The format is unknown, or the folder can't be written to.
+    """
+    target = Path(target)
+    chosen = format or _FORMATS.get(target.suffix.lower(), target.suffix)
+    if chosen not in _FORMATS.values():
+        advice = f"Use one of: {', '.join(dict.fromkeys(_FORMATS.values()))}"
+        raise SnapshotError(f"A timeline can't be written as {chosen!r}.", str(target), advice)
+    refuse_existing(target, overwrite)
+    with temporary_name(target) as temporary:
+        if chosen == "parquet":
+            pyarrow.parquet.write_table(_arrow(frame), temporary)
+        elif chosen == "csv":
+            _write_csv(_for_timesketch(frame), temporary)
+        else:
+            _write_jsonl(_for_timesketch(frame), temporary)
+        publish(temporary, target, overwrite)
+
+
+#: A file's suffix -> its format.
+_FORMATS = {".csv": "csv", ".jsonl": "jsonl", ".ndjson": "jsonl", ".parquet": "parquet"}
+#: The columns that can give the time for Timesketch, the best first -> the text for `timestamp_desc`.
+_TIME_DESCRIPTIONS = {"Time": "Event Time", "TimeEarliest": "Start of Window", "TimeLatest": "End of Window"}
+
+
+def _for_timesketch(frame: pd.DataFrame) -> pa.Table:
+    """Return a timeline with the columns that Timesketch needs first."""
+    plain = _arrow(frame)
+    moments = pc.coalesce(*(plain[name] for name in _TIME_DESCRIPTIONS), pa.scalar(0, pa.timestamp("ns", "UTC")))
+    known = [pc.if_else(pc.is_valid(plain[name]), meaning, None) for name, meaning in _TIME_DESCRIPTIONS.items()]
+    head = {
+        "message": plain["Message"],
+        "datetime": pc.strftime(pc.cast(moments, pa.timestamp("us", "UTC"), safe=False), "%Y-%m-%dT%H:%M:%S+00:00"),
+        "timestamp_desc": pc.coalesce(*known, "Not Known"),
+    }
+    rest = {name: plain[name] for name in plain.column_names if name != "Message"}
+    moments_as_text = {name: pc.strftime(plain[name], "%Y-%m-%dT%H:%M:%SZ") for name in _TIME_DESCRIPTIONS}
+    return pa.table(head | rest | moments_as_text)
+
+
+def _arrow(frame: pd.DataFrame) -> pa.Table:
+    """Return a timeline as an Arrow table, with its keys as lists of text."""
+    keys = pa.array([[str(part) for part in key] for key in frame["Key"]], pa.list_(pa.string()))
+    plain = pa.Table.from_pandas(frame.drop(columns="Key"), preserve_index=False)
+    return plain.add_column(list(frame.columns).index("Key"), "Key", keys)
+
+
+def _write_csv(events: pa.Table, path: Path) -> None:
+    keys = pa.array([json.dumps(key, ensure_ascii=False) for key in events["Key"].to_pylist()], pa.large_string())
+    events = events.set_column(events.column_names.index("Key"), "Key", keys)
+    pyarrow.csv.write_csv(harmless_table(events), path)
+
+
+def _write_jsonl(events: pa.Table, path: Path) -> None:
+    with path.open("w", encoding="utf-8") as file:
+        for batch in events.to_batches(max_chunksize=10_000):
+            file.writelines(printable_json(row) + "\n" for row in batch.to_pylist())

@@ -1,0 +1,502 @@
+"""Extracts events from the records of snapshots, and deletions from the differences between them.
+
+Each function in `_READERS` yields the events that the records of one or more tables show. `events_of()` merges those of
+all snapshots, and `snapkit.analysis.timeline` dates them. Their texts don't name people. If a record names the token
+that was used, the event has it.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any, TypeAlias
+
+import msgspec
+from msgspec.structs import replace
+
+from snapkit.analysis.actions.ledger import actions_in
+from snapkit.analysis.actions.objects import Action
+from snapkit.analysis.actions.periods import Deletion, Period, periods
+from snapkit.analysis.records.packed import MAX_SECONDS, index_of, number, scaling_events
+from snapkit.archive import Progress
+from snapkit.archive.locations import shown
+from snapkit.errors import RecordError
+from snapkit.report.text import counted
+from snapkit.schema.codec import go_duration, go_time, mask_passwords, moment_field, number_field, pick, text_field
+from snapkit.schema.types import BY_TABLE, TYPES, RecordType, fields
+from snapkit.snapshot import Snapshot
+
+
+class Event(msgspec.Struct, frozen=True):
+    """Something that happened, before it is dated."""
+
+    kind: str  # one word, such as `acl_token.created`
+    table: str  # the table of the record with the event
+    key: tuple[Any, ...]
+    subject: str  # the first part of the message, such as `Node client1 (6f1b2a09)`
+    predicate: str  # the rest of the message, such as `was registered`
+    index: int = 0  # the Raft index of the write; 0 if unknown
+    time: int | None = None  # Unix nanoseconds
+    namespace: str | None = None
+    job: str | None = None  # `*key` of a job gives both, its namespace and its ID
+    node: str | None = None
+    time_may_be_older: bool = False  # then it is shown only if the clock agrees
+    index_may_be_later: bool = False  # the same
+    between: tuple[int, int] | None = None  # written after the first of these indexes, and by the second one
+    token: str | None = None  # the AccessorID of the token that was used, if the record names it for certain
+
+    @property
+    def identity(self) -> tuple[Any, ...]:
+        """The fields that identify an event across snapshots. Names and statuses may differ."""
+        detail = ""  # only for kinds of which a record can have several events that are equal in everything else
+        if self.kind in ("task.event", "node.event", "scaling.event", "state.restored"):
+            detail = self.predicate
+        return self.kind, self.table, self.key, self.index, self.time, detail
+
+    def then(self, kind: str, predicate: str, index: int = 0, time: int | None = None, **more: Any) -> Event:
+        """Return another event of the same record. `more` has other fields that differ."""
+        return replace(self, kind=kind, predicate=predicate, index=index, time=time, **more)
+
+
+def events_of(snapshots: Sequence[Snapshot], progress: Progress | None) -> list[Event]:
+    """Return each event that has an index or a time. If several snapshots have an event, the last one counts."""
+    events: dict[tuple[Any, ...], Event] = {}
+    actions: dict[tuple[Any, ...], Action] = {}
+    recorded: list[Event] = []  # those in the records of one snapshot
+    for place, period in enumerate(periods(snapshots)):
+        mask = period.after.mask  # for secrets in URLs
+        deletions = list(_deletions(period, recorded))  # named as in the snapshot before
+        recorded = []
+        for step, read in enumerate(_READERS, 1):
+            for each in read(period.after):
+                if each.index or each.time:
+                    subject, predicate = mask_passwords(each.subject, mask), mask_passwords(each.predicate, mask)
+                    recorded.append(replace(each, subject=subject, predicate=predicate))
+            if progress is not None:
+                progress(place * len(_READERS) + step, len(snapshots) * len(_READERS))
+        actions |= {(each.table, each.key, each.index): each for each in actions_in(period)}
+        events |= {event.identity: _explained(event, actions) for event in [*recorded, *deletions]}
+    return list(events.values())
+
+
+#: What Nomad itself did to an object -> what its event says.
+_BY_NOMAD = {
+    "copied": "was copied from the authoritative region",
+    "re-encrypted": "was encrypted again",
+    "unlocked": "was unlocked",
+    "touched": "was written again with the same items",
+}
+
+
+def _explained(event: Event, actions: Mapping[tuple[Any, ...], Action]) -> Event:
+    """Return an event with what the action of the same write shows: the token, or that Nomad itself did it.
+
+    `actions` has each action by the table, key and index of its write. After a write by Nomad, a record can still have
+    the time of an earlier write: a version from a rollback has that of the older version. The action has the time of
+    the write itself, or None.
+    """
+    table, key = event.table, event.key
+    if table == "job_versions":  # the action is on the job
+        table, key = "jobs", key[:2]
+    action = actions.get((table, key, event.index))
+    if action is None:
+        return event
+    if action.action == "rolled back" and event.kind == "job.version":
+        return replace(event, predicate=f"was rolled back {action.detail}", time=action.time)
+    if action.action in _BY_NOMAD and event.kind.endswith((".created", ".changed")):
+        return replace(event, predicate=_BY_NOMAD[action.action], time=action.time)
+    return replace(event, token=action.accessor or None)
+
+
+# -- the events of each table
+
+#: Some unpacked fields of a record by name.
+Record: TypeAlias = Mapping[bytes, Any]
+
+
+def _cluster(snapshot: Snapshot) -> Iterator[Event]:
+    """Yield the creation of the cluster, the ACL bootstrap, and the time of the snapshot itself."""
+    for _, record in _records(snapshot, "cluster_metadata", "CreateTime"):
+        time = _time(record.get(b"CreateTime"))
+        yield Event("cluster.created", "cluster_metadata", (), "The cluster", "was created", time=time)
+    row = ("acl_token_bootstrap",)
+    if bootstrap := index_of(snapshot.records("indexes").get(row), "Value"):
+        yield Event("acl.bootstrapped", "indexes", row, "The ACLs", "were bootstrapped", bootstrap)
+    index, created, name = snapshot.meta.index or 0, snapshot.meta.created, Path(shown(snapshot.meta.source)).name
+    predicate = f"was taken at index {index}"
+    if snapshot.salvage is not None:
+        predicate += f"; it was salvaged: {snapshot.salvage}"
+    time = created.value if created is not None else None
+    yield Event("snapshot.taken", "", (name,), f"A snapshot ({name})", predicate, index, time)
+
+
+#: The fields that an event takes over from its record, if the record has them.
+_COMMON_FIELDS = ("CreateIndex", "ModifyIndex", "CreateTime", "ModifyTime", "Namespace", "JobID", "NodeID")
+
+
+def _labelled_records(snapshot: Snapshot) -> Iterator[Event]:
+    """Yield the events of tables that need no function of their own, because their type has a label."""
+    for kind in TYPES:
+        if not kind.label:
+            continue
+        names = re.findall(r"{(\w+)", kind.label)  # Name and ID for the label `ACL role {Name} ({ID:.8})`
+        for key, record in _records(snapshot, kind.table, *_COMMON_FIELDS, *names):
+            subject = kind.label.format_map({name: text_field(record.get(name.encode())) for name in names})
+            subject += _in_namespace(record.get(b"Namespace"))
+            yield from _created_and_modified(kind.table, key, subject, record, time_may_be_older=kind.time_may_be_older)
+
+
+def _created_and_modified(
+    table: str,
+    key: tuple[Any, ...],
+    subject: str,
+    record: Record,
+    changed: str = "was changed",
+    *,
+    time_may_be_older: bool = False,
+) -> Iterator[Event]:
+    """Yield the creation of a record, and its last modification if there was one. `record` has `_COMMON_FIELDS`."""
+    word = BY_TABLE[table].event
+    index, time = number(record, "CreateIndex"), _time(record.get(b"CreateTime"))
+    namespace, job, node = (_text(record.get(name.encode())) for name in ("Namespace", "JobID", "NodeID"))
+    created = Event(
+        f"{word}.created", table, key, subject, "was created", index, time, namespace, job, node, time_may_be_older
+    )
+    yield created
+    if (index := number(record, "ModifyIndex")) != created.index:
+        yield created.then(f"{word}.changed", changed, index, _time(record.get(b"ModifyTime")))
+
+
+def _tokens(snapshot: Snapshot) -> Iterator[Event]:
+    for key, record in _records(snapshot, "acl_tokens", *_COMMON_FIELDS, "Name", "Type", "ExpirationTime"):
+        subject = f"ACL token {text_field(record.get(b'Name'))}{_in_parentheses(record.get(b'Type'), f'{key[0]!s:.8}')}"
+        yield from _created_and_modified("acl_tokens", key, subject, record)
+        expires = _time(record.get(b"ExpirationTime"))
+        yield Event("acl_token.expires", "acl_tokens", key, subject, "expires", time=expires)
+
+
+def _jobs(snapshot: Snapshot) -> Iterator[Event]:
+    """Yield the last write to each job, unless that was a submission."""
+    for key, record in _records(snapshot, "jobs", "ModifyIndex", "JobModifyIndex", "Status"):  # key: namespace and ID
+        index = number(record, "ModifyIndex")
+        if index != number(record, "JobModifyIndex"):
+            predicate = f"was updated{_in_parentheses(record.get(b'Status'))}"
+            yield Event("job.changed", "jobs", key, _job(*key), predicate, index, None, *key)
+
+
+def _job_versions(snapshot: Snapshot) -> Iterator[Event]:
+    """Yield the submission of each version of a job, and the last later write to the version alone."""
+    jobs = snapshot.records("jobs")
+    names = ("SubmitTime", "CreateIndex", "ModifyIndex", "JobModifyIndex", "Stop", "Stable", "ParentID")
+    for key, record in _records(snapshot, "job_versions", *names):
+        namespace, job, version = key
+        index, stopped = number(record, "JobModifyIndex"), bool(record.get(b"Stop"))  # the index of the submission
+        kind, predicate = "job.version", f"was changed to version {version}"
+        if stopped:
+            kind, predicate = "job.stopped", f"was stopped (version {version})"
+        elif index == number(record, "CreateIndex"):
+            kind, predicate = "job.submitted", "was submitted"
+            if parent := text_field(record.get(b"ParentID")):
+                predicate = f"was started by job {parent}"
+        subject, time = _job(namespace, job), _time(record.get(b"SubmitTime"))
+        event = Event(kind, "job_versions", key, subject, predicate, index, time, namespace, job)
+        yield replace(event, time_may_be_older=stopped)  # before about 1.5, stopping a job kept the old time
+        modified = number(record, "ModifyIndex")  # the last write
+        if modified != index and modified != index_of(jobs.get((namespace, job))):
+            stable = "stable" if record.get(b"Stable") else "not stable"
+            yield event.then("job_version.changed", f"had its version {version} updated ({stable})", modified)
+
+
+def _job_submissions(snapshot: Snapshot) -> Iterator[Event]:
+    """Yield the submission of versions that Nomad has deleted, while it still has their source."""
+    versions = snapshot.records("job_versions")
+    for key, record in _records(snapshot, "job_submissions", "JobModifyIndex"):
+        if key not in versions:
+            namespace, job, version = key
+            predicate = f"was submitted as version {version} (only its source is left)"
+            index, subject = number(record, "JobModifyIndex"), _job(namespace, job)
+            yield Event("job.version", "job_submissions", key, subject, predicate, index, None, namespace, job)
+
+
+def _launches(snapshot: Snapshot) -> Iterator[Event]:
+    for key, record in _records(snapshot, "periodic_launches", "Launch", "CreateIndex", "ModifyIndex"):
+        index = number(record, "ModifyIndex")
+        if index != number(record, "CreateIndex"):  # otherwise the record is from the job's registration
+            time = _time(record.get(b"Launch"))
+            yield Event("periodic.launched", "periodic_launches", key, _job(*key), "was launched", index, time, *key)
+
+
+def _evaluations(snapshot: Snapshot) -> Iterator[Event]:
+    for key, record in _records(snapshot, "evals", *_COMMON_FIELDS, "Status", "StatusDescription", "TriggeredBy"):
+        subject = f"Evaluation {key[0]!s:.8}"
+        if job := text_field(record.get(b"JobID")):
+            subject += f" for job {job}{_in_namespace(record.get(b'Namespace'))}"
+        status = text_field(record.get(b"Status"))
+        changed_to = f"was updated{_in_parentheses(status, record.get(b'StatusDescription'))}"
+        created, *changed = _created_and_modified("evals", key, subject, record, changed_to)
+        yield replace(created, predicate=f"was created{_in_parentheses(record.get(b'TriggeredBy'))}")
+        for event in changed:  # applying a plan changes the index but not the time
+            yield replace(event, time_may_be_older=status == "pending")
+
+
+def _deployments(snapshot: Snapshot) -> Iterator[Event]:
+    for key, record in _records(snapshot, "deployments", *_COMMON_FIELDS, "JobVersion", "Status", "StatusDescription"):
+        job = f"job {text_field(record.get(b'JobID'))}{_in_namespace(record.get(b'Namespace'))}"
+        subject = f"Deployment {key[0]!s:.8} of version {record.get(b'JobVersion')} of {job}"
+        changed = f"was updated{_in_parentheses(record.get(b'Status'), record.get(b'StatusDescription'))}"
+        yield from _created_and_modified("deployments", key, subject, record, changed, time_may_be_older=True)
+
+
+def _scaling(snapshot: Snapshot) -> Iterator[Event]:
+    for key, packed in snapshot.records("scaling_events").items():
+        for group, event in scaling_events(packed):
+            predicate, count = "had a scaling event", event.get(b"Count")
+            if count is not None:
+                done = "was not scaled" if event.get(b"Error") else "was scaled"
+                predicate = f"{done} from {event.get(b'PreviousCount')} to {count}"
+            if message := text_field(event.get(b"Message")):
+                predicate += f': "{message}"'
+            subject = f"Group {group} of job {key[1]}{_in_namespace(key[0])}"
+            index, time = number(event, "CreateIndex"), _time(event.get(b"Time"))
+            yield Event("scaling.event", "scaling_events", key, subject, predicate, index, time, *key)
+
+
+def _nodes(snapshot: Snapshot) -> Iterator[Event]:
+    """Yield the events that each node lists, and its other writes if the list doesn't cover them."""
+    names = ("Name", "Status", "StatusUpdatedAt", "CreateIndex", "ModifyIndex", "Events", "LastDrain")
+    for key, record in _records(snapshot, "nodes", *names):
+        subject, index = f"Node {text_field(record.get(b'Name'))} ({key[0]!s:.8})", number(record, "CreateIndex")
+        registration = Event("node.created", "nodes", key, subject, "was registered", index, node=key[0])
+        listed = list(_listed_by_node(registration, record.get(b"Events")))
+        yield from listed
+        indexes = {event.index for event in listed}
+        if registration.index not in indexes:
+            yield registration
+        if (modified := number(record, "ModifyIndex")) not in indexes | {registration.index}:
+            yield registration.then("node.changed", "was updated", modified)
+        moments = [event.time for event in listed]
+        yield from (event for event in _status_and_drain(registration, record) if _is_new(event.time, moments))
+
+
+def _listed_by_node(registration: Event, events: Any) -> Iterator[Event]:
+    for event in _maps(events, "Events"):
+        index = number(event, "CreateIndex") or registration.index  # the event of the registration has none
+        message, time = text_field(event.get(b"Message")), _time(event.get(b"Timestamp"))
+        subject = f"{registration.subject}:"
+        # An event may have the time of the previous status.
+        yield registration.then("node.event", message, index, time, subject=subject, time_may_be_older=True)
+
+
+def _status_and_drain(registration: Event, record: Record) -> Iterator[Event]:
+    status, drain = _in_parentheses(record.get(b"Status")), _map(record.get(b"LastDrain"), "LastDrain")
+    ended = f"had its drain {text_field(drain.get(b'Status'))}"
+    yield registration.then(
+        "node.status", f"had its status updated{status}", time=_time(record.get(b"StatusUpdatedAt"))
+    )
+    yield registration.then("node.drain", "began to drain", time=_time(drain.get(b"StartedAt")))
+    yield registration.then("node.drain", ended, time=_time(drain.get(b"UpdatedAt")))
+
+
+def _allocations(snapshot: Snapshot) -> Iterator[Event]:
+    names = ("Name", "NodeName", "ClientStatus", "DesiredStatus", "DesiredDescription")
+    nested = ("TaskStates", "RescheduleTracker", "DeploymentStatus", "AllocStates")
+    for key, record in _records(snapshot, "allocs", *_COMMON_FIELDS, *names, *nested):
+        name, node, status, desired, reason = (text_field(record.get(name.encode())) for name in names)
+        if desired:
+            desired = f"to {desired}"
+        changed_to = f"was updated{_in_parentheses(status, desired, reason)}"
+        subject = f"Allocation {name} ({key[0]!s:.8})"
+        created, *changed = _created_and_modified("allocs", key, subject, record, changed_to)
+        yield replace(created, predicate=f"was placed on {node or text_field(record.get(b'NodeID'))[:8]}")
+        yield from (replace(event, time_may_be_older=True) for event in changed)
+        yield from _tasks(created, _map(record.get(b"TaskStates"), "TaskStates"))
+        yield from _health(created, _map(record.get(b"DeploymentStatus"), "DeploymentStatus"))
+        for change in _maps(record.get(b"AllocStates"), "AllocStates"):
+            predicate = f"had its status set to {text_field(change.get(b'Value'))}"
+            yield created.then("alloc.state", predicate, time=_time(change.get(b"Time")))
+        yield from _reschedules(created, name, _map(record.get(b"RescheduleTracker"), "RescheduleTracker"))
+
+
+def _tasks(alloc: Event, states: Mapping[Any, Any]) -> Iterator[Event]:
+    """Yield the events of each task, and its start and end if no event covers them. Nomad keeps ten events."""
+    for task, state in states.items():
+        state = _map(state, "TaskStates")
+        subject = f"Task {text_field(task)} of {alloc.subject[0].lower()}{alloc.subject[1:]}:"
+        task_event, moments = replace(alloc, subject=subject), []
+        for event in _maps(state.get(b"Events"), "Events"):
+            message = event.get(b"DisplayMessage") or event.get(b"Message") or event.get(b"DriverError")
+            predicate = f"{text_field(event.get(b'Type'))}{_in_parentheses(message)}"
+            moments.append(_time(event.get(b"Time")))
+            yield task_event.then("task.event", predicate, time=moments[-1])
+        for name, predicate in (b"StartedAt", "started"), (b"FinishedAt", "finished"):
+            if _is_new(time := _time(state.get(name)), moments):
+                yield task_event.then(f"task.{predicate}", predicate, time=time)
+
+
+def _health(alloc: Event, health: Mapping[Any, Any]) -> Iterator[Event]:
+    """Yield when an allocation became healthy or unhealthy in its deployment."""
+    if isinstance(healthy := health.get(b"Healthy"), bool):
+        predicate = "became healthy" if healthy else "became unhealthy"
+        index, time = number(health, "ModifyIndex"), _time(health.get(b"Timestamp"))
+        # A promotion updates a canary's index (state_store.go, UpdateDeploymentPromotion).
+        yield alloc.then("deployment.health", predicate, index, time, index_may_be_later=True)
+
+
+def _reschedules(alloc: Event, name: str, tracker: Mapping[Any, Any]) -> Iterator[Event]:
+    """Yield when the earlier allocations that this one replaces were rescheduled. They are the subjects."""
+    for move in _maps(tracker.get(b"Events"), "RescheduleTracker"):
+        previous, predicate = text_field(move.get(b"PrevAllocID")), "was rescheduled"
+        if delay := number_field(move.get(b"Delay")):
+            predicate += f" after {go_duration(delay)}"
+        subject, node = f"Allocation {name} ({previous:.8})", _text(move.get(b"PrevNodeID"))
+        time = _time(move.get(b"RescheduleTime"))
+        yield alloc.then("alloc.rescheduled", predicate, time=time, key=(previous,), subject=subject, node=node)
+
+
+_READERS = (
+    _cluster, _labelled_records, _tokens, _jobs, _job_versions, _job_submissions, _launches, _evaluations, _deployments,
+    _scaling, _nodes, _allocations,
+)  # fmt: skip
+
+
+# -- deletions and restores
+
+#: Tables whose records are deleted together with their job. The event of the job covers them.
+_DELETED_WITH_JOB = ("job_versions", "periodic_launches")
+
+
+def _deletions(period: Period, events: Sequence[Event]) -> Iterator[Event]:
+    """Yield the deletions in a period, and a restore if there was one. `events` are those of the snapshot before it."""
+    if period.after.salvage is not None:
+        return
+    if period.restored:
+        yield _restore(period)
+    first_events = {(event.table, event.key): event for event in reversed(events)}
+    deletions = {kind.table: period.deletions(kind.table) for kind in TYPES if kind.event}
+    jobs = {deletion.key for deletion in deletions["jobs"]}
+    for table, deleted in deletions.items():
+        for deletion in deleted:
+            # An unknown record was probably deleted with an unknown job, which has an event of its own.
+            if table in _DELETED_WITH_JOB and (deletion.record is None or deletion.key[:2] in jobs):
+                continue
+            yield _deletion(BY_TABLE[table], deletion, first_events.get((table, deletion.key)), period)
+
+
+def _restore(period: Period) -> Event:
+    since, until = period.since, period.after.meta.index or 0
+    records = counted(len(period.restored), "record")
+    what = f"{records} changed to versions from index {max(period.restored)} or earlier"
+    predicate = f"was restored from another copy after index {since} and by index {until} ({what})"
+    return Event("state.restored", "", (), "The state", predicate, between=(since, until))
+
+
+def _deletion(kind: RecordType, deletion: Deletion, earlier: Event | None, period: Period) -> Event:
+    """Return the deletion of a record, such as `Node client0 (65e4f3e5) was deleted after index 90 and by index 120`.
+
+    It gets its name from `earlier`, another event of the record.
+    """
+    word, key = f"{kind.event}.deleted", deletion.key
+    if deletion.record is None:  # no snapshot has the record, but the Index table shows that one was deleted
+        predicate = f"was deleted at index {deletion.latest}"
+        return Event(word, kind.table, (), f"A record of {kind.table}", predicate, deletion.latest)
+    lost = " or lost in the restore" if period.restored else ""
+    predicate = f"was deleted{lost} after index {period.since} and by index {deletion.latest}"
+    if deletion.candidates:
+        predicate += " (the last write to the table was a deletion)"
+    between = period.since, deletion.latest
+    event = Event(word, kind.table, key, "", predicate, deletion.likely_index or 0, between=between)
+    if kind.table == "jobs":
+        return replace(event, subject=_job(*key), namespace=key[0], job=key[1])
+    if earlier is None:
+        return replace(event, subject=f"{kind.name} {'/'.join(map(str, key))}")
+    subject = earlier.subject.removesuffix(":")  # which that of a node's event has
+    return replace(event, subject=subject, namespace=earlier.namespace, job=earlier.job, node=earlier.node)
+
+
+# -- values
+
+
+def _records(snapshot: Snapshot, table: str, *names: str) -> Iterator[tuple[tuple[Any, ...], Record]]:
+    """Yield some fields of each record of a table, with its key.
+
+    A value of another type is an error, because its events would be missing. `_map()` and `_maps()` check nested ones.
+    """
+    kind, subset = BY_TABLE[table], dict.fromkeys(names)
+    types = {name: field.type for name, field in fields(kind.struct).items() if name in subset}
+    scalars = {name.encode(): type_.kind for name, type_ in types.items() if not type_.nested}
+    for key, packed in snapshot.records(table).items():
+        record = pick(packed, subset)
+        for name, value in record.items():
+            if value is not None and name in scalars and not _has_type(value, scalars[name]):
+                place = f"{kind.name} records, field {name.decode()}"
+                raise RecordError(f"A value is not a {scalars[name]}.", place)
+        yield key, record
+
+
+#: Go types -> the types of their unpacked values. All others are integers.
+_UNPACKED = {"string": bytes, "bool": bool}
+
+
+def _has_type(value: Any, kind: str) -> bool:
+    """Whether an unpacked value has a type of Go that is not nested."""
+    if kind == "time":
+        try:
+            return go_time(value) is not None
+        except RecordError:
+            return False
+    return type(value) is _UNPACKED.get(kind, int)
+
+
+def _map(value: Any, field: str) -> Mapping[Any, Any]:
+    """Return a nested map, which may be nil. Another value is an error, because its events would be missing."""
+    if isinstance(value, dict | None):
+        return value or {}
+    raise RecordError(f"The value is a {type(value).__name__} and not a map.", f"Node or Alloc records, field {field}")
+
+
+def _maps(value: Any, field: str) -> list[Mapping[Any, Any]]:
+    """Return the maps in a nested list, as `_map()` does."""
+    if isinstance(value, list | None):
+        return [_map(item, field) for item in value or () if item is not None]
+    raise RecordError(f"The value is a {type(value).__name__} and not a list.", f"Node or Alloc records, field {field}")
+
+
+def _job(namespace: str, job: str) -> str:
+    return f"Job {job}{_in_namespace(namespace)}"
+
+
+def _in_namespace(value: Any) -> str:
+    if namespace := text_field(value):
+        return f" in namespace {namespace}"
+    return ""
+
+
+def _in_parentheses(*parts: Any) -> str:
+    """Join the non-empty texts in parentheses."""
+    known = list(filter(None, map(text_field, parts)))
+    if known:
+        return f" ({', '.join(known)})"
+    return ""
+
+
+def _text(value: Any) -> str | None:
+    """Return a text; None if it is missing."""
+    if value is None:
+        return None
+    return text_field(value)
+
+
+def _time(value: Any) -> int | None:
+    """Return a time in Unix nanoseconds. The value is a time, or an integer of seconds or nanoseconds."""
+    time = number_field(value)
+    if time is None:
+        return moment_field(value)
+    if time <= MAX_SECONDS:
+        time *= 10**9
+    return number_field(time) or None  # None for 0, and for seconds that are too many for 64 bits in nanoseconds
+
+
+def _is_new(moment: int | None, moments: Iterable[int | None]) -> bool:
+    """Whether a time is known, and two seconds or more from all that are already reported."""
+    return moment is not None and all(abs(moment - other) >= 2 * 10**9 for other in moments if other is not None)

@@ -1,0 +1,208 @@
+"""Finds signs that a change of a token, a right, a variable or a node does more than it seems to.
+
+A sign is a few words, such as `another token has the same name`. The rules of triage ask for them. `job_signs` has the
+signs of jobs.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping
+from functools import cached_property
+from typing import NamedTuple
+
+from snapkit.analysis.actions import Action
+from snapkit.analysis.actions.objects import rights_of
+from snapkit.analysis.records.packed import Key, json_of
+from snapkit.analysis.triage.changed_values import changed_tenfold, is_other_account, is_tuning, without_numbers
+from snapkit.analysis.triage.context import ClusterActions
+from snapkit.schema.codec import EMPTY_MAP, maps, pick, text
+
+MANY_TOKENS = 3  # deleted at once, they are no accident
+_NUMBER = re.compile(r"\d+(?:\.\d+)? ?[a-zA-Z%]{0,3}")
+#: Names of items that people replace with random values.
+_PASSWORD = re.compile(r"(?i)pass|secret|key|token|pin|credential")
+#: Rights to do more than to read. `rights_of()` writes a right as `namespace shop: read, submit-job` or `node: write`.
+_CHANGES = re.compile("write|submit|scale|exec|destroy|dispatch")
+#: Rights over the whole cluster, or to see the secrets of all: `namespace *: write`, `variables * of *: read`.
+_POWER = re.compile(r"[*]: .*(?:write|submit|exec|destroy|read-fs)|^variables.* of [*]: .*read|^[a-z]+: write")
+#: The path of a variable that a template reads.
+_VARIABLE_READ = re.compile(rb'nomadVar "([^"]+)"')
+
+
+class TokenTraits(NamedTuple):
+    """A token, as far as it is compared with others."""
+
+    name: str
+    rights: frozenset[str]  # its type, policies and roles
+    expires: bool
+
+
+class ObjectSigns:
+    """Finds the signs of actions in one cluster, except for those on jobs."""
+
+    def __init__(self, cluster: ClusterActions) -> None:
+        self._cluster = cluster
+
+    def of(self, action: Action) -> Iterator[str]:
+        """Yield the signs of an action."""
+        match action.table, action.action:
+            case "variables", "changed":
+                yield from self._of_changed_variable(action)
+            case "variables", "deleted" if self._is_needed(action):
+                yield "a job still needs it"
+            case "acl_roles" | "acl_policies", _:
+                yield from self._of_rights(action)
+            case "acl_tokens", "created":
+                yield from self._of_new_token(action)
+            case "acl_tokens", "deleted" if not _expires(action.before):
+                yield from self._of_deleted_token(action)
+            case "nodes", _:
+                yield from self._of_node(action)
+        deletion = self._cluster.deletions.get((action.table, action.key))
+        if action.action == "created" and deletion and deletion.latest_index < action.latest_index:
+            yield "deleted and created again"
+
+    # -- rights
+
+    def _of_rights(self, action: Action) -> Iterator[str]:
+        """Yield what rights over others somebody got or lost."""
+        was, now = (self._rights(action.table, record) for record in (action.before, action.after))
+        gained, lost = now - was, was - now
+        # The kind of the right `namespace shop: read` is `namespace`. Who widens rights in secret takes away no kind.
+        kinds_before, kinds_now = ({right.partition(" ")[0] for right in rights} for rights in (was, now))
+        may_change_more = any(map(_CHANGES.search, gained))
+        if kinds_before <= kinds_now and any(map(_POWER.search, gained)):
+            yield "more rights in the whole cluster"
+        elif may_change_more:
+            yield "may change more than before"
+        if not may_change_more and any(map(_CHANGES.search, lost)):
+            yield "fewer rights to change something"
+
+    def _rights(self, table: str, record: bytes | None) -> set[str]:
+        """Return the rights that a packed policy or role gives."""
+        policies = [record]
+        if table == "acl_roles":
+            names = [str(policy.get("Name")) for policy in maps(json_of(table, record), "Policies")]
+            policies = [self._policies.get(name) for name in names]
+        return {right for policy in policies for right in rights_of(policy).split("; ") if right}
+
+    @cached_property
+    def _policies(self) -> Mapping[str, bytes]:
+        """The last version of each policy, by its name."""
+        return {str(name): bytes(record) for (name,), record in self._cluster.newest("acl_policies").items()}
+
+    # -- tokens
+
+    def _of_deleted_token(self, action: Action) -> Iterator[str]:
+        """Yield what is special about the deletion of a token that would never have expired."""
+        if self._lasting_tokens_deleted[action.between] >= MANY_TOKENS:
+            yield "deleted with others"
+        token = json_of("acl_tokens", action.before)
+        if token.get("Type") == "management" and (action.table, action.key) not in self._cluster.created:
+            left = self._cluster.snapshots[-1].objects("acl_tokens", {"Name": None})
+            if all(other.get("Name") != token.get("Name") for other in left):
+                yield "nobody has another token with this name"
+
+    @cached_property
+    def _lasting_tokens_deleted(self) -> Counter[tuple[int, int]]:
+        """The number of deleted tokens that never expire, by the period between two snapshots."""
+        deleted = [each for each in self._cluster.actions if (each.table, each.action) == ("acl_tokens", "deleted")]
+        return Counter(each.between for each in deleted if not _expires(each.before))
+
+    def _of_new_token(self, action: Action) -> Iterator[str]:
+        """Yield how a token differs from others with the same name, or with another number in it."""
+        token = _traits_of_token(action.after)
+        others = self._namesakes[without_numbers(token.name)]
+        if action.key in self._tokens:  # it still exists, so it is among them
+            others = others - Counter([self._tokens[action.key]])
+        same = [other for other in others if other.name == token.name]
+        if same:
+            yield "another token has the same name"
+        has_more = others and all(other.rights < token.rights for other in others)
+        if has_more or any(token.rights - other.rights for other in same):
+            yield "more rights than others with this name"
+        if others and not token.expires and all(other.expires for other in others):
+            yield "never expires, unlike others with this name"
+
+    @cached_property
+    def _tokens(self) -> Mapping[Key, TokenTraits]:
+        return {key: _traits_of_token(bytes(record)) for key, record in self._cluster.newest("acl_tokens").items()}
+
+    @cached_property
+    def _namesakes(self) -> Mapping[str, Counter[TokenTraits]]:
+        """The number of tokens with the same traits, by their names without numbers: `pipeline-run-#`."""
+        named: dict[str, Counter[TokenTraits]] = defaultdict(Counter)
+        for token in self._tokens.values():
+            named[without_numbers(token.name)][token] += 1
+        return named
+
+    # -- variables
+
+    def _of_changed_variable(self, action: Action) -> Iterator[str]:
+        """Yield what is suspicious about the new values of a variable's items."""
+        was, now = (self._cluster.items(record) for record in (action.before, action.after))
+        changed = [name for name in now if name in was and was[name] != now[name]]
+        for name in changed:
+            if is_other_account(name, was[name], now[name]):
+                yield f"{name} names another account"
+            is_number = _NUMBER.fullmatch(now[name]) and not _PASSWORD.search(name)
+            if is_number and changed_tenfold(was[name], now[name]):
+                yield f"{name} changed tenfold"
+        is_only_tuning = all(is_tuning(name, was[name], now[name]) for name in changed)
+        if action in self._put_back and not is_only_tuning:
+            yield "was changed and put back"
+
+    @cached_property
+    def _put_back(self) -> set[Action]:
+        """The actions that gave a variable the items which it had before an earlier change."""
+        found = set()
+        former: dict[Key, list[Mapping[str, str]]] = defaultdict(list)
+        for action in self._cluster.actions:
+            if action.table == "variables" and action.before is not None:
+                if self._cluster.items(action.after) in former[action.key]:
+                    found.add(action)
+                former[action.key].append(self._cluster.items(action.before))
+        return found
+
+    def _is_needed(self, action: Action) -> bool:
+        """Whether a job in the last snapshot reads a variable."""
+        if not action.key:
+            return False
+        namespace, path = map(str, action.key)
+        if path.startswith("nomad/jobs/"):  # a job can read `nomad/jobs/web/…` if it is called `web`
+            return (namespace, path.split("/")[2]) in self._cluster.snapshots[-1].records("jobs")
+        return path in self._paths_read
+
+    @cached_property
+    def _paths_read(self) -> set[str]:
+        """The paths of variables that the templates of jobs name in the last snapshot."""
+        jobs = self._cluster.snapshots[-1].records("jobs").values()
+        return {text(path) for job in jobs for path in _VARIABLE_READ.findall(bytes(job))}
+
+    # -- nodes
+
+    def _of_node(self, action: Action) -> Iterator[str]:
+        last = self._cluster.snapshots[-1]
+        node = pick(last.records("nodes").get(action.key, EMPTY_MAP), {"SchedulingEligibility": None})
+        if node.get(b"SchedulingEligibility") == b"ineligible":
+            yield "it still takes no jobs"
+        if action.action == "changed":
+            was, now = (json_of("nodes", record).get("Meta") or {} for record in (action.before, action.after))
+            changed = [name for name in {*was, *now} if was.get(name) != now.get(name)]
+            selectors = [f"${{meta.{name}}}".encode() for name in changed]  # in a constraint of a job
+            if any(selector in bytes(job) for job in last.records("jobs").values() for selector in selectors):
+                yield "jobs choose their machines by this"
+
+
+def _expires(token: bytes | None) -> bool:
+    """Whether a packed token expires. One that nobody knows may do so."""
+    return token is None or bool(json_of("acl_tokens", token).get("ExpirationTime"))
+
+
+def _traits_of_token(packed: bytes | None) -> TokenTraits:
+    token = json_of("acl_tokens", packed)
+    roles = [str(role.get("ID")) for role in maps(token, "Roles")]
+    rights = frozenset((str(token.get("Type")), *map(str, token.get("Policies") or ()), *roles))
+    return TokenTraits(str(token.get("Name")), rights, bool(token.get("ExpirationTime")))

@@ -1,0 +1,214 @@
+"""Reads the rules of triage: small TOML files that say which actions deserve a look. docs/triage.md explains them.
+
+The condition of a rule asks for facts of an action, which `Facts` finds.
+"""
+
+from __future__ import annotations
+
+import re
+import tomllib
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from difflib import get_close_matches
+from functools import cache
+from importlib.resources import files
+from pathlib import Path
+from typing import Any
+
+from snapkit.analysis.actions import Action, name_of
+from snapkit.analysis.actions.objects import rights_of
+from snapkit.analysis.records.packed import json_of
+from snapkit.analysis.triage.context import ClusterActions
+from snapkit.analysis.triage.job_signs import JobSigns
+from snapkit.analysis.triage.new_content import NewContent
+from snapkit.analysis.triage.object_signs import ObjectSigns
+from snapkit.errors import SnapshotError, suggest
+from snapkit.files import open_regular
+from snapkit.report.findings import SEVERITIES, Severity
+from snapkit.schema.types import BY_TABLE
+from snapkit.snapshot.conditions import Condition, parse_condition
+from snapkit.text_files import decode
+
+
+class FactFinder:
+    """Finds facts about the actions in a cluster."""
+
+    def __init__(self, cluster: ClusterActions) -> None:
+        self.cluster = cluster
+        self.jobs = JobSigns(cluster)
+        self.objects = ObjectSigns(cluster)
+        self.content = NewContent(cluster)
+        self.signs = cache(self._signs)  # rules and several sentences need them
+
+    def _signs(self, action: Action) -> Sequence[str]:
+        """Return signs that an action does more than it seems to."""
+        return list(self.jobs.of(action) if action.table == "jobs" else self.objects.of(action))
+
+
+#: The name of each fact -> how to find it. docs/triage.md explains them.
+FACTS: Mapping[str, Callable[[Action, FactFinder], Any]] = {
+    "Action": lambda action, _: action.action,
+    "Table": lambda action, _: action.table,
+    "Key": lambda action, _: "/".join(map(str, action.key)),
+    "Name": lambda action, find: name_of(action, find.cluster.tokens),
+    "Detail": lambda action, _: action.detail,
+    "Allows": lambda action, _: rights_of(action.after) if action.table == "acl_policies" else "",
+    "Allowed": lambda action, _: rights_of(action.before) if action.table == "acl_policies" else "",
+    "PutBack": lambda action, _: action.put_back,
+    "OneOfSeveral": lambda action, find: find.jobs.is_one_of_several(action),
+    "Unseen": lambda action, _: not action.key or (action.before is None and action.after is None),
+    "IsNew": lambda action, find: (action.table, action.key) in find.cluster.created,
+    "DeletedLater": lambda action, find: bool(find.cluster.deletion_after(action, action.table, action.key)),
+    "Token": lambda action, find: find.cluster.tokens.get(action.accessor, ""),
+    "Management": lambda action, find: action.accessor in find.cluster.management,
+    "TokenDeletedLater": lambda action, find: bool(
+        find.cluster.deletion_after(action, "acl_tokens", (action.accessor,))
+    ),
+    "TokenIsNew": lambda action, find: ("acl_tokens", (action.accessor,)) in find.cluster.created,
+    "TokenWasIdle": lambda action, find: action.accessor in find.cluster.idle,
+    "New": lambda action, find: find.content.traits(action),
+    "Secrets": lambda action, find: find.content.tokens(action),
+    "Settings": lambda action, find: find.jobs.unusual_settings(action),
+    "Object": lambda action, _: json_of(action.table, action.after or action.before),
+    "Signs": lambda action, find: find.signs(action),
+}
+
+#: What the next command of a rule can name. `file` is the last snapshot that shows what the finding is about.
+PLACEHOLDERS = {"file", "first", "last", "table", "key", "name", "token"}
+MAX_RULE = 100_000  # bytes of a rule
+#: The name of a rule's file. Some editors add `.txt`. A file is hidden if its name begins with a dot.
+_FILE_NAME = re.compile(r"(?i)([^.].*?)\.toml(?:\.txt)?")
+FIELDS = ("title", "level", "when", "why", "innocent", "next", "needs_baseline", "at_most")
+#: What people write in place of `true` and `false`.
+WORDS = {"true": True, "yes": True, "on": True, "1": True, "false": False, "no": False, "off": False, "0": False}
+EXAMPLE = "docs/triage.md has an example."
+
+
+class Facts(Mapping[str, Any]):
+    """The facts of one action. Each is found when a rule asks for it, and then kept."""
+
+    def __init__(self, action: Action, finder: FactFinder) -> None:
+        self._action = action
+        self._finder = finder
+        self._known: dict[str, Any] = {}
+
+    def __getitem__(self, name: str) -> Any:
+        if name not in self._known:
+            self._known[name] = FACTS[name](self._action, self._finder)
+        return self._known[name]
+
+    def __contains__(self, name: object) -> bool:
+        return name in FACTS  # Mapping's own method would find out the value
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(FACTS)
+
+    def __len__(self) -> int:
+        return len(FACTS)
+
+
+@dataclass(frozen=True, slots=True)
+class Rule:
+    """A condition that deserves attention, and the reason."""
+
+    id: str  # the name of its file
+    title: str  # what happened, as a sentence for somebody new to Nomad
+    level: Severity
+    condition: Condition  # the actions that it is about
+    why: str  # why it matters
+    innocent: str  # what else may explain it
+    next: str  # the next command, with names from `PLACEHOLDERS`
+    needs_baseline: bool = False  # whether it only works with an earlier snapshot to compare with
+    #: The number of objects that it may match between two snapshots. Where it matches more, a tool changed them, and
+    #: the rule is ignored. 0: any number.
+    at_most: int = 0
+
+    @property
+    def is_about_author(self) -> bool:
+        """Whether the rule asks who did something. What was done is the better title."""
+        return not {"TokenIsNew", "TokenWasIdle"}.isdisjoint(self.condition.fields)
+
+
+def load_rules(folder: Path | None = None) -> list[Rule]:
+    """Return the rules of snapkit, or those in a folder. Only use rules that you trust: they suggest commands."""
+    if folder is None:
+        folder = Path(str(files(__package__))) / "rules"
+    names = {path: _FILE_NAME.fullmatch(path.name) for path in sorted(folder.iterdir())}
+    rules = [_rule(name[1], path.name, _content(path)) for path, name in names.items() if name]
+    if not rules:
+        raise SnapshotError("The folder has no rule.", str(folder), "The name of a rule ends in .toml.")
+    return rules
+
+
+def _content(path: Path) -> str:
+    """Return the text of a rule's file."""
+    with open_regular(path, follow_links=True) as file:
+        content = file.read(MAX_RULE + 1)
+    if len(content) > MAX_RULE:
+        raise SnapshotError("The rule is too long.", str(path), EXAMPLE)
+    try:
+        return decode(content)
+    except ValueError as error:
+        raise SnapshotError("The rule is not text.", str(path), "Save it as UTF-8.") from error
+
+
+def _rule(id: str, name: str, content: str) -> Rule:
+    """Return the rule in a file, given the file's name and text."""
+    try:
+        fields = _fields(tomllib.loads(content))
+        level = fields["level"]
+        if level not in SEVERITIES:
+            raise SnapshotError(f"There is no level {level!r}.", f"rule {name}", f"Use {', '.join(SEVERITIES)}.")
+        return Rule(
+            id=id,
+            level=level,
+            condition=_condition(fields["when"]),
+            needs_baseline=_is_true(fields.get("needs_baseline", False)),
+            at_most=int(fields.get("at_most", 0)),
+            next=_valid_command(str(fields["next"]).strip()),
+            **{field: str(fields[field]).strip() for field in ("title", "why", "innocent")},
+        )
+    except tomllib.TOMLDecodeError as error:
+        raise SnapshotError(f"This is not TOML: {error}.", f"rule {name}") from error
+    except KeyError as error:
+        raise SnapshotError(f"The field {error} is missing.", f"rule {name}", EXAMPLE) from error
+    except (TypeError, ValueError) as error:
+        raise SnapshotError(f"A field has a wrong value ({error}).", f"rule {name}", EXAMPLE) from error
+
+
+def _fields(document: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the fields of a rule by their names. Raise ValueError if a name is nearly one of them: a typing error."""
+    fields = {}
+    for written, value in document.items():
+        name = written.lower().replace("-", "_")
+        if name not in FIELDS and (similar := get_close_matches(name, FIELDS, 1)):
+            raise ValueError(f"there is no {written}, did you mean {similar[0]}?")
+        fields[name] = value
+    return fields
+
+
+def _is_true(value: object) -> bool:
+    """Return the meaning of `true`, or of a word for it. Raise ValueError for any other value."""
+    word = str(value).lower()
+    if word not in WORDS:
+        raise ValueError(f"{value!r:.40} is neither true nor false")
+    return WORDS[word]
+
+
+def _condition(text: str) -> Condition:
+    """Return the condition of a rule. Raise ValueError if it asks for a table or an action that can't exist."""
+    condition = parse_condition(text, FACTS)
+    for table in condition.values_of("Table"):
+        if table not in BY_TABLE:
+            raise ValueError(f"there is no table {table!r:.40}. {suggest(table, list(BY_TABLE))}")
+    for action in condition.values_of("Action"):
+        if action != action.lower():
+            raise ValueError(f"actions are written in small letters: {action.lower()!r:.40}")
+    return condition
+
+
+def _valid_command(command: str) -> str:
+    """Return the next command of a rule. Raise ValueError if it has an unknown placeholder."""
+    if unknown := set(re.findall(r"{(\w+)}", command)) - PLACEHOLDERS:
+        raise ValueError(f"{{{min(unknown)}}} is unknown")
+    return command

@@ -1,0 +1,33 @@
+"""A course with six exercises that check their answers. It needs no cluster.
+
+In a notebook, `exercise(3)` is the third exercise. Its `check("a", answer)` checks an answer, and its `hint("a")` gives
+the next hint. `course()` shows the progress. `snapkit lab --training` makes a private copy of the course.
+"""
+
+from __future__ import annotations
+
+from snapkit.errors import SnapshotError
+from snapkit.training.exercises import PLANS
+from snapkit.training.learner import Exercise, here, is_copy
+from snapkit.training.results import Course, group
+from snapkit.training.setup import open_course, prepare_training, reset_training
+from snapkit.training.story import KINDS
+
+__all__ = ["KINDS", "course", "exercise", "group", "is_copy", "open_course", "prepare_training", "reset_training"]
+
+
+def exercise(number: int) -> Exercise:
+    """Return an exercise of the course, from 1 to 6. This also writes its files."""
+    if number not in PLANS:
+        raise SnapshotError(f"There is no exercise {number!r:.20}.", "", f"Choose a number from 1 to {len(PLANS)}.")
+    kind = Exercise
+    if number in (5, 6):  # importing the embedded cluster takes a while
+        from snapkit.training.live import Drill, OneJob
+
+        kind = OneJob if number == 5 else Drill
+    return kind(PLANS[number], here())
+
+
+def course() -> Course:
+    """Return the progress in this folder's copy of the course."""
+    return Course(here())

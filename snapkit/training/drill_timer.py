@@ -1,0 +1,62 @@
+"""The clock of the drill in exercise 6. It goes on after a restart of the kernel."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import Any
+
+from snapkit.jupyter.widgets import Displayed, create_widget, ipywidgets
+from snapkit.report.html import escaped
+from snapkit.training.learner import now
+
+LIMIT = 30  # minutes for the drill, which may take longer
+JUST_STARTED = 60  # seconds in which the clock shows no time, so that the saved notebook has the same output each time
+
+
+class DrillTimer:
+    """The time that the drill has taken. In JupyterLab, it ticks."""
+
+    def __init__(self, begun: datetime | None, ended: datetime | None) -> None:
+        self._widgets: list[Any] = []  # in all cells that display this clock
+        self.set(begun, ended)
+
+    def set(self, begun: datetime | None, ended: datetime | None) -> None:
+        """Set the clock in all cells that display it."""
+        self.begun, self.ended = begun, ended
+        for widget in self._widgets:
+            widget.begun, widget.ended = (each.timestamp() if each else 0.0 for each in (begun, ended))
+
+    @property
+    def minutes(self) -> float:
+        """The minutes so far, or until the end. 0 before the start."""
+        if self.begun:
+            return ((self.ended or now()) - self.begun).total_seconds() / 60
+        return 0.0
+
+    def __repr__(self) -> str:
+        if self.begun is None:
+            return f"start() starts the clock. The limit is {LIMIT} minutes, but you may take longer."
+        seconds = round(self.minutes * 60)
+        if seconds < JUST_STARTED and self.ended is None:
+            return f"The clock runs: {LIMIT} minutes from now."
+        time = f"{seconds // 60} min {seconds % 60:02} s of {LIMIT} min"
+        over = ""
+        if self.minutes > LIMIT:
+            over = f" ({self.minutes - LIMIT:.0f} min over the limit: it counts all the same)"
+        return f"The clock {'stopped at' if self.ended else 'says'} {time}{over}."
+
+    def _ipython_display_(self) -> None:
+        import traitlets
+
+        widget = create_widget("clock")
+        widget.add_traits(begun=traitlets.Float().tag(sync=True), ended=traitlets.Float().tag(sync=True))
+        self._widgets.append(widget)
+        self.set(self.begun, self.ended)
+        Displayed(ipywidgets().Box([widget]), f"<p>{escaped(repr(self))}</p>", repr(self), hint="")
+
+
+def parse_moment(text: Any) -> datetime | None:
+    try:
+        return datetime.fromisoformat(text)
+    except (TypeError, ValueError):
+        return None

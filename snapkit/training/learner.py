@@ -1,0 +1,324 @@
+"""Runs the exercises of the course: checks answers, gives hints and remembers the progress.
+
+A private copy (`snapkit lab --training`) has the progress in `progress.json`, and everything stays in its folder.
+Without a copy, as in a checkout, the files are in a temporary folder that is deleted when the kernel ends.
+"""
+
+from __future__ import annotations
+
+import atexit
+import json
+import os
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+from snapkit import formats
+from snapkit.bundled import shared
+from snapkit.errors import SnapshotError, SourceError
+from snapkit.files import atomic, lock, temporary_folder
+from snapkit.report.html import AMBER, BLUE, GREEN, escaped, label, table
+from snapkit.training.answers import NOTHING, is_nothing, written
+from snapkit.training.story import material
+
+PROGRESS = "progress.json"
+COURSE = "snapkit training"
+FILES = "files"
+RIGHT, WRONG = "✔ Right.", "✗ Not yet."
+NOT_KEPT = "<p>This is not your own copy of the course, so snapkit forgets your progress when the kernel stops.</p>"
+
+
+def now() -> datetime:
+    """Return the current time in UTC, to the second."""
+    return datetime.now(UTC).replace(microsecond=0)
+
+
+@dataclass(frozen=True)
+class Reply:
+    """The text that follows an answer, or a hint."""
+
+    head: str  # RIGHT, WRONG, or such as `Hint 1 of 2:`
+    message: str  # for a right answer, what it means. For a wrong one, what is wrong, without the solution
+    #: After the last question: the title and the file of each page that the learner may want next.
+    links: tuple[tuple[str, str], ...] = ()
+
+    @property
+    def ok(self) -> bool:
+        """Whether the answer is right."""
+        return self.head == RIGHT
+
+    def __bool__(self) -> bool:
+        return self.ok
+
+    def __repr__(self) -> str:
+        links = [f"{title}: {file}" for title, file in self.links]
+        return " ".join([self.head, self.message, *links]).strip()
+
+    def _repr_html_(self) -> str:
+        return f"<p>{coloured(self.head, BLUE)} {escaped(self.message)}</p>{links_html(self.links)}"
+
+
+def coloured(state: str, other: str = "") -> str:
+    """Return the state of a question or an exercise as HTML. `other`: the colour if it has no sign."""
+    return label(state, {"✔": GREEN, "✗": AMBER}.get(state[:1], other))
+
+
+def links_html(links: Iterable[tuple[str, str]]) -> str:
+    return "".join(f'<p><a href="{escaped(file)}">{escaped(title)}</a></p>' for title, file in links)
+
+
+# -- the content of the course
+
+
+@dataclass(frozen=True)
+class Question:
+    """A question, as `exercises.toml` has it."""
+
+    title: str  # the question in a few words. The notebook has its full text
+    hints: Sequence[str]  # each one says more than the one before
+    right: str  # the explanation after a right answer
+    what: str = ""  # what the answer has to name, for the reply to a wrong one
+    of_state: bool = False  # whether the state of the cluster is checked, and not an answer
+    mistakes: Mapping[str, str] = field(default_factory=dict)  # the replies to common wrong answers
+
+
+@dataclass(frozen=True)
+class ExerciseContent:
+    """The texts and questions of an exercise."""
+
+    number: int
+    notebook: str
+    title: str
+    goal: str  # what the learner can do afterwards
+    minutes: int  # the time that it takes, roughly
+    questions: Mapping[str, Question]  # by letter
+    ending: str = ""  # what the learner hears when all questions are answered
+
+
+# -- the folder and the progress of a learner
+
+
+class CourseFolder:
+    """The folder in which somebody takes the course, and the progress there.
+
+    It is `private` if it is the own copy of the person who runs this, and not temporary or somebody else's.
+    """
+
+    # The progress has an entry for each exercise that was started, by its number as text. An entry has `begun` (a time)
+    # and `questions`. For each letter, these have `tries`, `hints`, `solved` (a time) and the right `answer`. The drill
+    # also has a `clock`.
+
+    def __init__(self, folder: Path, *, private: bool = True) -> None:
+        self.folder = folder
+        self.private = private
+        self._path = folder / PROGRESS
+
+    def progress(self) -> dict[str, Any]:
+        """Return the entries of all exercises. If the file is damaged, rename it and begin from zero."""
+        try:
+            content = self._path.read_bytes()
+        except FileNotFoundError:
+            return {}
+        except OSError as error:  # such as the file of another account, which must stay
+            advice = "Each person needs a copy of the course: `snapkit lab --training --folder NAME`"
+            raise SourceError(f"can't be read ({error.strerror})", str(self._path), advice) from error
+        with suppress(ValueError, KeyError, TypeError, AttributeError, RecursionError):
+            document = json.loads(content)
+            exercises = formats.COURSE.upgrade(document, document.get("version", 1), str(self._path))["exercises"]
+            if all(map(_is_valid, exercises.values())):
+                return dict(exercises)
+        if not self.private:  # a trainer only looks
+            raise SourceError("is damaged", str(self._path), "The learner's next answer begins a new file.")
+        with suppress(SnapshotError, OSError):
+            self._path.replace(self._path.with_name(f"{self._path.stem}-unreadable-{now():%Y%m%dT%H%M%SZ}.json"))
+            self.write({})  # is_copy() needs a file
+        return {}
+
+    def write(self, exercises: Mapping[str, Any]) -> None:
+        """Write the entries of all exercises to the file."""
+        document = {"course": COURSE, "version": formats.COURSE.number, "exercises": exercises}
+        with atomic(self._path, overwrite=True) as file:
+            file.write(f"{json.dumps(document, indent=1)}\n".encode())
+
+    @contextmanager
+    def entry(self, number: int) -> Iterator[dict[str, Any]]:
+        """Open the entry of an exercise to change it. If it can't be written, as on a full disk, the change is lost.
+
+        Meanwhile a private copy is locked, because each notebook has its own process.
+        """
+        with ExitStack() as stack:
+            if self.private:  # a temporary folder is locked already, and only this process uses it
+                with suppress(OSError):  # a file system without locks
+                    handle = os.open(self.folder, os.O_RDONLY | os.O_CLOEXEC)
+                    stack.callback(os.close, handle)
+                    lock(handle, timeout=10)
+            exercises = self.progress()
+            yield exercises.setdefault(str(number), {"begun": now().isoformat(), "questions": {}})
+            with suppress(SnapshotError, OSError):
+                self.write(exercises)
+
+    def questions(self, plan: ExerciseContent) -> dict[str, dict[str, Any]]:
+        """Return what is known about each question of an exercise, by letter."""
+        known = self.progress().get(str(plan.number), {}).get("questions", {})
+        return {letter: known.get(letter, {}) for letter in plan.questions}
+
+    def is_solved(self, plan: ExerciseContent) -> bool:
+        """Whether all questions of an exercise are answered."""
+        return all(question.get("solved") for question in self.questions(plan).values())
+
+
+def _is_valid(entry: Any) -> bool:
+    if not isinstance(entry, dict) or not isinstance(entry.get("clock", {}), dict):
+        return False
+    questions = entry.get("questions")
+    return isinstance(questions, dict) and all(
+        isinstance(one, dict) and all(isinstance(one.get(name, 0), int) for name in ("tries", "hints"))
+        for one in questions.values()
+    )
+
+
+def is_copy(folder: Path) -> bool:
+    """Whether a folder is a private copy of the course."""
+    return (folder / PROGRESS).is_file() and (folder / FILES).is_dir()
+
+
+def here() -> CourseFolder:
+    """Return the current folder if it is a private copy, or else a temporary folder."""
+    if is_copy(Path.cwd()):
+        return CourseFolder(Path.cwd())
+    return _temporary_folder()
+
+
+@cache
+def _temporary_folder() -> CourseFolder:
+    """Create a folder that is deleted when this process ends. If it is killed, the next one deletes the folder."""
+    folder = ExitStack()
+    atexit.register(folder.close)
+    return CourseFolder(folder.enter_context(temporary_folder()), private=False)
+
+
+def write_files(folder: Path, number: int) -> Path:
+    """Write the files of an exercise below a folder, and return their folder. Existing files are not changed."""
+    target = folder / FILES / str(number)
+    target.mkdir(parents=True, exist_ok=True)
+    for name, content in _material(number).items():
+        if not (target / name).exists():
+            with atomic(target / name) as file:
+                file.write(content)
+    return target
+
+
+@cache
+def _material(number: int) -> Mapping[str, bytes]:
+    return material(number, shared("data"))
+
+
+# -- an exercise
+
+
+class Exercise:
+    """An exercise for a learner, with its files, questions and hints."""
+
+    variable = "exercise"  # the name of this object in the notebook
+
+    def __init__(self, plan: ExerciseContent, place: CourseFolder) -> None:
+        self.plan = plan
+        self.place = place
+        self.folder = write_files(place.folder, plan.number)  # the learner may write there too
+        self._last_hint: dict[str, int] = {}
+        with self._entry():
+            pass  # it has begun
+
+    def _entry(self) -> AbstractContextManager[dict[str, Any]]:
+        return self.place.entry(self.plan.number)
+
+    def check(self, question: str, answer: Any = ...) -> Reply:
+        """Check an answer. You can try as often as you like. A wrong answer raises no error."""
+        from snapkit.training.exercises import judge  # these modules import this one
+        from snapkit.training.results import Course
+
+        letter = str(question).strip().casefold()
+        details = self.plan.questions.get(letter)
+        if details is None:
+            return Reply(WRONG, self._unknown(question))
+        if is_nothing(answer) and not details.of_state:
+            return Reply(WRONG, NOTHING)
+        text = None
+        try:
+            wrong = judge(self, letter, answer)
+            if not wrong:
+                text = written(answer)
+        except Exception as error:
+            wrong = f"That can't be read as an answer ({type(error).__name__})."
+            if details.of_state:
+                wrong = f"The state of the cluster can't be checked now: {error}"
+        self._count_try(letter, text)
+        if wrong:
+            return Reply(WRONG, wrong)
+        if not self.solved:
+            return Reply(RIGHT, details.right)
+        end = f"{details.right} {self.plan.ending}".strip()
+        return Reply(RIGHT, f"{end} That was the last question of this exercise.", Course(self.place).save_and_link())
+
+    def _count_try(self, letter: str, answer: str | None) -> None:
+        """Remember that an answer was checked. `answer` is the right one; None: it was wrong."""
+        with self._entry() as entry:
+            one = entry["questions"].setdefault(letter, {})
+            if not one.get("solved"):
+                one |= {"tries": one.get("tries", 0) + 1, "solved": None}
+                if answer is not None:
+                    one |= {"solved": now().isoformat(), "answer": answer}
+
+    def hint(self, question: str) -> Reply:
+        """Return the next hint for a question."""
+        letter = str(question).strip().casefold()
+        details = self.plan.questions.get(letter)
+        if details is None:
+            return Reply("", self._unknown(question))
+        number = self._last_hint.get(letter, 0) + 1
+        if number > len(details.hints):
+            self._last_hint[letter] = 0
+            text = "These were all hints. Run this again to begin with the first one. The trainer has the answers."
+            return Reply("", text)
+        self._last_hint[letter] = number
+        with self._entry() as entry:
+            one = entry["questions"].setdefault(letter, {})
+            one["hints"] = max(number, one.get("hints", 0))
+        return Reply(f"Hint {number} of {len(details.hints)}:", details.hints[number - 1])
+
+    def _unknown(self, question: str) -> str:
+        return f"There is no question {question!r:.20}: they are {', '.join(self.plan.questions)}."
+
+    @property
+    def solved(self) -> bool:
+        return self.place.is_solved(self.plan)
+
+    def _states(self) -> list[tuple[str, str, str]]:
+        """Return the letter, the title and the state of each question."""
+        rows = []
+        for letter, entry in self.place.questions(self.plan).items():
+            state = "open"
+            if entry.get("tries"):
+                state = "✗ not yet"
+            if entry.get("solved"):
+                state = "✔ right"
+            rows.append((letter, self.plan.questions[letter].title, state))
+        return rows
+
+    def __repr__(self) -> str:
+        lines = [f"{self.plan.number}. {self.plan.title}: {self.plan.goal}"]
+        return "\n".join(lines + [f"   {letter}  {title} ({state})" for letter, title, state in self._states()])
+
+    def _repr_html_(self) -> str:
+        cells = [(escaped(letter), escaped(title), coloured(state)) for letter, title, state in self._states()]
+        parts = [f"<p><b>Goal:</b> {escaped(self.plan.goal)} <b>Time:</b> about {self.plan.minutes} minutes.</p>"]
+        if files := sorted(path.name for path in self.folder.iterdir() if path.name in _material(self.plan.number)):
+            parts.append(f"<p><b>Files:</b> {escaped(', '.join(files))}</p>")
+        parts.append(table(cells, ["", "Question", "State"]))
+        hint = f'<code>{self.variable}.hint("a")</code>'
+        parts.append(f"<p>Stuck? {hint} gives a hint for a. Run it again for the next one.</p>")
+        return "".join(parts)

@@ -1,0 +1,290 @@
+"""The exercises with a cluster. It runs in the notebook's kernel, and answers like a real cluster, even with faults."""
+
+from __future__ import annotations
+
+import json
+import os
+import threading
+from dataclasses import replace
+from datetime import datetime
+from functools import cached_property
+from pathlib import Path
+from typing import IO, Any
+from urllib.parse import quote
+
+import snapkit
+from snapkit.analysis.diff.compare import compare
+from snapkit.archive import Source
+from snapkit.bundled import shared
+from snapkit.client.client import Client
+from snapkit.errors import SnapshotError
+from snapkit.files import closed_on_error
+from snapkit.restore.impact import Effect, effects
+from snapkit.server.api import ApiError
+from snapkit.server.api.jobspec import same_spec
+from snapkit.server.server import NO_FAULTS, Faults, ServedCluster
+from snapkit.snapshot import Snapshot
+from snapkit.training.answers import Wrong
+from snapkit.training.drill_timer import DrillTimer, parse_moment
+from snapkit.training.learner import Exercise, now
+from snapkit.training.story import stories
+
+LEADERLESS = 6.0  # seconds without a leader, after the first restore of the drill
+#: Nomad's answer if a server loses its leadership after it has accepted a restore. A real one answers after a minute.
+LEADER_LOST = "timed out waiting for re-run of leader actions"
+
+#: A table, followed by the key of a record.
+Key = tuple[str, ...]
+
+
+class LiveExercise(Exercise):
+    """An exercise with a cluster. The cluster runs in this kernel and ends with it."""
+
+    backup_name: str  # the newest good backup
+    story: str  # the requests that changed the cluster after the last backup, by their name in `stories()`
+    cluster_type: type[ServedCluster] = ServedCluster
+    # start() sets these.
+    _cluster: ServedCluster | None = None
+    _initial: bytes  # an archive of the cluster's state at the beginning
+    _answers: list[Any]  # to the requests of the story
+
+    @property
+    def backup(self) -> Path:
+        return self.folder / self.backup_name
+
+    @property
+    def state_before_story(self) -> Path:
+        """The state of the cluster before the story."""
+        return self.backup
+
+    def start(self) -> None:
+        """Start the cluster. Each call starts again from the beginning."""
+        self.stop()
+        with ServedCluster(self.state_before_story) as before:
+            self._answers = [_ask(before, *request) for request in stories()[self.story]]
+            self._initial = _archive(before)
+        self._cluster = self.cluster_type(self._initial)
+
+    def stop(self) -> None:
+        if self._cluster is not None:
+            self._cluster.close()
+            self._cluster = None
+
+    @property
+    def cluster(self) -> ServedCluster:
+        """The cluster. It is started if it does not run."""
+        if self._cluster is None:
+            self.start()
+        assert self._cluster is not None
+        return self._cluster
+
+    @property
+    def token(self) -> str:
+        """A management token."""
+        return self.cluster.token
+
+    @property
+    def client(self) -> Client:
+        """A client of the cluster, with your token."""
+        return Client(self.cluster.address, token=self.token)
+
+    def terminal(self) -> None:
+        """Print the settings for `snapkit`, `nomad` or curl in a terminal. The cluster ends with this kernel."""
+        print(f"export NOMAD_ADDR={self.cluster.address}\nexport NOMAD_TOKEN={self.token}")
+
+    def states(self) -> tuple[Snapshot, Snapshot, Snapshot]:
+        """Return the backup, the initial state and the current state."""
+        live = _archive(self.cluster)  # this starts the cluster
+        return snapkit.open(self.backup), snapkit.open(self._initial), snapkit.open(live)
+
+    def effects(self) -> list[Effect]:
+        """Return what a restore of the backup would change at the beginning."""
+        backup, initial, _ = self.states()
+        return effects(initial, backup)
+
+
+def _ask(cluster: ServedCluster, method: str, path: str, query: dict[str, str], body: Any) -> Any:
+    """Return the answer of a cluster to a request."""
+    return cluster.answer(method, quote(path), query, cluster.token, json.dumps(body).encode() if body else b"")[0].body
+
+
+def _archive(cluster: ServedCluster) -> bytes:
+    """Return an archive of a cluster's state. The learner's next download from a `FaultyCluster` still breaks off."""
+    file, _ = ServedCluster.archive(cluster)
+    with file:
+        file.seek(0)
+        return file.read()
+
+
+def key_of(effect: Effect) -> Key:
+    return (effect.table, *effect.key)
+
+
+class OneJob(LiveExercise):
+    """Exercise 5: some objects were deleted, and others have changed since the backup."""
+
+    backup_name = "last-night.snap"
+    story = "slip"
+
+    def lost(self) -> list[Key]:
+        """Return the objects of the backup that the cluster lacks at the beginning."""
+        return [key_of(effect) for effect in self.effects() if effect.happens == "comes back"]
+
+    def judge_state(self) -> Wrong:
+        """Judge whether the lost objects are back, and nothing else has changed."""
+        lost = set(self.lost())
+        backup, initial, live = self.states()
+        others = [effect for effect in effects(initial, live) if key_of(effect) not in lost]
+        # What a restore of the whole backup would still do to the lost objects.
+        undone = [effect for effect in effects(live, backup) if key_of(effect) in lost]
+        missing = [effect for effect in undone if effect.happens == "comes back"]
+        is_right = not missing and all(_is_the_same(effect, live, backup) for effect in undone)
+        if others and is_right:
+            return (
+                f"Both objects are back, but {len(others)} others changed, too. Other people's work of today is lost. "
+                "Start again with exercise.start()."
+            )
+        if others:
+            return f"{len(others)} other objects changed, too. Start again with exercise.start()."
+        if missing:
+            return f"Still missing in the cluster: {len(missing)} of {len(lost)} objects."
+        if not is_right:
+            return "The objects are back, but they are not the same as last night."
+        return ""
+
+
+def _is_the_same(effect: Effect, live: Snapshot, backup: Snapshot) -> bool:
+    """Whether a lost job or variable has its old content again. Its times, token and encryption are new."""
+    if effect.table == "variables":
+        return bool(live.unlock()["Items"][effect.key] == backup.unlock()["Items"][effect.key])
+    ours, theirs = (state.get("jobs", *effect.key, reveal=True) | {"NomadTokenID": ""} for state in (live, backup))
+    return same_spec(ours, theirs)
+
+
+class FaultyCluster(ServedCluster):
+    """A cluster with two faults that real clusters have, too.
+
+    The first download of a snapshot breaks off, so the Digest header does not match. The first restore is accepted and
+    still answered with an error, because the server lost its leadership (Nomad: nomad/operator_endpoint.go).
+    """
+
+    def __init__(self, source: Source) -> None:
+        super().__init__(source, faults=Faults(cut=20_000))
+        self._has_restored = False
+        self._election = threading.Timer(LEADERLESS, self.elect)
+        self._election.daemon = True
+
+    def close(self) -> None:
+        self._election.cancel()
+        super().close()
+
+    def archive(self) -> tuple[IO[bytes], bytes]:
+        """Return the archive for a download, and let the next one be complete."""
+        self.faults = replace(self.faults, cut=None)  # the server has already read the faults for this one
+        return super().archive()
+
+    def swap(self, file: IO[bytes]) -> None:
+        """Replace the state with that of an archive. The first time, raise an error nevertheless."""
+        if self._has_restored:
+            super().swap(file)
+            return
+        # The caller closes its file because of the error, but the new state needs it. So the state gets its own handle.
+        copy: Any = os.fdopen(os.dup(file.fileno()), "w+b")
+        copy.raw.name = file.name  # for messages
+        with closed_on_error(copy):
+            super().swap(copy)
+        self._has_restored = True
+        self.faults = Faults(no_leader=True)
+        self._election.start()
+        raise ApiError(500, LEADER_LOST)
+
+    def elect(self) -> None:
+        """End the time without a leader."""
+        self.faults = NO_FAULTS
+
+
+class Drill(LiveExercise):
+    """Exercise 6: restore a complete cluster while a clock runs."""
+
+    variable = "drill"
+    backup_name = "thursday.snap"
+    story = "disaster"
+    cluster_type = FaultyCluster
+
+    @property
+    def state_before_story(self) -> Path:
+        """The state of Friday. The learner has only a damaged backup of it."""
+        return shared("data") / "v2.0.5" / "friday.snap"
+
+    def start(self) -> None:
+        """Start the cluster and the clock. Each call starts again from the beginning."""
+        super().start()
+        self._set_clock(now(), None)
+
+    @property
+    def token(self) -> str:
+        """The management token for this night. The story creates it first, so the backup lacks it."""
+        _ = self.cluster  # this starts the cluster
+        created = [answer for answer in self._answers if isinstance(answer, dict) and "SecretID" in answer]
+        return str(created[0]["SecretID"])
+
+    @cached_property
+    def clock(self) -> DrillTimer:
+        """The clock. After a restart of the kernel, it goes on."""
+        known = self.place.progress().get(str(self.plan.number), {}).get("clock", {})
+        return DrillTimer(*(parse_moment(known.get(name)) for name in ("begun", "ended")))
+
+    def _set_clock(self, begun: datetime, ended: datetime | None) -> None:
+        self.clock.set(begun, ended)
+        with self._entry() as entry:
+            entry["clock"] = {"begun": begun.isoformat(), "ended": ended and ended.isoformat()}
+
+    def _count_try(self, letter: str, answer: str | None) -> None:
+        super()._count_try(letter, answer)
+        if self.solved and self.clock.begun is not None and self.clock.ended is None:
+            self._set_clock(self.clock.begun, now())
+
+    def backups(self) -> list[Path]:
+        return [self.folder / f"{day}.snap" for day in ("monday", "tuesday", "wednesday", "thursday", "friday")]
+
+    def judge_state(self) -> Wrong:
+        """Judge whether the cluster has the state of the right backup, and whether its own state was saved before."""
+        if self._cluster is None:
+            return "The cluster does not run. To start it and the clock, run drill.start()."
+        backup, initial, live = self.states()
+        nearest = self._nearest(live, initial)
+        if nearest == "":
+            return "Nothing was restored yet."
+        if nearest != self.backup_name:
+            return f"The cluster has the state of {nearest}. Is that the newest undamaged backup?"
+        if any(effect.happens == "comes back" for effect in effects(live, backup)):
+            return "You restored the backup, but something is missing again."
+        if not any(_contains(initial, path) for path in self._saved()):
+            return (
+                "The restore worked. But the earlier state of the cluster was not saved in this folder, so "
+                "nothing can bring it back. Start again with drill.start(), and save the state first."
+            )
+        return ""
+
+    def _nearest(self, live: Snapshot, initial: Snapshot) -> str:
+        """Return the backup with the fewest differences to the live state. Empty: the initial state has fewer."""
+        differences = {"": len(compare(initial, live))}
+        for path in self.backups():
+            differences[path.name] = len(compare(path, live))
+        return min(differences, key=differences.__getitem__)
+
+    def _saved(self) -> list[Path]:
+        """Return the snapshots that the learner saved."""
+        folder = self.folder
+        if self.place.private:  # then the notebooks run there, and save files beside themselves
+            folder = self.place.folder
+        return sorted(set(folder.rglob("*.snap")) - set(self.backups()))
+
+
+def _contains(state: Snapshot, path: Path) -> bool:
+    """Whether a saved snapshot has everything that people wrote in a state. A restore may bring back more."""
+    try:
+        with snapkit.open(path) as snapshot:
+            return not [effect for effect in effects(state, snapshot) if effect.happens != "comes back"]
+    except SnapshotError:
+        return False

@@ -1,0 +1,177 @@
+"""Shows how far people are in the course: one learner in all exercises, or each person of a group."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from datetime import datetime, timedelta
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from snapkit.errors import SnapshotError
+from snapkit.files import atomic
+from snapkit.report.html import escaped, page, table
+from snapkit.report.text import counted
+from snapkit.training.exercises import PLANS
+from snapkit.training.learner import (
+    NOT_KEPT,
+    CourseFolder,
+    ExerciseContent,
+    Question,
+    coloured,
+    is_copy,
+    links_html,
+    now,
+)
+
+if TYPE_CHECKING:
+    import pandas as pd
+
+PAGE = "my-course.html"  # what the learner takes home
+
+
+def group(folder: str | os.PathLike[str] = "..") -> pd.DataFrame:
+    """Return the progress of each person, for a trainer. Their copies of the course have to be in one folder."""
+    import pandas as pd
+
+    rows = {}
+    for place in sorted(filter(Path.is_dir, Path(folder).iterdir())):
+        try:
+            if is_copy(place):
+                rows[place.name] = _progress_of(CourseFolder(place, private=False))
+        except (SnapshotError, OSError):  # of another account, damaged, or of a newer snapkit
+            rows[place.name] = dict.fromkeys(map(str, PLANS), "") | {"Stuck": "unknown: snapkit can't read it"}
+    if not rows:
+        raise SnapshotError(
+            "This folder has no copies of the course.", str(folder), "Name the folder above the copies."
+        )
+    return pd.DataFrame.from_dict(rows, orient="index").rename_axis("Person")
+
+
+def _progress_of(place: CourseFolder) -> dict[str, str]:
+    """Return how many answers of each exercise are right, and the question with the most wrong ones."""
+    row, stuck = {}, [(0, "")]  # the tries for a question, and their text, such as `2b, 5 tries`
+    for number, plan in PLANS.items():
+        questions = place.questions(plan)
+        right = sum(bool(question.get("solved")) for question in questions.values())
+        row[f"{number}"] = f"{right} of {len(questions)}"
+        stuck += [
+            (known["tries"], f"{number}{letter}, {counted(known['tries'], 'try')}")
+            for letter, known in questions.items()
+            if known.get("tries") and not known.get("solved")
+        ]
+    return row | {"Stuck": max(stuck)[1]}
+
+
+class Course:
+    """The progress of a learner in all exercises."""
+
+    def __init__(self, place: CourseFolder) -> None:
+        self._place = place
+
+    @property
+    def table(self) -> pd.DataFrame:
+        """The progress by exercise."""
+        import pandas as pd
+
+        rows = [row for _, row in self._rows()]
+        numbers = dict.fromkeys(["Minutes", "Right", "Questions", "Tries", "Hints"], "Int64")
+        types = {"Title": "str", **numbers, "Took": "timedelta64[s]", "State": "str"}
+        return pd.DataFrame(rows, index=pd.Index(list(PLANS), name="Exercise")).astype(types)
+
+    def _rows(self) -> Iterator[tuple[ExerciseContent, dict[str, Any]]]:
+        """Yield each exercise with its row of the table."""
+        return ((plan, _row(plan, self._place)) for plan in PLANS.values())
+
+    def __repr__(self) -> str:
+        return str(self.table.to_string())
+
+    def _repr_html_(self) -> str:
+        rows = [
+            [
+                str(plan.number),
+                f'<a href="{plan.notebook}">{escaped(plan.title)}</a>',
+                f"about {row['Minutes']} min",
+                f"{row['Right']} of {row['Questions']}",
+                str(row["Hints"]),
+                _minutes(row["Took"]),
+                coloured(row["State"].replace("done", "✔ done")),
+            ]
+            for plan, row in self._rows()
+        ]
+        html = table(rows, ["", "Exercise", "Time", "Right", "Hints", "Took", "State"])
+        if not self._place.private:
+            html += NOT_KEPT
+        return html + links_html(self.save_and_link())
+
+    def save_and_link(self) -> tuple[tuple[str, str], ...]:
+        """Return the title and file of the next exercise, and of the page to take home. This also writes the page."""
+        done = [number for number, plan in PLANS.items() if self._place.is_solved(plan)]
+        after = max(done, default=0)
+        # First those after the last one that is done, then those that were left out.
+        later = sorted(PLANS.keys() - done, key=lambda number: (number < after, number))
+        links = [(f"Next: {number}. {PLANS[number].title}", PLANS[number].notebook) for number in later[:1]]
+        if done and self._place.private:
+            with suppress(SnapshotError, OSError):  # as on a full disk
+                with atomic(self._place.folder / PAGE, overwrite=True) as file:
+                    file.write(self.to_html().encode("ascii"))
+                links.append(("Take home what you found", PAGE))
+        return tuple(links)
+
+    def to_html(self) -> str:
+        """Return a page with what the learner found, how long it took, and the hints."""
+        parts = [f"<p>{now():%Y-%m-%d}. I learned to read the backups of a Nomad cluster, and to restore them.</p>"]
+        for plan, row in self._rows():
+            if row["State"] == "open":
+                continue
+            rows = [_found(plan.questions[letter], entry) for letter, entry in self._place.questions(plan).items()]
+            answered = f"{row['Right']} of {row['Questions']} answered"
+            if took := _minutes(row["Took"]):
+                answered += f", in {took}"
+            parts.append(
+                f"<h2>{plan.number}. {escaped(plan.title)}</h2><p>{escaped(plan.goal)}</p><p><b>{answered}.</b></p>"
+            )
+            if row["Tries"]:
+                parts.append(table(rows, ["Question", "What I found", "What it means", "Hints that I used"]))
+            if plan.ending and row["State"] == "done":
+                parts.append(f"<p>{escaped(plan.ending)}</p>")
+        return page("What I found in the snapkit course", parts)
+
+
+def _row(plan: ExerciseContent, place: CourseFolder) -> dict[str, Any]:
+    """Return the progress in an exercise, as a row of `Course.table`."""
+    questions = place.questions(plan).values()
+    right = [question["solved"] for question in questions if question.get("solved")]
+    tries, hints = (sum(question.get(name, 0) for question in questions) for name in ("tries", "hints"))
+    state, took = "open", None
+    if tries or hints:
+        state = "begun"
+    if len(right) == len(questions):
+        state = "done"
+        with suppress(KeyError, TypeError, ValueError):
+            begun = place.progress()[str(plan.number)]["begun"]
+            took = datetime.fromisoformat(max(right)) - datetime.fromisoformat(begun)
+    return {
+        "Title": plan.title,
+        "Minutes": plan.minutes,
+        "Right": len(right),
+        "Questions": len(questions),
+        "Tries": tries,
+        "Hints": hints,
+        "Took": took,
+        "State": state,
+    }
+
+
+def _minutes(took: timedelta | None) -> str:
+    return "" if took is None else f"{took.total_seconds() / 60:.0f} min"
+
+
+def _found(question: Question, entry: Mapping[str, Any]) -> list[str]:
+    """Return a row of the page to take home."""
+    answer, meaning = "not yet", ""
+    if entry.get("solved"):
+        answer, meaning = str(entry.get("answer") or "done"), question.right
+    hints = "<br>".join(map(escaped, question.hints[: entry.get("hints", 0)]))
+    return [escaped(question.title), escaped(answer), escaped(meaning), hints]

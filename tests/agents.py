@@ -1,0 +1,250 @@
+"""Starts real Nomad agents on loopback, for tests marked `nomad`."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import signal
+import subprocess
+import time
+import uuid
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+
+import pytest
+import requests
+
+from tests.ports import free_port
+
+#: The releases that `make nomad` installs, the default first.
+RELEASES = ("1.11.3", "1.9.7", "1.7.7", "1.4.9")
+INSTALLED = Path(__file__).resolve().parent.parent / ".nomad"
+MARK = "SNAPKIT_TEST_AGENT"  # set in the environment of everything that an agent starts
+FINGERPRINTS_OFF = "env_aws,env_gce,env_azure,env_digitalocean,consul,vault,cni"
+
+
+def installed(name: str, program: str = "nomad") -> str:
+    """Return a program from a folder that `make nomad` creates. Skip the test if it is missing."""
+    path = INSTALLED / name / "bin" / program
+    if not path.exists():
+        pytest.skip(f"{program} ({name}) is not installed: run make nomad")
+    return str(path)
+
+
+def binary() -> str:
+    """Return the nomad binary that NOMAD_BIN names, or the newest of `make nomad`. Skip the test if there is none."""
+    return os.environ.get("NOMAD_BIN") or installed(RELEASES[0])
+
+
+def release() -> tuple[int, ...]:
+    """Return the release of the binary, for example (2, 0, 5)."""
+    told = subprocess.run([binary(), "version"], capture_output=True, text=True, check=True).stdout
+    found = re.search(r"v(\d+)\.(\d+)\.(\d+)", told)
+    assert found is not None
+    return tuple(map(int, found.groups()))
+
+
+def recorded_release() -> str:
+    """Return the binary if it has the release of the recorded answers, or else skip the test.
+
+    Older releases have other messages, and crash when they restore a newer archive.
+    """
+    if release()[:2] != (2, 0):
+        pytest.skip("NOMAD_BIN is not 2.0, of which the oracles are")
+    return binary()
+
+
+@dataclass
+class RealServer:
+    """A running agent: a server, a client or both.
+
+    Attributes:
+        address: `http://127.0.0.1:PORT`.
+        config: Its configuration file. The log and the data directory are beside it.
+        nomad: Its binary.
+        process: Tests can kill it.
+    """
+
+    address: str
+    config: Path
+    nomad: str
+    environment: dict[str, str]
+    process: subprocess.Popen[bytes] = field(init=False)
+
+    def stop(self) -> None:
+        """End the agent at once."""
+        self.process.kill()
+        self.process.wait()
+
+    def start(self) -> None:
+        """Start the agent. After `stop()`, it has the same data and ports."""
+        command = [self.nomad, "agent", "-config", str(self.config)]
+        with self.config.with_suffix(".log").open("ab") as log:
+            self.process = subprocess.Popen(
+                command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=self.environment
+            )
+
+    @property
+    def data(self) -> Path:
+        """The data directory."""
+        return Path(json.loads(self.config.read_text())["data_dir"])
+
+    @property
+    def ports(self) -> dict[str, int]:
+        """The ports `http`, `rpc` and `serf`."""
+        return json.loads(self.config.read_text())["ports"]
+
+
+def new_ports() -> dict[str, int]:
+    return {name: free_port() for name in ("http", "rpc", "serf")}
+
+
+def merged(defaults: dict[str, Any], settings: dict[str, Any]) -> dict[str, Any]:
+    """Return the defaults with these settings, also inside blocks."""
+    result = dict(defaults)
+    for name, value in settings.items():
+        is_block = isinstance(value, dict) and isinstance(defaults.get(name), dict)
+        result[name] = merged(defaults[name], value) if is_block else value
+    return result
+
+
+@contextmanager
+def agent(folder: Path, name: str, *, nomad: str | None = None, **settings: Any) -> Iterator[RealServer]:
+    """Start an agent that reaches nothing but loopback. Every test agent starts here.
+
+    `settings` are blocks of Nomad's configuration, such as `server={"enabled": True}`. ACLs are on by default.
+    """
+    nowhere = f"127.0.0.1:{free_port()}"  # An agent asks Consul for its version, whatever else is off.
+    defaults = {
+        "name": name,
+        "data_dir": str(folder / name),
+        "bind_addr": "127.0.0.1",
+        "ports": new_ports(),
+        "advertise": dict.fromkeys(("http", "rpc", "serf"), "127.0.0.1"),
+        "acl": {"enabled": True},
+        "client": {"network_interface": "lo", "options": {"fingerprint.denylist": FINGERPRINTS_OFF}},
+        "plugin": [{"raw_exec": {"config": [{"enabled": True}]}}],
+        "consul": {"address": nowhere, "auto_advertise": False, "server_auto_join": False, "client_auto_join": False},
+        "vault": {"enabled": False, "address": f"http://{nowhere}"},
+        "disable_update_check": True,
+    }
+    config = merged(defaults, settings)
+    file = folder / f"{name}.json"
+    file.write_text(json.dumps(config))
+    scheme = "https" if config.get("tls", {}).get("http") else "http"
+    address = f"{scheme}://127.0.0.1:{config['ports']['http']}"
+    with TemporaryDirectory(ignore_cleanup_errors=True) as sockets:
+        environment = {"PATH": os.environ["PATH"], "TMPDIR": sockets, MARK: config["data_dir"]}
+        running = RealServer(address, file, nomad or binary(), environment)
+        running.start()
+        try:
+            yield running
+        finally:
+            running.stop()
+            if config["client"].get("enabled"):
+                _clean_up(Path(config["data_dir"]))
+
+
+@contextmanager
+def servers(folder: Path, count: int, *, acls: bool = True, **settings: Any) -> Iterator[list[RealServer]]:
+    """Start this number of servers in one cluster. ACLs are on, but not bootstrapped. See `agent()` for settings."""
+    all_ports = [new_ports() for _ in range(count)]
+    join = {"retry_join": [f"127.0.0.1:{ports['serf']}" for ports in all_ports], "retry_interval": "1s"}
+    with ExitStack() as stack:
+        running = []
+        for i, ports in enumerate(all_ports):
+            config = {
+                "data_dir": str(folder / f"data{i}"),
+                "ports": ports,
+                "server": {"enabled": True, "bootstrap_expect": count, "server_join": join},
+                "acl": {"enabled": acls},
+            }
+            running.append(stack.enter_context(agent(folder, f"server{i}", **merged(config, settings))))
+        if "tls" not in settings:  # Otherwise the caller has the certificates, and waits.
+            wait_for_leader(running[0].address)
+        yield running
+
+
+def joined(server: RealServer) -> AbstractContextManager[RealServer]:
+    """Start another server, which joins the cluster of this one."""
+    join = {"retry_join": [f"127.0.0.1:{server.ports['serf']}"], "retry_interval": "1s"}
+    acl = json.loads(server.config.read_text())["acl"]
+    settings = {"enabled": True, "server_join": join}
+    return agent(server.config.parent, "joined", nomad=server.nomad, server=settings, acl=acl)
+
+
+@contextmanager
+def real_client(folder: Path, server: str, name: str = "client9", **settings: Any) -> Iterator[subprocess.Popen[bytes]]:
+    """Start a client agent that runs tasks with raw_exec. `server` is the RPC address of a server."""
+    config = merged({"client": {"enabled": True, "servers": [server]}}, settings)
+    with agent(folder, name, **config) as running:
+        yield running.process
+
+
+def _clean_up(folder: Path) -> None:
+    """End the tasks and plugins that a client leaves running, and unmount their folders."""
+    for environ in Path("/proc").glob("[0-9]*/environ"):
+        with suppress(OSError):
+            if f"{MARK}={folder}".encode() in environ.read_bytes().split(b"\0"):
+                os.kill(int(environ.parent.name), signal.SIGKILL)
+    for line in Path("/proc/mounts").read_text().splitlines():
+        if (place := line.split()[1]).startswith(f"{folder}/"):
+            subprocess.run(["umount", "--lazy", place], check=False)
+
+
+def until(condition: Callable[[], Any], seconds: float = 90) -> Any:
+    """Wait for a condition, and return its value."""
+    ends = time.monotonic() + seconds
+    while not (value := condition()):
+        assert time.monotonic() < ends
+        time.sleep(0.2)
+    return value
+
+
+def wait_for_leader(address: str, seconds: float = 60) -> None:
+    deadline = time.monotonic() + seconds
+    while time.monotonic() < deadline:
+        try:
+            if requests.get(f"{address}/v1/status/leader", timeout=5).text.strip('"\n') not in (
+                "",
+                "No cluster leader",
+            ):
+                return
+        except requests.RequestException:
+            pass
+        time.sleep(0.2)
+    raise AssertionError("no leader was elected")
+
+
+def early_in_a_minute() -> None:
+    """Wait for the first seconds of a minute, so that no periodic job starts during the test."""
+    if (second := time.time() % 60) > 15:
+        time.sleep(61 - second)
+
+
+def wait_for_key(address: str, token: str, seconds: float = 60) -> None:
+    """Wait until a new leader has created its root key, because that changes the state."""
+    deadline = time.monotonic() + seconds
+    while time.monotonic() < deadline:
+        url = f"{address}/v1/operator/keyring/keys"
+        answer = requests.get(url, headers={"X-Nomad-Token": token}, timeout=10)
+        if answer.ok and answer.json():
+            return
+        time.sleep(0.2)
+    raise AssertionError("no root key was made")
+
+
+def bootstrap(address: str) -> str:
+    """Create the first management token, and return its secret."""
+    for _ in range(50):
+        secret = str(uuid.uuid4())
+        answer = requests.put(f"{address}/v1/acl/bootstrap", json={"BootstrapSecret": secret}, timeout=10)
+        if answer.ok:
+            return secret
+        time.sleep(0.2)  # A new leader is not ready immediately.
+    raise AssertionError(answer.text)

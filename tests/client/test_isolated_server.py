@@ -1,0 +1,190 @@
+"""The private Nomad server connects to no other system, and no other user can connect to it."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import socket
+import ssl
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+from pathlib import Path
+from typing import TypeVar
+
+import pytest
+import requests
+
+import snapkit
+from snapkit.client.isolated_server import INHERITED, IsolatedServer, find_nomad
+from tests.agents import binary
+from tests.client.raw import Raw, http
+from tests.conftest import path_of
+
+NOBODY = 65534
+T = TypeVar("T")
+
+
+def test_a_missing_binary_is_explained(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    monkeypatch.delenv("NOMAD_BIN", raising=False)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    with pytest.raises(snapkit.SnapshotError) as error:
+        find_nomad()
+    assert str(error.value) == (
+        "This needs a Nomad binary, and PATH has none. Set NOMAD_BIN to the path of one, such as /usr/local/bin/nomad."
+    )
+    with pytest.raises(snapkit.SnapshotError, match=r"The Nomad binary .*/nomad does not exist"):
+        IsolatedServer(tmp_path / "nomad")
+
+
+@pytest.fixture
+def fake(tmp_path: Path) -> Path:
+    """Write a program that replaces Nomad and prints its arguments and environment."""
+    path = tmp_path / "nomad"
+    path.write_text("#!/bin/sh\necho $@\nenv\necho I am no server\nexit 3\n")
+    path.chmod(0o700)
+    return path
+
+
+def test_the_output_of_a_binary_that_ends_is_quoted(fake: Path) -> None:
+    with (
+        pytest.raises(snapkit.SnapshotError, match=r"did not start \(I am no server\)"),
+        IsolatedServer(fake) as server,
+    ):
+        server.wait_for_leader()
+
+
+def test_the_server_inherits_no_addresses_or_credentials(fake: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("CONSUL_HTTP_TOKEN", "VAULT_TOKEN", "NOMAD_TOKEN", "NOMAD_ADDR", "HTTPS_PROXY", "AWS_PROFILE"):
+        monkeypatch.setenv(name, "production")
+    with IsolatedServer(fake) as server:
+        server.process.wait(10)
+        names = set(re.findall(r"^(\w+)=", server.log, re.MULTILINE))
+        assert "production" not in server.log
+    assert "PATH" in names
+    assert names <= {*INHERITED, "TMPDIR", "PWD", "OLDPWD", "SHLVL", "_"}  # The last four come from the shell.
+
+
+def test_a_kill_leaves_no_server_and_no_files(tmp_path: Path) -> None:
+    """Until then, the folder has the cluster's whole state."""
+    endless = tmp_path / "nomad"
+    endless.write_text("#!/bin/sh\necho $$ > $TMPDIR/started\nexec sleep 600\n")
+    endless.chmod(0o700)
+    code = """if True:
+        import sys, time
+        from snapkit.client.isolated_server import IsolatedServer
+        with IsolatedServer(sys.argv[1], data_dir=sys.argv[2]):
+            time.sleep(600)
+    """
+    data = tmp_path / "data"
+    data.mkdir()
+    temporary = tmp_path / "temporary"
+    temporary.mkdir()
+    environment = os.environ | {"TMPDIR": str(temporary)}
+    process = subprocess.Popen([sys.executable, "-c", code, endless, data], env=environment)
+    pid = int(soon(lambda: "".join(path.read_text() for path in temporary.glob("*/started"))))
+    os.kill(pid, 0)
+    process.kill()
+    process.wait()
+    assert soon(lambda: not data.exists() and not any(temporary.iterdir()))
+    with pytest.raises(ProcessLookupError):
+        os.kill(pid, 0)
+
+
+def soon(condition: Callable[[], T]) -> T:
+    """Wait until a condition is true, and return its value."""
+    for _ in range(600):
+        if value := condition():
+            return value
+        time.sleep(0.05)
+    raise AssertionError("it never became true")
+
+
+@pytest.fixture(scope="module")
+def consul() -> Iterator[Raw]:
+    listener = Raw(http(b"{}"), leader=None)
+    yield listener
+    listener.close()
+
+
+@pytest.fixture(scope="module")
+def server(consul: Raw) -> Iterator[IsolatedServer]:
+    """Start a server with a restored snapshot, while the environment names a Consul agent."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("CONSUL_HTTP_ADDR", consul.address.removeprefix("http://"))
+        patch.setenv("CONSUL_HTTP_TOKEN", "production")
+        with IsolatedServer(binary()) as server:
+            server.wait_for_leader()
+            server.client.restore(path_of("v2.0.5/friday"))
+            assert server.wait_for(server.has_leader)
+            yield server
+
+
+@pytest.mark.nomad
+def test_the_server_does_not_register_in_consul(server: IsolatedServer, consul: Raw) -> None:
+    assert server.client.jobs(), "the server works"
+    assert "agent started" in server.log
+    assert consul.connections == 0
+
+
+@pytest.mark.nomad
+def test_only_its_own_client_can_connect(server: IsolatedServer) -> None:
+    assert server.client.get_bytes("/v1/jobs").startswith(b"[{")
+    certificate = str(server.data_dir.parent / "certificate.pem")
+    for path in ("/v1/jobs", "/v1/operator/snapshot", "/v1/agent/health", "/ui/"):
+        with pytest.raises(requests.exceptions.ConnectionError, match="certificate required"):
+            requests.get(server.client.address + path, verify=certificate, timeout=10)
+        plain = requests.get(server.client.address.replace("https:", "http:") + path, timeout=10)
+        assert plain.status_code == 400, "only 'client sent an HTTP request to an HTTPS server'"
+
+
+def ping(address: str, context: ssl.SSLContext | None) -> bytes:
+    """Return the first byte of the answer to an RPC request."""
+    host, port = address.rsplit(":", 1)
+    with ExitStack() as stack:
+        sock = stack.enter_context(socket.create_connection((host, int(port)), 10))
+        if context is not None:
+            sock.sendall(b"\x04")  # TLS follows.
+            sock = stack.enter_context(context.wrap_socket(sock, server_hostname=host))
+        sock.sendall(b"\x01\x82\xa3Seq\x00\xadServiceMethod\xabStatus.Ping\xc0")
+        if answer := sock.recv(1):
+            return answer
+    raise ConnectionError("closed without an answer")
+
+
+@pytest.mark.nomad
+def test_the_rpc_port_needs_the_client_certificate(server: IsolatedServer) -> None:
+    certificate = server.data_dir.parent / "certificate.pem"
+    context = ssl.create_default_context(cafile=certificate)
+    for way in (None, context):  # without TLS, and without a client certificate
+        with pytest.raises((ssl.SSLError, ConnectionError)):
+            ping(server.client.leader(), way)
+    context.load_cert_chain(certificate)
+    assert ping(server.client.leader(), context)
+
+
+@pytest.mark.nomad
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can become another user")
+def test_other_users_can_not_read_its_files(server: IsolatedServer) -> None:
+    folder = server.data_dir.parent
+
+    def as_nobody(*command: str) -> subprocess.CompletedProcess[bytes]:
+        return subprocess.run(command, user=NOBODY, group=NOBODY, extra_groups=[], cwd="/", capture_output=True)
+
+    assert as_nobody("/bin/ls", "/").returncode == 0
+    assert as_nobody("/bin/ls", str(folder)).returncode != 0
+    assert as_nobody("/bin/cat", str(folder / "certificate.pem")).returncode != 0
+    if curl := shutil.which("curl"):
+        answer = as_nobody(curl, "-sk", "--max-time", "10", f"{server.client.address}/v1/operator/snapshot")
+        assert (answer.returncode != 0, answer.stdout) == (True, b"")
+
+
+@pytest.mark.nomad
+def test_it_leaves_no_process_and_no_files() -> None:
+    with IsolatedServer(binary()) as server:
+        server.wait_for_leader()
+    assert server.process.returncode is not None
+    assert not server.data_dir.parent.exists()

@@ -1,0 +1,193 @@
+"""`snapkit rebuild` gives the state at any time, compared with snapshots that the same clusters saved at that time.
+
+Run with `SNAPKIT_VERDICTS=record` and `-m nomad` to record some results. The tests without a binary use these.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import stat
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+import snapkit
+from snapkit.errors import SnapshotError
+from snapkit.restore.rehearse import rehearse
+from snapkit.schema.codec import unpack
+from tests.agents import binary
+from tests.cli import failed, fine, run
+from tests.conftest import DATA, ORACLES, path_of
+from tests.raftlog.servers import data_directory, snapshot_path
+
+RECORDED = ORACLES / "rebuilt"
+#: Fields that a server fills from its clock or settings while it applies an entry.
+FROM_THE_CLOCK = {("periodic_launches", "Launch"), ("node_pools", "Hash")}
+
+CASES = [
+    *((server, day, None) for server in ("v2.0.5", "v2.0.5-wal") for day in ("monday", "tuesday", "wednesday")),
+    *((server, day, None) for server in ("v2.0.5", "v2.0.5-wal") for day in ("thursday", "friday")),
+    *(("v2.0.5-wal-short", day, "monday") for day in ("tuesday", "wednesday", "thursday", "friday")),
+]
+KEPT = [("v2.0.5", "tuesday", None), ("v2.0.5-wal", "wednesday", None), ("v2.0.5-wal-short", "thursday", "monday")]
+
+
+def differences(one: Path, other: Path) -> Iterator[tuple[str, str]]:
+    """Yield the table and field of each difference between the records of two snapshots."""
+    with snapkit.open(one) as a, snapkit.open(other) as b:
+        assert (a.meta.index, a.meta.term) == (b.meta.index, b.meta.term)
+        for table in sorted({*a.tables.index, *b.tables.index}):
+            ours, theirs = ({key: unpack(value) for key, value in s.records(table).items()} for s in (a, b))
+            assert ours.keys() == theirs.keys(), table
+            for key, record in ours.items():
+                fields = record.keys() | theirs[key].keys()
+                yield from ((table, f.decode()) for f in fields if record.get(f) != theirs[key].get(f))
+
+
+def rebuild_day(server: str, day: str, base: str | None, target: Path) -> None:
+    binary()  # skips without one
+    with snapkit.open(snapshot_path(server, day)) as saved:
+        index = saved.meta.index
+    start = None if base is None else snapshot_path(server, base)
+    result = snapkit.rebuild(data_directory(server), target, index=index, base=start, overwrite=True)
+    assert result.index == index
+
+
+@pytest.mark.nomad
+@pytest.mark.parametrize(("server", "day", "base"), CASES)
+def test_rebuild_gives_the_saved_state_of_each_day(server: str, day: str, base: str | None, tmp_path: Path) -> None:
+    rebuild_day(server, day, base, tmp_path / "rebuilt.snap")
+    assert set(differences(tmp_path / "rebuilt.snap", snapshot_path(server, day))) <= FROM_THE_CLOCK
+    if os.environ.get("SNAPKIT_VERDICTS") == "record" and (server, day, base) in KEPT:
+        RECORDED.mkdir(exist_ok=True)
+        shutil.copy(tmp_path / "rebuilt.snap", RECORDED / f"{server}-{day}.snap")
+
+
+@pytest.mark.nomad
+def test_a_real_server_restores_a_rebuilt_snapshot(tmp_path: Path) -> None:
+    binary()
+    snapkit.rebuild(data_directory("v2.0.5-wal"), tmp_path / "rebuilt.snap", until="2026-12-17 07:30:12")
+    assert rehearse(tmp_path / "rebuilt.snap") == []
+
+
+# -- without the binary
+
+
+FAKE = """#!{python}
+import json, pathlib, sys, tarfile, time
+if sys.argv[1] == "version":
+    sys.exit(print("Nomad v{version}"))
+raft = pathlib.Path(json.load(open(sys.argv[3]))["data_dir"], "server/raft")
+(nobody,) = json.loads((raft / "peers.json").read_text())
+assert nobody["address"] == "127.0.0.1:1" and (raft / "peers.info").exists() and (raft / "raft.db").exists()
+with tarfile.open("{recorded}") as archive:
+    meta = json.load(archive.extractfile("meta.json"))
+    copy = raft / "snapshots" / f"{{meta['Term']}}-{{meta['Index']}}-1"
+    archive.extractall(copy.with_suffix(".tmp"), filter="data")
+copy.with_suffix(".tmp").rename(copy)
+time.sleep(60)
+"""
+
+
+@pytest.fixture
+def nomad(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """Return the path of a program that replaces Nomad and prints a recorded result."""
+    path = tmp_path / "nomad"
+    monkeypatch.setenv("NOMAD_BIN", str(path))
+    return path
+
+
+def pretend(nomad: Path, recorded: str, version: str = "2.0.5") -> None:
+    nomad.write_text(FAKE.format(python=sys.executable, version=version, recorded=RECORDED / f"{recorded}.snap"))
+    nomad.chmod(nomad.stat().st_mode | stat.S_IXUSR)
+
+
+@pytest.mark.parametrize(("server", "day", "base"), KEPT)
+def test_the_recorded_results_equal_the_saved_snapshots(
+    server: str, day: str, base: str | None, tmp_path: Path, nomad: Path
+) -> None:
+    pretend(nomad, f"{server}-{day}")
+    rebuild_day(server, day, base, tmp_path / "rebuilt.snap")
+    assert set(differences(tmp_path / "rebuilt.snap", snapshot_path(server, day))) <= FROM_THE_CLOCK
+    with snapkit.open(tmp_path / "rebuilt.snap") as rebuilt, snapkit.open(snapshot_path(server, day)) as saved:
+        assert rebuilt.meta.created is not None
+        assert saved.meta.created is not None
+        assert rebuilt.meta.created <= saved.meta.created
+
+
+def test_a_state_can_be_selected_by_time(tmp_path: Path, nomad: Path) -> None:
+    pretend(nomad, "v2.0.5-tuesday")
+    said = fine("rebuild", data_directory("v2.0.5"), tmp_path / "a.snap", "--until", "2026-12-17 06:54:10")
+    assert said == f"{tmp_path}/a.snap: the state at entry 155, 2026-12-17 06:54:09 UTC\n"
+    result = json.loads(fine("rebuild", data_directory("v2.0.5"), tmp_path / "b.snap", "--index", 155, "--json"))
+    assert (result["Index"], result["Release"]) == (155, "2.0.5")
+
+
+def test_a_state_that_is_on_disk_needs_no_binary(tmp_path: Path, nomad: Path) -> None:
+    del nomad
+    assert "entry 207" in fine("rebuild", data_directory("v2.0.5"), tmp_path / "complete.snap")
+    with pytest.raises(SnapshotError, match=r"Install Nomad 2\.0\.5, and set NOMAD_BIN to its path"):
+        snapkit.rebuild(data_directory("v2.0.5"), tmp_path / "x.snap", index=150)
+
+
+@pytest.mark.parametrize("version", ["1.8.4", "2.0.4"])
+def test_a_binary_of_another_release_is_refused(version: str, tmp_path: Path, nomad: Path) -> None:
+    pretend(nomad, "v2.0.5-tuesday", version)
+    said = failed(run("rebuild", data_directory("v2.0.5"), tmp_path / "x.snap", "--index", 155))
+    assert f"This is Nomad {version}, and the log was written by Nomad 2.0.5. The result would be wrong." in said
+    assert not (tmp_path / "x.snap").exists()
+
+
+@pytest.mark.parametrize("named", [(), ("--release", "2.0.5")])
+def test_a_newer_release_than_that_of_the_base_is_accepted_after_an_upgrade(
+    named: tuple[str, ...], tmp_path: Path, nomad: Path
+) -> None:
+    """The base is from 1.8.4, and 2.0.5 wrote the log after it. Alone, the log does not name its cluster."""
+    pretend(nomad, "v2.0.5-tuesday")
+    log = shutil.copytree(data_directory("v2.0.5-wal-short") / "server/raft/wal", tmp_path / "wal")
+    options = ("--index", 155, "--base", path_of("v1.8.4/tuesday"), *named)
+    result = run("rebuild", log, tmp_path / "x.snap", *options)
+    assert result.status == 0, result.err
+    assert ("If the servers ran another release, it may be wrong." in result.err) == (not named)
+
+
+@pytest.mark.parametrize("release", ["v2.0.5", "2.0.5+ent", "newest"])
+def test_a_name_that_is_no_release_is_refused(release: str, tmp_path: Path, nomad: Path) -> None:
+    pretend(nomad, "v2.0.5-tuesday")
+    said = failed(run("rebuild", data_directory("v2.0.5"), tmp_path / "x.snap", "--index", 155, "--release", release))
+    assert f"'{release}' is not a Nomad release. Name one such as 2.0.5." in said
+
+
+def test_without_clients_the_settings_of_the_scheduler_tell_the_release(tmp_path: Path, nomad: Path) -> None:
+    pretend(nomad, "v2.0.5-tuesday", "1.11.2")
+    said = failed(run("rebuild", DATA / "who-did-it" / "server", tmp_path / "x.snap", "--index", 40))
+    assert "This is Nomad 1.11.2, and the log was written by a Nomad release 2.0.1 or newer." in said
+
+
+@pytest.mark.nomad
+def test_a_result_that_another_release_may_change_says_so(tmp_path: Path) -> None:
+    binary()
+    server = DATA / "who-did-it" / "server"
+    said = run("rebuild", server, tmp_path / "x.snap", "--index", 40)
+    assert "Nomad 2.0.5 rebuilt this state. If the servers ran another release, it may be wrong." in said.err
+    assert run("rebuild", server, tmp_path / "y.snap", "--index", 40, "--release", "2.0.5").err == ""
+
+
+def test_times_outside_the_log_are_refused(tmp_path: Path) -> None:
+    def said(*options: object) -> str:
+        return failed(run("rebuild", data_directory("v2.0.5-wal-short"), tmp_path / "x.snap", *options))
+
+    assert (
+        "entry 1 is missing. It reaches index 167 to 192. For others add --base with a snapshot of index 102"
+        in said(
+            *("--index", 150),
+        )
+    )
+    assert "The Raft log has no entry 900. It has the entries 103 to 192." in said("--index", 900)
+    assert "does not reach back to 2020-01-01 00:00:00 UTC. It covers 2026-12-17 06:56" in said("--until", "2020-01-01")
+    friday = snapshot_path("v2.0.5-wal-short", "friday")
+    assert "The base is of index 192, which is after entry 150." in said("--index", 150, "--base", friday)

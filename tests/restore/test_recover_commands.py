@@ -1,0 +1,78 @@
+"""The commands that `recover --to` prints: a shell runs only `nomad`, and names never become options."""
+
+from __future__ import annotations
+
+import io
+import subprocess
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+import snapkit
+from snapkit import archive as container
+from snapkit.restore.object_files import write_files
+from snapkit.restore.wording import nomad_command
+from snapkit.schema.types import BY_TABLE
+from snapkit.snapshot.edit import edited
+from tests.conftest import path_of
+
+#: The field of each table that contains the object's name.
+NAMED = {
+    "jobs": "ID",
+    "variables": "Path",
+    "acl_policies": "Name",
+    "acl_roles": "Name",
+    "acl_auth_methods": "Name",
+    "acl_binding_rules": "ID",
+    "acl_tokens": "AccessorID",
+    "namespaces": "Name",
+    "node_pools": "Name",
+}
+NAMES = ("-address=http://evil.example:4646", "x; touch INJECTED; $(touch INJECTED) `touch INJECTED` '\"")
+
+
+def renamed(table: str, name: str) -> tuple[bytes, tuple[str, ...]]:
+    """Return a snapshot whose first object of a table has another name, and the key of that object."""
+    keys: list[tuple[str, ...]] = []
+
+    def rename(record: dict[bytes, Any]) -> bool:
+        if keys:
+            return False
+        record[NAMED[table].encode()] = name.encode()
+        keys.append(tuple(bytes(record[field.encode()]).decode() for field in BY_TABLE[table].key))
+        return True
+
+    archive = (
+        "v2.0.5/thursday" if table == "variables" else "every-table/every-table"
+    )  # The root keys of `every-table` are lost.
+    with snapkit.open(path_of(archive)) as snap:
+        state = b"".join(edited(snap, {table: rename}))
+        out = io.BytesIO()
+        container.write_to(out, snap.archive.meta, [state], len(state))
+    return out.getvalue(), keys[0]
+
+
+@pytest.mark.parametrize("name", NAMES, ids=["option", "shell"])
+@pytest.mark.parametrize("table", NAMED)
+def test_a_hostile_name_is_a_single_argument(table: str, name: str, tmp_path: Path) -> None:
+    snapshot, key = renamed(table, name)
+    fake = tmp_path / "nomad"
+    fake.write_text('#!/bin/sh\nprintf "%s\\0" "$@"\n')
+    fake.chmod(0o700)
+    for written in write_files(snapshot, [(table, *key)], tmp_path / "out"):
+        environment = {"PATH": f"{tmp_path}:/usr/bin:/bin"}
+        ran = subprocess.run(
+            written.command, shell=True, cwd=tmp_path, env=environment, capture_output=True, check=True
+        )
+        arguments = ran.stdout.decode().split("\0")[:-1]
+        assert not (tmp_path / "INJECTED").exists()
+        options = arguments[: arguments.index("--")] if "--" in arguments else arguments
+        assert not any(argument.startswith("-address") for argument in options)
+        assert arguments or written.command.startswith("# ")
+
+
+def test_arguments_are_quoted_if_needed() -> None:
+    assert nomad_command("job eval", "web", namespace="shop") == "nomad job eval -namespace=shop web"
+    assert nomad_command("job run", "-x.hcl", json=True) == "nomad job run -json -- -x.hcl"
+    assert nomad_command("alloc stop", "a b", namespace="$(id)") == "nomad alloc stop '-namespace=$(id)' 'a b'"

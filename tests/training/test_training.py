@@ -1,0 +1,749 @@
+"""The training course: accepted forms of answers, hints, progress, the private copy, and the live exercises."""
+
+from __future__ import annotations
+
+import html
+import itertools
+import json
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime, timedelta, timezone
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import pandas as pd
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+import snapkit
+from snapkit import training
+from snapkit.client.client import Client
+from snapkit.client.cluster_errors import ClusterError, RestoreUnclearError
+from snapkit.errors import SnapshotError, SourceError
+from snapkit.restore.recover import recover
+from snapkit.training import live
+from snapkit.training.answers import (
+    NOTHING,
+    judge_mapping,
+    judge_moment,
+    judge_names,
+    judge_number,
+    name,
+    written,
+)
+from snapkit.training.exercises import PLANS
+from snapkit.training.learner import PROGRESS, CourseFolder, Exercise
+from tests.cli import failed, run
+from tests.conftest import path_of
+
+
+@pytest.fixture(scope="module")
+def shelf(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Return a private copy of the course that no test changes."""
+    folder = tmp_path_factory.mktemp("course")
+    training.prepare_training(folder)
+    return folder
+
+
+@pytest.fixture
+def here(shelf: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
+    """Use the shared copy as the current folder, without any progress."""
+    monkeypatch.chdir(shelf)
+    (shelf / PROGRESS).write_text('{"exercises": {}}')
+    yield shelf
+    (shelf / PROGRESS).write_text('{"exercises": {}}')
+
+
+# -- accepted answers
+
+JOBS = [name("shop", "web", alone=True), name("batch", "train", alone=True)]
+FRAME = pd.DataFrame(
+    {"Status": ["running", "dead"]},
+    index=pd.MultiIndex.from_tuples([("shop", "web"), ("batch", "train")], names=["Namespace", "ID"]),
+)
+
+
+@pytest.mark.parametrize(
+    "answer",
+    [
+        ["web", "train"],
+        ("train", "web"),
+        {"web", "train"},
+        frozenset({"web", "train"}),
+        ["web", "train", "web"],
+        [("shop", "web"), ("batch", "train")],
+        ["shop/web", "batch/train"],
+        {"web": 1, "train": 2},
+        "web, train",
+        "web\ntrain".replace("\n", ","),
+        [" Web ", "'train'"],
+        [b"web", b"train"],
+        "web\ntrain\n",
+        np.array(["web", "train"]),
+        np.array([["shop", "web"], ["batch", "train"]]),
+        pd.Series(["web", "train"]),
+        pd.Series([("shop", "web"), ("batch", "train")], index=[7, 9]),
+        pd.Series([1, 2], index=["web", "train"]),
+        pd.Index(["web", "train"]),
+        FRAME,
+        FRAME.index,
+        FRAME["Status"],
+        FRAME.index.to_frame(index=False),
+        pd.DataFrame({"ID": ["web", "train"]}),
+        (item for item in ("web", "train")),
+        map(str, ["web", "train"]),
+        {"web": None, "train": None}.keys(),
+    ],
+    ids=lambda answer: type(answer).__name__,
+)
+def test_names_are_accepted_in_any_form(answer: Any) -> None:
+    assert judge_names(answer, JOBS, "jobs") == ""
+
+
+@pytest.mark.parametrize(
+    ("answer", "told"),
+    [
+        (["web"], "something is still missing"),
+        (["web", "train", "encode"], "1 does not"),
+        (["encode"], "not that one"),
+        (["encode", "other"], "None of these"),
+        ([], "can't be read as jobs"),
+        (17, "not that one"),
+        (object(), "can't be read as jobs"),
+        ("web encode", "1 does not"),
+    ],
+)
+def test_wrong_names_get_a_useful_answer(answer: Any, told: str) -> None:
+    wrong = judge_names(answer, JOBS, "jobs")
+    assert told in wrong
+    assert "train" not in wrong
+    assert "web" not in wrong
+
+
+@pytest.mark.parametrize("answer", [1234, 1234.0, "1234", "1,234", " 1_234 ", np.int64(1234), np.array([1234]), [1234]])
+def test_a_number_is_accepted_in_any_form(answer: Any) -> None:
+    assert judge_number(answer, 1234) == ""
+    assert judge_number(pd.Series([answer if np.isscalar(answer) else 1234]), 1234) == ""
+
+
+@pytest.mark.parametrize("answer", [1235, -1234, "many", [1, 2], None, float("nan"), float("inf"), True, {}, "12345"])
+def test_a_wrong_number_is_refused(answer: Any) -> None:
+    assert "number" in judge_number(answer, 1234)
+
+
+MOMENT = pd.Timestamp("2026-11-23T22:08:54.918Z")
+
+
+@pytest.mark.parametrize(
+    "answer",
+    [
+        MOMENT,
+        MOMENT.to_pydatetime(),
+        MOMENT.tz_convert("Asia/Tokyo"),
+        datetime(2026, 11, 23, 22, 8, 54, 500_000),
+        datetime(2026, 11, 24, 0, 8, 54, 918_000, tzinfo=timezone(timedelta(hours=2))),
+        "2026-11-23 22:08:54",
+        "23.11.2026 22:08:54",
+        "2026-11-23T22:08:54.918Z",
+        b"2026-11-23 22:08:55",
+        np.datetime64("2026-11-23T22:08:54.918"),
+        [MOMENT],
+        pd.Series([MOMENT]),
+    ],
+)
+def test_a_time_is_accepted_in_any_form(answer: Any) -> None:
+    assert judge_moment(answer, MOMENT) == ""
+
+
+@pytest.mark.parametrize(
+    ("answer", "told"),
+    [
+        ("2026-11-23 22:08", "The minute is right"),
+        ("2026-11-23 23:08:54.918", "time zone"),
+        ("2026-11-23 23:08:54", "time zone"),
+        ("2026-11-23 21:08:54", "time zone"),
+        ("yesterday evening", "can't be read"),
+        (1_795_471_734_918, "another time"),
+        (pd.NaT, "not a time"),
+        ([], "can't be read"),
+        (datetime.max, "another time"),
+        ("2026-11-24 22:08:54", "another time"),
+    ],
+)
+def test_a_wrong_time_is_refused(answer: Any, told: str) -> None:
+    assert told in judge_moment(answer, MOMENT)
+
+
+KIND_OF = {"backup-01.snap": "whole", "backup-02.snap": "cut short"}
+
+
+def test_a_mapping_is_checked_for_each_file() -> None:
+    def judge(answer: Any) -> str:
+        return judge_mapping(answer, KIND_OF)
+
+    assert (
+        judge(KIND_OF) == judge(pd.Series(KIND_OF)) == judge({"backup-01": "Whole", "backup-02": " cut  short"}) == ""
+    )
+    assert judge(KIND_OF | {"backup-02.snap": "whole"}) == "1 of 2 are right: backup-01.snap."
+    assert judge({"backup-01.snap": "whole", "backup-02.snap": ...}).endswith("1 are without an answer.")
+    assert judge(dict.fromkeys(KIND_OF, ...)) == NOTHING
+    assert "is not one of the kinds" in judge({"backup-01.snap": "broken"})
+    assert "not a dict" in judge(["whole"])
+
+
+class Odd:
+    """An object whose methods all fail."""
+
+    def _fail(self, *_: Any) -> Any:
+        raise RuntimeError("no")
+
+    __iter__ = __eq__ = __len__ = __hash__ = __str__ = __bool__ = __getattr__ = _fail
+
+
+def loop() -> list[Any]:
+    knot: list[Any] = []
+    knot.append(knot)
+    return knot
+
+
+ODD: list[Callable[[], Any]] = [
+    Odd,
+    loop,
+    lambda: itertools.count(),
+    lambda: 10**5000,
+    lambda: "9" * 5000,
+    lambda: b"\xff\xfe",
+    lambda: pd.NA,
+    lambda: pd.NaT,
+    lambda: float("nan"),
+    lambda: [None, ..., object()],
+    lambda: {None: None},
+    lambda: type,
+    lambda: (1 / 0 for _ in [1]),
+    lambda: np.zeros((2, 2, 2)),
+    lambda: pd.DataFrame(),
+    lambda: "\ud800",
+    lambda: [[["a"]]],
+    lambda: {"backup-01.snap": {"a": 1}},
+    lambda: memoryview(b"abc"),
+    lambda: np.array(None),
+    lambda: lambda: 1,
+]
+
+
+@pytest.mark.parametrize("number", [1, 2, 3, 4])
+def test_unusual_answers_are_refused_without_an_exception(here: Path, number: int) -> None:
+    exercise = training.exercise(number)
+    for letter in exercise.plan.questions:
+        for make in ODD if number == 3 else ODD[:4]:
+            verdict = exercise.check(letter, make())
+            assert not verdict.ok
+            assert len(str(verdict)) < 300
+
+
+@settings(max_examples=60)
+@given(
+    st.recursive(
+        st.none() | st.booleans() | st.integers() | st.floats() | st.text() | st.binary() | st.datetimes(),
+        lambda inner: st.lists(inner) | st.dictionaries(st.text(), inner) | st.tuples(inner, inner),
+        max_leaves=8,
+    )
+)
+def test_the_check_functions_never_raise(answer: Any) -> None:
+    assert judge_names(answer, JOBS, "jobs")
+    assert judge_number(answer, 0.123456)
+    assert judge_moment(answer, MOMENT)
+    assert judge_mapping(answer, KIND_OF)
+
+
+def test_an_unknown_question_or_exercise_is_an_error(here: Path) -> None:
+    exercise = training.exercise(1)
+    for asked in ("z", 17, None, ["a"]):
+        assert "a, b, c, d, e" in str(exercise.check(asked, 1))  # type: ignore[arg-type]
+        assert "a, b, c, d, e" in str(exercise.hint(asked))  # type: ignore[arg-type]
+    with pytest.raises(SnapshotError, match="from 1 to 6"):
+        training.exercise(7)
+
+
+#: Common wrong answers, with a part of the reply.
+TYPICAL = [
+    (1, "b", "0" * 64, "not that one"),
+    (1, "c", datetime(2026, 11, 23, 22, 8, tzinfo=UTC), "The minute is right"),
+    (1, "d", 128, "empty map"),
+    (1, "d", b"\x80", "empty map"),
+    (2, "a", 19, "Those are all allocations"),
+    (2, "d", 9, "both groups together"),
+    (2, "c", "client0", "not that one"),
+    (2, "f", "web", "not that one"),
+    (3, "b", "backup-10.snap", "Look at the id of its cluster"),
+    (3, "b", "backup-05", "read the variables"),
+    (4, "a", ["jobs/shop/web", "train"], "2 of what you named belong here, and something is still missing"),
+    (4, "b", "Bootstrap Token", "the person on call"),
+    (4, "c", "anonymous", "not that one"),
+    (4, "f", 4, "It is clean"),
+    (6, "a", "friday.snap", "is all of it there"),
+    (6, "a", "wednesday", "newer good backup"),
+    (6, "a", "monday", "not that one"),
+]
+
+
+@pytest.mark.parametrize(("number", "letter", "answer", "told"), TYPICAL)
+def test_a_common_wrong_answer_gets_a_specific_reply(
+    here: Path, number: int, letter: str, answer: Any, told: str
+) -> None:
+    verdict = training.exercise(number).check(letter, answer)
+    assert not verdict.ok
+    assert told in verdict.message
+    assert not verdict
+    assert "✗ Not yet." in verdict._repr_html_()
+
+
+def test_html_in_an_answer_is_escaped(here: Path) -> None:
+    verdict = training.exercise(3).check("c", {"backup-01.snap": "<script>alert(1)</script>"})
+    assert "<script" not in verdict._repr_html_()
+    assert "&lt;script&gt;" in verdict._repr_html_()
+
+
+def test_the_page_to_take_home_names_no_folders() -> None:
+    files = [Path("/people/ana/course/a.snap"), Path("/people/ana/course/b.snap")]
+    assert written(files) == "a.snap, b.snap"
+    assert written({files[0]: "cut"}) == "a.snap: cut"
+
+
+def test_the_last_answer_leads_on_and_writes_a_page_to_take_home(here: Path) -> None:
+    exercise = training.exercise(2)
+    exercise.hint("b")
+    found = {"a": 14, "b": 137, "c": pd.Series(["client1"]), "d": "4", "e": ["allocs"]}
+    assert not any(exercise.check(letter, answer).links for letter, answer in found.items())
+    page = here / "my-course.html"
+    assert not page.exists()
+    last = exercise.check("f", [("payments", "payments")])
+    assert last.links == (
+        ("Next: 3. Something is wrong with these backups", PLANS[3].notebook),
+        ("Take home what you found", page.name),
+    )
+    assert f'<a href="{PLANS[3].notebook}">' in last._repr_html_()
+    text = html.unescape(page.read_text())
+    assert PLANS[2].questions["b"].hints[0] in text
+    assert PLANS[2].questions["b"].hints[1] not in text
+    assert all(f">{answer}</td>" in text for answer in (14, 137, "client1", 4, "allocs", "payments/payments"))
+    assert PLANS[1].title not in text, "nobody began it"
+    assert PLANS[3].notebook in training.course()._repr_html_()
+    page.unlink()
+
+
+# -- hints
+
+
+def test_hints_are_shown_in_order_and_only_on_request(here: Path) -> None:
+    exercise = training.exercise(4)
+    hints = PLANS[4].questions["a"].hints
+    shown = repr(exercise) + exercise._repr_html_() + repr(exercise.check("a", "x"))
+    assert not [hint for hint in hints if hint in shown]
+    told = [repr(exercise.hint("a")) for _ in hints]
+    assert told == [f"Hint {n} of {len(hints)}: {hint}" for n, hint in enumerate(hints, 1)]
+    assert "These were all" in repr(exercise.hint("a"))
+    assert repr(exercise.hint("A ")) == told[0]
+    assert repr(training.exercise(4).hint("a")) == told[0], "a new kernel begins with the first"
+    assert training.course().table["Hints"][4] == len(hints)
+    assert "Hint 1 of" in training.exercise(4).hint("b")._repr_html_()
+
+
+def test_every_question_has_hints() -> None:
+    for plan in PLANS.values():
+        assert all(question.hints and question.title and question.right for question in plan.questions.values())
+
+
+# -- progress
+
+
+def test_progress_is_saved_and_counted(here: Path) -> None:
+    exercise = training.exercise(2)
+    exercise.check("e", "jobs")
+    exercise.check("e")
+    assert exercise.check("e", "allocs").ok
+    exercise.check("e", "jobs")  # A solved question stays solved.
+    row = training.course().table.loc[2]
+    assert (row["Right"], row["Tries"], row["State"]) == (1, 2, "begun")
+    shown = training.exercise(2)._repr_html_()
+    assert "✔ right" in shown
+    assert shown.count(">open<") == 5
+    assert "1 of 6" in training.course()._repr_html_()
+    assert json.loads((here / PROGRESS).read_text())["exercises"]["2"]["questions"]["e"]["solved"]
+
+
+def test_tries_in_two_notebooks_at_once_are_all_counted(here: Path) -> None:
+    def try_often(number: int) -> None:
+        exercise = Exercise(PLANS[number], CourseFolder(here))
+        for _ in range(25):
+            exercise.check("a", "wrong")
+
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(try_often, (1, 2)))
+    exercises = json.loads((here / PROGRESS).read_text())["exercises"]
+    assert [exercises[number]["questions"]["a"]["tries"] for number in ("1", "2")] == [25, 25]
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        "",
+        "{",
+        "[]",
+        '{"exercises": []}',
+        '{"exercises": {"1": 5}}',
+        '{"exercises": {"6": {"questions": {}, "clock": "noon"}}}',
+        '{"exercises": {"1": {"questions": {"a": {"tries": "x"}}}}}',
+        "[" * 100_000,
+        "\udcff",
+    ],
+)
+def test_an_unreadable_progress_file_is_renamed_and_kept(here: Path, content: str) -> None:
+    (here / PROGRESS).write_text(content, errors="surrogateescape")
+    assert training.course().table["Right"].sum() == 0
+    assert training.exercise(2).check("e", "allocs").ok
+    [aside] = here.glob("progress-unreadable-*.json")
+    assert aside.read_text(errors="surrogateescape") == content
+    aside.unlink()
+    assert training.is_copy(here)
+    assert training.course().table["Right"].sum() == 1
+
+
+def test_a_partly_valid_progress_file_is_used(here: Path) -> None:
+    entry: dict[str, Any] = {"questions": {letter: {"solved": "then"} for letter in PLANS[3].questions}}
+    (here / PROGRESS).write_text(json.dumps({"exercises": {"3": entry, "99": {"questions": {}}}}))
+    assert training.course().table["State"][3] == "done"
+    assert "done" in training.course()._repr_html_()
+
+
+@pytest.mark.skipif(os.getuid() == 0, reason="root may write anywhere")
+def test_an_unwritable_folder_does_not_stop_the_exercise(here: Path) -> None:
+    exercise = training.exercise(2)
+    here.chmod(0o500)
+    try:
+        assert exercise.check("e", "allocs").ok
+    finally:
+        here.chmod(0o700)
+
+
+# -- the private copy and its reset
+
+
+def test_copying_keeps_existing_files(tmp_path: Path) -> None:
+    first = training.prepare_training(tmp_path / "new" / "course")
+    assert first == tmp_path / "new" / "course" / "00-start-here.ipynb"
+    assert first.is_file()
+    one = first.with_name("01-what-a-snapshot-is.ipynb")
+    one.write_text("mine")
+    (first.parent / PROGRESS).write_text('{"exercises": {"1": {"questions": {}}}}')
+    damaged = first.parent / "files" / "3" / "backup-01.snap"
+    damaged.unlink()
+    (first.parent / "files" / "1" / "backup.snap").write_bytes(b"mine")
+    training.prepare_training(str(first.parent))
+    assert one.read_text() == "mine"
+    assert '"1"' in (first.parent / PROGRESS).read_text()
+    assert damaged.exists()
+    assert (first.parent / "files" / "1" / "backup.snap").read_bytes() == b"mine"
+
+
+def test_resetting_one_exercise_keeps_the_old_work(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    training.prepare_training(tmp_path)
+    monkeypatch.chdir(tmp_path)
+    for number in (1, 2):
+        training.exercise(number).check("a", 14)
+    notebook = tmp_path / PLANS[2].notebook
+    fresh = notebook.read_bytes()
+    notebook.write_text("my work")
+    (tmp_path / "files" / "2" / "mine.txt").write_text("mine")
+    done = training.reset_training(tmp_path, 2)
+    assert done.numbers == (2,)
+    assert done.place is not None
+    assert notebook.read_bytes() == fresh
+    assert (done.place / notebook.name).read_text() == "my work"
+    assert (done.place / "files" / "2" / "mine.txt").read_text() == "mine"
+    assert '"2"' in (done.place / PROGRESS).read_text()
+    assert {(place / PROGRESS).stat().st_mode & 0o777 for place in (tmp_path, done.place)} == {0o600}, "it has answers"
+    assert list((tmp_path / "files" / "2").iterdir()) == [tmp_path / "files" / "2" / "backup.snap"]
+    table = training.course().table
+    assert list(table["State"][[1, 2]]) == ["begun", "open"]
+    again = training.reset_training(tmp_path, 2)
+    assert again.place != done.place
+    assert (done.place / notebook.name).read_text() == "my work"
+
+
+def test_a_reset_works_with_an_unreadable_progress_file(tmp_path: Path) -> None:
+    training.prepare_training(tmp_path)
+    (tmp_path / PROGRESS).write_text("{")
+    (tmp_path / PLANS[2].notebook).write_text("my work")
+    done = training.reset_training(tmp_path)
+    assert done.place is not None
+    assert (done.place / PLANS[2].notebook).read_text() == "my work"
+    assert training.is_copy(tmp_path)
+    (tmp_path / PROGRESS).write_text("{")
+    assert training.reset_training(tmp_path, 1).numbers == (1,)
+    assert {path.read_text() for path in tmp_path.glob("progress-unreadable-*.json")} == {"{"}
+
+
+def test_resetting_everything_keeps_the_old_work(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    training.prepare_training(tmp_path)
+    monkeypatch.chdir(tmp_path)
+    training.exercise(1).check("d", 2)
+    for path in tmp_path.glob("*.ipynb"):
+        path.write_text(f"mine {path.name}")
+    (tmp_path / "notes.txt").write_text("mine")
+    done = training.reset_training(tmp_path)
+    assert done.place is not None
+    assert done.numbers == tuple(PLANS)
+    assert {path.name: path.read_text() for path in done.place.glob("*.ipynb")} == {
+        path.name: f"mine {path.name}" for path in tmp_path.glob("*.ipynb")
+    }
+    assert (tmp_path / "notes.txt").read_text() == "mine"
+    assert training.course().table["Tries"].sum() == 0
+    assert len(list((tmp_path / "files" / "3").iterdir())) == 10
+
+
+def test_another_folder_is_not_reset(tmp_path: Path) -> None:
+    (tmp_path / "01-what-a-snapshot-is.ipynb").write_text("mine")
+    with pytest.raises(SnapshotError, match="is no copy of the course"):
+        training.reset_training(tmp_path)
+    assert [path.name for path in tmp_path.iterdir()] == ["01-what-a-snapshot-is.ipynb"]
+    training.prepare_training(tmp_path)
+    with pytest.raises(SnapshotError, match="from 1 to 6"):
+        training.reset_training(tmp_path, 9)
+
+
+# -- the command line
+
+
+@pytest.mark.parametrize("folder", ["mine", None])
+def test_snapkit_lab_opens_the_course(folder: str | None, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    pytest.importorskip("jupyterlab")
+    started: list[list[str]] = []
+    monkeypatch.setattr(os, "execve", lambda program, command, environment: started.append(command))
+    monkeypatch.chdir(tmp_path)
+    ran = run("lab", "--training", *(["--folder", folder] if folder else []), "--allow-root")
+    folder = folder or "snapkit-training"
+    assert ran == (0, "", f"Your course is in {folder}. Ctrl-C twice ends JupyterLab.\n")
+    [command] = started
+    assert command[:3] == [sys.executable, "-m", "jupyterlab"]
+    assert f"--ServerApp.root_dir={tmp_path / folder}" in command
+    assert "--LabApp.default_url=/lab/tree/00-start-here.ipynb" in command
+    assert command[-1] == "--allow-root"
+
+
+def test_snapkit_lab_resets_exercises(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(os, "execve", lambda *_: pytest.fail("a reset starts nothing"))
+    training.prepare_training(tmp_path)
+    first = run("lab", "--training", "--folder", tmp_path, "--reset", "3")
+    assert (first.status, first.err) == (0, "")
+    assert first.out.startswith("You can start again with exercise 3.\nYour old work is in ")
+    every = run("lab", "--training", "--folder", tmp_path, "--reset", "all")
+    assert every.out.startswith("You can start again with exercises 1, 2, 3, 4, 5, 6.\n")
+    monkeypatch.chdir(tmp_path)  # as in a terminal of the course's JupyterLab
+    assert run("lab", "--training", "--reset", "1").out.startswith("You can start again with exercise 1.\n")
+    for wrong in ("0", "7", "-1", "two", "²"):
+        assert "There is no exercise" in failed(run("lab", "--training", "--folder", tmp_path, "--reset", wrong))
+    assert "no copy of the course" in failed(run("lab", "--training", "--folder", tmp_path / "no", "--reset", "all"))
+    assert "--training" in failed(run("lab", "--folder", tmp_path, "--reset", "all"))
+
+
+# -- live exercises
+
+
+@pytest.fixture
+def one_job(here: Path) -> Iterator[live.OneJob]:
+    exercise = training.exercise(5)
+    assert isinstance(exercise, live.OneJob)
+    yield exercise
+    exercise.stop()
+
+
+def test_exercise_5_refuses_a_complete_restore(one_job: live.OneJob) -> None:
+    one_job.client.restore(one_job.backup)
+    told = one_job.check("c")
+    assert not told.ok
+    assert "Other people's work of today is lost" in told.message
+    one_job.start()
+    assert "2 of 2 objects" in one_job.check("c").message
+
+
+def test_exercise_5_refuses_a_partial_recovery(one_job: live.OneJob) -> None:
+    job, variable = one_job.lost()
+    recover(one_job.client, one_job.backup, [job])
+    assert "1 of 2 objects" in one_job.check("c").message
+    path = f"/v1/var/{'/'.join(variable[2:])}"
+    body = {"Namespace": variable[1], "Path": variable[2], "Items": {"db_password": "guessed"}}
+    one_job.client.put(path, body, namespace=variable[1])
+    assert "not the same as last night" in one_job.check("c").message
+    recover(one_job.client, one_job.backup, [variable], overwrite=True)
+    assert one_job.check("c").ok
+
+
+def test_exercise_5_accepts_a_recovery_by_command(one_job: live.OneJob, capsys: pytest.CaptureFixture[str]) -> None:
+    one_job.terminal()
+    lines = capsys.readouterr().out.splitlines()
+    told = dict(line.removeprefix("export ").split("=", 1) for line in lines)
+    assert Client.from_env(told).leader()
+    wanted = [part for key in one_job.lost() for part in key]
+    with pytest.MonkeyPatch.context() as patch:
+        for variable, value in told.items():
+            patch.setenv(variable, value)
+        assert run("recover", one_job.backup, *wanted, "--confirm", told["NOMAD_ADDR"]).status == 0
+    assert one_job.check("c").ok
+
+
+@pytest.fixture
+def drill(here: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[live.Drill]:
+    monkeypatch.setattr(live, "LEADERLESS", 600.0)  # until a test elects a leader
+    monkeypatch.setattr("snapkit.client.client.PATIENCE", 1.0)
+    exercise = training.exercise(6)
+    assert isinstance(exercise, live.Drill)
+    yield exercise
+    exercise.stop()
+    for path in exercise._saved():
+        path.unlink()
+
+
+def elect(exercise: live.Drill) -> None:
+    """Elect a leader."""
+    assert isinstance(exercise.cluster, live.FaultyCluster)
+    exercise.cluster.elect()
+
+
+def test_exercise_6_can_be_solved_by_hand(drill: live.Drill, here: Path) -> None:
+    assert "does not run" in drill.check("b").message
+    assert "start() starts the clock" in repr(drill.clock)
+    drill.start()
+    assert "The clock runs" in repr(drill.clock)
+    assert not drill.check("b").ok, "a check does not use up the broken download"
+    client, backup = drill.client, drill.folder / "thursday.snap"
+    safe = drill.folder / "safe.snap"
+    with pytest.raises(ClusterError):  # The first download is interrupted, and no partial file remains.
+        client.save(safe)
+    assert not safe.exists()
+    client.save(safe)
+    with pytest.raises(RestoreUnclearError, match="timed out waiting for re-run of leader actions"):
+        client.restore(backup)
+    with pytest.raises(ClusterError, match="No cluster leader"):
+        client.jobs()
+    assert drill.check("b").ok, "the error did not mean that nothing happened"
+    elect(drill)
+    with pytest.raises(ClusterError, match="Permission denied"):
+        client.jobs()
+    glass = (drill.folder / "envelope.txt").read_text().strip()
+    with Client(drill.cluster.address, token=glass).snapshot() as after, snapkit.open(safe) as before:
+        assert len(after.jobs) > 5
+        assert (after.meta.index or 0) > (before.meta.index or 0), "Raft's index goes on"
+    assert not drill.check("c", "intern").ok
+    assert drill.check("c", ["drill", "contractor"]).ok
+    assert drill.clock.ended is None
+    assert drill.check("a", backup).ok
+    assert "The clock stopped at " in repr(drill.clock)
+    assert repr(training.exercise(6).clock) == repr(drill.clock)  # type: ignore[attr-defined]
+    assert training.course().table["State"][6] == "done"
+
+
+def test_exercise_6_needs_a_safety_backup(drill: live.Drill) -> None:
+    drill.start()
+    assert "Nothing was restored yet" in drill.check("b").message
+    with pytest.raises(RestoreUnclearError):
+        drill.client.restore(drill.folder / "tuesday.snap")
+    assert "the state of tuesday.snap" in drill.check("b").message
+    elect(drill)
+    glass = (drill.folder / "envelope.txt").read_text().strip()
+    Client(drill.cluster.address, token=glass).restore(drill.folder / "thursday.snap")
+    assert "was not saved in this folder" in drill.check("b").message
+    (drill.folder / "safe.snap").write_bytes(path_of("v2.0.5/monday").read_bytes())
+    (drill.folder / "worse.snap").write_bytes(b"nothing")
+    assert "was not saved in this folder" in drill.check("b").message
+
+
+def test_the_newest_backup_of_exercise_6_opens_but_is_incomplete(drill: live.Drill) -> None:
+    friday = drill.folder / "friday.snap"
+    with snapkit.open(friday) as snapshot:
+        assert not snapshot.archive.warnings
+    assert not snapkit.verify(friday).ok
+    good = [path for path in drill.backups() if snapkit.verify(path).ok]
+    assert max(good, key=lambda path: snapkit.open(path).meta.index or 0) == drill.backup
+
+
+def test_the_clock_continues_after_the_time_limit() -> None:
+    begun = datetime.now(UTC) - timedelta(minutes=44, seconds=5)
+    assert repr(live.DrillTimer(begun, None)).startswith("The clock says 44 min 0")
+    assert "14 min over the limit: it counts all the same" in repr(live.DrillTimer(begun, None))
+    assert live.DrillTimer(None, None).minutes == 0
+
+
+def test_an_unreadable_cluster_state_is_explained(one_job: live.OneJob, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(live.OneJob, "states", lambda self: 1 / 0)
+    told = Exercise.check(one_job, "c")
+    assert not told.ok
+    assert "can't be checked now" in told.message
+
+
+@pytest.mark.parametrize("end", [signal.SIGKILL, signal.SIGTERM, None], ids=["killed", "stopped", "by itself"])
+def test_temporary_files_are_deleted_with_the_kernel(end: signal.Signals | None, tmp_path: Path) -> None:
+    code = "from snapkit import training; print(training.exercise(3).folder, flush=True); input()"
+    environment = os.environ | {"TMPDIR": str(tmp_path)}
+    with subprocess.Popen(
+        [sys.executable, "-c", code],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        text=True,
+        cwd=tmp_path,
+        env=environment,
+        start_new_session=True,
+    ) as kernel:
+        assert kernel.stdout is not None
+        folder = Path(kernel.stdout.readline().strip())
+        assert list(folder.iterdir())
+        assert folder.is_relative_to(tmp_path)
+        if end is None:
+            kernel.communicate("\n", timeout=60)
+        else:
+            os.killpg(kernel.pid, end)  # as a Jupyter server does
+    if end is not None:  # the next process deletes the files
+        subprocess.run([sys.executable, "-c", code], input=b"\n", cwd=tmp_path, env=environment, check=True, timeout=60)
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_a_trainer_sees_everybody_s_progress(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    for person in ("desk-1", "desk-2"):
+        training.prepare_training(tmp_path / person)
+    monkeypatch.chdir(tmp_path / "desk-2")
+    exercise = training.exercise(1)
+    assert "time of day is missing" in exercise.check("c", "2026-11-23").message
+    exercise.check("d", 126)
+    exercise.check("d", 127)
+    people = training.group()
+    assert list(people.index) == ["desk-1", "desk-2"]
+    assert list(people.loc["desk-2", ["1", "Stuck"]]) == ["0 of 5", "1d, 2 tries"]
+    with pytest.raises(SnapshotError, match="no copies of the course"):
+        training.group(tmp_path / "desk-1")
+
+
+def test_the_progress_of_another_account_is_unknown_and_stays(here: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse(path: Path) -> bytes:
+        raise PermissionError(13, "Permission denied", str(path))
+
+    training.exercise(2).check("e", "allocs")
+    before = (here / PROGRESS).read_bytes()
+    with monkeypatch.context() as patch:
+        patch.setattr(Path, "read_bytes", refuse)
+        assert "can't read" in training.group(here.parent).loc[here.name, "Stuck"]
+        with pytest.raises(SourceError, match="Each person needs a copy"):
+            training.course().table  # noqa: B018
+    assert (here / PROGRESS).read_bytes() == before
+
+
+def test_a_trainer_changes_no_folder(here: Path) -> None:
+    (here / PROGRESS).write_text("{")
+    progress = training.group(here.parent).loc[here.name]
+    assert (progress["1"], progress["Stuck"]) == ("", "unknown: snapkit can't read it")
+    assert (here / PROGRESS).read_text() == "{"
