@@ -6,8 +6,16 @@ READY := $(VENV)/.ready
 PIP = PIP_CONSTRAINT=$(CURDIR)/constraints.txt PIP_BUILD_CONSTRAINT=$(CURDIR)/constraints.txt \
   $(BIN)/python -m pip install --quiet --disable-pip-version-check
 
+NOMAD_RELEASES := 1.11.3 1.9.7 1.7.7 1.4.9
+
+define conda_forge
+@command -v micromamba >/dev/null || \
+  { echo "make nomad needs micromamba. Without it, set NOMAD_BIN to a nomad binary and run: pytest -m nomad" >&2; exit 1; }
+micromamba create --quiet -y -p $(CURDIR)/$(1) -c conda-forge $(2)
+endef
+
 .DEFAULT_GOAL := help
-.PHONY: help demo lab test check docs wheel clean
+.PHONY: help demo lab test nomad check docs wheel clean
 .DELETE_ON_ERROR:
 
 help: ## this list
@@ -20,8 +28,16 @@ lab: $(READY) ## the notebooks, in JupyterLab
 	@$(BIN)/snapkit lab
 
 test: $(READY) ## the notebooks against their stored outputs, and the tests; what takes longest begins first
-	PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -n 4 --dist loadfile --no-loadscope-reorder -m "not slow" \
+	PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -n 4 --dist loadfile --no-loadscope-reorder -m "not slow and not nomad" \
 	  --nbval --nbval-sanitize-with tests/nbval-sanitize.cfg tests/browser notebooks tests/test_*.py tests/*/
+
+nomad: $(NOMAD_RELEASES:%=.nomad/%/bin/nomad) .nomad/minio/bin/minio ## real Nomad releases and MinIO, for: pytest -m nomad
+
+.nomad/%/bin/nomad:
+	$(call conda_forge,.nomad/$*,nomad=$*)
+
+.nomad/minio/bin/minio:
+	$(call conda_forge,.nomad/minio,minio-server)
 
 check: $(READY) ## lint, format, types, layers
 	$(BIN)/ruff check
@@ -37,7 +53,7 @@ wheel: $(READY) ## the package as one file, to install elsewhere, in dist
 	$(BIN)/python -m build --wheel --no-isolation --outdir dist .
 
 clean: ## remove .venv and all that was built
-	rm -rf $(VENV) build dist .mypy_cache .pytest_cache .ruff_cache .import_linter_cache .hypothesis
+	rm -rf $(VENV) .nomad build dist .mypy_cache .pytest_cache .ruff_cache .import_linter_cache .hypothesis
 	find . -name .git -prune -o \( -name __pycache__ -o -name .ipynb_checkpoints \) -type d -prune -exec rm -rf {} +
 
 $(READY): pyproject.toml constraints.txt
