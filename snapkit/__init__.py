@@ -6,7 +6,7 @@ import sys
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
-from snapkit import old_names
+from snapkit import compat
 from snapkit.errors import SnapshotError
 from snapkit.version import __version__
 
@@ -63,7 +63,7 @@ _LAZY = {
 __all__ = ["SnapshotError", "__version__", "open"]
 __all__ += [name for name in _LAZY if name != "open"]
 
-old_names.install()
+compat.install()
 
 if "ipykernel" in sys.modules:  # in a notebook
     from snapkit.jupyter.progress import install as show_progress

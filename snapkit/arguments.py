@@ -7,8 +7,8 @@ from collections.abc import Callable
 from functools import wraps
 from typing import Any, TypeVar, cast, is_typeddict
 
+from snapkit.compat import with_old_arguments
 from snapkit.errors import suggest
-from snapkit.old_names import with_old_arguments
 
 F = TypeVar("F", bound=Callable[..., Any])
 

@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import IO, Any, Protocol, TypeAlias
 
+from snapkit.compat import with_old_attributes
 from snapkit.errors import ArchiveError, LimitError
-from snapkit.old_names import with_old_attributes
 
 META, STATE, SUMS = "meta.json", "state.bin", "SHA256SUMS"
 

@@ -20,8 +20,8 @@ from snapkit.checks.decoding import Decoding
 from snapkit.checks.registry import CHECKS, LEVELS, REHEARSAL, Check, columns_of
 from snapkit.checks.source_pass import read_source
 from snapkit.checks.subject import CheckInput
+from snapkit.compat import with_old_arguments
 from snapkit.errors import SnapshotError
-from snapkit.old_names import with_old_arguments
 from snapkit.progress import with_progress
 from snapkit.report.findings import MORE_FINDINGS, SEVERITIES, Finding, Report
 from snapkit.schema.types import releases

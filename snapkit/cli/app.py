@@ -15,8 +15,8 @@ from typer.core import TyperArgument, TyperCommand, TyperGroup, TyperOption
 
 from snapkit.cli import corrections
 from snapkit.cli.output import note, say
+from snapkit.compat.old_names import NAMES, current_name, with_new_options
 from snapkit.errors import SnapshotError
-from snapkit.old_names import NAMES, current_name, with_new_options
 from snapkit.version import __version__
 
 F = TypeVar("F", bound=Callable[..., Any])

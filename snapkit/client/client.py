@@ -53,9 +53,9 @@ from snapkit.client.transfer import (
     refuse_existing_object,
     translate_write_errors,
 )
+from snapkit.compat import with_old_attributes
 from snapkit.errors import SnapshotError, SourceError, as_sentence
 from snapkit.files import publish, refuse_existing, temporary_name
-from snapkit.old_names import with_old_attributes
 from snapkit.progress import with_progress
 
 if TYPE_CHECKING:

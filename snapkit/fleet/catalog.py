@@ -24,6 +24,7 @@ from snapkit.archive import DEFAULT_LIMITS, Limits, Progress
 from snapkit.archive.age import Identity
 from snapkit.archive.locations import BackupAccess, Location, linked_files
 from snapkit.checks import parse_target
+from snapkit.compat import with_old_arguments, with_old_attributes
 from snapkit.errors import SnapshotError
 from snapkit.fleet.backup import Backup, from_future
 from snapkit.fleet.clusters import cluster_names, clusters_of
@@ -32,7 +33,6 @@ from snapkit.fleet.protection import Cluster
 from snapkit.fleet.retention import Keep
 from snapkit.fleet.schema import Known, require_table, select_snapshots
 from snapkit.fleet.store import TIMEOUT, Store
-from snapkit.old_names import with_old_arguments, with_old_attributes
 from snapkit.progress import with_progress
 from snapkit.report.findings import findings_frame
 from snapkit.report.frames import TIME, typed_frame

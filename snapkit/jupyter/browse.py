@@ -11,10 +11,10 @@ import pandas as pd
 
 from snapkit.analysis.diff.result import Changes
 from snapkit.client.client import Client
+from snapkit.compat import with_old_arguments
 from snapkit.errors import SnapshotError
 from snapkit.fleet.catalog import Catalog
 from snapkit.jupyter.browser import Browser, TableBrowser, by_index, neighbours, open_neighbour
-from snapkit.old_names import with_old_arguments
 from snapkit.overview.case import DEFAULT as CASE_FILE
 from snapkit.overview.case import Case
 from snapkit.report.findings import Report

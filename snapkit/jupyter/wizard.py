@@ -19,10 +19,10 @@ from typing import Any
 from snapkit.archive import Source, created_time, describe, open_decrypted, read_meta
 from snapkit.archive.age import Identity
 from snapkit.client.client import Client
+from snapkit.compat import with_old_arguments
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.jupyter.browser import Browser
 from snapkit.jupyter.widgets import button, field, hide_static, ipywidgets, prose, set_visible, stack, strip
-from snapkit.old_names import with_old_arguments
 from snapkit.report.html import AMBER, BLUE, GREEN, RED, brief, escaped
 from snapkit.report.text import counted, duration_text
 from snapkit.restore.journal import JournalEntry, read

@@ -16,9 +16,9 @@ from snapkit.analysis.log import Log
 from snapkit.archive import DEFAULT_LIMITS, Limits, Progress, RereadableSource, Source
 from snapkit.archive.age import Identity
 from snapkit.checks import verify
+from snapkit.compat import with_old_arguments
 from snapkit.errors import SnapshotError
 from snapkit.files import atomic
-from snapkit.old_names import with_old_arguments
 from snapkit.overview.sections import ROWS, CheckedSource, Section, SectionWriter
 from snapkit.report.findings import Report
 from snapkit.report.html import brief, escaped, page, plain

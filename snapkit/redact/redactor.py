@@ -21,10 +21,10 @@ from typing import TYPE_CHECKING, Any, NamedTuple, get_args
 
 from snapkit import archive
 from snapkit.archive import Progress, Source
+from snapkit.compat import with_old_attributes
 from snapkit.errors import RecordError, SnapshotError
 from snapkit.files import refuse_existing
 from snapkit.formats import REPLACEMENTS
-from snapkit.old_names import with_old_attributes
 from snapkit.redact.batches import Batch, RecordRedactor, Redacted
 from snapkit.redact.encrypted import EncryptedRecordRedactor
 from snapkit.redact.known_secrets import collect_secrets, decode_peers

@@ -21,10 +21,10 @@ import msgspec
 
 from snapkit import archive
 from snapkit.archive.age import IdentityMissingError
+from snapkit.compat import with_old_arguments
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.files import read_errors
 from snapkit.formats import EVIDENCE
-from snapkit.old_names import with_old_arguments
 from snapkit.report import evidence_folder
 from snapkit.report.findings import Report, Severity
 from snapkit.report.hash_chain import (

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeAlias
 from xml.etree import ElementTree as ET
 
 from snapkit.archive import Member
+from snapkit.compat import with_old_arguments, with_old_attributes
 from snapkit.errors import as_sentence
-from snapkit.old_names import with_old_arguments, with_old_attributes
 from snapkit.report.frames import typed_frame
 from snapkit.report.html import page as html_page
 from snapkit.report.html import plain, render

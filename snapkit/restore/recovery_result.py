@@ -11,8 +11,8 @@ from typing import Any
 import pandas as pd
 
 from snapkit.analysis.records.changed_fields import noun
+from snapkit.compat import with_old_attributes
 from snapkit.errors import SnapshotError, as_sentence
-from snapkit.old_names import with_old_attributes
 from snapkit.report.frames import typed_frame
 from snapkit.report.html import plain, render
 from snapkit.report.text import counted, listed

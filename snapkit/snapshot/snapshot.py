@@ -16,8 +16,8 @@ from snapkit.archive import Source
 from snapkit.archive.records import RecordOffsets
 from snapkit.archive.salvage import Salvage
 from snapkit.archive.spool import Spool
+from snapkit.compat import with_old_arguments
 from snapkit.errors import AmbiguousError, NotInSnapshotError, RecordError, suggest
-from snapkit.old_names import with_old_arguments
 from snapkit.report.frames import typed_frame
 from snapkit.report.html import render
 from snapkit.schema.codec import Buffer, Mask, pick, split_list, to_json, unpack

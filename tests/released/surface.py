@@ -25,7 +25,7 @@ import typer
 
 import snapkit
 from snapkit import cli
-from snapkit.old_names import NAMES
+from snapkit.compat.old_names import NAMES
 
 from ..cli import run
 from ..conftest import DATA, ROOT

@@ -14,10 +14,10 @@ import typer
 
 import snapkit
 from snapkit import cli
+from snapkit.compat.old_names import NAMES
 from snapkit.errors import SnapshotError
 from snapkit.fleet.catalog import Catalog
 from snapkit.fleet.check import check
-from snapkit.old_names import NAMES
 
 from ..cli import failed, fine, run
 from ..conftest import DATA, ROOT, path_of

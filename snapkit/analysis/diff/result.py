@@ -14,8 +14,8 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from snapkit.analysis.diff.changed_object import ChangedObject, key_text
+from snapkit.compat import with_old_attributes
 from snapkit.errors import NotInSnapshotError
-from snapkit.old_names import with_old_attributes
 from snapkit.report.findings import Finding, findings_frame
 from snapkit.report.frames import typed_frame
 from snapkit.report.html import BLUE, COLOURS, GREEN, RED, brief, escaped, label, page, plain, render

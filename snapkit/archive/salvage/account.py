@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from snapkit.archive.records import TypeCount
 from snapkit.archive.salvage.damaged_container import DamagedState
 from snapkit.archive.salvage.scanner import RecordRun
+from snapkit.compat import with_old_attributes
 from snapkit.errors import RecordError
-from snapkit.old_names import with_old_attributes
 from snapkit.schema.codec import unpack
 from snapkit.schema.types import BY_BYTE, BY_TABLE, STREAM_ORDER, index_row, record_type
 
