@@ -1,0 +1,58 @@
+"""Runs notebooks and stores their outputs: `python -m tests.notebooks.refresh [NOTEBOOK ...]`. Default: all.
+
+Each notebook runs in a temporary copy of `notebooks/` and `data/`, so it leaves no files in the checkout. A notebook
+that fails, or whose outputs are the same as before, is not written.
+"""
+
+import json
+import re
+import shutil
+import sys
+import tempfile
+from pathlib import Path
+
+import nbformat
+from nbclient import NotebookClient
+from nbclient.exceptions import CellExecutionError
+
+ROOT = Path(__file__).parents[2]
+NOTEBOOKS = sorted(path for path in (ROOT / "notebooks").rglob("*.ipynb") if ".ipynb_checkpoints" not in path.parts)
+WIDGET_ID = re.compile(r'"model_id": "\w+"')  # random in each run
+
+
+def executed(path: Path) -> nbformat.NotebookNode:
+    """Return a notebook with new outputs, and without timings or the state of widgets."""
+    notebook = nbformat.read(path, 4)
+    metadata = json.loads(json.dumps(notebook.metadata))
+    with tempfile.TemporaryDirectory() as copy:
+        for name in ("notebooks", "data"):
+            shutil.copytree(ROOT / name, Path(copy, name))
+        folder = Path(copy, path.parent.relative_to(ROOT))
+        client = NotebookClient(notebook, record_timing=False, store_widget_state=False, coalesce_streams=True)
+        client.execute(cwd=str(folder))
+    notebook.metadata = nbformat.from_dict(metadata)
+    return notebook
+
+
+def refresh(path: Path) -> str:
+    """Store the new outputs of a notebook. Return `updated` or `unchanged`."""
+    text = nbformat.writes(executed(path)) + "\n"
+    if WIDGET_ID.sub("", text) == WIDGET_ID.sub("", path.read_text("utf-8")):
+        return "unchanged"
+    path.write_text(text, "utf-8")
+    return "updated"
+
+
+def main(names: list[str]) -> int:
+    status = 0
+    for path in [Path(name).resolve() for name in names] or NOTEBOOKS:
+        try:
+            result = refresh(path)
+        except CellExecutionError as error:
+            result, status = f"FAILED\n{error}", 1
+        sys.stdout.write(f"{path.relative_to(ROOT)}: {result}\n")
+    return status
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))
