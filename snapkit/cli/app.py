@@ -34,7 +34,8 @@ ORDER = {
 }
 
 
-def _catch_signals() -> None:
+@contextmanager
+def _catch_signals() -> Iterator[None]:
     """Let the first SIGTERM or SIGHUP end the command as Ctrl-C does, so that no temporary files are left."""
     caught = [each for each in (signal.SIGTERM, signal.SIGHUP) if signal.getsignal(each) is signal.SIG_DFL]
 
@@ -45,6 +46,11 @@ def _catch_signals() -> None:
 
     for number in caught:  # without those that are ignored, as SIGHUP by nohup
         signal.signal(number, end)
+    try:
+        yield
+    finally:
+        for number in caught:
+            signal.signal(number, signal.SIG_DFL)
 
 
 @contextmanager
@@ -217,8 +223,7 @@ def main() -> None:
     try:
         if sys.stdout is None:
             raise SnapshotError("Standard output is closed.", advice="Send it to a file or to /dev/null.")
-        _catch_signals()
-        with _endings():
+        with _catch_signals(), _endings():
             try:
                 app(prog_name="snapkit")
             except SystemExit:

@@ -17,7 +17,7 @@ from snapkit.cli.options import Identity, Json, Limit, Overwrite, Target, argume
 from snapkit.cli.output import deliver, note, print_json, print_prose, say
 from snapkit.cli.tables import show_frame
 from snapkit.errors import SnapshotError
-from snapkit.report.text import counted
+from snapkit.report.text import counted, format_time
 
 if TYPE_CHECKING:
     from datetime import timedelta
@@ -252,7 +252,7 @@ def _time(moment: pd.Timestamp | None) -> str:
     """Return a time, or nothing if it is unknown."""
     import pandas as pd
 
-    return "" if pd.isna(moment) else f"{moment:%Y-%m-%d %H:%M:%S}"
+    return "" if pd.isna(moment) else format_time(moment)
 
 
 @fleet.subcommand("fleet growth 'backups/*/*.snap' --by job --store fleet", "fleet growth backups -o growth.svg")

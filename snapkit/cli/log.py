@@ -13,7 +13,7 @@ from snapkit.cli.options import Json, Limit, Output, Overwrite, Reveal, argument
 from snapkit.cli.output import answer, cell, note, print_json, print_prose, say
 from snapkit.cli.tables import draw, how_many, row_limit, show_frame
 from snapkit.errors import SnapshotError
-from snapkit.report.text import counted, told_apart
+from snapkit.report.text import counted, format_time, told_apart
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -122,7 +122,7 @@ def _coverage(opened: Log) -> str:
     times = opened.entries["Time"].dropna()
     period = ""
     if len(times):
-        period = f", from {times.min():%Y-%m-%d %H:%M:%S} to {times.max():%Y-%m-%d %H:%M:%S} UTC"
+        period = f", from {format_time(times.min())} to {format_time(times.max())} UTC"
     return f"This log has the entries {opened.first:,} to {opened.last:,}{period}."
 
 
@@ -163,7 +163,7 @@ def _show(
     for index, row in zip(shown.index, shown.to_dict("records"), strict=True):
         when = ""
         if row["Time"] == row["Time"]:  # an unknown time (NaT) does not equal itself
-            when = f"{row['Time']:%Y-%m-%d %H:%M:%S}"
+            when = format_time(row["Time"])
         nameless = "unknown"
         if row.get("By", "unknown") != "unknown":  # only --all has this column: `server`, `node` or `task`
             nameless = f"({row['By']})"

@@ -34,6 +34,7 @@ from snapkit.cli.output import (
 )
 from snapkit.cli.tables import draw, show_frame, show_rows
 from snapkit.errors import SnapshotError
+from snapkit.report.text import format_time
 
 if TYPE_CHECKING:
     from snapkit.archive import Archive
@@ -92,7 +93,7 @@ def _print_inspected(container: Archive, stats: list[dict[str, Any]], tables: li
     servers = (meta.get("Configuration") or {}).get("Servers") or []
     taken, kind = "unknown", container.kind
     if created := created_time(str(meta.get("ID", ""))):
-        taken = f"{created:%Y-%m-%d %H:%M:%S} UTC"
+        taken = f"{format_time(created)} UTC"
     if container.encrypted:
         kind += ", encrypted"
     summary = {

@@ -19,7 +19,7 @@ from snapkit.fleet.protection import Cluster, decide
 from snapkit.fleet.retention import Keep
 from snapkit.progress import with_progress
 from snapkit.report.findings import Severity, at_or_above
-from snapkit.report.text import counted, duration_text, listed
+from snapkit.report.text import counted, duration_text, format_time, listed
 from snapkit.version import __version__
 
 FAST_GROWTH = 0.2  # of the state in a week, which is worth a hint
@@ -157,7 +157,7 @@ def _problems(cluster: Cluster, max_age: timedelta | None, fail_on: Severity) ->
         yield Problem("too-old", name, message, "Check the job that takes the backups", lasting=True)
     for gap in gaps:
         if not gap.open:
-            between = f"between {gap.start:%Y-%m-%d %H:%M} and {gap.end:%Y-%m-%d %H:%M}"
+            between = f"between {format_time(gap.start, seconds=False)} and {format_time(gap.end, seconds=False)}"
             advice = "If retention removed them, add its rule: --keep daily=14,monthly=12"
             if cluster.keep:
                 advice = ""

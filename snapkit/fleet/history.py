@@ -24,7 +24,7 @@ from snapkit.errors import NotInSnapshotError, suggest
 from snapkit.fleet.schema import require_table
 from snapkit.report.frames import TIME, typed_frame
 from snapkit.report.html import plain, render
-from snapkit.report.text import counted
+from snapkit.report.text import counted, format_time, key_text
 from snapkit.schema.codec import GoTime, pack
 from snapkit.schema.types import RecordType, fields
 from snapkit.snapshot.conditions import Condition
@@ -66,7 +66,7 @@ class Point:
 
     def __str__(self) -> str:
         if self.created is not None:
-            return f"{self.created:%Y-%m-%d %H:%M:%S}"
+            return format_time(self.created)
         return "an unknown time"
 
 
@@ -262,7 +262,7 @@ def _find(connection: Connection, kind: RecordType, key: Sequence[Any]) -> tuple
         if any(record is not None for _, record in versions):
             found.append(versions)
     if not found:
-        known = sorted("/".join(map(str, each)) for each in _all_keys(connection, kind))
+        known = sorted(key_text(each) for each in _all_keys(connection, kind))
         message = f"No snapshot has {'/'.join(parts)!r:.100} in {kind.table}"
         raise NotInSnapshotError(message, "", suggest("/".join(parts), known))
     return parts, found

@@ -23,7 +23,7 @@ from snapkit.jupyter.tree import Node, TreeBuilder, record_kind
 from snapkit.jupyter.widgets import sentences
 from snapkit.overview.case import facts_of
 from snapkit.report.html import BLUE, COLOURS, GREEN, RED, brief, escaped, label, table
-from snapkit.report.text import counted
+from snapkit.report.text import counted, key_text
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.ids import split_key
 
@@ -219,7 +219,7 @@ def _outline(nodes: Iterable[Node], indent: str = "") -> Iterator[str]:
 
 def _object_label(key: tuple[Any, ...], name: Any = "") -> str:
     """Return the key of an object, after its name if it has one."""
-    shown = brief("/".join(map(str, key)))
+    shown = brief(key_text(key))
     if isinstance(name, str) and name:
         shown = f"{brief(name)} ({shown})"
     return escaped(shown)

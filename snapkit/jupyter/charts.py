@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from snapkit.errors import SnapshotError, requires
 from snapkit.files import atomic
+from snapkit.report.text import key_text
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -140,7 +141,7 @@ def timeline_chart(events: pd.DataFrame, title: str = "Events by kind, UTC") -> 
         axes.hlines(windows["Kind"].map(place).to_numpy(), starts, ends, color="#b26a00", linewidth=4, alpha=0.6)
         for moment, key in taken:
             axes.axvline(moment, color=INK, linewidth=0.8)
-            axes.text(moment, len(kinds) - 0.4, "/".join(map(str, key)), rotation=90, fontsize=7, ha="right", va="top")
+            axes.text(moment, len(kinds) - 0.4, key_text(key), rotation=90, fontsize=7, ha="right", va="top")
         axes.set_yticks(list(place.values()), list(place))
         axes.set_ylim(-0.7, max(len(kinds), 1) - 0.3)
         axes.grid(axis="y", color=INK, alpha=0.2)

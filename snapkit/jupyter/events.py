@@ -28,6 +28,7 @@ from snapkit.jupyter.widgets import choice, create_widget, strip
 from snapkit.overview.case import Mark, examined, source_code
 from snapkit.overview.timeline_svg import timeline_svg
 from snapkit.report.html import brief, escaped, moment, plain, render
+from snapkit.report.text import format_time
 from snapkit.snapshot import Snapshot
 
 COLUMNS = ("Time", "TimeEarliest", "TimeLatest", "Kind", "Table", "Key", "Namespace", "Job", "Node", "Message", "Index")
@@ -342,7 +343,7 @@ class TimelineBrowser(Browser):
         return f"<TimelineBrowser of {len(self._events):,} events>"
 
     def to_html(self) -> str:
-        begin, end = (f"{time:%Y-%m-%d %H:%M:%S}" for time in self.view)
+        begin, end = (format_time(time) for time in self.view)
         shown = self.shown
         count = f"{len(shown):,} of {len(self._events):,} events"
         parts = [f"<p><b>{count}</b> from {begin} to {end} UTC{self.grid.filter_html()}</p>"]

@@ -25,7 +25,7 @@ from snapkit.overview.health import failure_reason
 from snapkit.report.evidence import describe_file, refuse_folder_of
 from snapkit.report.hash_chain import Chain, ChainWriter, read_chain, whoami
 from snapkit.report.html import brief, page, plain, render
-from snapkit.report.text import counted
+from snapkit.report.text import counted, format_time
 from snapkit.schema.codec import maps
 from snapkit.schema.types import Field, fields, table_type
 from snapkit.snapshot import Snapshot
@@ -266,7 +266,7 @@ def _describe(snapshot: Examined) -> _File:
             raise SnapshotError("The file changed since it was opened.", snapshot.source, "Open it again.")
         file |= describe_file(archive.find_raft_snapshot(path)[0] / archive.STATE if path.is_dir() else path)
     created = archive.created_time(id)
-    taken = "unknown" if created is None else f"{created:%Y-%m-%d %H:%M:%S}"
+    taken = "unknown" if created is None else format_time(created)
     return _File(source=snapshot.source, id=id, taken=taken, path=file["path"], sha256=file["sha256"])
 
 

@@ -24,7 +24,7 @@ from snapkit.errors import SnapshotError
 from snapkit.overview.health import OLDER, TONES, Tone, failed_allocs, why_failed
 from snapkit.overview.timeline_svg import utc
 from snapkit.report.html import AMBER, GREEN, RED, brief, plain, render
-from snapkit.report.text import aligned, counted, duration_text
+from snapkit.report.text import aligned, counted, duration_text, format_time
 from snapkit.schema.types import format_version_range
 from snapkit.snapshot import Snapshot
 
@@ -130,7 +130,7 @@ class Overview:
     def _facts(self, now: datetime | None) -> Iterator[tuple[str, str]]:
         taken = "unknown"
         if self.created is not None:
-            taken = f"{self.created:%Y-%m-%d %H:%M:%S} UTC"
+            taken = f"{format_time(self.created)} UTC"
             if now is not None:
                 taken += f", {_age(self.created, now)}"
         yield "Taken", taken

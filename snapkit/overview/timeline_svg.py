@@ -14,6 +14,7 @@ import pandas as pd
 
 from snapkit.analysis.actions.clock import NAT, nanoseconds
 from snapkit.report.html import brief, render
+from snapkit.report.text import format_time, key_text
 
 if TYPE_CHECKING:
     from snapkit.analysis.actions.clock import Flags, Integers
@@ -71,7 +72,7 @@ def _taken(events: pd.DataFrame, axis: _Axis) -> Iterator[tuple[int, float, str]
     for time, key in zip(nanoseconds(taken["Time"]).tolist(), keys, strict=True):
         if axis.begin <= time <= axis.end:
             x = axis.place(time)
-            name = brief("/".join(map(str, key)), LONGEST_NAME)
+            name = brief(key_text(key), LONGEST_NAME)
             width = len(name) * LETTER_WIDTH
             before, after = x - 3 - width, x + 3  # 3 pixels from the line of the snapshot
             left = next((start for start in (before, after) if start > free), None)
@@ -165,4 +166,4 @@ def _step(span: int) -> int:
 
 def utc(time: int) -> str:
     """Return a time in Unix nanoseconds without its zone, which the heading of the page names."""
-    return f"{pd.Timestamp(time, unit='ns'):%Y-%m-%d %H:%M:%S}"
+    return format_time(pd.Timestamp(time, unit="ns"))

@@ -11,6 +11,8 @@ from datetime import datetime
 from functools import cache
 from typing import TYPE_CHECKING, Any
 
+from snapkit.report.text import format_time
+
 if TYPE_CHECKING:
     from jinja2 import Environment
 
@@ -84,7 +86,7 @@ def label(text: str, colour: str = "") -> str:
 
 def moment(when: datetime) -> str:
     """Return a UTC time as HTML. A script may add the reader's local time (jupyter/front.js, the viewer)."""
-    shown = f"{when:%Y-%m-%d %H:%M:%S} UTC"
+    shown = f"{format_time(when)} UTC"
     return f'<time datetime="{when:%Y-%m-%dT%H:%M:%SZ}" style="white-space:nowrap">{shown}</time>'
 
 

@@ -6,8 +6,8 @@ import json
 import re
 import textwrap
 from collections import Counter
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from datetime import timedelta
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from datetime import datetime, timedelta
 from typing import Any
 
 
@@ -43,6 +43,16 @@ def size_text(size: float) -> str:
             return f"{size:,.1f} {unit}"
         size /= 1000
     return f"{size:,.1f} TB"
+
+
+def format_time(moment: datetime, *, seconds: bool = True) -> str:
+    """Return a time without its zone: `2026-11-23 22:08:21`."""
+    return f"{moment:%Y-%m-%d %H:%M:%S}" if seconds else f"{moment:%Y-%m-%d %H:%M}"
+
+
+def key_text(key: Iterable[object]) -> str:
+    """Return the key of an object with slashes between its parts: `shop/web`."""
+    return "/".join(map(str, key))
 
 
 def duration_text(length: timedelta) -> str:

@@ -25,7 +25,7 @@ from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError, S
 from snapkit.client.result import last_writes
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.report.findings import JOB_IDLE, JOB_LOST, SEVERITIES, Finding, Report
-from snapkit.report.text import counted
+from snapkit.report.text import counted, format_time
 from snapkit.restore.impact import MANAGED
 from snapkit.restore.options import TIMEOUT
 from snapkit.restore.preflight import tables_that_go_back
@@ -261,7 +261,7 @@ def _evaluations(live: Snapshot, wanted: Snapshot, now: datetime) -> Iterator[Fi
     if count := int((~later).sum()):
         yield CHECKS["check.evals-pending"].finding("table evals", f"Evaluations that are pending: {count:,}.")
     if count := int(later.sum()):
-        last = f"{pending['WaitUntil'].max():%Y-%m-%d %H:%M} UTC"
+        last = f"{format_time(pending['WaitUntil'].max(), seconds=False)} UTC"
         message = f"Evaluations that wait on purpose: {count:,}, the last one until {last}."
         yield CHECKS["check.evals-pending"].finding("table evals", message, "Nothing to do", "note")
     for namespace, job in _blocked(live) - _blocked(wanted):

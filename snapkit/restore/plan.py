@@ -23,7 +23,7 @@ from snapkit.report.findings import Finding, Report
 from snapkit.report.frames import typed_frame
 from snapkit.report.hash_chain import canonical, digest
 from snapkit.report.html import page, plain, render
-from snapkit.report.text import listed
+from snapkit.report.text import format_time, listed
 from snapkit.restore.impact import MANAGED, Effect, effects
 from snapkit.restore.options import PreflightOptions, RestoreOptions
 from snapkit.restore.preflight import judge
@@ -261,7 +261,7 @@ def _grouped(findings: Iterable[Finding]) -> Iterator[str]:
 
 def _utc(moment: Any) -> str:
     try:
-        return f"{datetime.fromisoformat(moment).astimezone(UTC):%Y-%m-%d %H:%M:%S} UTC"
+        return f"{format_time(datetime.fromisoformat(moment).astimezone(UTC))} UTC"
     except (TypeError, ValueError, OverflowError):
         return str(moment)
 

@@ -17,7 +17,7 @@ from snapkit.arguments import check_arguments
 from snapkit.client.client import Client
 from snapkit.client.result import last_writes
 from snapkit.report.findings import MORE_FINDINGS, SEVERITIES, Finding, Report, Severity, by_kind
-from snapkit.report.text import counted, duration_text
+from snapkit.report.text import counted, duration_text, format_time
 from snapkit.restore.impact import MANAGED, ChangeKind, Effect, effects
 from snapkit.restore.options import PreflightOptions, RestoreOptions
 from snapkit.restore.preflight_inputs import PreflightInputs, collect_inputs, release, settings_text
@@ -204,10 +204,11 @@ def _periodic(backup: Snapshot, now: datetime) -> Iterator[Finding]:
         last = launches[key]
         times = {name: schedule[name] for name in ("Spec", "Specs", "TimeZone") if schedule.get(name)}
         due = next_run(Periodic(Enabled=True, **times), last.value)
+        last_run = format_time(last, seconds=False)
         if due == 0:
-            message = f"It last ran at {last:%Y-%m-%d %H:%M} UTC. snapkit can't tell when its next run is due."
+            message = f"It last ran at {last_run} UTC. snapkit can't tell when its next run is due."
         elif due < now.timestamp() * 10**9:
-            message = f"It last ran at {last:%Y-%m-%d %H:%M} UTC, and will start at once."
+            message = f"It last ran at {last_run} UTC, and will start at once."
         else:
             continue
         yield CHECKS["preflight.periodic"].finding(f"job {'/'.join(key)}", message)

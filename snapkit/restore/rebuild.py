@@ -34,6 +34,7 @@ from snapkit.files import refuse_existing, temporary_folder
 from snapkit.progress import with_progress
 from snapkit.raftlog.entries import Entries, Entry, read_entries, write_entries
 from snapkit.raftlog.requests import REQUEST, request_type_of
+from snapkit.report.text import format_time
 from snapkit.schema.codec import text, unpack
 from snapkit.schema.types import format_version_range
 from snapkit.snapshot import Snapshot, open_snapshot
@@ -111,9 +112,9 @@ def _last_entry(log: Entries, index: int | None, until: str | datetime | None) -
             return before[-1]
         advice = "Give an --index."
         if dated:
-            covered = (f"{pd.Timestamp(time):%Y-%m-%d %H:%M:%S}" for time, _ in (dated[0], dated[-1]))
+            covered = (format_time(pd.Timestamp(time)) for time, _ in (dated[0], dated[-1]))
             advice = f"It covers {' to '.join(covered)}."
-        message = f"The Raft log does not reach back to {moment:%Y-%m-%d %H:%M:%S} UTC."
+        message = f"The Raft log does not reach back to {format_time(moment)} UTC."
         raise SnapshotError(message, str(log.source), advice)
     if index is None:
         return log.entries[-1]

@@ -25,6 +25,7 @@ from snapkit.archive.reading import read_meta
 from snapkit.errors import SnapshotError, suggest
 from snapkit.files import temporary_folder
 from snapkit.raftlog.entries import find_log
+from snapkit.report.text import format_time
 from snapkit.server.api import ApiError
 from snapkit.server.cluster import SimulatedCluster
 from snapkit.server.judge import Judge
@@ -181,7 +182,7 @@ class Days:
         with open_log(self.log) as log:
             columns = log.writes.reset_index()[["Index", "Time", "Token", "Summary"]]
         return [
-            {"Entry": int(entry), "Time": f"{time:%Y-%m-%d %H:%M:%S}", "Who": who, "What": what}
+            {"Entry": int(entry), "Time": format_time(time), "Who": who, "What": what}
             for entry, time, who, what in columns.itertuples(index=False, name=None)
         ]
 

@@ -24,6 +24,7 @@ from snapkit.archive import Source, age
 from snapkit.arguments import check_arguments
 from snapkit.errors import SnapshotError, requires
 from snapkit.files import closed_on_error
+from snapkit.report.text import format_time
 from snapkit.server.api.core import Server, Session
 from snapkit.server.cluster import NO_FAULTS, Faults, SimulatedCluster
 from snapkit.server.days import Days, list_sources, log_of
@@ -171,7 +172,7 @@ class ServedCluster(SimulatedCluster):
         if self.web_ui is None:
             moment = "of an unknown time"
             if created is not None:
-                moment = f"of {created:%Y-%m-%d %H:%M:%S} UTC"
+                moment = f"of {format_time(created)} UTC"
             self.web_ui = WebUI(source, f"This is a backup {moment}. {WebUI.LIMITS}")
             self.prepare()
         login = ""

@@ -20,6 +20,7 @@ from snapkit.compat import with_old_arguments
 from snapkit.errors import AmbiguousError, NotInSnapshotError, RecordError, suggest
 from snapkit.report.frames import typed_frame
 from snapkit.report.html import render
+from snapkit.report.text import format_time
 from snapkit.schema.codec import Buffer, Mask, pick, split_list, to_json, unpack
 from snapkit.schema.types import (
     TIME_TABLE,
@@ -740,7 +741,7 @@ class Snapshot:
         facts["Cluster"] = f"{meta.cluster_id or 'unknown'}, Nomad {releases}"
         facts["Taken"] = "unknown"
         if meta.taken is not None:
-            facts["Taken"] = f"{meta.taken:%Y-%m-%d %H:%M:%S} UTC"
+            facts["Taken"] = f"{format_time(meta.taken)} UTC"
         facts["Raft"] = f"index {meta.index}, term {meta.term}, {len(meta.servers)} servers"
         facts["State"] = f"{meta.size:,} bytes, {len(self._index):,} records in {len(self._sizes)} tables"
         shares = [f"{type_name(byte)} {size / self._index.end:.0%}" for byte, size in self._sizes.items()]

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from ..conftest import path_of
-from . import command, environment
+from . import command, environment, run
 
 #: A command that writes a file and never ends.
 HANGS = """
@@ -76,3 +76,13 @@ def test_a_closed_output_stream_is_explained(closed: int, status: int) -> None:
     told = "snapkit: Standard output is closed. Send it to a file or to /dev/null.\n"
     assert done.stderr == (told if closed == 1 else "")
     assert bool(done.stdout) is (closed == 2)
+
+
+def test_a_command_in_this_process_leaves_no_signal_handler():
+    before = {number: signal.signal(number, signal.SIG_DFL) for number in (signal.SIGTERM, signal.SIGHUP)}
+    try:
+        assert run("--version").status == 0
+        assert [signal.getsignal(number) for number in before] == [signal.SIG_DFL, signal.SIG_DFL]
+    finally:
+        for number, handler in before.items():
+            signal.signal(number, handler)

@@ -12,6 +12,7 @@ from snapkit.analysis.access.acl import ANONYMOUS
 from snapkit.analysis.access.combined_rights import Access
 from snapkit.analysis.access.holders import Holder, Subject
 from snapkit.analysis.access.scopes import UNKNOWN, RequiredRight
+from snapkit.report.text import key_text
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.actors import ActorReference, job_registrations, node_drains, references_from_alloc_copies
 
@@ -162,7 +163,7 @@ def _tokens_in_between(earlier: Snapshot, later: Snapshot, known: Collection[Sub
     """Return the tokens that were created and deleted between two snapshots. `known`: the subjects in the snapshots."""
     start = earlier.meta.index or 0
     uses = dict.fromkeys(  # without repetitions
-        (use.id, "/".join(map(str, use.key)))
+        (use.id, key_text(use.key))
         for use in token_uses(later)
         if use.by == "token" and use.certain and (use.index or 0) > start and Subject("token", use.id) not in known
     )

@@ -21,7 +21,7 @@ from snapkit.analysis.records.changed_fields import content_of, describe_changes
 from snapkit.analysis.records.one_cluster import require_one_cluster
 from snapkit.archive import Source
 from snapkit.report.frames import TIME, typed_frame
-from snapkit.report.text import counted, told_apart
+from snapkit.report.text import counted, format_time, key_text, told_apart
 from snapkit.schema.codec import NIL, Mask, as_list, pack, pick, text_field, unpack
 from snapkit.snapshot import Snapshot, enter_snapshot
 from snapkit.snapshot.keyring import VariableReader
@@ -100,7 +100,7 @@ def summary(action: Action, tokens: Mapping[str, str]) -> str:
 
 def name_of(action: Action, tokens: Mapping[str, str]) -> str:
     """Return what a person calls the object of an action: `policy anonymous`, `job shop/web`."""
-    key = "/".join(map(str, action.key))
+    key = key_text(action.key)
     if not action.key:
         if action.table == "scheduler_config":
             return "the scheduler configuration"
@@ -157,7 +157,7 @@ def time_text(first: int | None, last: int | None) -> str:
     if last is not None and last != first:
         last += 10**9 - 1  # round up, because the action may have happened within this second
     seconds = (None if time is None else datetime.fromtimestamp(time // 10**9, UTC) for time in (first, last))
-    earliest, latest = ("" if time is None else f"{time:%Y-%m-%d %H:%M:%S}" for time in seconds)
+    earliest, latest = ("" if time is None else format_time(time) for time in seconds)
     if earliest == latest:
         return earliest or "unknown"
     if not latest:

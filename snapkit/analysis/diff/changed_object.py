@@ -12,6 +12,7 @@ from snapkit.analysis.records.changed_fields import changes_of
 from snapkit.analysis.records.field_diff import FieldChange, differences
 from snapkit.analysis.records.packed import index_of
 from snapkit.errors import RecordError
+from snapkit.report.text import key_text
 from snapkit.schema.codec import NIL, is_list, is_map, pick, split_map, text_field, unpack
 from snapkit.schema.types import RecordType
 from snapkit.snapshot.ids import RUN, job_of_run
@@ -163,8 +164,3 @@ def _went_down(table: str, before: bytes, after: bytes) -> bool:
     if table == "jobs":
         return now.get(b"Status") == b"dead" and now.get(b"Type") in (b"service", b"system")
     return table == "nodes" and now.get(b"Status") == b"down"
-
-
-def key_text(key: tuple[Any, ...]) -> str:
-    """Return a key as text, with slashes between its parts."""
-    return "/".join(map(str, key))

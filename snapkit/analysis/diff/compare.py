@@ -12,7 +12,7 @@ from typing import Any
 from urllib.parse import unquote_plus
 
 from snapkit.analysis.actions.objects import routine_of
-from snapkit.analysis.diff.changed_object import BOOKKEEPING, ChangedObject, ObjectChange, key_text
+from snapkit.analysis.diff.changed_object import BOOKKEEPING, ChangedObject, ObjectChange
 from snapkit.analysis.diff.result import Changes, Sources
 from snapkit.analysis.records.field_diff import FieldChange
 from snapkit.analysis.records.packed import differing, index_of, is_dead, tagged_jobs, went_back
@@ -20,7 +20,7 @@ from snapkit.archive import Progress, Source
 from snapkit.errors import NotInSnapshotError
 from snapkit.progress import with_progress
 from snapkit.report.findings import Finding
-from snapkit.report.text import counted, listed
+from snapkit.report.text import counted, format_time, key_text, listed
 from snapkit.schema.codec import NIL, unpack
 from snapkit.schema.types import TYPES, table_type
 from snapkit.snapshot import Meta, Snapshot, enter_snapshot
@@ -153,7 +153,7 @@ def _find_problems(a: Snapshot, b: Snapshot, objects: Sequence[ChangedObject]) -
         yield Finding("compare.other-cluster", "warning", "", message, "Compare two snapshots of one cluster.")
         return
     if old.taken is not None and new.taken is not None and new.taken < old.taken:
-        times = " and ".join(f"{meta.taken:%Y-%m-%d %H:%M:%S}" for meta in (new, old))
+        times = f"{format_time(new.taken)} and {format_time(old.taken)}"
         message = f"The second snapshot was taken before the first ({times} UTC)."
         advice = "Additions shown here were removals. Give the earlier snapshot first."
         yield Finding("compare.order", "note", "", message, advice)

@@ -13,13 +13,13 @@ from functools import cached_property
 from itertools import islice
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from snapkit.analysis.diff.changed_object import ChangedObject, key_text
+from snapkit.analysis.diff.changed_object import ChangedObject
 from snapkit.compat import with_old_attributes
 from snapkit.errors import NotInSnapshotError
 from snapkit.report.findings import Finding, findings_frame
 from snapkit.report.frames import typed_frame
 from snapkit.report.html import BLUE, COLOURS, GREEN, RED, brief, escaped, label, page, plain, render
-from snapkit.report.text import counted
+from snapkit.report.text import counted, format_time, key_text
 from snapkit.schema.codec import GoTime, Mask, pick, to_json, unpack
 from snapkit.schema.types import RecordType
 from snapkit.snapshot import Meta
@@ -384,7 +384,7 @@ def _side(meta: Meta) -> dict[str, Any]:
 
 
 def _title(meta: Meta) -> str:
-    created = "taken at a time unknown" if meta.taken is None else f"{meta.taken:%Y-%m-%d %H:%M:%S} UTC"
+    created = "taken at a time unknown" if meta.taken is None else f"{format_time(meta.taken)} UTC"
     return f"{meta.source}: {created}, index {'unknown' if meta.index is None else meta.index}"
 
 

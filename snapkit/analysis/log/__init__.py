@@ -23,6 +23,7 @@ from snapkit.progress import with_progress
 from snapkit.raftlog.entries import CONFIGURATION, Entries, Entry, read_entries
 from snapkit.raftlog.requests import RequestType, command_type, field_of, fields_of, request_type_of
 from snapkit.report.frames import TIME, typed_frame
+from snapkit.report.text import key_text
 from snapkit.schema.codec import EMPTY_MAP, Mask, pick, text_field, to_json, unpack
 from snapkit.schema.types import ANY, BY_TABLE, TYPES, Type
 from snapkit.snapshot import Snapshot, open_snapshot
@@ -363,7 +364,7 @@ def _describe(write: ObjectWrite, before: bytes | None, authors: Authors, mask: 
 
 def _name(write: ObjectWrite, before: bytes | None, authors: Authors) -> str:
     """Return what people call an object: `node client1`, or `node 1b2c3d4e` if its name is unknown."""
-    key = "/".join(map(str, write.key))
+    key = key_text(write.key)
     if write.table == "jobs":
         return key
     name = key

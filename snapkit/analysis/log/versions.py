@@ -18,6 +18,7 @@ from snapkit.analysis.records.packed import Key, index_of
 from snapkit.errors import RecordError
 from snapkit.raftlog.requests import REQUEST, RequestType, field_of, plain
 from snapkit.report.html import brief
+from snapkit.report.text import key_text
 from snapkit.schema.codec import EMPTY_MAP, NIL, Buffer, Mask, is_list, is_map, split_list, split_map, to_json, unpack
 from snapkit.schema.types import BY_TABLE
 from snapkit.snapshot import Snapshot
@@ -157,7 +158,7 @@ def request_json(values: Mapping[str, Buffer], mask: Mask) -> dict[str, Any]:
     request: dict[str, Any] = {}
     for name, packed in values.items():
         if name == "Jobs":
-            request[name] = {"/".join(map(str, key)): options for key, options in _jobs(packed).items()}
+            request[name] = {key_text(key): options for key, options in _jobs(packed).items()}
             continue
         value = unpack(packed)
         if name in _IDS_OR_OBJECTS and isinstance(value, list) and all(isinstance(item, bytes) for item in value):

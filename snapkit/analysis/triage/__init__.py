@@ -25,7 +25,7 @@ from snapkit.analysis.triage.scoring import POINTS, Match, Suspicion, Urgency, f
 from snapkit.archive import Source
 from snapkit.errors import SnapshotError
 from snapkit.report.findings import SEVERITIES
-from snapkit.report.text import listed
+from snapkit.report.text import key_text, listed
 from snapkit.snapshot import Snapshot, enter_snapshot
 from snapkit.snapshot.conditions import Condition
 
@@ -169,7 +169,7 @@ def _next_command(rule: Rule, action: Action, snapshots: Sequence[Snapshot], log
         "last": sources[-1],
         "file": (as_left or holding or snapshots)[-1].meta.source,
         "table": action.table,
-        "key": "/".join(map(str, action.key)),
+        "key": key_text(action.key),
         "name": "".join(map(str, action.key[-1:])),
         "token": action.accessor,
         "log": "" if log is None else log.source,

@@ -20,6 +20,7 @@ from snapkit.analysis.records.packed import Key, index_of, job_of, json_of, numb
 from snapkit.analysis.triage.changed_values import changed_tenfold, is_other_account, is_tuning, without_numbers
 from snapkit.analysis.triage.context import ClusterActions
 from snapkit.analysis.triage.traits import services, traits_of_job
+from snapkit.report.text import key_text
 from snapkit.schema.codec import as_list, entries, pick
 
 SEVERAL = 3  # versions or runs of a job that show what is usual
@@ -224,13 +225,13 @@ class JobSigns:
 
     def is_one_of_several(self, action: Action) -> bool:
         """Whether several jobs were purged whose names differ from that of this one only in their numbers."""
-        return action.table == "jobs" and self._purged_names[without_numbers("/".join(map(str, action.key)))] > 1
+        return action.table == "jobs" and self._purged_names[without_numbers(key_text(action.key))] > 1
 
     @cached_property
     def _purged_names(self) -> Counter[str]:
         """The number of purged jobs by their names without numbers."""
         purged = {each.key for each in self._cluster.actions if (each.table, each.action) == ("jobs", "purged")}
-        return Counter(without_numbers("/".join(map(str, key))) for key in purged)
+        return Counter(without_numbers(key_text(key)) for key in purged)
 
     @cached_property
     def _highest_priority(self) -> int:

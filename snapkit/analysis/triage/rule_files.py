@@ -25,6 +25,7 @@ from snapkit.analysis.triage.object_signs import ObjectSigns
 from snapkit.errors import SnapshotError, suggest
 from snapkit.files import open_regular
 from snapkit.report.findings import SEVERITIES, Severity
+from snapkit.report.text import key_text
 from snapkit.schema.types import BY_TABLE
 from snapkit.snapshot.conditions import Condition, parse_condition
 from snapkit.text_files import decode
@@ -49,7 +50,7 @@ class FactFinder:
 FACTS: Mapping[str, Callable[[Action, FactFinder], Any]] = {
     "Action": lambda action, _: action.action,
     "Table": lambda action, _: action.table,
-    "Key": lambda action, _: "/".join(map(str, action.key)),
+    "Key": lambda action, _: key_text(action.key),
     "Name": lambda action, find: name_of(action, find.cluster.tokens),
     "Detail": lambda action, _: action.detail,
     "Allows": lambda action, _: rights_of(action.after) if action.table == "acl_policies" else "",
