@@ -14,10 +14,12 @@ from typing import Any
 
 import hypothesis
 import pytest
+from jupyter_client.connect import LocalPortCache
 
 import snapkit
 from snapkit.errors import SnapshotError
 from tests import agents
+from tests.ports import free_port
 
 ROOT = Path(__file__).resolve().parent.parent
 DATA = ROOT / "data"
@@ -53,6 +55,8 @@ def pytest_configure(config: pytest.Config) -> None:
     folder = TemporaryDirectory(ignore_cleanup_errors=True)
     os.environ["IPYTHONDIR"] = folder.name
     config.add_cleanup(folder.cleanup)
+    # Kernels get their ports like all other servers of the tests. Jupyter's own choice can be taken before it binds.
+    LocalPortCache.find_available_port = lambda self, ip: free_port()
 
 
 def pytest_collection_finish() -> None:

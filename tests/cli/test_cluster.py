@@ -28,6 +28,7 @@ from snapkit.client import connection
 from snapkit.server.server import Faults, ServedCluster
 from tests import forge
 from tests.client.raw import Raw, contents, http, listening
+from tests.ports import closed_address
 
 from ..conftest import DATA, RAFT_DIRECTORIES, path_of
 from . import Ran, command, environment, failed, fine, run
@@ -162,7 +163,7 @@ def test_a_failed_save_prints_one_line_and_leaves_no_file(
 def test_invalid_settings_are_explained_in_one_line(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setenv("NOMAD_ADDR", "http://me:hunter2@nowhere:port")
     assert "hunter2" not in failed(run("save", tmp_path))
-    monkeypatch.setenv("NOMAD_ADDR", "http://127.0.0.1:1")
+    monkeypatch.setenv("NOMAD_ADDR", closed_address())
     monkeypatch.setenv("NOMAD_SKIP_VERIFY", "perhaps")
     assert "NOMAD_SKIP_VERIFY" in failed(run("save", tmp_path))
     monkeypatch.delenv("NOMAD_SKIP_VERIFY")

@@ -49,6 +49,7 @@ from snapkit.server.server import Faults, ServedCluster
 from tests import forge
 from tests.client.raw import Raw, contents, digest, http, large, reset, silent
 from tests.conftest import DATA, RAFT_DIRECTORIES, ROOT, error_of, path_of
+from tests.ports import closed_address
 
 MONDAY = path_of("v2.0.5/monday").read_bytes()
 FRIDAY = path_of("v2.0.5/friday").read_bytes()
@@ -820,7 +821,7 @@ def test_without_a_leader_nothing_is_sent(leader: bytes, raw: Callable[..., Raw]
 
 
 def test_an_unreachable_cluster_is_no_unclear_result() -> None:
-    error_of(NoRouteError, lambda: Client(closed_port()).restore(SMALL))
+    error_of(NoRouteError, lambda: Client(closed_address()).restore(SMALL))
 
 
 def test_a_file_that_changes_during_the_upload_is_an_error(raw: Callable[..., Raw], tmp_path: Path) -> None:
@@ -878,18 +879,17 @@ def test_a_restore_replaces_the_tokens_too(served: ServedCluster, client: Client
 # -- types of errors
 
 
-def closed_port() -> str:
-    with socket.create_server(("127.0.0.1", 0)) as sock:
-        return f"http://127.0.0.1:{sock.getsockname()[1]}"
-
-
 def test_a_closed_port_is_explained(tmp_path: Path) -> None:
-    error = no_save(NoRouteError, Client(closed_port()), tmp_path)
+    error = no_save(NoRouteError, Client(closed_address()), tmp_path)
     assert "refused" in error.message
     assert "NOMAD_ADDR" in error.advice
 
 
-def test_an_unknown_host_name_is_an_error() -> None:
+def test_an_unknown_host_name_is_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
+    def unknown(*args, **kwargs):
+        raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
+
+    monkeypatch.setattr(socket, "getaddrinfo", unknown)
     error_of(NoRouteError, lambda: Client("http://nomad.invalid:4646").leader())
 
 
@@ -1166,7 +1166,7 @@ def test_an_answered_read_is_not_retried(status: str, raw: Callable[..., Raw]) -
 def test_a_refused_connection_is_retried(monkeypatch: pytest.MonkeyPatch) -> None:
     pauses: list[float] = []
     monkeypatch.setattr("time.sleep", pauses.append)
-    error_of(NoRouteError, Client(closed_port()).leader)
+    error_of(NoRouteError, Client(closed_address()).leader)
     assert pauses == list(connection.RETRY_DELAYS)
 
 

@@ -22,7 +22,7 @@ from snapkit import archive as container
 from snapkit.server.server import Faults
 from snapkit.snapshot.edit import edited
 from tests import forge
-from tests.agents import RealServer, bootstrap, recorded_release, servers, wait_for_leader
+from tests.agents import RealServer, bootstrap, servers, wait_for_leader
 from tests.conftest import ORACLES, path_of
 
 SNAPSHOT = "/v1/operator/snapshot"
@@ -62,7 +62,6 @@ def target(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
         with snapkit.serve(path_of("v2.0.5/friday")) as cluster:
             yield Target(cluster.address, ROOT)
         return
-    recorded_release()
     with servers(tmp_path_factory.mktemp("nomad"), 1) as (server,):
         first = Target(server.address, bootstrap(server.address))
         assert first.restore(FRIDAY).status_code == 200
@@ -302,7 +301,6 @@ def leaderless(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPath
         with snapkit.serve(path_of("v2.0.5/friday"), faults=Faults(no_leader=True)) as cluster:
             yield Target(cluster.address, ROOT)
         return
-    recorded_release()
     with servers(tmp_path_factory.mktemp("nomad"), 3) as three:
         first = Target(three[0].address, bootstrap(three[0].address))
         alone = Target(three[0].address, ROOT)

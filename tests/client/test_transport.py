@@ -33,6 +33,7 @@ from snapkit.server.server import ServedCluster, require_consent
 from tests import forge
 from tests.client.raw import http, listening
 from tests.conftest import error_of, path_of
+from tests.ports import closed_address
 
 MONDAY = path_of("v2.0.5/monday")
 #: The host name in the certificate of some tests.
@@ -249,12 +250,12 @@ def test_a_tls_alert_about_the_client_certificate_is_explained(
 )
 def test_an_invalid_certificate_file_is_named(options: dict[str, str], place: str, pem: Callable[[str], Path]) -> None:
     paths: Any = {name: pem(file) for name, file in options.items()}
-    error = error_of(TLSError, lambda: Client("https://127.0.0.1:1", **paths))
+    error = error_of(TLSError, lambda: Client(closed_address("https"), **paths))
     assert error.place.endswith(place)
 
 
 def test_certificate_files_are_ignored_without_tls() -> None:
-    assert Client("http://127.0.0.1:1", ca_cert="missing.pem", client_key="missing.pem").address
+    assert Client(closed_address(), ca_cert="missing.pem", client_key="missing.pem").address
 
 
 # -- the wrong scheme

@@ -17,6 +17,7 @@ import pytest
 from snapkit import Catalog, SnapshotError
 from snapkit.errors import SourceError
 from snapkit.fleet.check import check
+from tests.ports import closed_address, free_port
 
 from ..conftest import ARCHIVES, ROOT, path_of
 from .conftest import KEY_ID, SECRET, Storage
@@ -158,12 +159,12 @@ def test_errors_do_not_contain_credentials(s3: Storage, reason: str, monkeypatch
     if reason == "bucket":
         source = "s3://no-such-bucket/x/*.snap"
     elif reason == "user":
-        source = "https://user-canary:sig-canary@127.0.0.1:9/backups/a.snap?X-Signature=sig-canary"
+        source = f"https://user-canary:sig-canary@127.0.0.1:{free_port()}/backups/a.snap?X-Signature=sig-canary"
         options = {}
     elif reason == "bucket with user":
         source = "s3://user-canary:sig-canary@backups/nomad/*.snap?X-Signature=sig-canary"
     elif reason == "nowhere":
-        options["endpoint_url"] = "http://127.0.0.1:9"
+        options["endpoint_url"] = closed_address()
         options["config_kwargs"] = {"retries": {"max_attempts": 0}, "connect_timeout": 1}
     else:
         import s3fs

@@ -11,6 +11,7 @@ import pytest
 
 from snapkit import Catalog, SnapshotError
 from snapkit.workers import KILLED, run
+from tests.ports import closed_address
 
 from ..conftest import DATA, path_of
 from .series import damaged, hourly, written
@@ -50,4 +51,4 @@ def test_a_catalog_is_the_same_with_any_kind_of_worker(workers: Any, tmp_path: P
 @pytest.mark.slow
 def test_an_unreachable_dask_cluster_is_explained() -> None:
     with pytest.raises(SnapshotError, match="The Dask cluster does not answer"):
-        list(run(square, [1], failed, "tcp://127.0.0.1:9"))
+        list(run(square, [1], failed, closed_address("tcp")))

@@ -49,6 +49,7 @@ from snapkit.snapshot.from_raft_directory import write_raft_snapshot
 from tests import damage, forge
 from tests.agents import bootstrap, real_client, release, servers, until, wait_for_key
 from tests.conftest import DATA, ORACLES, ROOT, path_of
+from tests.ports import closed_address
 from tests.restore.restoring import (
     CONFIRM,
     FRIDAY,
@@ -314,7 +315,7 @@ def test_a_cluster_that_can_not_restore_is_named(friday: ServedCluster) -> None:
     assert set(errors(preflight(client, THURSDAY))) == {"preflight.untold", "preflight.token-lost"}
     friday.faults = Faults()
     assert set(errors(preflight(Client(friday.address), THURSDAY))) == {"preflight.token"}, "the anonymous may nothing"
-    assert errors(preflight(Client("http://127.0.0.1:1"), THURSDAY)) == ["preflight.unreachable"]
+    assert errors(preflight(Client(closed_address()), THURSDAY)) == ["preflight.unreachable"]
 
 
 class ScriptedClient(Client):
@@ -492,7 +493,7 @@ def test_another_file_is_not_a_plan(content: bytes, tmp_path: Path) -> None:
 
 def test_without_a_live_state_there_is_no_plan(friday: ServedCluster) -> None:
     with pytest.raises(RestoreError, match="Connection refused"):
-        plan(Client("http://127.0.0.1:1"), THURSDAY)
+        plan(Client(closed_address()), THURSDAY)
     with pytest.raises(RestoreError, match="cut"):
         plan(client_of(friday), THURSDAY.read_bytes()[:-100])
 

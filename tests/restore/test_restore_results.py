@@ -19,6 +19,7 @@ from snapkit.restore.restore import Outcome, PlanChangedError, RestoreError, Saf
 from snapkit.server.server import Faults
 from tests import forge
 from tests.conftest import path_of
+from tests.ports import closed_address
 from tests.restore.restoring import CONFIRM, FRIDAY, THURSDAY, Runs, client_of, failing, found, late
 
 WEDNESDAY = path_of("v2.0.5/wednesday")
@@ -150,7 +151,7 @@ def test_servers_are_compared_and_others_are_named(runs: Runs, monkeypatch: pyte
     assert messages(outcome, "check.server-not-compared") == ["the servers: Not compared: b, c."]
     with snapkit.serve(FRIDAY) as behind:
         behind.session = runs.cluster.session
-        outcome = runs.resume(servers=[behind.address, "http://127.0.0.1:1"])
+        outcome = runs.resume(servers=[behind.address, closed_address()])
         (differs,) = messages(outcome, "check.server-differs")
         assert differs == f"server b: The server at {behind.address} has the state from before the restore."
         assert not outcome.state_ok

@@ -20,7 +20,7 @@ import requests
 
 import snapkit
 from snapkit.server.server import ServedCluster
-from tests.agents import recorded_release
+from tests.agents import binary, recorded_release
 from tests.conftest import ORACLES, path_of
 from tests.server.test_differential import NO_CLIENTS
 
@@ -146,11 +146,13 @@ DIFFERENT = {
     "agent-info": "about the server",
     "operator api /v1/jobs?namespace=*": "the recording has its end alone, with the job that was launched once more",
 }
+#: Older commands do not print these fields.
+WITH_FIELDS_OF_2_0 = ("job inspect -namespace=shop web", "namespace inspect shop", "operator scheduler get-config")
 
 
 @pytest.fixture(scope="session")
 def nomad() -> str:
-    return recorded_release()
+    return binary()
 
 
 def plain(text: str) -> str:
@@ -163,6 +165,8 @@ def plain(text: str) -> str:
 def test_the_nomad_command_prints_the_recorded_output(
     recorded: dict[str, Any], friday: ServedCluster, nomad: str, tmp_path: Path
 ) -> None:
+    if recorded["command"] in WITH_FIELDS_OF_2_0:
+        recorded_release()
     env = {"NOMAD_ADDR": friday.address, "NOMAD_TOKEN": TOKEN, "HOME": str(tmp_path), "PATH": os.environ["PATH"]}
     ran = subprocess.run(
         [nomad, *shlex.split(recorded["command"])],
