@@ -546,6 +546,10 @@ class Client:
         """Return the servers that gossip knows, including failed ones. The version is `Tags.build`."""
         return cast("list[dict[str, Any]]", self.get("/v1/agent/members").value["Members"])
 
+    def autopilot_health(self) -> dict[str, Any]:
+        """Return the health of the servers. Nomad sends it with status 429 if one of them is unhealthy."""
+        return cast("dict[str, Any]", self._request("GET", "/v1/operator/autopilot/health", {}, accept=(429,)).value)
+
     def self_token(self, *, reveal: bool = False, stale: bool = False) -> dict[str, Any]:
         """Return this client's ACL token. Its SecretID is masked unless `reveal` is set.
 

@@ -42,7 +42,7 @@ def is_refusal(error: ServerError) -> bool:
 def raft_index(client: Client) -> int:
     """Return the newest index of the servers' Raft logs; 0 if it is unknown."""
     try:
-        servers = client.get("/v1/operator/autopilot/health").value["Servers"]
+        servers = client.autopilot_health()["Servers"]
         return max(int(server["LastIndex"]) for server in servers)
     except (ClusterError, KeyError, TypeError, ValueError):
         return 0
@@ -52,12 +52,15 @@ def wait_for_snapshot(client: Client, index: int, seconds: float) -> int | None:
     """Wait until the server has a snapshot of its own with a higher Raft index, and return that index.
 
     A server makes one for each restore, at the next free index, but also for each save. None if there was none in this
-    time, or if the server does not say.
+    time, or if the server does not say, or is of another region.
     """
     deadline = time.monotonic() + seconds
     while True:
         try:
-            newest = int(client.get("/v1/agent/self").value["stats"]["raft"]["last_snapshot_index"])
+            agent = client.get("/v1/agent/self").value  # an agent never forwards this to another region
+            if client.region and client.region != agent["config"]["Region"]:
+                return None
+            newest = int(agent["stats"]["raft"]["last_snapshot_index"])
         except (ClusterError, KeyError, TypeError, ValueError):
             return None  # such as a client agent
         if newest > index:

@@ -126,9 +126,9 @@ def _ask_cluster(inputs: PreflightInputs, stack: ExitStack) -> None:
 
 
 def region_servers(client: Client) -> tuple[str, list[RegionServer]]:
-    """Return the region of a cluster, and the servers in it. If the region is unknown, it is empty."""
+    """Return the region that the client's requests go to, and its servers. If the region is unknown, it is empty."""
     answer = client.get("/v1/agent/members").value
-    region = str(answer.get("ServerRegion") or "")
+    region = client.region or str(answer.get("ServerRegion") or "")  # an agent never forwards this request
     servers = []
     for member in answer.get("Members") or ():
         tags = member.get("Tags") or {}  # gossip also lists the servers of other regions
@@ -144,6 +144,9 @@ def _ask_servers(inputs: PreflightInputs) -> None:
         inputs.region, inputs.servers = region_servers(client)
     except (ClusterError, AttributeError) as error:
         inputs.add("preflight.untold", f"The servers and their releases are unknown ({error})")
+    if client.region and not inputs.target:
+        message = f"The agent lists no live server of region {client.region}, so their releases are unknown."
+        inputs.add("preflight.untold", message, "Set NOMAD_ADDR to a server of that region", severity="error")
     try:
         inputs.peers = len(client.get("/v1/status/peers", stale=stale).value)
         inputs.regions = [str(region) for region in client.get("/v1/regions", stale=stale).value]
