@@ -31,6 +31,7 @@ ACTIONS = {
     "update": ("~", "goes back to the snapshot's version"),
     "same": ("=", "did not change"),
     "keep": ("!", "differs. Add --overwrite to replace it"),
+    "skip": ("=", "differs, and is skipped. Add --overwrite to replace it"),
     "blocked": ("!", "can't be recovered"),
 }
 MAX_LISTED = 10  # objects: if there are more, those that did not change are only counted
@@ -39,6 +40,7 @@ MAX_LISTED = 10  # objects: if there are more, those that did not change are onl
 @app.subcommand(
     "recover thursday.snap jobs/payments/payments --dry-run",
     "recover thursday.snap jobs/payments/payments variables/payments/psp/credentials",
+    "recover thursday.snap '*/payments/*'",
     "recover thursday.snap --changed jobs",
     "recover thursday.snap jobs/payments/payments --to recovered",
     "recover --from-log /var/lib/nomad/server --index 174 variables/payments/psp/credentials",
@@ -46,7 +48,7 @@ MAX_LISTED = 10  # objects: if there are more, those that did not change are onl
 def recover(
     file: File,
     objects: Annotated[
-        list[str] | None, argument("Objects, such as `jobs/shop/web variables/shop/db`.", "OBJECT")
+        list[str] | None, argument("Objects, such as `jobs/shop/web`, or patterns, such as `'jobs/shop/*'`.", "OBJECT")
     ] = None,
     changed: Annotated[
         list[str] | None,
@@ -58,6 +60,11 @@ def recover(
     ] = None,
     dry_run: Annotated[bool, option("Show what would change, and write nothing.")] = False,
     overwrite: Annotated[bool, option("Replace live objects that differ, or with --to existing files.")] = False,
+    name: Annotated[str | None, option("Recover one object under this name.", "NAME")] = None,
+    namespace: Annotated[str | None, option("Write jobs and variables into this namespace.", "NAMESPACE")] = None,
+    stopped: Annotated[
+        bool | None, typer.Option("--stopped/--running", help="The state of recovered jobs. Default: as they were.")
+    ] = None,
     same_secrets: Annotated[bool, option("Recover client tokens with their old secrets (needs Nomad 2.0.5).")] = False,
     to: Annotated[
         Path | None, option("Write files for the nomad command instead. They contain secrets.", "FOLDER")
@@ -88,7 +95,8 @@ def recover(
     if not requested and not changed:
         advice = "Name a table and a key, such as `jobs/shop/web`, or type `--changed jobs` for all changed jobs"
         raise SnapshotError("No objects to recover", "", advice)
-    options = {"keystore": keystore, "same_secrets": same_secrets}
+    options: dict[str, Any] = {"name": name, "namespace": namespace, "stopped": stopped}
+    options |= {"keystore": keystore, "same_secrets": same_secrets}
     if to is not None and (dry_run or confirm is not None):
         message = "The option --to writes files, and asks no cluster"
         raise SnapshotError(message, "", "Leave --dry-run and --confirm out")
@@ -134,7 +142,11 @@ def _last_with(file: str, requested: list[tuple[str, ...]], identity: str | None
 
 
 def _has(snapshot: Snapshot, table: str, *key: str) -> bool:
+    from snapkit.restore.selection import is_pattern, matching
+
     with suppress(NotInSnapshotError):
+        if is_pattern(snapshot, (table, *key)):
+            return bool(matching(snapshot, (table, *key)))
         snapshot.find(table, *key)
         return True
     return False
@@ -146,6 +158,9 @@ def _from_log(folder: Path, requested: list[tuple[str, ...]], index: int | None)
     from snapkit.analysis.log import open_log
     from snapkit.restore.older_states import open_from_log
 
+    if any("*" in part for one in requested for part in one):
+        advice = "Name each object, or write a snapshot with `snapkit rebuild` and recover from that"
+        raise SnapshotError("Patterns don't work with --from-log", "", advice)
     with open_log(folder) as log:
         if index is None:
             index = log.last
@@ -158,11 +173,15 @@ def _objects(words: list[str], need_whole_keys: bool) -> list[tuple[str, ...]]:
 
     The words can be `jobs/shop/web`, `jobs shop/web` or `jobs shop web`, also several of these forms.
     """
+    from snapkit.restore.selection import parse
     from snapkit.snapshot.ids import split_key
 
     left, objects = list(words), []
     while left:
         name, _, key = left.pop(0).partition("/")
+        if name == "*":
+            objects.append(parse(f"*/{key}"))
+            continue
         table = table_name(name)
         if table not in BY_TABLE:
             advice = "Name a table and a key, such as `jobs shop/web`. `snapkit inspect FILE` lists the tables"
@@ -181,6 +200,10 @@ def _objects(words: list[str], need_whole_keys: bool) -> list[tuple[str, ...]]:
 
 def _with_whole_key(snapshot: Snapshot, table: str, *key: str) -> tuple[str, ...]:
     """Return the table and the complete key. Parts of it may be missing, and IDs may be short."""
+    from snapkit.restore.selection import is_pattern
+
+    if is_pattern(snapshot, (table, *key)):
+        return (table, *key)
     if len(key) < len(BY_TABLE[table].key):
         return (table, *snapshot.find(table, *key))
     with suppress(NotInSnapshotError):  # recover() can find a deleted job in other tables

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import base64
 import json
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import Any, TypeAlias, Unpack
@@ -19,6 +19,7 @@ from snapkit.client.client import Client
 from snapkit.errors import NotInSnapshotError, SnapshotError
 from snapkit.restore.older_states import older_copies
 from snapkit.restore.options import ObjectOptions
+from snapkit.restore.selection import TABLES, TableAndKey, is_pattern, matching, parse
 from snapkit.schema.codec import from_json, to_json
 from snapkit.schema.types import BY_TABLE, Type
 from snapkit.server.api.jobspec import SET_BY_SERVER
@@ -26,14 +27,6 @@ from snapkit.snapshot import Snapshot, open_snapshot
 from snapkit.snapshot.keyring import Keyring, keyring_of
 
 Object: TypeAlias = dict[str, Any]
-#: A table and a key in it: `("jobs", "shop", "web")`.
-TableAndKey: TypeAlias = Sequence[str]
-
-#: The tables whose objects can be recovered. An object may need others from the tables before its own.
-TABLES = (
-    "namespaces", "node_pools", "acl_policies", "acl_roles", "acl_auth_methods", "acl_binding_rules", "acl_tokens",
-    "variables", "jobs",
-)  # fmt: skip
 
 #: Fields of a job that are not sent when it is registered again.
 _NOT_SENT = (*SET_BY_SERVER, "Version", "VersionTag", "Payload", "VaultToken", "ConsulToken")
@@ -57,6 +50,7 @@ class ApiObject:
     notes: tuple[str, ...] = ()  # remarks for the user
     submission: Object | None = field(default=None, repr=False)  # the job file, with its format and variables
     problem: str = ""  # the reason why it can't be recovered; empty if it can
+    by_pattern: bool = False  # only a pattern selected it, and nobody named it
 
     @property
     def live_key(self) -> tuple[str, ...]:
@@ -77,7 +71,7 @@ def api_objects(
 
     A missing object is an error. Of several, one that can't be converted for another reason gets a `problem`.
     """
-    wanted = list(dict.fromkeys(_complete(snapshot, each) for each in objects))
+    wanted = _select(snapshot, objects, is_moved=bool(options.get("namespace")))
     name = options.get("name")
     if not wanted:
         raise SnapshotError("No objects were given", "", "Name some, such as ('jobs', 'shop', 'web')")
@@ -100,7 +94,22 @@ def api_objects(
         if isinstance(error, NotInSnapshotError) or len(wanted) == 1:
             raise error
         converted.append(ApiObject(table, tuple(names), tuple(names), {}, problem=str(error)))
+    converted = [replace(obj, by_pattern=wanted[obj.table, *obj.key]) for obj in converted]
     return sorted(converted, key=lambda obj: TABLES.index(obj.table))
+
+
+def _select(snapshot: Snapshot, objects: Iterable[TableAndKey], is_moved: bool) -> dict[tuple[str, ...], bool]:
+    """Return the table and the key of each object, and whether only a pattern selected it."""
+    selected: dict[tuple[str, ...], bool] = {}
+    for wanted in map(parse, [objects] if isinstance(objects, str) else objects):
+        if not is_pattern(snapshot, wanted):
+            selected[_complete(snapshot, wanted)] = False
+            continue
+        for key in matching(snapshot, wanted):
+            is_left_behind = is_moved and (wanted[0], key[0]) == ("*", "namespaces")
+            if not is_left_behind:
+                selected.setdefault(key, True)
+    return selected
 
 
 def _convert(
@@ -123,12 +132,9 @@ def _convert(
     return converted, errors
 
 
-def _complete(snapshot: Snapshot, wanted: TableAndKey) -> tuple[str, ...]:
+def _complete(snapshot: Snapshot, wanted: tuple[str, ...]) -> tuple[str, ...]:
     """Return the table and the complete key of an object that the API can write."""
-    if isinstance(wanted, str):
-        message = f"{wanted!r:.60} is a text, and not a table and a key"
-        raise SnapshotError(message, "", "Give a list of objects, such as [('jobs', 'shop', 'web')]")
-    table, *key = map(str, wanted or ("",))  # the error for an unknown table is also that for no table
+    table, *key = wanted
     if table == "scaling_policies":
         target = snapshot.get("scaling_policies", *key)["Target"]
         return ("jobs", str(target.get("Namespace", "default")), str(target["Job"]))

@@ -13,11 +13,11 @@ from snapkit.client.cluster_errors import ClusterError
 from snapkit.client.result import Found, look
 from snapkit.report.findings import SEVERITIES, Finding
 from snapkit.restore.after_restore import Checked, check_cluster
-from snapkit.restore.api_objects import TABLES
 from snapkit.restore.impact import Effect, effects
 from snapkit.restore.preflight_inputs import RegionServer, region_servers
 from snapkit.restore.replacement import Replacement
 from snapkit.restore.safety_save import SafetySave
+from snapkit.restore.selection import TABLES
 from snapkit.restore.wording import CHECKS
 from snapkit.restore.workloads import restart
 from snapkit.snapshot import Snapshot

@@ -17,8 +17,9 @@ from snapkit.arguments import check_arguments
 from snapkit.client.transfer import translate_write_errors
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.files import atomic, refuse_existing
-from snapkit.restore.api_objects import ApiObject, TableAndKey, api_objects
+from snapkit.restore.api_objects import ApiObject, api_objects
 from snapkit.restore.options import ObjectOptions
+from snapkit.restore.selection import TableAndKey
 from snapkit.restore.wording import nomad_command
 from snapkit.snapshot import Snapshot, enter_snapshot
 
@@ -53,7 +54,7 @@ def write_files(
 
     Args:
         src: The snapshot, or a server's data directory. See `recover()`.
-        objects: Tables and keys, such as `("jobs", "payments", "payments")`.
+        objects: Tables and keys, such as `"jobs/shop/web"`, or patterns. See `recover()`.
         folder: The folder of the files. It is created if necessary.
         overwrite: Replace existing files.
         identity: The age identity that decrypts the snapshot.

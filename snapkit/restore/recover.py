@@ -29,19 +29,15 @@ from snapkit.client.cluster_errors import (
 )
 from snapkit.errors import RecordError, SnapshotError
 from snapkit.report.text import listed
-from snapkit.restore.api_objects import (
-    ApiObject,
-    TableAndKey,
-    api_objects,
-    parse_source,
-)
+from snapkit.restore.api_objects import ApiObject, api_objects, parse_source
 from snapkit.restore.impact import LAST_WRITE
 from snapkit.restore.live_objects import differences, find_live, is_live, write
 from snapkit.restore.options import ObjectOptions
 from snapkit.restore.recovery_result import RecoverError, Recovery, Step, joined
+from snapkit.restore.selection import TableAndKey, finished_jobs, matching
 from snapkit.snapshot import Snapshot, enter_snapshot
 
-__all__ = ["RecoverError", "Recovery", "Step", "changed_objects", "recover"]
+__all__ = ["RecoverError", "Recovery", "Step", "changed_objects", "matching", "recover"]
 
 
 @check_arguments(ObjectOptions)
@@ -67,8 +63,10 @@ def recover(
     Args:
         client: The cluster. Its token needs the right to write the objects. ACL objects need a management token.
         src: The snapshot, or a server's data directory. If its newest state lacks an object, older ones are searched.
-        objects: Tables and keys, such as `("jobs", "payments", "payments")`. A role can also be named by its name. A
-            scaling policy comes back with its job. A token is replaced by a new one: see `Recovery.tokens()`.
+        objects: Tables and keys, such as `("jobs", "shop", "web")` or `"jobs/shop/web"`. A role can also be named by
+            its name. A scaling policy comes back with its job. A token is replaced by a new one: see
+            `Recovery.tokens()`. A pattern, such as `"jobs/billing/*"` or `"*/billing/*"`, recovers the matching objects
+            that are missing, and skips live ones unless `overwrite` is set: see `matching()`.
         dry_run: Write nothing. The server plans the jobs.
         overwrite: Replace live objects that differ.
         identity: The age identity that decrypts the snapshot.
@@ -104,11 +102,7 @@ def recover(
 
 def changed_objects(client: Client, snapshot: Snapshot, tables: Sequence[str]) -> list[TableAndKey]:
     """Return the objects of some tables that were deleted or changed in the cluster since a snapshot."""
-    finished = {  # with the runs of dispatched and periodic jobs: all these would run again
-        ("jobs", str(job["Namespace"]), str(job["ID"]))
-        for job in snapshot.objects("jobs", dict.fromkeys(("Namespace", "ID", "ParentID", "Status", "Stop")))
-        if job.get("ParentID") or (job.get("Status") == "dead" and not job.get("Stop"))
-    }
+    finished = finished_jobs(snapshot)
     with client.snapshot() as live:
         objects = compare(snapshot, live, tables=tables).objects
     objects = objects[objects["Change"] != "added"]
@@ -146,7 +140,9 @@ def _compare(client: Client, obj: ApiObject, snapshot: Snapshot, overwrite: bool
         return Step(obj, "same", live, index, note=note)
     if index > (snapshot.meta.index or 0):
         note = joined(note, f"changed after the snapshot, at index {index}")
-    return Step(obj, "update" if overwrite else "keep", live, index, fields, note)
+    if overwrite:
+        return Step(obj, "update", live, index, fields, note)
+    return Step(obj, "skip" if obj.by_pattern else "keep", live, index, fields, note)
 
 
 def _tokens_with(snapshot: Snapshot, role: str) -> list[str]:
@@ -161,7 +157,7 @@ def _block_incomplete(client: Client, steps: Sequence[Step]) -> None:
     recovered = {step.obj.live_key for step in steps if step.action != "blocked"}
     is_needed_live = cache(partial(is_live, client))
     for step in steps:  # each comes after those that it needs
-        if step.action in ("same", "blocked"):
+        if step.action in ("same", "skip", "blocked"):
             continue
         missing = next((need for need in step.obj.needs if need not in recovered and not is_needed_live(*need)), None)
         if missing is not None:

@@ -25,6 +25,7 @@ _DRY_RUN = {
     "create": "Would create {}.",
     "update": "Would replace {}.",
     "keep": "Would need `overwrite` to replace {}.",
+    "skip": "Would skip {} that changed.",
     "same": "Unchanged: {}.",
     "blocked": "Can't recover {}.",
 }
@@ -42,8 +43,8 @@ class Step:
     """The recovery of one object."""
 
     obj: ApiObject  #: The object of the snapshot
-    #: `create`, `update`, `same` (the live object is equal), `keep` (the live object differs, and `overwrite` is false)
-    #: or `blocked` (`note` has the reason)
+    #: `create`, `update`, `same` (the live object is equal), `keep` (it differs, and `overwrite` is false),
+    #: `skip` (the same, for an object that a pattern selected: no error) or `blocked` (`note` has the reason)
     action: str
     live: Object | None = field(default=None, repr=False)  #: The live object, if there is one
     live_index: int = 0  #: Its ModifyIndex. The server refuses the write if this has changed
@@ -132,7 +133,7 @@ class Recovery:
 
     def require_writable(self) -> None:
         """Raise RecoverError if an object needs `overwrite`, or if none can be recovered. Nothing was written then."""
-        if all(step.action in ("same", "blocked") for step in self._steps):
+        if all(step.action in ("same", "skip", "blocked") for step in self._steps):
             self.require_complete()
         for step in self._steps:
             if step.action == "keep":

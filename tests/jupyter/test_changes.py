@@ -16,8 +16,8 @@ from snapkit.jupyter import change_rows
 from snapkit.jupyter.browser import is_recoverable
 from snapkit.jupyter.change_rows import object_html
 from snapkit.jupyter.changes import ChangesBrowser, Comparison
-from snapkit.restore.api_objects import TABLES
 from snapkit.restore.object_files import write_files
+from snapkit.restore.selection import TABLES
 from snapkit.schema.types import BY_TABLE
 
 from .. import forge

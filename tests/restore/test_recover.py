@@ -32,9 +32,10 @@ from snapkit.client.cluster_errors import (
 from snapkit.errors import NotInSnapshotError, SourceError, TargetExistsError
 from snapkit.restore import object_files
 from snapkit.restore import recover as module
-from snapkit.restore.api_objects import TABLES, api_objects
+from snapkit.restore.api_objects import api_objects
 from snapkit.restore.object_files import LeftOutError, write_files
 from snapkit.restore.recover import RecoverError, recover
+from snapkit.restore.selection import TABLES
 from snapkit.schema.codec import pack, unpack
 from snapkit.schema.types import BY_TABLE
 from snapkit.server.server import ServedCluster
@@ -595,7 +596,8 @@ def test_a_single_run_of_a_job_is_refused() -> None:
         ([("jobs", "shop")], "has the fields Namespace, ID, and 1 were given"),
         ([("jobs", "shop", "nosuch")], "no trace of this job"),
         ([("variables", "shop", "nosuch")], "has no record"),
-        (["jobs/shop/web"], "'jobs/shop/web' is a text, and not a table and a key"),
+        (["jobs/nosuch/*"], "No recoverable object matches"),
+        (["*/shop"], "has the form"),
         ([], "No objects were given"),
     ],
 )

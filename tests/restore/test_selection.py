@@ -1,0 +1,80 @@
+"""Patterns that select the objects to recover."""
+
+from __future__ import annotations
+
+import pytest
+
+import snapkit
+from snapkit import Client
+from snapkit.restore.api_objects import api_objects
+from snapkit.restore.recover import RecoverError, matching, recover
+from tests import samples
+from tests.cli import failed, fine, run
+from tests.conftest import path_of
+from tests.restore.test_recover import changed
+
+THURSDAY = path_of("v2.0.5/thursday")
+JOBS = [
+    {"Namespace": "a", "ID": "web"},
+    {"Namespace": "a", "ID": "web/api"},
+    {"Namespace": "a", "ID": "x[1]?"},
+    {"Namespace": "a", "ID": "done", "Status": "dead"},
+    {"Namespace": "a", "ID": "cron/periodic-1", "ParentID": "cron"},
+    {"Namespace": "ab", "ID": "web"},
+    {"Namespace": "ab", "ID": "w*"},
+]
+SMALL = samples.archive({"jobs": JOBS, "namespaces": [{"Name": "a"}, {"Name": "ab"}]})
+
+
+@pytest.mark.parametrize(
+    ("pattern", "expected"),
+    [
+        ("jobs/a/*", ["jobs/a/web", "jobs/a/web/api", "jobs/a/x[1]?"]),
+        (("jobs", "*", "web"), ["jobs/a/web", "jobs/ab/web"]),
+        ("jobs/*api", ["jobs/a/web/api"]),
+        ("jobs/a/*[1]?", ["jobs/a/x[1]?"]),
+        ("*/ab/*", ["namespaces/ab", "jobs/ab/web", "jobs/ab/w*"]),
+        ("*/a/web*", ["jobs/a/web", "jobs/a/web/api"]),
+    ],
+)
+def test_a_pattern_matches(pattern, expected) -> None:
+    with snapkit.open(SMALL) as snap:
+        assert sorted("/".join(key) for key in matching(snap, pattern)) == sorted(expected)
+
+
+def test_the_id_of_an_existing_job_is_no_pattern() -> None:
+    with snapkit.open(SMALL) as snap:
+        assert [obj.key for obj in api_objects(snap, ["jobs/ab/w*"])] == [("ab", "w*")]
+
+
+def test_the_namespace_option_is_the_target() -> None:
+    with snapkit.open(SMALL) as snap:
+        assert {obj.target for obj in api_objects(snap, "*/ab/*", namespace="a")} == {("a", "web"), ("a", "w*")}
+
+
+def test_a_namespace_gets_back_what_it_lost_and_nothing_else_changes() -> None:
+    with snapkit.serve(path_of("v2.0.5/friday")) as cluster:
+        client = Client(cluster.address, token=cluster.token)
+        assert "skip" in set(recover(client, THURSDAY, "*/shop/*").steps["Action"])
+        with pytest.raises(RecoverError, match="differs"):
+            recover(client, THURSDAY, ["*/shop/*", "jobs/shop/web"])
+        assert changed(cluster) == set()
+        steps = recover(client, THURSDAY, "*/payments/*").steps
+        assert set(steps["Key"][steps["Result"] == "written"]) == {
+            ("payments", "payments"),
+            ("payments", "psp/credentials"),
+        }
+        assert {key.partition("/")[0] for table, key, _ in changed(cluster) if table != "evals"} == {"payments"}
+
+
+def test_the_command_takes_patterns(monkeypatch: pytest.MonkeyPatch) -> None:
+    with snapkit.serve(path_of("v2.0.5/friday")) as cluster:
+        monkeypatch.setenv("NOMAD_ADDR", cluster.address)
+        monkeypatch.setenv("NOMAD_TOKEN", cluster.token)
+        said = fine("recover", THURSDAY, "*/payments/*", "jobs/shop/*", "--dry-run")
+        assert "+ jobs payments/payments: comes back" in said
+        assert "= jobs shop/web: differs, and is skipped" in said
+        moved = fine("recover", THURSDAY, "jobs/payments/*", "--namespace", "shop", "--stopped", "--dry-run")
+        assert "+ jobs shop/payments: comes back" in moved
+        assert "stopped" in moved
+        assert "No recoverable object matches" in failed(run("recover", THURSDAY, "jobs/nosuch/*", "--dry-run"))
