@@ -98,9 +98,10 @@ def who(
 
 
 def _in_order(a: Snapshot, b: Snapshot) -> tuple[Snapshot, Snapshot]:
-    """Return two snapshots of a cluster with the older one first. In the first release, `--against` took the later."""
+    """Return two snapshots of a cluster with the older one first. If that swaps them, print a note."""
     first, second = a.meta.index, b.meta.index
     if a.meta.cluster_id == b.meta.cluster_id and first is not None and second is not None and first > second:
+        note(f"{a.meta.source} is the later snapshot, so the changes are from {b.meta.source} to it.")
         return b, a
     return a, b
 

@@ -135,7 +135,7 @@ def test_changed_rights_exit_with_1() -> None:
     words = lines(ran.out)
     assert ["added", "anonymous", "Anonymous", "Token", "node:", "write", "anonymous"] in words
     assert words[-1] == ["3", "rows"]
-    assert fine("who", TUESDAY, "--against", path_of("v2.0.5/thursday")) == "0 rows\n"
+    assert fine("who", path_of("v2.0.5/thursday"), "--against", TUESDAY) == "0 rows\n"
 
 
 @pytest.mark.parametrize(
@@ -152,7 +152,7 @@ def test_changed_rights_exit_with_1() -> None:
         (["--namespace", "shop"], "--namespace only works with --can"),
         (["--token", "pager", "--path", "a"], "--path only works with --can"),
         (["--against", "no-such-file"], "no-such-file"),
-        (["--against", str(TUESDAY), "--token", "nope"], "has no record 'nope'"),
+        (["--against", str(MONDAY), "--token", "nope"], "has no record 'nope'"),
         (["--against", str(TUESDAY), "--now", "now"], "can't be combined with --against"),
         (["--can", "submit-job", "--now", "yesterday"], "The time 'yesterday' can't be read"),
     ],

@@ -42,7 +42,9 @@ def test_who_compares_the_older_snapshot_with_the_newer_one() -> None:
     """The first release took `who EARLIER --against LATER`."""
     earlier, later = path_of("v2.0.5/tuesday"), path_of("v2.0.5/wednesday")
     ran = run("who", earlier, "--against", later, "--anonymous", "--json")
-    assert ran == run("who", later, "--against", earlier, "--anonymous", "--json")
+    in_order = run("who", later, "--against", earlier, "--anonymous", "--json")
+    assert (ran.out, in_order.err) == (in_order.out, "")
+    assert ran.err == f"snapkit: note: {later} is the later snapshot, so the changes are from {earlier} to it.\n"
     assert (ran.status, {row["Change"] for row in json.loads(ran.out)}) == (1, {"added"})
 
 

@@ -23,6 +23,7 @@ from snapkit.analysis.triage.leads import Lead, Triage
 from snapkit.analysis.triage.rule_files import FactFinder, Facts, Rule, load_rules
 from snapkit.analysis.triage.scoring import POINTS, Match, Suspicion, Urgency, find_suspects, find_suspicions
 from snapkit.archive import Source
+from snapkit.compat.rule_ids import with_old_ids
 from snapkit.errors import SnapshotError
 from snapkit.report.findings import SEVERITIES
 from snapkit.report.text import key_text, listed
@@ -144,7 +145,14 @@ def _lead(cluster: ClusterActions, texts: ActionTexts, points: float, alike: Seq
         when=texts.when(actions),
         what=what,
         between=action.between,
+        checks=_checks([matches[0], *(match for suspicion in alike for match in suspicion.matches)]),
     )
+
+
+def _checks(matches: Sequence[Match]) -> tuple[str, ...]:
+    """Return the IDs of the rules of some matches, each once."""
+    ids = [id_ for rule, action in matches for id_ in with_old_ids(rule.id, action.table, action.action)]
+    return tuple(f"triage.{id_}" for id_ in dict.fromkeys(ids))
 
 
 # -- the next command
@@ -162,7 +170,7 @@ def _next_command(rule: Rule, action: Action, snapshots: Sequence[Snapshot], log
     as_left = [s for s in holding if content_of(bytes(s.records(action.table)[action.key])) == content]
     command = rule.next
     if log is not None and action.key and not as_left:
-        command = f"snapkit history {{table}}/{{key}} {'{first} {last} ' if holding else ''}--log {{log}}"
+        command = f"snapkit history {{table}}/{{key}} {'{files} ' if holding else ''}--log {{log}}"
     sources = [snapshot.meta.source for snapshot in snapshots]
     values = {
         "first": sources[0],
@@ -176,7 +184,6 @@ def _next_command(rule: Rule, action: Action, snapshots: Sequence[Snapshot], log
     }
     quoted = {name: shlex.quote(value) for name, value in values.items()}
     quoted["files"] = _files(sources)
-    command = command.replace("{first} {last}", "{files}")  # these commands take any number
     return re.sub(r"{(\w+)}", lambda match: quoted[match[1]], command)
 
 

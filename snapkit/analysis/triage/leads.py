@@ -32,6 +32,8 @@ class Lead(Finding):
     what: str  # the actions with what they changed, one line each
     #: The indexes of the last snapshot before what happened, and of the first one after it.
     between: tuple[int, int] = field(repr=False)
+    #: The IDs of all rules that match, `check` first. Which rule gives the title can change between releases.
+    checks: tuple[str, ...] = field(default=(), repr=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,11 +58,12 @@ class Triage(Report):
 
     @property
     def findings(self) -> pd.DataFrame:
-        """The findings."""
+        """The findings. `Checks` has a list with the IDs of all rules that match."""
         names = ("Check", "Severity", "Place", "Message", "Advice", "Title", "Also", "Why", "Innocent",
                  "Who", "When", "What")  # fmt: skip
         rows = [[shown(getattr(each, name.lower())) for name in names] for each in self.finding_list]
-        return typed_frame(names, rows)
+        checks = typed_frame({"Checks": "object"}, [[list(each.checks)] for each in self.finding_list])
+        return typed_frame(names, rows).join(checks)
 
     def _repr_html_(self) -> str:
         return render("leads.html", triage=self, most=FIRST, command="findings or to_text()")

@@ -75,7 +75,7 @@ FACTS: Mapping[str, Callable[[Action, FactFinder], Any]] = {
 }
 
 #: What the next command of a rule can name. `file` is the last snapshot that shows what the finding is about.
-PLACEHOLDERS = {"file", "first", "last", "table", "key", "name", "token"}
+PLACEHOLDERS = {"file", "files", "first", "last", "table", "key", "name", "token"}
 MAX_RULE = 100_000  # bytes of a rule
 #: The name of a rule's file. Some editors add `.txt`. A file is hidden if its name begins with a dot.
 _FILE_NAME = re.compile(r"(?i)([^.].*?)\.toml(?:\.txt)?")
