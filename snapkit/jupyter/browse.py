@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 from collections.abc import Sequence
-from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import pandas as pd
@@ -14,17 +13,16 @@ from snapkit.client.client import Client
 from snapkit.compat import with_old_arguments
 from snapkit.errors import SnapshotError
 from snapkit.fleet.catalog import Catalog
-from snapkit.jupyter.browser import Browser, TableBrowser, by_index, neighbours, open_neighbour
+from snapkit.jupyter.browser import Browser, TableBrowser, snapshot_of
 from snapkit.overview.case import DEFAULT as CASE_FILE
 from snapkit.overview.case import Case
 from snapkit.report.findings import Report
 from snapkit.restore.restore import Plan
-from snapkit.snapshot import Snapshot, open_snapshot
+from snapkit.snapshot import Snapshot
 
 if TYPE_CHECKING:
-    from snapkit.analysis.diff.history import ActionTable
     from snapkit.analysis.log import Log
-    from snapkit.jupyter.changes import ChangesBrowser, Comparison
+    from snapkit.jupyter.changes import ChangesBrowser
     from snapkit.jupyter.explorer import SnapshotBrowser
 
 #: The arguments of `browse()`, for its errors.
@@ -68,7 +66,7 @@ def browse(
         SnapshotError: `x` is none of these or can't be opened, or ipywidgets or anywidget is not installed.
     """
     browser = _browser(x, others, log, at, keep, reveal)
-    browser.case = Case(case)
+    browser.case, browser.browse = Case(case), browse
     return browser
 
 
@@ -89,7 +87,7 @@ def _browser(
         case Snapshot() | Client() | str() | os.PathLike():
             from snapkit.jupyter.explorer import SnapshotBrowser
 
-            return SnapshotBrowser(_opened(x), at=at, reveal=reveal)
+            return SnapshotBrowser(snapshot_of(x), at=at, reveal=reveal)
         case Changes():
             if reveal and not x.revealed:
                 raise SnapshotError("These changes have masked secrets.", "", "Use compare(…, reveal=True).")
@@ -108,7 +106,7 @@ def _browser(
             from snapkit.analysis.timeline import timeline
             from snapkit.jupyter.events import TimelineBrowser
 
-            snapshots = list(map(_opened, sides))
+            snapshots = list(map(snapshot_of, sides))
             return TimelineBrowser(timeline(*snapshots), snapshots)
         case Plan():
             advice = "Use snapkit.jupyter.wizard.RestoreWizard(client, archive), which restores step by step."
@@ -117,55 +115,13 @@ def _browser(
     raise SnapshotError(f"browse() takes no {type(x).__name__}.", "", f"It takes {TAKES}.")
 
 
-def _opened(x: Snapshot | Client | str | os.PathLike[str]) -> Snapshot:
-    """Return a snapshot, that of a file, or that of a cluster as it is now."""
-    if isinstance(x, Snapshot):
-        return x
-    if isinstance(x, Client):
-        return x.snapshot()
-    return open_snapshot(x)
-
-
 def browse_changes(sides: Sequence[Any], log: Log | None = None, reveal: bool = False) -> ChangesBrowser:
     """Return a browser for the changes between snapshots: the actions of people, and all changed objects."""
-    from snapkit.jupyter.changes import ChangesBrowser
+    from snapkit.jupyter.changes import browser_of_changes
 
     for each in sides:
         if not isinstance(each, Snapshot | Client | str | os.PathLike):
             raise SnapshotError(f"browse() of two takes no {type(each).__name__}.", "", f"It takes {TAKES}.")
-    client = next((each for each in sides if isinstance(each, Client)), None)
-    return ChangesBrowser(_compare(sides, log, reveal), client=client, compare=partial(_compare, sides, log, reveal))
-
-
-def _compare(sides: Sequence[Any], log: Log | None, reveal: bool) -> Comparison:
-    """Compare the first and the last of these snapshots. A client is its cluster as it is now."""
-    from snapkit.analysis.diff.compare import compare
-    from snapkit.analysis.diff.history import actions_between
-    from snapkit.jupyter.changes import Comparison
-
-    snapshots = list(map(_opened, sides))
-    changes = compare(snapshots[0], snapshots[-1], reveal=reveal)
-    actions = actions_between(snapshots, log, reveal)
-    # The key of a deleted object is known only from a snapshot that has it. Add such files until each one has a key, or
-    # no file is left: those that are open are not found again.
-    while actions is not None and (other := _find_snapshot_with_deleted(snapshots, actions)):
-        snapshots = by_index([*snapshots, other])
-        actions = actions_between(snapshots, log, reveal)
-    return Comparison(changes, actions, snapshots)
-
-
-def _find_snapshot_with_deleted(snapshots: Sequence[Snapshot], actions: ActionTable) -> Snapshot | None:
-    """Return a snapshot of the same folder that may have a deleted object whose key the actions lack."""
-    unnamed = actions.frame[(actions.frame["Action"] == "deleted") & (actions.frame["Key"].map(len) == 0)]
-    if unnamed.empty:
-        return None
-    others = neighbours(*snapshots)
-    indexes = [snapshot.meta.index or 0 for snapshot in snapshots]
-    for deleted in unnamed["Index"]:
-        # The object is in none of these snapshots, so it was created after the last one before its deletion.
-        since = max((index for index in indexes if index < deleted), default=deleted)
-        between = [path for path in others if since < others[path] < deleted]
-        for path in sorted(between, key=others.__getitem__, reverse=True):
-            if other := open_neighbour(path, snapshots[0]):
-                return other
-    return None
+    browser = browser_of_changes(sides, log, reveal)
+    browser.browse = browse
+    return browser

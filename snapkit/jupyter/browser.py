@@ -18,6 +18,7 @@ import pandas as pd
 
 from snapkit.archive import open_decrypted, read_meta
 from snapkit.archive.locations import backups_in
+from snapkit.client.client import Client
 from snapkit.errors import SnapshotError, SourceError, TargetExistsError
 from snapkit.jupyter.grid import Grid, first_rows
 from snapkit.jupyter.widgets import (
@@ -54,6 +55,8 @@ class Browser:
     object_buttons: Sequence[Any] = ()  # each opens something about the chosen row
     object: Any  # what a button opened last
     case = Case()  # the file that "Add to case" writes to
+    #: `snapkit.browse()`, which sets this. Browsers open each other through it, so their modules form no cycle.
+    browse: Callable[..., Browser]
     _displayed: Displayed | None = None
     _served: ServedCluster | None = None
 
@@ -118,10 +121,8 @@ class Browser:
 
     def _snapshot_at_object(self) -> Browser:
         """Return the browser of the snapshot that has the chosen object, at that object."""
-        from snapkit.jupyter.browse import browse  # which imports this module
-
         source, at = self.location()
-        return browse(source, at=at)
+        return self.browse(source, at=at)
 
     def _serve(self, source: str | Sequence[str]) -> Any:
         """Return Nomad's web UI for a snapshot, or for several."""
@@ -188,6 +189,15 @@ class TableBrowser(Browser):
 
     def to_html(self) -> str:
         return first_rows(self.grid.frame)
+
+
+def snapshot_of(x: Snapshot | Client | str | os.PathLike[str]) -> Snapshot:
+    """Return a snapshot, that of a file, or that of a cluster as it is now."""
+    if isinstance(x, Snapshot):
+        return x
+    if isinstance(x, Client):
+        return x.snapshot()
+    return open_snapshot(x)
 
 
 # -- snapshots of the same folder

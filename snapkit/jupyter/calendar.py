@@ -17,7 +17,6 @@ from snapkit.fleet.backup import Backup, day_of, moment
 from snapkit.fleet.catalog import Catalog
 from snapkit.fleet.clusters import cluster_names
 from snapkit.fleet.retention import Keep
-from snapkit.jupyter.browse import browse
 from snapkit.jupyter.browser import Browser
 from snapkit.jupyter.grid import Grid, rest
 from snapkit.jupyter.widgets import prose
@@ -103,7 +102,7 @@ class BackupCalendar(Browser):
         return max(filter(self._good_file, earlier), default=None)
 
     def _compare(self) -> Browser:
-        return browse(*map(self._good_file, self._pair))
+        return self.browse(*map(self._good_file, self._pair))
 
     def mark(self) -> Mark | None:
         if self._night is None or self._night not in self._backups:

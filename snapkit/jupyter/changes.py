@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Any
 
@@ -12,9 +12,10 @@ import pandas as pd
 
 from snapkit.analysis.access.who import who_could_write
 from snapkit.analysis.actions import RIGHTS
-from snapkit.analysis.diff.history import ActionTable
+from snapkit.analysis.diff.compare import compare
+from snapkit.analysis.diff.history import ActionTable, actions_between
 from snapkit.analysis.diff.result import Changes
-from snapkit.analysis.timeline import timeline
+from snapkit.analysis.log import Log
 from snapkit.analysis.triage import triage
 from snapkit.client.client import Client
 from snapkit.jupyter.browser import (
@@ -25,6 +26,7 @@ from snapkit.jupyter.browser import (
     neighbours,
     open_neighbour,
     recovered_files,
+    snapshot_of,
 )
 from snapkit.jupyter.change_rows import SIGNS, ActionRows, ChangeRows, LeadRows, ObjectRows
 from snapkit.jupyter.events import TimelineBrowser
@@ -236,7 +238,9 @@ class ChangesBrowser(Browser):
         return self._serve([snapshot.meta.source for snapshot in self._found.snapshots])
 
     def _timeline(self) -> TimelineBrowser:
-        return TimelineBrowser(timeline(*self._found.snapshots), self._found.snapshots)
+        browser = self.browse(self._found.snapshots)
+        assert isinstance(browser, TimelineBrowser)
+        return browser
 
     def _timeline_at_object(self) -> TimelineBrowser:
         """Return the timeline of the snapshots, at the time of the chosen change."""
@@ -305,6 +309,42 @@ class ChangesBrowser(Browser):
     def to_html(self) -> str:
         rows = f"{self._head.value}{self._rows.to_html(self.grid.positions.tolist())}"
         return rows if self.grid.selected is None else f"{rows}{self.detail.value}"
+
+
+def browser_of_changes(sides: Sequence[Any], log: Log | None = None, reveal: bool = False) -> ChangesBrowser:
+    """Return the browser for some snapshots, paths or clients."""
+    client = next((each for each in sides if isinstance(each, Client)), None)
+    return ChangesBrowser(_compare(sides, log, reveal), client=client, compare=partial(_compare, sides, log, reveal))
+
+
+def _compare(sides: Sequence[Any], log: Log | None, reveal: bool) -> Comparison:
+    """Compare the first and the last of these snapshots. A client is its cluster as it is now."""
+    snapshots = list(map(snapshot_of, sides))
+    changes = compare(snapshots[0], snapshots[-1], reveal=reveal)
+    actions = actions_between(snapshots, log, reveal)
+    # The key of a deleted object is known only from a snapshot that has it. Add such files until each one has a key, or
+    # no file is left: those that are open are not found again.
+    while actions is not None and (other := _find_snapshot_with_deleted(snapshots, actions)):
+        snapshots = by_index([*snapshots, other])
+        actions = actions_between(snapshots, log, reveal)
+    return Comparison(changes, actions, snapshots)
+
+
+def _find_snapshot_with_deleted(snapshots: Sequence[Snapshot], actions: ActionTable) -> Snapshot | None:
+    """Return a snapshot of the same folder that may have a deleted object whose key the actions lack."""
+    unnamed = actions.frame[(actions.frame["Action"] == "deleted") & (actions.frame["Key"].map(len) == 0)]
+    if unnamed.empty:
+        return None
+    others = neighbours(*snapshots)
+    indexes = [snapshot.meta.index or 0 for snapshot in snapshots]
+    for deleted in unnamed["Index"]:
+        # The object is in none of these snapshots, so it was created after the last one before its deletion.
+        since = max((index for index in indexes if index < deleted), default=deleted)
+        between = [path for path in others if since < others[path] < deleted]
+        for path in sorted(between, key=others.__getitem__, reverse=True):
+            if other := open_neighbour(path, snapshots[0]):
+                return other
+    return None
 
 
 def _objects(changes: Changes) -> pd.DataFrame:

@@ -24,13 +24,13 @@ from snapkit.checks import verify
 from snapkit.client.client import Client
 from snapkit.errors import NotInSnapshotError, SnapshotError, suggest
 from snapkit.jupyter import widgets
-from snapkit.jupyter.browse import browse, browse_changes
 from snapkit.jupyter.browser import Browser, by_index, neighbours, open_neighbour, recovered_files
+from snapkit.jupyter.changes import browser_of_changes
 from snapkit.jupyter.explorer_rows import PLACEMENTS, RIGHTS, Place, RowReader, ShownRows
 from snapkit.jupyter.grid import Grid, first_rows, position_of
 from snapkit.jupyter.grid_columns import filter_for, terms, text_of
 from snapkit.jupyter.tree import Record, RecordReader, key_parts
-from snapkit.overview.case import Case, Mark, examined, mark_object
+from snapkit.overview.case import Mark, examined, mark_object
 from snapkit.overview.overview import Overview, overview
 from snapkit.report.html import AMBER, RED, brief, escaped, moment, plain
 from snapkit.report.text import counted, listed, size_text
@@ -107,8 +107,8 @@ class SnapshotBrowser(Browser):
         widgets.set_visible(self.compare_list, bool(others))
         return [
             self.compare_list,
-            widgets.button("What happened", lambda: self.answer(lambda: _what_happened(self._snapshot, self.case))),
-            widgets.button("Check the backup", lambda: self.answer(lambda: browse(verify(source)))),
+            widgets.button("What happened", lambda: self.answer(self._what_happened)),
+            widgets.button("Check the backup", lambda: self.answer(lambda: self.browse(verify(source)))),
             widgets.button("Nomad's web UI", lambda: self.answer(lambda: self._serve(str(source)))),
         ]
 
@@ -309,7 +309,7 @@ class SnapshotBrowser(Browser):
 
     def _compare_with(self, change: Any) -> None:
         if change["new"] != "":
-            self.answer(partial(_compare, self._snapshot, change["new"]))
+            self.answer(partial(self._compare, change["new"]))
             self.compare_list.value = ""  # it can be chosen again
 
     def _receive(self, _: Any, message: dict[str, Any], __: Any) -> None:
@@ -332,6 +332,31 @@ class SnapshotBrowser(Browser):
                 self.answer(partial(recovered_files, self._snapshot, record.table, record.key))
             case {"ask": "close"}:
                 self.go(replace(self.place, record=None, path="", trail=()))
+
+    # -- other browsers
+
+    def _compare(self, other: Path | None) -> Browser:
+        """Return what changed between the snapshot and another file. None: and the running cluster."""
+        if other is None:
+            return self.browse(self._snapshot, Client.from_env())
+        return self.browse(*by_index([self._snapshot, open_snapshot(other)]))
+
+    def _what_happened(self) -> Any:
+        """Return the findings of the snapshots in the same folder, and which files were left out."""
+        snapshot = self._snapshot
+        others = neighbours(snapshot)
+        nearest = sorted(others, key=lambda path: abs(others[path] - (snapshot.meta.index or 0)))
+        opened = {path: open_neighbour(path, snapshot) for path in nearest[:MAX_STORY]}
+        snapshots = [snapshot, *filter(None, opened.values())]
+        left_out = [path.name for path in nearest if opened.get(path) is None]
+        browser = browser_of_changes(by_index(snapshots))
+        browser.case, browser.browse = self.case, self.browse
+        browser.view.value = "first"
+        note = f"<p>{counted(len(snapshots), 'snapshot')} of this folder."
+        if left_out:
+            names = escaped(listed(left_out, 5))
+            note += f" Left out (damaged, of another cluster, or too many): {names}."
+        return widgets.stack([widgets.prose(f"{note}</p>"), browser.widget])
 
     # -- what is in view, for a notebook or a case file
 
@@ -414,33 +439,6 @@ class SnapshotBrowser(Browser):
         if record is not None:
             parts.append(f"<p>Open: {escaped(record.table)} <b>{escaped(brief(str(record)))}</b></p>")
         return "".join(parts)
-
-
-# -- other browsers
-
-
-def _compare(snapshot: Snapshot, other: Path | None) -> Browser:
-    """Return what changed between a snapshot and another file. None: and the running cluster."""
-    if other is None:
-        return browse(snapshot, Client.from_env())
-    return browse(*by_index([snapshot, open_snapshot(other)]))
-
-
-def _what_happened(snapshot: Snapshot, case: Case) -> Any:
-    """Return the findings of the snapshots in the same folder, and which files were left out."""
-    others = neighbours(snapshot)
-    nearest = sorted(others, key=lambda path: abs(others[path] - (snapshot.meta.index or 0)))
-    opened = {path: open_neighbour(path, snapshot) for path in nearest[:MAX_STORY]}
-    snapshots = [snapshot, *filter(None, opened.values())]
-    left_out = [path.name for path in nearest if opened.get(path) is None]
-    browser = browse_changes(by_index(snapshots))
-    browser.case = case
-    browser.view.value = "first"
-    note = f"<p>{counted(len(snapshots), 'snapshot')} of this folder."
-    if left_out:
-        names = escaped(listed(left_out, 5))
-        note += f" Left out (damaged, of another cluster, or too many): {names}."
-    return widgets.stack([widgets.prose(f"{note}</p>"), browser.widget])
 
 
 def _list_tables(counts: Mapping[str, int]) -> pd.DataFrame:

@@ -9,7 +9,6 @@ from typing import Any
 
 import pandas as pd
 
-from snapkit.jupyter.browse import browse
 from snapkit.jupyter.browser import Browser, snapshot_stem, write_new
 from snapkit.jupyter.grid import Grid, rest
 from snapkit.jupyter.widgets import button, choice, hide_static, prose, set_visible, strip
@@ -60,7 +59,7 @@ class ReportBrowser(Browser):
         with open_snapshot(self.report.source, salvage=True) as snapshot:
             stem = snapshot_stem(self.report.source)
             path, _ = write_new(f"{stem}-salvaged", ".snap", partial(write_salvaged, snapshot))
-            return browse(path)
+            return self.browse(path)
 
     def _update_rows(self, filter: str = "") -> None:
         groups: Any = self._kinds if self.view.value == "kind" else [[finding] for finding in self._all]

@@ -1,4 +1,4 @@
-"""Runs the exercises of the course: checks answers, gives hints and remembers the progress.
+"""Holds the texts of an exercise, and the folder and the progress of a learner.
 
 A private copy (`snapkit lab --training`) has the progress in `progress.json`, and everything stays in its folder.
 Without a copy, as in a checkout, the files are in a temporary folder that is deleted when the kernel ends.
@@ -10,7 +10,7 @@ import atexit
 import json
 import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import cache
@@ -21,45 +21,18 @@ from snapkit import formats
 from snapkit.bundled import shared
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.files import atomic, lock, temporary_folder
-from snapkit.report.html import AMBER, BLUE, GREEN, escaped, label, table
-from snapkit.training.answers import NOTHING, is_nothing, written
+from snapkit.report.html import AMBER, GREEN, escaped, label
 from snapkit.training.story import material
 
 PROGRESS = "progress.json"
 COURSE = "snapkit training"
 FILES = "files"
-RIGHT, WRONG = "✔ Right.", "✗ Not yet."
 NOT_KEPT = "<p>This is not your own copy of the course, so snapkit forgets your progress when the kernel stops.</p>"
 
 
 def now() -> datetime:
     """Return the current time in UTC, to the second."""
     return datetime.now(UTC).replace(microsecond=0)
-
-
-@dataclass(frozen=True)
-class Reply:
-    """The text that follows an answer, or a hint."""
-
-    head: str  # RIGHT, WRONG, or such as `Hint 1 of 2:`
-    message: str  # for a right answer, what it means. For a wrong one, what is wrong, without the solution
-    #: After the last question: the title and the file of each page that the learner may want next.
-    links: tuple[tuple[str, str], ...] = ()
-
-    @property
-    def ok(self) -> bool:
-        """Whether the answer is right."""
-        return self.head == RIGHT
-
-    def __bool__(self) -> bool:
-        return self.ok
-
-    def __repr__(self) -> str:
-        links = [f"{title}: {file}" for title, file in self.links]
-        return " ".join([self.head, self.message, *links]).strip()
-
-    def _repr_html_(self) -> str:
-        return f"<p>{coloured(self.head, BLUE)} {escaped(self.message)}</p>{links_html(self.links)}"
 
 
 def coloured(state: str, other: str = "") -> str:
@@ -205,7 +178,7 @@ def write_files(folder: Path, number: int) -> Path:
     """Write the files of an exercise below a folder, and return their folder. Existing files are not changed."""
     target = folder / FILES / str(number)
     target.mkdir(parents=True, exist_ok=True)
-    for name, content in _material(number).items():
+    for name, content in files_of(number).items():
         if not (target / name).exists():
             with atomic(target / name) as file:
                 file.write(content)
@@ -213,112 +186,6 @@ def write_files(folder: Path, number: int) -> Path:
 
 
 @cache
-def _material(number: int) -> Mapping[str, bytes]:
+def files_of(number: int) -> Mapping[str, bytes]:
+    """Return the content of each file of an exercise, by its name."""
     return material(number, shared("data"))
-
-
-# -- an exercise
-
-
-class Exercise:
-    """An exercise for a learner, with its files, questions and hints."""
-
-    variable = "exercise"  # the name of this object in the notebook
-
-    def __init__(self, plan: ExerciseContent, place: CourseFolder) -> None:
-        self.plan = plan
-        self.place = place
-        self.folder = write_files(place.folder, plan.number)  # the learner may write there too
-        self._last_hint: dict[str, int] = {}
-        with self._entry():
-            pass  # it has begun
-
-    def _entry(self) -> AbstractContextManager[dict[str, Any]]:
-        return self.place.entry(self.plan.number)
-
-    def check(self, question: str, answer: Any = ...) -> Reply:
-        """Check an answer. You can try as often as you like. A wrong answer raises no error."""
-        from snapkit.training.exercises import judge  # these modules import this one
-        from snapkit.training.results import Course
-
-        letter = str(question).strip().casefold()
-        details = self.plan.questions.get(letter)
-        if details is None:
-            return Reply(WRONG, self._unknown(question))
-        if is_nothing(answer) and not details.of_state:
-            return Reply(WRONG, NOTHING)
-        text = None
-        try:
-            wrong = judge(self, letter, answer)
-            if not wrong:
-                text = written(answer)
-        except Exception as error:
-            wrong = f"That can't be read as an answer ({type(error).__name__})."
-            if details.of_state:
-                wrong = f"The state of the cluster can't be checked now: {error}"
-        self._count_try(letter, text)
-        if wrong:
-            return Reply(WRONG, wrong)
-        if not self.solved:
-            return Reply(RIGHT, details.right)
-        end = f"{details.right} {self.plan.ending}".strip()
-        return Reply(RIGHT, f"{end} That was the last question of this exercise.", Course(self.place).save_and_link())
-
-    def _count_try(self, letter: str, answer: str | None) -> None:
-        """Remember that an answer was checked. `answer` is the right one; None: it was wrong."""
-        with self._entry() as entry:
-            one = entry["questions"].setdefault(letter, {})
-            if not one.get("solved"):
-                one |= {"tries": one.get("tries", 0) + 1, "solved": None}
-                if answer is not None:
-                    one |= {"solved": now().isoformat(), "answer": answer}
-
-    def hint(self, question: str) -> Reply:
-        """Return the next hint for a question."""
-        letter = str(question).strip().casefold()
-        details = self.plan.questions.get(letter)
-        if details is None:
-            return Reply("", self._unknown(question))
-        number = self._last_hint.get(letter, 0) + 1
-        if number > len(details.hints):
-            self._last_hint[letter] = 0
-            text = "These were all hints. Run this again to begin with the first one. The trainer has the answers."
-            return Reply("", text)
-        self._last_hint[letter] = number
-        with self._entry() as entry:
-            one = entry["questions"].setdefault(letter, {})
-            one["hints"] = max(number, one.get("hints", 0))
-        return Reply(f"Hint {number} of {len(details.hints)}:", details.hints[number - 1])
-
-    def _unknown(self, question: str) -> str:
-        return f"There is no question {question!r:.20}: they are {', '.join(self.plan.questions)}."
-
-    @property
-    def solved(self) -> bool:
-        return self.place.is_solved(self.plan)
-
-    def _states(self) -> list[tuple[str, str, str]]:
-        """Return the letter, the title and the state of each question."""
-        rows = []
-        for letter, entry in self.place.questions(self.plan).items():
-            state = "open"
-            if entry.get("tries"):
-                state = "✗ not yet"
-            if entry.get("solved"):
-                state = "✔ right"
-            rows.append((letter, self.plan.questions[letter].title, state))
-        return rows
-
-    def __repr__(self) -> str:
-        lines = [f"{self.plan.number}. {self.plan.title}: {self.plan.goal}"]
-        return "\n".join(lines + [f"   {letter}  {title} ({state})" for letter, title, state in self._states()])
-
-    def _repr_html_(self) -> str:
-        cells = [(escaped(letter), escaped(title), coloured(state)) for letter, title, state in self._states()]
-        parts = [f"<p><b>Goal:</b> {escaped(self.plan.goal)} <b>Time:</b> about {self.plan.minutes} minutes.</p>"]
-        if files := sorted(path.name for path in self.folder.iterdir() if path.name in _material(self.plan.number)):
-            parts.append(f"<p><b>Files:</b> {escaped(', '.join(files))}</p>")
-        parts.append(table(cells, ["", "Question", "State"]))
-        hint = f'<code>{self.variable}.hint("a")</code>'
-        parts.append(f"<p>Stuck? {hint} gives a hint for a. Run it again for the next one.</p>")
-        return "".join(parts)

@@ -26,8 +26,9 @@ from snapkit.server.server import NO_FAULTS, Faults, ServedCluster
 from snapkit.snapshot import Snapshot
 from snapkit.training.answers import Wrong
 from snapkit.training.drill_timer import DrillTimer, parse_moment
-from snapkit.training.learner import Exercise, now
+from snapkit.training.learner import now
 from snapkit.training.story import stories
+from snapkit.training.tutor import Exercise
 
 LEADERLESS = 6.0  # seconds without a leader, after the first restore of the drill
 #: Nomad's answer if a server loses its leadership after it has accepted a restore. A real one answers after a minute.

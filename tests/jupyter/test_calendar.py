@@ -90,7 +90,7 @@ def test_the_calendar_and_the_nightly_check_agree_about_what_is_missing(tmp_path
 
 
 def test_two_nights_can_be_compared(folder: Path) -> None:
-    calendar = BackupCalendar(snapkit.Catalog(f"{folder}/*.snap"))
+    calendar = snapkit.browse(snapkit.Catalog(f"{folder}/*.snap"))
     click(calendar, date(2026, 11, 9))
     assert calendar.compare_button.description == "Compare 2026-11-07 with 2026-11-09", "the good one before it"
     click(calendar, date(2026, 11, 3))
@@ -110,7 +110,7 @@ def test_two_nights_can_be_compared(folder: Path) -> None:
 def test_missing_and_unreadable_files_are_explained(tmp_path: Path) -> None:
     write_nights(tmp_path)
     (tmp_path / "cut.snap").write_bytes((tmp_path / "2026-11-02.snap").read_bytes()[:2_000])
-    calendar = BackupCalendar(snapkit.Catalog(f"{tmp_path}/*.snap"))
+    calendar = snapkit.browse(snapkit.Catalog(f"{tmp_path}/*.snap"))
     assert "cut.snap: damaged, its time is unknown" in calendar.to_html()
     click(calendar, date(2026, 11, 9))
     (tmp_path / "2026-11-09.snap").unlink()

@@ -27,7 +27,7 @@ def order(text: str) -> list[str]:
 
 
 def test_the_worst_findings_come_first_with_their_advice() -> None:
-    browser = ReportBrowser(REPORT)
+    browser = snapkit.browse(REPORT)
     browser.view.value = "every"
     assert list(browser.grid.frame["Severity"]) == ["error", "warning", "warning", "note"]
     assert order(browser.to_html())[-3:] == ["1 error", "2 warnings", "1 note"]
@@ -42,7 +42,7 @@ def test_the_worst_findings_come_first_with_their_advice() -> None:
 
 
 def test_findings_of_one_kind_are_one_row() -> None:
-    browser = ReportBrowser(REPORT)
+    browser = snapkit.browse(REPORT)
     assert browser.grid.frame[["Severity", "Count"]].to_numpy().tolist() == [["error", 1], ["warning", 2], ["note", 1]]
     browser.grid._receive(None, {"ask": "choose", "version": browser.grid._version, "place": 1}, None)
     assert browser.view.value == "every"
@@ -59,7 +59,7 @@ def texts(widget: Any) -> Iterator[str]:
 
 
 def test_a_finding_links_to_its_object() -> None:
-    browser = ReportBrowser(snapkit.verify(path_of("v2.0.5/thursday")))
+    browser = snapkit.browse(snapkit.verify(path_of("v2.0.5/thursday")))
     browser.view.value = "every"
     places = [finding.place for finding in browser._findings]
     for place, title in {

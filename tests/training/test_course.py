@@ -19,7 +19,8 @@ from snapkit import training
 from snapkit.jupyter.lab import shared
 from snapkit.training import live, story
 from snapkit.training.exercises import PLANS
-from snapkit.training.learner import Exercise, Reply, is_copy
+from snapkit.training.learner import is_copy
+from snapkit.training.tutor import Exercise, Reply
 
 from ..conftest import ROOT, path_of
 from . import incident

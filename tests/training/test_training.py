@@ -38,7 +38,8 @@ from snapkit.training.answers import (
     written,
 )
 from snapkit.training.exercises import PLANS
-from snapkit.training.learner import PROGRESS, CourseFolder, Exercise
+from snapkit.training.learner import PROGRESS, CourseFolder
+from snapkit.training.tutor import Exercise
 from tests.cli import failed, run
 from tests.conftest import path_of
 

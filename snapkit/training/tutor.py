@@ -1,0 +1,141 @@
+"""Runs an exercise of the course: checks answers, gives hints and records the progress."""
+
+from __future__ import annotations
+
+from contextlib import AbstractContextManager
+from dataclasses import dataclass
+from typing import Any
+
+from snapkit.report.html import BLUE, escaped, table
+from snapkit.training.answers import NOTHING, is_nothing, written
+from snapkit.training.exercises import judge
+from snapkit.training.learner import CourseFolder, ExerciseContent, coloured, files_of, links_html, now, write_files
+from snapkit.training.results import Course
+
+RIGHT, WRONG = "✔ Right.", "✗ Not yet."
+
+
+@dataclass(frozen=True)
+class Reply:
+    """The text that follows an answer, or a hint."""
+
+    head: str  # RIGHT, WRONG, or such as `Hint 1 of 2:`
+    message: str  # for a right answer, what it means. For a wrong one, what is wrong, without the solution
+    #: After the last question: the title and the file of each page that the learner may want next.
+    links: tuple[tuple[str, str], ...] = ()
+
+    @property
+    def ok(self) -> bool:
+        """Whether the answer is right."""
+        return self.head == RIGHT
+
+    def __bool__(self) -> bool:
+        return self.ok
+
+    def __repr__(self) -> str:
+        links = [f"{title}: {file}" for title, file in self.links]
+        return " ".join([self.head, self.message, *links]).strip()
+
+    def _repr_html_(self) -> str:
+        return f"<p>{coloured(self.head, BLUE)} {escaped(self.message)}</p>{links_html(self.links)}"
+
+
+class Exercise:
+    """An exercise for a learner, with its files, questions and hints."""
+
+    variable = "exercise"  # the name of this object in the notebook
+
+    def __init__(self, plan: ExerciseContent, place: CourseFolder) -> None:
+        self.plan = plan
+        self.place = place
+        self.folder = write_files(place.folder, plan.number)  # the learner may write there too
+        self._last_hint: dict[str, int] = {}
+        with self._entry():
+            pass  # it has begun
+
+    def _entry(self) -> AbstractContextManager[dict[str, Any]]:
+        return self.place.entry(self.plan.number)
+
+    def check(self, question: str, answer: Any = ...) -> Reply:
+        """Check an answer. You can try as often as you like. A wrong answer raises no error."""
+        letter = str(question).strip().casefold()
+        details = self.plan.questions.get(letter)
+        if details is None:
+            return Reply(WRONG, self._unknown(question))
+        if is_nothing(answer) and not details.of_state:
+            return Reply(WRONG, NOTHING)
+        text = None
+        try:
+            wrong = judge(self, letter, answer)
+            if not wrong:
+                text = written(answer)
+        except Exception as error:
+            wrong = f"That can't be read as an answer ({type(error).__name__})."
+            if details.of_state:
+                wrong = f"The state of the cluster can't be checked now: {error}"
+        self._count_try(letter, text)
+        if wrong:
+            return Reply(WRONG, wrong)
+        if not self.solved:
+            return Reply(RIGHT, details.right)
+        end = f"{details.right} {self.plan.ending}".strip()
+        return Reply(RIGHT, f"{end} That was the last question of this exercise.", Course(self.place).save_and_link())
+
+    def _count_try(self, letter: str, answer: str | None) -> None:
+        """Remember that an answer was checked. `answer` is the right one; None: it was wrong."""
+        with self._entry() as entry:
+            one = entry["questions"].setdefault(letter, {})
+            if not one.get("solved"):
+                one |= {"tries": one.get("tries", 0) + 1, "solved": None}
+                if answer is not None:
+                    one |= {"solved": now().isoformat(), "answer": answer}
+
+    def hint(self, question: str) -> Reply:
+        """Return the next hint for a question."""
+        letter = str(question).strip().casefold()
+        details = self.plan.questions.get(letter)
+        if details is None:
+            return Reply("", self._unknown(question))
+        number = self._last_hint.get(letter, 0) + 1
+        if number > len(details.hints):
+            self._last_hint[letter] = 0
+            text = "These were all hints. Run this again to begin with the first one. The trainer has the answers."
+            return Reply("", text)
+        self._last_hint[letter] = number
+        with self._entry() as entry:
+            one = entry["questions"].setdefault(letter, {})
+            one["hints"] = max(number, one.get("hints", 0))
+        return Reply(f"Hint {number} of {len(details.hints)}:", details.hints[number - 1])
+
+    def _unknown(self, question: str) -> str:
+        return f"There is no question {question!r:.20}: they are {', '.join(self.plan.questions)}."
+
+    @property
+    def solved(self) -> bool:
+        return self.place.is_solved(self.plan)
+
+    def _states(self) -> list[tuple[str, str, str]]:
+        """Return the letter, the title and the state of each question."""
+        rows = []
+        for letter, entry in self.place.questions(self.plan).items():
+            state = "open"
+            if entry.get("tries"):
+                state = "✗ not yet"
+            if entry.get("solved"):
+                state = "✔ right"
+            rows.append((letter, self.plan.questions[letter].title, state))
+        return rows
+
+    def __repr__(self) -> str:
+        lines = [f"{self.plan.number}. {self.plan.title}: {self.plan.goal}"]
+        return "\n".join(lines + [f"   {letter}  {title} ({state})" for letter, title, state in self._states()])
+
+    def _repr_html_(self) -> str:
+        cells = [(escaped(letter), escaped(title), coloured(state)) for letter, title, state in self._states()]
+        parts = [f"<p><b>Goal:</b> {escaped(self.plan.goal)} <b>Time:</b> about {self.plan.minutes} minutes.</p>"]
+        if files := sorted(path.name for path in self.folder.iterdir() if path.name in files_of(self.plan.number)):
+            parts.append(f"<p><b>Files:</b> {escaped(', '.join(files))}</p>")
+        parts.append(table(cells, ["", "Question", "State"]))
+        hint = f'<code>{self.variable}.hint("a")</code>'
+        parts.append(f"<p>Stuck? {hint} gives a hint for a. Run it again for the next one.</p>")
+        return "".join(parts)
