@@ -48,7 +48,7 @@ def restore_as_planned(run: RestoreRun, backup: RereadableSource) -> Outcome:
                     live = _require_planned_effects(run, state, backup)
                 sending.send(live)
         case "unchanged":  # Nomad refused the backup, but somebody else may have restored it since
-            found, error = sending.look()
+            found, error = sending.identify_state()
             if found == "unreadable":
                 advice = f"Type `snapkit restore --resume {run.journal.path}` again when the cluster answers."
                 raise RestoreError(f"The state of the cluster can't be read. {error}", run.clients[0].address, advice)

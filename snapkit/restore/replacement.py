@@ -1,8 +1,7 @@
-"""Replaces the state of a cluster by that of a snapshot: the backup in a restore, the state from before in a rollback.
+"""Replaces the state of a cluster with that of a snapshot: the backup in a restore, the state from before in a rollback.
 
-Nomad's answer to an upload may get lost, or say that something failed although the state was replaced. Then the state
-of the cluster is compared with the snapshot that was `sent`, and with the state from `before`. It can also be an
-`other` one, or `unreadable`.
+The response to an upload can be lost, or report an error although the state was replaced. In both cases, the live state
+is compared with the snapshot that was `sent` and with the state from `before`. It can also be `other` or `unreadable`.
 """
 
 from __future__ import annotations
@@ -24,11 +23,11 @@ from snapkit.restore.run import RestoreRun
 from snapkit.restore.safety_save import SafetySave
 from snapkit.snapshot import Snapshot, open_snapshot
 
-PASSED_ON = 5.0  # seconds in which the server that is asked gets a restored state from the leader
+REPLICATION_TIMEOUT = 5.0  # seconds for a follower to receive the restored state from the leader
 
 
 class Replacement:
-    """The replacement of a cluster's state by that of one snapshot.
+    """The replacement of a cluster's state with that of one snapshot.
 
     |            | sends `target`                    | and first saves the old state as `saved` |
     | ---------- | --------------------------------- | ---------------------------------------- |
@@ -49,34 +48,38 @@ class Replacement:
 
         `live` is for the journal: the Raft index of the state that is replaced, and what the clients run.
         """
-        journal, client, options = self.run.journal, self.run.find_client(), self.run.options
-        step, what = f"{self.prefix}upload", "the safety save" if self.is_rollback else "archive"
+        journal = self.run.journal
+        options = self.run.options
+        client = self.run.find_client()
+        step = f"{self.prefix}upload"
+        what = "the safety save" if self.is_rollback else "archive"
         journal.write(step, "begun", what=what, **live)
-        started, error = time.monotonic(), None
+        started = time.monotonic()
+        error = None
         try:
             client.restore(
                 self.target.source,
                 force=not self.is_rollback,  # the preflight checks have verified the backup
                 progress=options.get("progress"),
                 identity=self._identity,
-                wait=0,  # `_find_out()` does this
+                wait=0,  # `_resolve_unclear_upload()` does this
                 before_end=partial(self.saved.save_again, client),
             )
         except SnapshotError as caught:
             error = caught
         seconds = round(time.monotonic() - started, 3)
         if error is None:
-            server_snapshot = wait_for_snapshot(self.run.find_client(), self._saved_index, PASSED_ON)
+            server_snapshot = wait_for_snapshot(self.run.find_client(), self._saved_index, REPLICATION_TIMEOUT)
             unsaved = self._count_unsaved(server_snapshot)
             journal.write(step, "done", status=200, unsaved=unsaved, seconds=seconds)
         elif isinstance(error, ServerError) and not is_refusal(error):
-            about = {"status": error.status, "words": plain(error.message), "answer": plain(error.body)}
-            journal.write(step, "failed", **about, seconds=seconds)
-            self._find_out(error)
+            response = {"status": error.status, "words": plain(error.message), "answer": plain(error.body)}
+            journal.write(step, "failed", **response, seconds=seconds)
+            self._resolve_unclear_upload(error)
         else:  # Nomad refused it, or did not get all of it. So the cluster has not changed
             status = getattr(error, "status", 0)
             journal.write(step, "failed", status=status, words=plain(str(error)), seconds=seconds)
-            self._end_refused(error)
+            self._record_refusal(error)
             raise error
 
     def has_arrived(self) -> bool:
@@ -84,16 +87,17 @@ class Replacement:
         upload = self.run.journal.last(f"{self.prefix}upload")
         if upload is not None and upload.event == "done":
             return True
-        with self.run.journal.step(f"{self.prefix}read-back") as details:
-            found, reason = self.look(self.run.time_left(f"{self.prefix}upload"))
-            details |= {"where": found, "words": plain(reason)}
+        with self.run.journal.step(f"{self.prefix}read-back") as journal_entry:
+            time_left = self.run.time_left(f"{self.prefix}upload")
+            found, reason = self.identify_state(time_left)
+            journal_entry.update(where=found, words=plain(reason))
         if found == "unreadable":
-            raise self._unclear(found, reason)
+            raise self._state_error(found, reason)
         return found == "sent"
 
     # -- after the upload
 
-    def _end_refused(self, error: SnapshotError) -> None:
+    def _record_refusal(self, error: SnapshotError) -> None:
         """Write the result into the journal: after a refused rollback, it is still that of the restore."""
         if self.is_rollback:
             self.run.journal.repeat_end()
@@ -103,44 +107,46 @@ class Replacement:
             message = f"The cluster has not changed. {message}"
         self.run.journal.end("unchanged", message)
 
-    def _find_out(self, error: ServerError) -> None:
-        """Return when the cluster has the state of the snapshot, although this error came in place of an answer.
+    def _resolve_unclear_upload(self, error: ServerError) -> None:
+        """Return when the cluster has the state of the snapshot, although the upload ended with this error.
 
         For example, a proxy stops waiting after a minute, and the server finishes the restore a moment later. After a
         restore, a server makes a snapshot of its own, so wait for that. This wait can end too early, because a server
-        also makes a snapshot for each save. Then look again until the time is over.
+        also makes a snapshot for each save. In that case, poll until the timeout.
         """
-        may_come = isinstance(error, RestoreUnclearError)  # otherwise, a proxy did not pass the snapshot on
-        timeout = self.run.timeout if may_come else 0
+        may_still_apply = isinstance(error, RestoreUnclearError)  # otherwise, a proxy did not pass the snapshot on
+        timeout = self.run.timeout if may_still_apply else 0
         deadline = time.monotonic() + timeout
-        with self.run.journal.step(f"{self.prefix}read-back") as details:
+        with self.run.journal.step(f"{self.prefix}read-back") as journal_entry:
             server_snapshot = wait_for_snapshot(self.run.find_client(), self._saved_index, timeout)
-            found, reason = self.look()
+            found, reason = self.identify_state()
             if found == "sent":
-                details["unsaved"] = self._count_unsaved(server_snapshot)
-            elif may_come:
-                found, reason = self.look(max(deadline - time.monotonic(), PAUSE))
-            details |= {"where": found, "words": plain(reason)}
+                journal_entry["unsaved"] = self._count_unsaved(server_snapshot)
+            elif may_still_apply:
+                time_left = max(deadline - time.monotonic(), PAUSE)
+                found, reason = self.identify_state(time_left)
+            journal_entry.update(where=found, words=plain(reason))
         if found != "sent":
-            raise self._unclear(found, reason or error.message, "" if may_come else error.advice)
+            advice = "" if may_still_apply else error.advice
+            raise self._state_error(found, reason or error.message, advice)
 
-    def _count_unsaved(self, restored: int | None) -> int | None:
+    def _count_unsaved(self, restored_index: int | None) -> int | None:
         """Return how many entries the Raft log got between the last save of the old state and the restore.
 
         For example, the save has index 100, and the restore 103: the final check reports 101 and 102 as lost. But a
         backup with index 500 is restored as 501, however many entries came before. Then the count is None: unknown.
         """
-        backup = int(self.run.plan.archive["index"] or 0)
-        if restored is None or backup > self._saved_index:
+        backup_index = int(self.run.plan.archive["index"] or 0)
+        if restored_index is None or backup_index > self._saved_index:
             return None
-        return restored - self._saved_index - 1
+        return restored_index - self._saved_index - 1
 
     @property
     def _saved_index(self) -> int:
         """The newest Raft index of the old state in the journal: `send()` writes one, and a second save another."""
         return self.saved.detail("index") or 0
 
-    def _unclear(self, found: Found, reason: str, advice: str = "") -> RestoreError:
+    def _state_error(self, found: Found, reason: str, advice: str = "") -> RestoreError:
         """Return the error for a cluster that does not have the state of the snapshot, or can't be read."""
         self.run.journal.write("unclear", "done", where=found, words=plain(reason))
         if found == "unreadable":
@@ -152,28 +158,28 @@ class Replacement:
             message = f"{as_sentence(reason)} The cluster still has the old state."
             if not advice:
                 message += " The restore may still be running."
-        more = (
+        next_step = (
             f"To look again and continue, type `snapkit restore --resume {self.run.journal.path}`. "
             "With --rollback in place of --resume, it brings back the state from before."
         )
-        return RestoreError(message, self.run.clients[0].address, f"{as_sentence(advice)} {more}".strip())
+        return RestoreError(message, self.run.clients[0].address, f"{as_sentence(advice)} {next_step}".strip())
 
     # -- comparing the cluster with the snapshot
 
-    def look(self, seconds: float = 0, until: tuple[Found, ...] = ("sent",)) -> tuple[Found, str]:
+    def identify_state(self, seconds: float = 0, until: tuple[Found, ...] = ("sent",)) -> tuple[Found, str]:
         """Return whose state the cluster has, and why it can't be read.
 
-        In the given time, look again until the cluster has one of the states `until`: by default that of the snapshot.
+        Poll for up to `seconds`, until the cluster has one of the states `until`: by default that of the snapshot.
         """
         with self.states() as states:
             return look(self.run.clients, states, self.index_before, seconds, until=until)
 
-    def is_needless(self, seconds: float = 0) -> bool:
+    def is_already_applied(self, seconds: float = 0) -> bool:
         """Whether the cluster has the state of the snapshot already, and does not lose it in the given time.
 
-        An earlier upload may still replace it. So look until another state comes, or the time is over.
+        An earlier upload may still replace it. So poll until the state changes, or until the timeout.
         """
-        found, _ = self.look(seconds, until=("before", "other"))
+        found, _ = self.identify_state(seconds, until=("before", "other"))
         return found == "sent"
 
     @contextmanager
@@ -191,4 +197,5 @@ class Replacement:
     def index_before(self) -> int:
         """The newest Raft index that is known from before the upload. What has a higher one was written since."""
         plan = self.run.plan
-        return max(int(state.get("index") or 0) for state in (plan.live, plan.archive, self.saved.about))
+        known_states = (plan.live, plan.archive, self.saved.about)
+        return max(int(state.get("index") or 0) for state in known_states)

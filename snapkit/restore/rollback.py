@@ -83,7 +83,7 @@ def _has_old_state(undoing: Replacement, seconds: float = 0, *, compare_all: boo
 
     With `compare_all`, this is also false if a server can't be compared. Otherwise, such a server does not matter.
     """
-    if not undoing.is_needless(seconds):
+    if not undoing.is_already_applied(seconds):
         return False
     with undoing.states() as states:
         findings = list(compare_servers(undoing, states))
