@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import time
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Literal, TypeAlias
+from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeAlias
 
 from snapkit.analysis.records.packed import index_of
 from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError, ServerError
@@ -13,7 +13,6 @@ from snapkit.errors import SnapshotError
 from snapkit.schema.types import index_row
 
 if TYPE_CHECKING:
-    from snapkit.client.client import Client
     from snapkit.snapshot import Snapshot
 
 PAUSE = 0.5  # seconds between two looks at the cluster
@@ -32,6 +31,18 @@ _REFUSED = re.compile(
 )
 
 
+class ClusterReader(Protocol):
+    """The part of `Client` that reads a cluster."""
+
+    region: str | None
+
+    def autopilot_health(self) -> dict[str, Any]: ...
+
+    def get(self, path: str) -> Any: ...
+
+    def snapshot(self, *, stale: bool = ...) -> Snapshot: ...
+
+
 def is_refusal(error: ServerError) -> bool:
     """Whether Nomad itself refused an upload, so that its state has not changed."""
     if isinstance(error, PermissionDeniedError):
@@ -39,7 +50,7 @@ def is_refusal(error: ServerError) -> bool:
     return _REFUSED.match(error.body) is not None
 
 
-def raft_index(client: Client) -> int:
+def raft_index(client: ClusterReader) -> int:
     """Return the newest index of the servers' Raft logs; 0 if it is unknown."""
     try:
         servers = client.autopilot_health()["Servers"]
@@ -48,7 +59,7 @@ def raft_index(client: Client) -> int:
         return 0
 
 
-def wait_for_snapshot(client: Client, index: int, seconds: float) -> int | None:
+def wait_for_snapshot(client: ClusterReader, index: int, seconds: float) -> int | None:
     """Wait until the server has a snapshot of its own with a higher Raft index, and return that index.
 
     A server makes one for each restore, at the next free index, but also for each save. None if there was none in this
@@ -100,7 +111,7 @@ def last_writes(snapshot: Snapshot, table: str, column: str = "ModifyIndex") -> 
 
 
 def look(
-    clients: Sequence[Client],
+    clients: Sequence[ClusterReader],
     states: Mapping[Found, Snapshot],
     index: int,
     seconds: float = 0,
@@ -127,7 +138,7 @@ def look(
 
 
 def _look_once(
-    clients: Sequence[Client], states: Mapping[Found, Snapshot], index: int, stale: bool
+    clients: Sequence[ClusterReader], states: Mapping[Found, Snapshot], index: int, stale: bool
 ) -> tuple[Found, str]:
     message = ""
     for client in clients:

@@ -1,4 +1,4 @@
-"""Replaces the state of a cluster with that of a snapshot: the backup in a restore, the state from before in a rollback.
+"""Replaces a cluster's state with a snapshot: the backup in a restore, the state from before in a rollback.
 
 The response to an upload can be lost, or report an error although the state was replaced. In both cases, the live state
 is compared with the snapshot that was `sent` and with the state from `before`. It can also be `other` or `unreadable`.

@@ -47,7 +47,7 @@ from snapkit.restore.restore import (
 from snapkit.server.server import Faults, ServedCluster
 from snapkit.snapshot.from_raft_directory import write_raft_snapshot
 from tests import damage, forge
-from tests.agents import bootstrap, real_client, release, servers, until, wait_for_key
+from tests.agents import bootstrap, installed, real_client, release, servers, until, wait_for_key
 from tests.conftest import DATA, ORACLES, ROOT, path_of
 from tests.ports import closed_address
 from tests.restore.restoring import (
@@ -1336,9 +1336,7 @@ def test_a_lost_keyring_on_a_real_server_is_named_and_found(tmp_path: Path) -> N
 @pytest.mark.nomad
 def test_the_complete_procedure_on_an_older_real_server(tmp_path: Path) -> None:
     """Before 1.9 the keyring is only on disk. Preflight says what this means for variables, and the test accepts it."""
-    if release() >= (1, 9):
-        pytest.skip("NOMAD_BIN is no release before 1.9")
-    with servers(tmp_path, 1) as (server,):
+    with servers(tmp_path, 1, nomad=installed("1.7.7")) as (server,):
         first = Client(server.address, token=bootstrapped(server.address))
         assert "target.unknown-type" in errors(preflight(first, FRIDAY)), "2.0.5's archive would kill it"
         secret = secret_of(MONDAY_1_8)
