@@ -11,6 +11,7 @@ from snapkit.errors import SnapshotError
 from snapkit.version import __version__
 
 if TYPE_CHECKING:  # the names in _LAZY, for type checkers and editors
+    from snapkit.analysis.access.rotation import secrets_to_rotate as secrets_to_rotate
     from snapkit.analysis.access.who import who_could as who_could
     from snapkit.analysis.access.who import who_did as who_did
     from snapkit.analysis.actions import actions as actions
@@ -28,8 +29,10 @@ if TYPE_CHECKING:  # the names in _LAZY, for type checkers and editors
     from snapkit.jupyter.browse import browse as browse
     from snapkit.overview.case import Case as Case
     from snapkit.overview.page import handout as handout
+    from snapkit.restore.peers import write_peers as write_peers
     from snapkit.restore.rebuild import rebuild as rebuild
     from snapkit.restore.recover import recover as recover
+    from snapkit.runbooks.runbook import Runbook as Runbook
     from snapkit.server.server import serve as serve
     from snapkit.snapshot import Snapshot as Snapshot
     from snapkit.snapshot import open_snapshot as open
@@ -41,6 +44,7 @@ _LAZY = {
     "Changes": ("snapkit.analysis.diff.result", "Changes"),
     "Client": ("snapkit.client.client", "Client"),
     "Limits": ("snapkit.archive", "Limits"),
+    "Runbook": ("snapkit.runbooks.runbook", "Runbook"),
     "Snapshot": ("snapkit.snapshot", "Snapshot"),
     "actions": ("snapkit.analysis.actions", "actions"),
     "browse": ("snapkit.jupyter.browse", "browse"),
@@ -52,12 +56,14 @@ _LAZY = {
     "open_log": ("snapkit.analysis.log", "open_log"),
     "rebuild": ("snapkit.restore.rebuild", "rebuild"),
     "recover": ("snapkit.restore.recover", "recover"),
+    "secrets_to_rotate": ("snapkit.analysis.access.rotation", "secrets_to_rotate"),
     "serve": ("snapkit.server.server", "serve"),
     "timeline": ("snapkit.analysis.timeline", "timeline"),
     "triage": ("snapkit.analysis.triage", "triage"),
     "verify": ("snapkit.checks", "verify"),
     "who_could": ("snapkit.analysis.access.who", "who_could"),
     "who_did": ("snapkit.analysis.access.who", "who_did"),
+    "write_peers": ("snapkit.restore.peers", "write_peers"),
 }
 
 __all__ = ["SnapshotError", "__version__", "open"]

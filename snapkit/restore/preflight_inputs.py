@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -60,15 +60,20 @@ class PreflightInputs:
     @property
     def target(self) -> str:
         """The release of the oldest live server, as `verify` takes it; empty if it is unknown."""
-        alive = [server.build for server in self.servers if server.status == "alive" and release(server.build)]
-        oldest = min(alive, key=release, default="")
-        target = ".".join(map(str, release(oldest)))
-        if "+ent" in oldest:
-            target += "+ent"
-        return target
+        return oldest_release(self.servers)
 
     def add(self, check: str, message: str, advice: str = "", severity: Severity | None = None) -> None:
         self.findings.append(CHECKS[check].finding(self.client.address, as_sentence(message), advice, severity))
+
+
+def oldest_release(servers: Iterable[RegionServer]) -> str:
+    """Return the release of the oldest live server, as `verify` takes it; empty if it is unknown."""
+    alive = [server.build for server in servers if server.status == "alive" and release(server.build)]
+    oldest = min(alive, key=release, default="")
+    target = ".".join(map(str, release(oldest)))
+    if "+ent" in oldest:
+        target += "+ent"
+    return target
 
 
 def release(build: str) -> tuple[int, ...]:

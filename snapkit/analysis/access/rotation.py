@@ -1,0 +1,147 @@
+"""Lists the secrets that the holder of a leaked token could read, and that must therefore be rotated."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import ExitStack
+from typing import TYPE_CHECKING, Any
+
+from snapkit.analysis.access.acl import Acl
+from snapkit.analysis.access.combined_rights import Access
+from snapkit.analysis.access.holders import Holder
+from snapkit.archive import Source
+from snapkit.archive.age import Identity
+from snapkit.report.frames import typed_frame
+from snapkit.report.text import key_text
+from snapkit.snapshot import Snapshot, enter_snapshot
+
+if TYPE_CHECKING:
+    import pandas as pd
+
+#: With one of these, a token can run code in a task or read its files, and so gets what the task's identity can read.
+_TASK_ACCESS = ("submit-job", "register-job", "alloc-exec", "read-fs", "read-logs")
+#: Tables with secrets that only a management token or a snapshot reveals -> the kind, and how to rotate it.
+_CLUSTER_SECRETS = {
+    "acl_auth_methods": ("auth method", "Rotate the client secret at the identity provider, and update the method."),
+    "csi_volumes": ("CSI volume", "Rotate the credentials at the storage provider, and register the volume again."),
+}
+_HOW = {
+    "token": "Create a new token for its owner, then delete this one: nomad acl token delete ACCESSOR",
+    "root key": "First replace the tokens. Then: nomad operator root keyring rotate -full (since 1.8.3, add -now)",
+    "variable": "Rotate each value where it was issued. Store it after rotating the root key.",
+    "job": "Rotate the passwords and keys in these fields, if there are any, and submit the job again.",
+    "node": "Drain and purge the client, and start it again with a new node ID and secret.",
+}
+#: Kind, name, what could be read, why, and how to rotate it.
+_Row = tuple[str, str, str, str, str]
+
+
+def secrets_to_rotate(
+    src: Source | Snapshot,
+    token: str | None = None,
+    *,
+    rights_from: Snapshot | None = None,
+    identity: Identity | None = None,
+) -> pd.DataFrame:
+    """List everything that a leaked token could read. No secret is shown.
+
+    A management token, or one that may save snapshots, exposes every secret: a snapshot has all tokens, and since
+    Nomad 1.9 the root keys. The list does not cover what a job could read on a client's host, or in Consul and Vault.
+
+    Args:
+        src: The state of the cluster, as recent as possible.
+        token: The leaked token's accessor ID, its beginning, or its name. Default: a management token or a backup.
+        rights_from: An earlier snapshot that has the token and its policies, if `src` no longer does.
+        identity: The age identity that decrypts `src`.
+
+    Returns:
+        Kind (str; token, root key, variable, job, auth method, CSI volume or node), Name (str), What (str; the secret
+        or its fields), Why (str), How (str; how to rotate it). Rotate them in the order of the rows.
+
+    Raises:
+        NotInSnapshotError: There is no such token.
+    """
+    with ExitStack() as stack:
+        snapshot = enter_snapshot(stack, src, identity=identity)
+        access = Access(snapshot, None, strict=False)
+        rows = _everything(access, "a management token can read it")
+        if token is not None:
+            rights = access if rights_from is None else Access(rights_from, None, strict=False)
+            holder = rights.holders.named("token", token)
+            acl = rights.acl(holder.policies)
+            if not holder.management:
+                rows = _readable(access, holder, acl)
+                if acl.allow_operator("snapshot-save"):
+                    rows = _everything(access, "the token can save a snapshot")
+        return typed_frame(("Kind", "Name", "What", "Why", "How"), list(rows))
+
+
+def _everything(access: Access, why: str) -> Iterator[_Row]:
+    snapshot = access.snapshot
+    for holder in access.holders.all:
+        if holder.subject.kind == "token" and holder.validity(access.holders.now) != "expired":
+            yield _token(holder, why)
+    for key in dict.fromkeys([*snapshot.records("root_keys"), *snapshot.records("root_key_meta")]):
+        yield "root key", key_text(key), "decrypts variables, signs identities", why, _HOW["root key"]
+    for key in snapshot.records("variables"):
+        yield "variable", key_text(key), "all items", why, _HOW["variable"]
+    for key, fields in _job_fields(snapshot).items():
+        yield "job", key_text(key), fields, why, _HOW["job"]
+    for table, (kind, how) in _CLUSTER_SECRETS.items():
+        for record in snapshot.objects(table):
+            if names := sorted(set(_masked_fields(record))):
+                name = key_text(filter(None, (record.get("Namespace"), record.get("ID") or record.get("Name"))))
+                yield kind, name, ", ".join(names), why, how
+    for node in snapshot.objects("nodes", {"ID": None, "Name": None}):
+        yield "node", f"{node.get('Name')} ({node.get('ID')})", "SecretID", why, _HOW["node"]
+
+
+def _readable(access: Access, holder: Holder, acl: Acl) -> Iterator[_Row]:
+    """Yield what a client token can read itself, or through the tasks that it controls."""
+    yield _token(holder, "it leaked")
+    namespaces = {"default", *(str(name) for (name,) in access.snapshot.records("namespaces"))}
+    controlled = {name for name in namespaces if any(acl.allow_namespace(name, right) for right in _TASK_ACCESS)}
+    workloads = [each for each in access.holders.all if each.subject.kind == "workload"]
+    through = [access.acl(each.policies) for each in workloads if each.subject.id.partition("/")[0] in controlled]
+    if any(each.allow_operator("snapshot-save") for each in through):
+        rows = _everything(access, "the token controls a task that can save a snapshot")
+        yield from (row for row in rows if row[:2] != _token(holder, "")[:2])
+        return
+    for key in access.snapshot.records("variables"):
+        namespace, path = map(str, key)
+        is_for_tasks = namespace in controlled and f"{path}/".startswith("nomad/jobs/")
+        if acl.allow_variable(namespace, path, "read"):
+            yield "variable", key_text(key), "all items", "the token can read it", _HOW["variable"]
+        elif is_for_tasks or any(each.allow_variable(namespace, path, "read") for each in through):
+            yield "variable", key_text(key), "all items", "the token controls a task that can read it", _HOW["variable"]
+    for key, fields in _job_fields(access.snapshot).items():
+        if key[0] in controlled or acl.allow_namespace(key[0], "read-job"):
+            yield "job", key_text(key), fields, "the token can read the job", _HOW["job"]
+
+
+def _token(holder: Holder, why: str) -> _Row:
+    kind = "management" if holder.management else "client"
+    return "token", f"{holder.name} ({holder.subject.id})", f"SecretID of a {kind} token", why, _HOW["token"]
+
+
+def _job_fields(snapshot: Snapshot) -> dict[tuple[str, str], str]:
+    """Return the fields that may hold secrets, for each job with its older versions. Runs count for their parent."""
+    found: dict[tuple[str, str], set[str]] = {}
+    for table in ("jobs", "job_versions"):
+        for job in snapshot.objects(table):
+            if names := set(_masked_fields(job)):
+                key = str(job.get("Namespace")), str(job.get("ParentID") or job.get("ID"))
+                found.setdefault(key, set()).update(names)
+    return {key: ", ".join(sorted(names)) for key, names in sorted(found.items())}
+
+
+def _masked_fields(value: Any, parent: str = "", name: str = "") -> Iterator[str]:
+    """Yield the last two names on the path of each masked value, such as `Env.DB_PASSWORD`."""
+    if isinstance(value, dict):
+        for key, item in value.items():
+            yield from _masked_fields(item, name, str(key))
+    elif isinstance(value, list):
+        for item in value:
+            yield from _masked_fields(item, parent, name)
+    elif isinstance(value, str) and "masked:" in value:
+        yield f"{parent}.{name}".lstrip(".")

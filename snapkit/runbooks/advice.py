@@ -1,0 +1,37 @@
+"""Rewrites the library's advice, which names command line options, in terms of a runbook's parameters."""
+
+from __future__ import annotations
+
+import re
+
+_AGAIN = "run this cell again"
+#: A pattern in advice for the command line -> the same for a runbook. Longer patterns come first.
+_IN_RUNBOOK = {
+    r"add `--restart-job (.+?)` to `snapkit restore --resume JOURNAL`": r"add `\1` to the parameter `restart`",
+    r"Restart them with --restart-lost, now or after the restore": "A later step restarts them",
+    r"(?:type )?`snapkit restore --resume [^`]*`(?: again)?": _AGAIN,
+    r"With --rollback in place of --resume, it": "The runbook undo-restore",
+    r"type `snapkit restore --rollback [^`]*`": "use the runbook undo-restore",
+    r"(?:check again|check) with --resume": _AGAIN,
+    r"with --rollback": "with the runbook undo-restore",
+    r"Make a new plan with `snapkit restore FILE --plan [^`]*`": "Run all cells again",
+    r"make a new plan with `--keystore FOLDER`, which names": "set the parameter `keystore` to",
+    r"and make a new plan": "and run all cells again",
+    r"with --server\b": "in the parameter `servers`",
+    r"Name a file on another disk with --safety": "Set `work` to a folder on another disk",
+    r"To restore without a save, add --skip-safety-save": "Only `snapkit restore --skip-safety-save` omits the save",
+    r"See the fields with --dry-run, and replace it with --overwrite": "To replace it, set `overwrite = True`",
+    r"add --allow-changes": "set `allow_changes = True`",
+    r"with --overwrite(?![^`]*`(?:[^`]*`[^`]*`)*[^`]*$)": "with `overwrite = True`",
+    r"(?<=with )(?:--keystore(?: FOLDER)?|`--keystore FOLDER`)": "the parameter `keystore`",
+    r"`--identity FILE`, SNAPKIT_IDENTITY, or identity= in Python": "set SNAPKIT_IDENTITY to its file",
+    r"\bNOMAD_ADDR\b(?![=\"])": "the parameter `address`",
+    r"\bNOMAD_(CACERT|CLIENT_CERT|CLIENT_KEY|TLS_SERVER_NAME)\b": r"NOMAD_\1 (or the parameter `tls`)",
+}
+
+
+def for_runbook(text: str) -> str:
+    """Return a text whose advice works in a runbook."""
+    for pattern, replacement in _IN_RUNBOOK.items():
+        text = re.sub(pattern, replacement, text)
+    return text

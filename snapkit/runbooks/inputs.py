@@ -1,0 +1,71 @@
+"""Reads a runbook's inputs: parameters as papermill passes them, and answers to prompts."""
+
+from __future__ import annotations
+
+import getpass
+import re
+import sys
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from functools import partial
+
+from snapkit.errors import SnapshotError
+from snapkit.restore.plan import CONFIRMED
+
+
+def as_list(value: str | Iterable[str] | None) -> list[str]:
+    """Return a list parameter. `papermill -p` passes one string, with commas or spaces between the items."""
+    if isinstance(value, str):
+        return re.findall(r"[^,\s]+", value)
+    return [str(item) for item in value or ()]
+
+
+def as_flag(name: str, value: object) -> bool:
+    """Return a boolean parameter. papermill converts only `True` and `False`, and the string `false` is truthy."""
+    word = str(value).strip().lower()
+    if word not in ("true", "yes", "1", "false", "no", "0"):
+        raise SnapshotError(f"The parameter {name} is {value!r:.40}.", "", "Set it to True or False.")
+    return word in ("true", "yes", "1")
+
+
+def as_number(name: str, value: object) -> float:
+    """Return a parameter that is a number and not negative."""
+    with suppress(ValueError):
+        if (number := float(str(value))) >= 0:
+            return number
+    raise SnapshotError(f"The parameter {name} is {value!r:.40}.", "", "Set it to a number, 0 or more.")
+
+
+def confirms(given: object, cluster_id: str) -> bool:
+    """Whether a confirmation is the beginning of a cluster ID.
+
+    papermill passes `01234567` as 1234567 (from YAML as an octal number), and `1234e012` as a float.
+    """
+    expected = cluster_id[:CONFIRMED]
+    if isinstance(given, str):
+        typed = given.strip().lower()
+        return len(typed) >= CONFIRMED and cluster_id.lower().startswith(typed)
+    if isinstance(given, bool) or not isinstance(given, int | float):
+        return False
+    conversions: list[Callable[[str], float]] = [float]
+    if expected.startswith("0"):
+        conversions += [partial(int, base=8), partial(int, base=0)]
+    for convert in conversions:
+        with suppress(ValueError):
+            if convert(expected) == given:
+                return True
+    return False
+
+
+def in_notebook() -> bool:
+    return "ipykernel" in sys.modules and type(sys.stdout).__module__.startswith("ipykernel")
+
+
+def ask(question: str, *, secret: bool = False) -> str | None:
+    """Return the answer to a prompt. None if nobody can answer, as under papermill, nbval or cron."""
+    if not in_notebook() and not sys.stdin.isatty():
+        return None
+    try:
+        return (getpass.getpass(question) if secret else input(question)).strip()
+    except (NotImplementedError, EOFError):  # the kernel's client has no keyboard
+        return None

@@ -1,0 +1,40 @@
+"""The cluster of a practice run: a served snapshot, in which objects are deleted to stage an incident."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from pathlib import Path
+from typing import TYPE_CHECKING
+from urllib.parse import quote
+
+from snapkit.bundled import shared
+from snapkit.snapshot import Snapshot
+
+if TYPE_CHECKING:
+    from snapkit.server.server import ServedCluster
+
+_PATHS = {"jobs": "/v1/job/", "variables": "/v1/var/"}
+
+
+def sample() -> Path:
+    """Return the backup that a runbook practises on by default."""
+    return shared("data") / "v2.0.5" / "thursday.snap"
+
+
+def victims(snapshot: Snapshot) -> list[tuple[str, ...]]:
+    """Choose a service job and a variable to delete, if possible of one namespace."""
+    jobs = snapshot.objects("jobs", dict.fromkeys(("Namespace", "ID", "Type", "Status")))
+    running = [job for job in jobs if job["Type"] == "service" and job["Status"] == "running"]
+    chosen = sorted(("jobs", str(job["Namespace"]), str(job["ID"])) for job in running)[-1:]
+    variables = sorted(("variables", str(namespace), str(path)) for namespace, path in snapshot.records("variables"))
+    nearby = [variable for variable in variables if chosen and variable[1] == chosen[0][1]]
+    return [*chosen, *(nearby or variables)[:1]]
+
+
+def delete(cluster: ServedCluster, objects: Iterable[tuple[str, ...]]) -> list[tuple[str, ...]]:
+    """Delete the jobs and variables among some objects, and return them."""
+    deleted = [each for each in objects if each[0] in _PATHS]
+    for table, namespace, name in deleted:
+        query = {"namespace": namespace, "purge": "true"}
+        cluster.answer("DELETE", _PATHS[table] + quote(name), query, cluster.token, b"")
+    return deleted

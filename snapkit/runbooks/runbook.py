@@ -1,0 +1,416 @@
+"""The contract that every runbook follows: parameters, practice mode, confirmations and verdicts.
+
+A runbook is a subclass of `Runbook`. Each of its steps is a method with `@step`, which a notebook cell calls.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import weakref
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import ExitStack
+from dataclasses import replace
+from datetime import UTC, datetime
+from functools import cached_property, wraps
+from pathlib import Path
+from typing import TYPE_CHECKING, Concatenate, NoReturn, ParamSpec, TypeVar
+
+from snapkit.archive import describe
+from snapkit.archive.age import IdentityMissingError
+from snapkit.checks import verify
+from snapkit.client.client import ACLS_DISABLED, Client
+from snapkit.client.cluster_errors import PermissionDeniedError, ServerError
+from snapkit.client.connection import parse_address
+from snapkit.errors import SnapshotError, SourceError, as_sentence, suggest
+from snapkit.files import temporary_folder
+from snapkit.report.findings import Finding, Report
+from snapkit.report.text import counted, duration_text, format_time
+from snapkit.restore.plan import CONFIRMED, ConfirmationError
+from snapkit.restore.preflight_inputs import oldest_release, region_servers
+from snapkit.restore.safety_save import unused_path
+from snapkit.runbooks.advice import for_runbook
+from snapkit.runbooks.backups import Backup, newest_first, of_one_cluster
+from snapkit.runbooks.inputs import as_flag, as_number, ask, confirms, in_notebook
+from snapkit.runbooks.practice import sample
+from snapkit.runbooks.verdict import Detail, StepFailedError, Table, Verdict, findings_table
+from snapkit.snapshot import Snapshot, open_snapshot
+
+if TYPE_CHECKING:
+    from snapkit.server.server import ServedCluster
+
+INCIDENTS = Path("~/snapkit-incidents")  # has the default work folders
+#: The keys of the parameter `tls` -> the environment variables that they replace.
+TLS_VARIABLES = {
+    "ca_cert": "NOMAD_CACERT",
+    "client_cert": "NOMAD_CLIENT_CERT",
+    "client_key": "NOMAD_CLIENT_KEY",
+    "server_name": "NOMAD_TLS_SERVER_NAME",
+}
+
+R = TypeVar("R", bound="Runbook")
+P = ParamSpec("P")
+
+
+def step(
+    title: str, *, after: str = ""
+) -> Callable[[Callable[Concatenate[R, P], Verdict]], Callable[Concatenate[R, P], Verdict]]:
+    """Mark a method as a step. Its verdict is recorded, and any SnapshotError becomes a StepFailedError.
+
+    Args:
+        title: The name of the step in the summary.
+        after: The title of a step that must have passed before.
+    """
+
+    def decorate(method: Callable[Concatenate[R, P], Verdict]) -> Callable[Concatenate[R, P], Verdict]:
+        @wraps(method)
+        def run(self: R, /, *args: P.args, **kwargs: P.kwargs) -> Verdict:
+            self.verdicts[title] = Verdict("failed", "The step was interrupted.", practice=self.practice)
+            try:
+                if after and (after not in self.verdicts or self.verdicts[after].status == "failed"):
+                    self.fail(f'The step "{after}" has not passed.', "Run the cells in order.")
+                verdict = method(self, *args, **kwargs)
+            except SnapshotError as error:
+                failed = error.verdict if isinstance(error, StepFailedError) else None
+                self.verdicts[title] = self._shown(failed or Verdict("failed", str(error)))
+                raise _failure(title, self.verdicts[title]) from error
+            self.verdicts[title] = self._shown(verdict)
+            return self.verdicts[title]
+
+        return run
+
+    return decorate
+
+
+def _failure(title: str, verdict: Verdict) -> StepFailedError:
+    """Return the error for a failed step. A notebook also shows the verdict, because an error has no tables."""
+    if verdict.details and in_notebook():
+        from IPython.display import display
+
+        display(verdict)  # type: ignore[no-untyped-call]
+    error = StepFailedError(verdict.text, title)
+    error.verdict = verdict
+    return error
+
+
+class Runbook:
+    """One run of a runbook, either on a real cluster or as practice on a served snapshot.
+
+    Attributes:
+        practice: Whether this is a practice run. It contacts no cluster.
+        verdicts: The latest verdict of each step, by its title.
+    """
+
+    #: The parameter that makes a run real, unless `practice` is set
+    target_parameter = "address"
+    chosen: Backup  #: The backup that `choose_backup()` chose
+    client: Client  #: The cluster, after `connect()`
+    cluster_id: str  #: Its ID at that time
+    release: str  #: The release of its oldest server
+
+    def __init__(
+        self,
+        *,
+        address: str = "",
+        backup: str | os.PathLike[str] = "",
+        confirm: str | float | None = "",
+        work: str | os.PathLike[str] = "",
+        practice: bool | None = None,
+        tls: Mapping[str, str] | None = None,
+        keystore: str | os.PathLike[str] = "",
+        timeout: float = 120,
+    ) -> None:
+        """Take the parameters of the notebook's first cell. Nothing is read or written yet.
+
+        Args:
+            address: The cluster's address. The token comes from NOMAD_TOKEN, or from a prompt.
+            backup: A file, a folder, a pattern or a URL. The age identity comes from SNAPKIT_IDENTITY, or a prompt.
+            confirm: The first 8 characters of the cluster ID. If it is empty, each write asks for them.
+            work: The folder for the journal and saved states. Default: `~/snapkit-incidents/DATE-HOST`.
+            practice: Whether to practise on a served snapshot. Default: only if `address` is empty.
+            tls: `ca_cert`, `client_cert`, `client_key` and `server_name`. Default: NOMAD_CACERT and so on.
+            keystore: A copy of a server's keystore folder, for backups from before Nomad 1.9.
+            timeout: The seconds that a step waits for the cluster.
+
+        Raises:
+            SnapshotError: The parameters are invalid, or leave it unclear whether the run is real.
+        """
+        self.address, self.backup = str(address or "").strip(), str(backup or "").strip()
+        self.keystore = Path(keystore).expanduser() if keystore else None
+        self.identity = os.environ.get("SNAPKIT_IDENTITY") or None
+        self.verdicts: dict[str, Verdict] = {}
+        self._confirm = "" if confirm is None else confirm
+        self._given_work = Path(str(work)).expanduser().absolute() if work else None
+        self._tls = _tls_variables(tls or {})
+        self._replacements: dict[str, str] = {}  # for texts that differ between two practice runs
+        self._stack = ExitStack()
+        weakref.finalize(self, self._stack.close)
+        if practice in (None, ""):
+            self.practice = not getattr(self, self.target_parameter)
+            if self.practice and (self._confirm != "" or self.address):
+                advice = f"Set `{self.target_parameter}` for a real run, or set `practice = True`."
+                raise SnapshotError(f"The parameter {self.target_parameter} is empty.", "", advice)
+        else:
+            self.practice = as_flag("practice", practice)
+        if not self.practice and not getattr(self, self.target_parameter):
+            raise SnapshotError(
+                f"A real run needs the parameter {self.target_parameter}.", "", "Set it in the first cell."
+            )
+        self.timeout = 0 if self.practice else as_number("timeout", timeout)
+
+    # -- verdicts
+
+    def ok(self, text: str, *details: Detail, warn: object = False) -> Verdict:
+        """Return the verdict of a step that passed. It is a warning if `warn` is true."""
+        return Verdict("warning" if warn else "ok", text, details)
+
+    def not_tried(self, text: str, *details: Detail) -> Verdict:
+        """Return the verdict of a step that a practice run can't play. In a real run, this is a failure."""
+        if not self.practice:
+            self.fail(f"Not tried. {text}", "", *details)
+        return Verdict("not tried", text, details)
+
+    def fail(self, message: str, advice: str = "", *details: Detail) -> NoReturn:
+        """End a step with an error, which stops Run All and papermill."""
+        error = StepFailedError(message, "", advice)
+        error.verdict = Verdict("failed", str(error), details)
+        raise error
+
+    def findings(self, title: str, findings: Iterable[Finding], *, collapsed: bool = False) -> Table:
+        """Return a table of errors and warnings. The permissions of the sample's file don't matter."""
+        kept = (finding for finding in findings if self.backup or finding.check != "archive.mode")
+        return findings_table(title, kept, collapsed=collapsed)
+
+    def _shown(self, verdict: Verdict) -> Verdict:
+        def reword(text: str) -> str:
+            for old, new in self._replacements.items():
+                text = text.replace(old, new)
+            return for_runbook(text)
+
+        return replace(verdict, practice=self.practice).reworded(reword)
+
+    def require_confirmation(self, change: str, *cluster_ids: str) -> None:
+        """Raise an error unless the operator confirms a change. A practice run does not ask.
+
+        Args:
+            change: What will change, such as `This replaces 3 jobs.`
+            cluster_ids: The IDs that confirm it. The prompt names the first. Default: that of the connected cluster.
+        """
+        if self.practice:
+            return
+        cluster_ids = cluster_ids or (self.cluster_id,)
+        expected = cluster_ids[0][:CONFIRMED]
+        where = f" at {parse_address(self.address).shown}" if self.address else ""
+        question = f"Cluster {expected}{where}: {change}"
+        given = self._confirm
+        if given == "":
+            answer = ask(f"{question}\nTo confirm, type {expected}. To stop, press Enter: ")
+            if answer is None:
+                advice = f'To confirm, set the parameter `confirm` to "{expected}".'
+                raise ConfirmationError(f"{question} Nobody confirmed this, so nothing was written.", "", advice)
+            given = answer
+        if not any(confirms(given, cluster_id) for cluster_id in cluster_ids):
+            message = f"{question} The confirmation does not match, so nothing was written."
+            raise ConfirmationError(message, "", f"If this is the right cluster, confirm with {expected}.")
+
+    # -- the work folder, the backups and the cluster
+
+    @cached_property
+    def work(self) -> Path:
+        """The private folder for this run's files. In practice mode, it is temporary."""
+        if self.practice:
+            folder = self._stack.enter_context(temporary_folder())
+            self._replacements[str(folder)] = "WORK"
+            return folder
+        folder = self._given_work or INCIDENTS.expanduser() / f"{datetime.now(UTC):%Y-%m-%d}-{self.host}"
+        try:
+            folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        except OSError as error:
+            advice = "Set `work` to another folder."
+            raise SourceError(f"The folder can't be created ({error.strerror}).", str(folder), advice) from error
+        return folder
+
+    @property
+    def host(self) -> str:
+        """The cluster's address as a part of a folder name."""
+        shown = parse_address(self.address).shown.partition("://")[2] if self.address else "offline"
+        return re.sub(r"[^\w.]+", "-", shown).strip("-")
+
+    @property
+    def now(self) -> datetime:
+        """The current time. A practice run takes place at the time of its backup, so that its output is stable."""
+        return self.served_backup.time if self.practice else datetime.now(UTC)
+
+    def list_backups(self) -> list[Backup]:
+        """Return the backups that the parameter `backup` names, the newest first."""
+        source = self.backup
+        if not source:
+            if not self.practice:
+                self.fail("A real run needs the parameter `backup`.", "Set it to a file, a folder or a URL.")
+            source = str(sample())
+            self._replacements[source] = "sample.snap"
+        try:
+            return newest_first(source, self.identity)
+        except IdentityMissingError:
+            self.identity = (
+                ask("The backups are encrypted. Path of the age identity, or its key: ", secret=True) or None
+            )
+            return newest_first(source, self.identity)
+
+    def newest_good(self, backups: Iterable[Backup], target: str = "") -> tuple[Backup, Report, Table]:
+        """Return the first backup that passes `verify`, its report, and a table of those that were skipped."""
+        rows = []
+        for backup in backups:
+            try:
+                report = verify(backup.source, target or None, keystore=self.keystore, identity=self.identity)
+            except SourceError as error:
+                rows.append((backup.name, as_sentence(error.message)))
+                continue
+            # A restore removes wrapping, such as a second compression.
+            errors = [f for f in report.finding_list if f.severity == "error" and f.check != "archive.wrapped"]
+            if not errors:
+                return backup, report, Table("Newer backups that were skipped", ("Backup", "Why"), rows)
+            rows.append((backup.name, str(errors[0])))
+        skipped = Table("Backups that were tried", ("Backup", "Why"), rows)
+        self.fail(f"There is no good backup. {': '.join(rows[0])}", "Set `backup` to another copy.", skipped)
+
+    def open_backup(self, backup: Backup | None = None) -> Snapshot:
+        """Open a backup, by default the chosen one. Masks are the same in each run for the sample only."""
+        key = "sample" if self.practice and not self.backup else None
+        return open_snapshot((backup or self.chosen).source, identity=self.identity, key=key)
+
+    @cached_property
+    def served_backup(self) -> Backup:
+        """The backup that a practice run serves."""
+        return self.newest_good(of_one_cluster(self.list_backups(), self.identity, ""))[0]
+
+    @cached_property
+    def served(self) -> ServedCluster:
+        """The cluster of a practice run."""
+        assert self.practice, "a real run never uses a served snapshot"
+        from snapkit.server.server import serve  # needs the extra `serve`, which a real run does not
+
+        source = self.served_backup.source
+        cluster = self._stack.enter_context(serve(source, identity=self.identity, keystore=self.keystore))
+        self._replacements |= {cluster.address: "http://practice", cluster.server.rpc: "practice:4647"}
+        self._replacements[cluster.server.id] = "practice-server-id"
+        return cluster
+
+    def client_with(self, token: str) -> Client:
+        """Return a client of the cluster with this token."""
+        if self.practice:
+            return Client(self.served.address, token=token)
+        return Client.from_env({**os.environ, **self._tls, "NOMAD_ADDR": self.address, "NOMAD_TOKEN": token})
+
+    def management_client(self, secrets: Iterable[str]) -> Client | None:
+        """Return a client with the first of these secrets that the cluster knows as a management token."""
+        for secret in secrets:
+            client = self.client_with(secret)
+            try:
+                token = client.self_token(stale=True)
+            except PermissionDeniedError:
+                continue
+            except ServerError as error:
+                if "ACL support disabled" in error.body:  # up to Nomad 1.10.0
+                    return client
+                raise
+            if token.get("Type") == "management" or token.get("AccessorID") == ACLS_DISABLED:
+                return client
+        return None
+
+    def known_tokens(self) -> Iterable[str]:
+        """Return the secrets to try before asking for one."""
+        if self.practice:
+            return [self.served.token]
+        names = ("NOMAD_TOKEN", "SNAPKIT_TOKEN_AFTER")
+        return dict.fromkeys(os.environ.get(name, "") for name in names)
+
+    def log_in(self) -> Client:
+        """Return a client with a management token, from the environment or from a prompt."""
+        client = self.management_client(self.known_tokens())
+        if client is None and (secret := ask("Secret ID of a management token: ", secret=True)):
+            client = self.management_client([secret])
+        if client is None:
+            advice = (
+                "Set NOMAD_TOKEN, or run this cell again and paste one. On new servers, `nomad acl bootstrap` creates "
+                "the first token. If you have lost it, use the runbook lost-token."
+            )
+            self.fail("The cluster does not accept your token as a management token.", advice)
+        return client
+
+    # -- the steps that most runbooks share
+
+    def start(self) -> Verdict:
+        """Say whether this is a practice run or a real one."""
+        if self.practice:
+            served = describe(self.backup) if self.backup else "a sample backup"
+            text = f"PRACTICE RUN on {served}. No real cluster is contacted."
+            return Verdict("ok", text, (f"For a real run, set `{self.target_parameter}` in the first cell.",), True)
+        target = parse_address(self.address).shown if self.target_parameter == "address" else describe(self.backup)
+        return Verdict("ok", f"REAL RUN on {target}.", (f"The files of this run are in `{self.work}`.",))
+
+    @step("Connect")
+    def connect(self) -> Verdict:
+        """Log in, and read the cluster's ID, servers and release."""
+        self.client = self.log_in()
+        _, servers = region_servers(self.client)
+        self.release = oldest_release(servers)
+        with self.client.snapshot() as live:
+            cluster_id, jobs = live.meta.cluster_id, len(live.records("jobs"))
+        if not cluster_id and not self.practice:
+            self.fail("The cluster has no ID yet.", "A new leader creates it within seconds. Run this cell again.")
+        self.cluster_id = cluster_id or ""
+        rows = sorted((server.name, server.build, server.status) for server in servers)
+        text = f"Cluster {self.cluster_id[:CONFIRMED]} at {self.client.address} runs Nomad {self.release}"
+        is_degraded = any(server.status == "failed" for server in servers)
+        table = Table("Servers", ("Server", "Release", "Status"), rows)
+        return self.ok(f"{text}, and has {counted(jobs, 'job')}.", table, warn=is_degraded)
+
+    def candidates(self) -> list[Backup]:
+        """Return the backups to choose from, the newest first."""
+        return of_one_cluster(self.list_backups(), self.identity, self.cluster_id)
+
+    @step("Choose the backup", after="Connect")
+    def choose_backup(self) -> Verdict:
+        """Choose the newest backup that the cluster's release can restore."""
+        self.chosen, report, skipped = self.newest_good(self.candidates(), self.release)
+        text = f"{self.about(self.chosen)} It passes verification for Nomad {self.release}."
+        warnings = self.findings("Warnings about the backup", report.finding_list, collapsed=True)
+        if skipped.rows:
+            text += f" {counted(len(skipped.rows), 'newer backup')} did not."
+        return self.ok(text, skipped, warnings, warn=skipped.rows)
+
+    def about(self, backup: Backup) -> str:
+        """Return a sentence with the name and the age of a backup."""
+        age = "" if self.practice else f", {duration_text(self.now - backup.time)} ago"
+        return f"`{backup.name}` was taken at {format_time(backup.time)} UTC{age}."
+
+    def new_file(self, name: str) -> Path:
+        """Return an unused path in the work folder."""
+        return unused_path(self.work / name)
+
+    def finish(self) -> Verdict:
+        """List the verdicts of all steps, and raise StepFailedError if one failed. Stop the practice cluster."""
+        self._stack.close()
+        for name in ("served", "work"):  # Running a cell again then starts a new practice cluster.
+            if self.practice:
+                self.__dict__.pop(name, None)
+        rows = [(title, verdict.status, verdict.text) for title, verdict in self.verdicts.items()]
+        table = Table("Steps", ("Step", "Verdict", "Result"), rows)
+        statuses = [verdict.status for verdict in self.verdicts.values()]
+        counts = ", ".join(f"{statuses.count(status)} {status}" for status in dict.fromkeys(statuses))
+        text = f"{counted(len(rows), 'step')}: {counts or 'none has run'}."
+        if "failed" in statuses or not rows:
+            raise _failure("Summary", Verdict("failed", text, (table,), self.practice))
+        return Verdict("warning" if "warning" in statuses else "ok", text, (table,), self.practice)
+
+
+def _tls_variables(tls: Mapping[str, str]) -> dict[str, str]:
+    """Return the parameter `tls` as environment variables."""
+    if not isinstance(tls, Mapping):
+        raise SnapshotError(
+            "The parameter tls is not a dict.", "", "With papermill, pass it with -y, or set NOMAD_CACERT."
+        )
+    for name in tls.keys() - TLS_VARIABLES.keys():
+        raise SnapshotError(f"The parameter tls has no key {name!r:.40}.", "", suggest(str(name), list(TLS_VARIABLES)))
+    return {TLS_VARIABLES[name]: os.path.expanduser(value) for name, value in tls.items() if value}  # noqa: PTH111

@@ -1,0 +1,103 @@
+"""The computed result of a runbook step, as text and as HTML."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from typing import Literal, TypeAlias
+
+from snapkit.errors import SnapshotError, as_sentence
+from snapkit.report.findings import SEVERITIES, Finding, by_kind
+from snapkit.report.html import AMBER, BLUE, GREEN, RED, plain, render
+from snapkit.report.text import listed
+
+Status: TypeAlias = Literal["ok", "warning", "not tried", "failed"]
+_COLOURS = {"ok": GREEN, "warning": AMBER, "not tried": BLUE, "failed": RED}
+OPEN_ROWS = 25  # A longer table starts collapsed.
+PLACES = 8  # that one row of findings names
+
+
+@dataclass(frozen=True, slots=True)
+class Table:
+    """A table below a verdict. It is left out if it has no rows."""
+
+    title: str
+    columns: Sequence[str]
+    rows: Sequence[Sequence[object]]
+    collapsed: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Code:
+    """Lines to copy, such as shell commands. The caller quotes the names in them."""
+
+    text: str
+
+
+#: What a verdict shows below its sentence. A string is a paragraph, in which backticks mark code.
+Detail: TypeAlias = str | Table | Code
+
+
+@dataclass(frozen=True, slots=True)
+class Verdict:
+    """The result of a runbook step."""
+
+    status: Status  #: `ok`, `warning`, `not tried` (only in practice mode) or `failed`
+    text: str  #: The result in a few sentences
+    details: tuple[Detail, ...] = ()  #: Paragraphs, tables and commands
+    practice: bool = False  #: Whether the step ran in practice mode
+
+    def reworded(self, reword: Callable[[str], str]) -> Verdict:
+        """Return a copy in which the function has replaced every text."""
+        details: list[Detail] = []
+        for detail in self.details:
+            if isinstance(detail, Table):
+                details.append(replace(detail, rows=[[reword(str(cell)) for cell in row] for row in detail.rows]))
+            elif isinstance(detail, Code):
+                details.append(Code(reword(detail.text)))
+            else:
+                details.append(reword(detail))
+        return replace(self, text=reword(self.text), details=tuple(details))
+
+    @property
+    def label(self) -> str:
+        """The status as it is shown, such as `OK (practice)`."""
+        return f"{self.status.upper()} (practice)" if self.practice else self.status.upper()
+
+    def __repr__(self) -> str:
+        return "\n".join(map(plain, self._lines()))
+
+    def _lines(self) -> Iterator[str]:
+        yield f"{self.label}: {self.text}"
+        for detail in self.details:
+            if isinstance(detail, Code):
+                yield from (f"    {line}" for line in detail.text.splitlines())
+            elif isinstance(detail, Table):
+                if detail.rows:
+                    yield f"{detail.title}:"
+                yield from (f"  {' | '.join(map(str, row))}" for row in detail.rows)
+            elif detail:
+                yield detail
+
+    def _repr_html_(self) -> str:
+        return render("runbook_step.html", verdict=self, colour=_COLOURS[self.status], open_rows=OPEN_ROWS)
+
+
+class StepFailedError(SnapshotError):
+    """A runbook step failed, or a real run could not try it."""
+
+    verdict: Verdict | None = None  #: The verdict, with its details
+
+
+def findings_table(title: str, findings: Iterable[Finding], *, collapsed: bool = False) -> Table:
+    """Return errors and warnings as a table, with one row for those of a check that have the same advice."""
+    rows = []
+    ordered = sorted(findings, key=lambda finding: SEVERITIES.index(finding.severity))
+    for kind in by_kind(finding for finding in ordered if finding.severity != "note"):
+        by_advice: dict[str, list[str]] = {}
+        for finding in kind:
+            by_advice.setdefault(finding.advice, []).append(as_sentence(finding.located, capital=False))
+        for advice, texts in by_advice.items():
+            what = listed([text.removesuffix(".") for text in texts], PLACES) if len(texts) > 1 else texts[0]
+            rows.append((kind[0].severity, kind[0].check, what, as_sentence(advice)))
+    return Table(title, ("Severity", "Check", "What", "What to do"), rows, collapsed)
