@@ -219,7 +219,7 @@ def arguments(command: Any, known: dict[str, list[object]]) -> list[object]:
 def options(command: Any, known: dict[str, list[object]]) -> Iterator[list[object]]:
     """Yield the options of a command that need no value, or one that is known."""
     for param in command.params:
-        if not isinstance(param, TyperArgument) and param.name not in ("reveal", "overwrite"):
+        if not isinstance(param, TyperArgument) and param.name not in ("reveal", "metadata", "overwrite"):
             if param.is_flag:
                 yield [param.opts[0]]
             elif param.metavar in ("DIR", "EARLIER", "TABLE"):

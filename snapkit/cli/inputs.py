@@ -292,9 +292,7 @@ def note_missing(kind: str, name: str, known: Collection[str]) -> None:
 def note_unmatched(condition: Condition, rows: pd.DataFrame) -> None:
     """Name the values that a condition asks for and no row has."""
     for field, value, known in condition.unmatched(rows):
-        if any(each.startswith("masked:") for each in known):  # such as `masked:1f0c93d2a87b`
-            note(f"{field} is masked. Add --reveal to compare it.")
-        else:
+        if not any("masked:" in each for each in known):  # a mask can stand for the value
             note(f"{field} is never {value!r}. {_similar(value, known)}".rstrip())
 
 

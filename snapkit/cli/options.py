@@ -33,6 +33,7 @@ def one_namespace(name: str | None) -> str | None:
 FILE = "A snapshot, a folder of snapshots, a server's data directory, or a URL (s3://…); - for standard input."
 File = Annotated[str, argument(FILE)]
 Json = Annotated[bool, option("Print JSON.")]
+Metadata = Annotated[bool, option("Show metadata, such as the rack of a node. Secrets stay masked.")]
 Reveal = Annotated[bool, option("Show secrets in the clear.")]
 Identity = Annotated[
     str | None,

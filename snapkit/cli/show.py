@@ -12,7 +12,7 @@ import typer
 
 from snapkit.cli.app import app
 from snapkit.cli.inputs import note_unmatched, opened
-from snapkit.cli.options import File, Identity, Json, Keystore, Limit, Namespace, Reveal, argument, option
+from snapkit.cli.options import File, Identity, Json, Keystore, Limit, Metadata, Namespace, Reveal, argument, option
 from snapkit.cli.output import note, print_json, say, width
 from snapkit.cli.tables import show_frame
 from snapkit.errors import SnapshotError
@@ -48,6 +48,7 @@ def show(
     identity: Identity = None,
     json_: Json = False,
     reveal: Reveal = False,
+    metadata: Metadata = False,
 ) -> None:
     """List the rows of a table, or show one object.
 
@@ -79,7 +80,7 @@ def show(
             show_frame(root_keys, json_, limit, columns="filled")
             return
         if key:
-            record = snapshot.get(table, snapshot.find(table, *key), reveal=reveal)
+            record = snapshot.get(table, snapshot.find(table, *key), reveal=reveal, metadata=metadata)
             print_json(_decrypted(snapshot, record, keystore) if decrypts else record)
             return
         names = [name.strip() for name in columns.split(",")] if columns else None
@@ -88,7 +89,7 @@ def show(
             unlocked = snapshot.unlock(keystore)
             frame = _variables(snapshot, names, unlocked[ITEMS])
         else:
-            frame = snapshot.table(table, names, reveal=reveal)
+            frame = snapshot.table(table, names, reveal=reveal, metadata=metadata)
         if namespace is not None:
             in_namespace = f"Namespace = {json.dumps(namespace)}"
             where = f"{in_namespace} and ({where})" if where else in_namespace
@@ -138,11 +139,11 @@ def _matching(snapshot: Snapshot, table: str, frame: pd.DataFrame, where: str, r
 
     kind = table_type(table)
     condition = parse_condition(where, dict.fromkeys([*snapshot.columns(table), *frame]), kind.struct if kind else "")
-    others = snapshot.table(table, [name for name in condition.fields if name not in frame], reveal=reveal)
-    rows = frame.assign(**others)  # both have the rows of the snapshot
-    matches = condition.mask(rows)
-    if len(rows) and not matches.any():
-        note_unmatched(condition, rows)
+    stored = [name for name in condition.fields if name in snapshot.columns(table)]
+    # The real values decide, also if masks are shown. Both frames have the rows of the snapshot.
+    matches = condition.mask(frame.assign(**snapshot.table(table, stored, reveal=True)))
+    if len(frame) and not matches.any():
+        note_unmatched(condition, frame.assign(**snapshot.table(table, stored, reveal=reveal)))
     return frame[matches]
 
 

@@ -19,7 +19,7 @@ from snapkit.analysis.health.words import JobHealth
 from snapkit.analysis.health.workload import STATES, NodeHealth, Workload
 from snapkit.errors import SnapshotError
 from snapkit.report.frames import TIME, typed_frame
-from snapkit.schema.codec import mask_passwords
+from snapkit.schema.credentials import mask_credentials
 from snapkit.snapshot import Snapshot
 
 #: With `Workload`: code that the viewer in JupyterLab writes into notebooks imports it from here.
@@ -55,7 +55,8 @@ def why_failed(workload: Workload, alloc: Alloc) -> str:
     """Return why an allocation failed or was lost."""
     if alloc.ClientStatus == "lost":
         return "its node was lost"
-    return mask_passwords(failure(alloc.tasks) or alloc.ClientDescription, workload.snapshot.mask) or "unknown"
+    reason = failure(alloc.tasks) or alloc.ClientDescription
+    return mask_credentials(reason, workload.snapshot.mask, free_text=True) or "unknown"
 
 
 def add_health(table: pd.DataFrame, health: Mapping[Any, JobHealth | NodeHealth]) -> pd.DataFrame:

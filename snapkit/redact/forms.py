@@ -1,45 +1,36 @@
-"""Recognises secrets in a text by their form, such as passwords in URLs and the keys of cloud services."""
+"""Finds the credentials in a text that are no pseudonyms yet. `snapkit.schema.credentials` has their forms."""
 
 from __future__ import annotations
 
 import re
-from functools import lru_cache
+from functools import lru_cache, partial
 
 from snapkit.redact.letters import looks_replaced
-from snapkit.schema.codec import PASSWORDS, replace_url_secrets
+from snapkit.schema.credentials import PASSWORDS, RANDOM, SETTINGS, TOKENS, URL, Form
 
-#: The forms of common secrets. Each expression takes linear time for every text. The group, if any, is the secret.
-PATTERNS = {
-    "private key": r"-----BEGIN [A-Z ]{0,40}PRIVATE KEY(?s:.*?-----END|.*)",
-    "JSON Web Token": r"(?<![\w-])eyJ[\w-]{8,}\.[\w-]{8,}\.[\w-]*",
-    "AWS key": r"\b(?:AKIA|ASIA)[A-Z0-9]{16}\b",
-    "GitHub or GitLab token": r"\b(?:gh[oprsu]_|github_pat_|glpat-)[\w-]{20,}",
-    "Google API key": r"\bAIza[\w-]{35,}",
-    "Slack token": r"\bxox[a-z]-[\w-]{10,}|hooks\.slack\.com/services/[\w/]+",
-    "Stripe key": r"\b[rs]k_live_\w{16,}",
-    "Vault token": r"\b(?:hv[brs]\.[\w-]{20,}|s\.[A-Za-z0-9]{24}\b)",
-    **PASSWORDS,
-    "random text": r"(?<![A-Za-z0-9])(?=[a-z0-9]*[A-Z])(?=[A-Z0-9]*[a-z])(?=[A-Za-z]*\d[A-Za-z]*\d)[A-Za-z0-9]{20,}",
-    "random digits": r"(?<![A-Za-z0-9-])(?<!sha256:)(?=\d*[a-f])[0-9a-f]{32,}(?![A-Za-z0-9-])",
-}
+#: `redact` replaces these forms first, in this order, and then `SETTINGS`. Another order would change replacements.
+_FIRST = (URL, *TOKENS, *PASSWORDS, *RANDOM)
+#: The names of the forms other than URLs.
+PATTERNS = tuple(dict.fromkeys(form.name for form in (*_FIRST, *SETTINGS) if form.name != URL.name))
 _PUBLIC_KEY = re.compile(r"-----BEGIN (?:[A-Z ]{0,20}PUBLIC KEY|CERTIFICATE)-----[^-]*")
-_PATTERNS = {name: re.compile(pattern, re.ASCII) for name, pattern in PATTERNS.items()}
 
 
 @lru_cache(maxsize=50_000)  # most texts occur in many records
-def secrets_by_form(value: str) -> tuple[tuple[str, bytes], ...]:
-    """Return each part of a text that looks like a secret, the longest first. Its detector is `URL` or a pattern."""
-    matches: list[tuple[str, str]] = []
+def secrets_by_form(value: str, settings: bool = True) -> tuple[tuple[str, bytes], ...]:
+    """Return each part of a text that looks like a secret with the name of its form, the longest first."""
+    found: dict[str, str] = {}  # the name of the first form that finds a secret
 
-    # Each secret is removed when it is found, so that a later pattern does not report it again.
-    def take(secret: str) -> str:
-        matches.append(("URL", secret))
+    def take(form: Form, secret: str) -> str:
+        found.setdefault(secret, form.name)
         return ""
 
-    value = _PUBLIC_KEY.sub("", replace_url_secrets(value, take))
-    for name, pattern in _PATTERNS.items():
-        matches += [(name, match[pattern.groups]) for match in pattern.finditer(value)]
-        value = pattern.sub("", value)
-    found = [(name, secret) for name, secret in matches if not looks_replaced(secret)]
-    found.sort(key=lambda each: len(each[1]), reverse=True)  # a short secret can be a part of a longer one
-    return tuple((name, secret.encode(errors="surrogateescape")) for name, secret in found)
+    rest = value  # each secret is removed when it is found, so that a later form does not report a part of it
+    for form in _FIRST:
+        rest = form.replace(rest, partial(take, form))
+        if form is URL:
+            rest = _PUBLIC_KEY.sub("", rest)
+    if settings and all(map(looks_replaced, found)):  # otherwise they would report the same secrets again
+        for form in SETTINGS:
+            form.replace(value, partial(take, form))  # in `rest`, the word after a removed value would be taken for it
+    secrets = sorted((each for each in found if not looks_replaced(each)), key=len, reverse=True)
+    return tuple((found[secret], secret.encode(errors="surrogateescape")) for secret in secrets)

@@ -21,9 +21,9 @@ import msgspec
 
 from snapkit.formats import REPLACEMENTS
 from snapkit.redact.forms import secrets_by_form
-from snapkit.redact.letters import LONG, TABLES, random_bytes_for, replace_letters
+from snapkit.redact.letters import LONG, TABLES, looks_replaced, random_bytes_for, replace_letters
 from snapkit.redact.permutations import Permutations
-from snapkit.schema.codec import replace_url_secrets
+from snapkit.schema.credentials import SETTINGS, URL
 
 _CACHE_ENTRIES = 500_000  # entries of a cache
 
@@ -80,6 +80,7 @@ class Pseudonyms:
         # Many tokens name the same job, task and issuer, and many names have the same words.
         self.secret_text = lru_cache(_CACHE_ENTRIES)(self._replace_secret_text)
         self._cached_name = lru_cache(_CACHE_ENTRIES)(self._replace_name)
+        self._cached_settings = lru_cache(_CACHE_ENTRIES)(self._replace_settings)
         self._cached_word = lru_cache(_CACHE_ENTRIES)(self._replace_word)
 
     def derive_bytes(self, label: str, value: bytes, size: int) -> bytes:
@@ -180,10 +181,23 @@ class Pseudonyms:
             parts = (part.encode(errors="surrogateescape") for part in secret.split(":"))
             return ":".join(self.secret(part, recognisable=True).decode() for part in parts)
 
-        value = replace_url_secrets(value.decode(errors="surrogateescape"), replace).encode(errors="surrogateescape")
-        for _, secret in secrets_by_form(value.decode(errors="surrogateescape")):
+        value = URL.replace(value.decode(errors="surrogateescape"), replace).encode(errors="surrogateescape")
+        for _, secret in secrets_by_form(value.decode(errors="surrogateescape"), settings=False):
             value = value.replace(secret, self.secret(secret, recognisable=True))
-        return value
+        return self._cached_settings(value)
+
+    def _replace_settings(self, value: bytes) -> bytes:
+        """Replace the credentials in settings and headers where they stand: a short one can also be a word."""
+
+        def replace(secret: str) -> str:
+            if looks_replaced(secret):
+                return secret
+            return self.secret(secret.encode(errors="surrogateescape"), recognisable=True).decode()
+
+        text = value.decode(errors="surrogateescape")
+        for form in SETTINGS:
+            text = form.replace(text, replace)
+        return text.encode(errors="surrogateescape")
 
     # -- names
 

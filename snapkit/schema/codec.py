@@ -10,7 +10,7 @@ import base64
 import codecs
 import math
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
@@ -22,6 +22,8 @@ import msgpack
 import msgspec
 
 from snapkit.errors import RecordError
+from snapkit.schema.credentials import Mask as Mask
+from snapkit.schema.masking import entry_type, shown_text
 from snapkit.schema.types import ANY, OMIT_EMPTY, Field, Type, fields
 
 MAX_DEPTH = 200  # Nomad's records are nested about 15 deep
@@ -32,9 +34,6 @@ SNAPPY_RATIO = 22  # the highest possible compression ratio of Snappy: 3 bytes c
 
 #: A packed value.
 Buffer: TypeAlias = bytes | memoryview | msgspec.Raw
-
-#: A function that returns the replacement of a secret. None: secrets are shown.
-Mask: TypeAlias = Callable[[bytes], str] | None
 
 
 # -- msgpack
@@ -285,49 +284,6 @@ def hides_items(type_: Type, shape: Literal["map", "list"]) -> bool:
     return type_.kind not in (shape, "any")
 
 
-#: Secrets in URLs: `user:password@`, and the values in queries, except for parameters of go-getter without secrets.
-_URL_SECRET = re.compile(
-    r"(?<=://)[^/?#\s]+(?=@)"
-    r"|(?<=[?&])(?!(?:archive|checksum|depth|filename|ref|region|version)=)([^=&?\s#\"']+=)([^&\s#\"']+)"
-)
-
-
-def replace_url_secrets(value: str, replace: Callable[[str], str]) -> str:
-    """Return a text with the credentials and the query values of its URLs replaced."""
-    if "://" not in value and "?" not in value:
-        return value
-
-    def replaced(match: re.Match[str]) -> str:
-        if match[1]:  # a query: the name stays
-            return f"{match[1]}{replace(match[2])}"
-        return replace(match[0])
-
-    return _URL_SECRET.sub(replaced, value)
-
-
-#: Passwords in any text. Each expression takes linear time for every text. The group, if any, is the password.
-PASSWORDS = {
-    "password hash": r"\$(?:2[aby]|5|6|apr1|argon2id?|y)\$[\w./$=,+-]{20,}",
-    "password": r"(?i:password|passwd|secret|token|api_?key)=(?!masked:)([^\s\"'$&;,]{6,})",
-}
-_PASSWORD = re.compile("|".join(PASSWORDS.values()), re.ASCII)
-
-
-def mask_passwords(value: str, mask: Mask) -> str:
-    """Mask the passwords in a text that is no secret as a whole."""
-    if mask is None:
-        return value
-    value = replace_url_secrets(value, lambda secret: mask(secret.encode()))
-    if "=" not in value and "$" not in value:
-        return value
-
-    def masked(match: re.Match[str]) -> str:
-        password = match[1] or match[0]
-        return match[0].removesuffix(password) + mask(password.encode())
-
-    return _PASSWORD.sub(masked, value)
-
-
 # -- Nomad's JSON
 
 
@@ -343,13 +299,13 @@ def to_json(value: Any, type_: Type, mask: Mask = None, secret: bool = False, de
     match value:
         case dict():
             known: Mapping[str, Field] = fields(type_.struct)
-            element, hidden = type_.element or ANY, secret or hides_items(type_, "map")
+            hidden = secret or hides_items(type_, "map")
             result = {}
             for raw_key, item in value.items():
                 key = _name(raw_key)
                 field = known.get(key)
                 if field is None:
-                    result[key] = to_json(item, element, mask, hidden, depth - 1)
+                    result[key] = to_json(item, entry_type(type_, key), mask, hidden, depth - 1)
                 elif field.json is None:
                     pass  # the API omits it
                 elif field.text_duration and item == 0:
@@ -379,7 +335,7 @@ def to_json(value: Any, type_: Type, mask: Mask = None, secret: bool = False, de
 
 def _bytes_to_json(value: bytes, type_: Type, mask: Mask, secret: bool) -> str | None:
     """Return text, bytes or a time as in Nomad's JSON. A secret is masked."""
-    if secret and mask is not None and value:
+    if secret and mask is not None and value and type_.kind in ("time", "bytes"):
         return mask(value)
     if type_.kind == "time":
         try:
@@ -391,7 +347,7 @@ def _bytes_to_json(value: bytes, type_: Type, mask: Mask, secret: bool) -> str |
             return base64.b64encode(value).decode()
     if type_.kind == "bytes":
         return base64.b64encode(value).decode()
-    return mask_passwords(text(value), mask)
+    return shown_text(value, type_, mask, secret)
 
 
 def _is_container(type_: Type) -> bool:
@@ -542,7 +498,7 @@ def _walk(value: Any, type_: Type, path: str, secret: bool, field: str, depth: i
         raise RecordError(f"The value is nested more than {MAX_DEPTH} deep")
     if isinstance(value, dict):
         known = fields(type_.struct)
-        element, hidden = type_.element or ANY, secret or hides_items(type_, "map")
+        hidden = secret or hides_items(type_, "map")
         start = f"{path}." if path else ""
         for key, item in value.items():
             name = _name(key)
@@ -550,7 +506,7 @@ def _walk(value: Any, type_: Type, path: str, secret: bool, field: str, depth: i
             definition = known.get(name)
             if definition is None:
                 leaves.append(Leaf(place, key, ANY, False))
-                _walk(item, element, place, hidden, field, depth - 1, leaves)
+                _walk(item, entry_type(type_, name), place, hidden, field, depth - 1, leaves)
             else:
                 is_secret = secret or definition.secret
                 _walk(item, definition.type, place, is_secret, f"{type_.struct}.{name}", depth - 1, leaves)

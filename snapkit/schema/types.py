@@ -8,6 +8,7 @@ In `snapshot/` and `checks/`, a `kind` is a `RecordType`, and a `type_` the `Typ
 
 from __future__ import annotations
 
+import dataclasses
 import json
 import re
 from collections.abc import Mapping
@@ -347,6 +348,8 @@ OMIT_EMPTY = frozenset({"AllocatedPortMapping", "Allocation", "Evaluation", "Net
 #: - `identifies`: identifies a person or a host.
 #: - `free`: text that people or programs write, which may contain anything.
 Sensitivity: TypeAlias = Literal["", "always", "may", "url", "identifies", "free"]
+#: What a text is, if that decides how much of it is shown. `masking.shown_text()` has the rules.
+Content: TypeAlias = Literal["", "free", "metadata", "template", "config", "image", "command"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -358,6 +361,7 @@ class Type:
     kind: str
     element: Type | None = None  # the type of the items of a list or map
     struct: str = ""  # the name of the struct
+    content: Content = dataclasses.field(default="", compare=False)
 
     @property
     def nested(self) -> bool:
@@ -382,16 +386,16 @@ class Field:
     nilable: bool = False  # whether it is a pointer in Go, which is nil without a value
 
 
-def parse_type(text: str) -> Type:
+def parse_type(text: str, content: Content = "") -> Type:
     """Parse a type such as `map[string][]ScalingEvent?`. The `?` for pointers is ignored: any value can be nil."""
     if text.startswith("[]"):
-        return Type("list", parse_type(text[2:]))
+        return Type("list", parse_type(text[2:], content), content=content)
     if text.startswith("map["):
-        return Type("map", parse_type(text[text.index("]") + 1 :]))
+        return Type("map", parse_type(text[text.index("]") + 1 :], content), content=content)
     text = text.removesuffix("?")
     if text in _definitions()["structs"]:
         return Type("struct", struct=text)
-    return Type(text)
+    return Type(text, content=content)
 
 
 def _parse_field(name: str, definition: str) -> Field:
@@ -404,9 +408,10 @@ def _parse_field(name: str, definition: str) -> Field:
         in_json = renamed[1]
     go_type = go_type.partition(" (")[0]
     sensitivity = cast("Sensitivity", _value_of("sensitive: ", definition))
+    content = _value_of("content: ", definition) or ("free" if sensitivity in ("free", "url") else "")
     return Field(
         name,
-        parse_type(go_type),
+        parse_type(go_type, cast("Content", "" if content == "names" else content)),
         in_json,
         since=_value_of("since ", definition),
         last=_value_of("last in ", definition),

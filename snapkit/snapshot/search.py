@@ -25,12 +25,12 @@ from snapkit.schema.codec import (
     decompress_payload,
     is_list,
     is_map,
-    mask_passwords,
     pick,
     text,
     unpack,
     walk,
 )
+from snapkit.schema.masking import shown_text
 from snapkit.schema.types import ANY, record_type, type_name
 from snapkit.snapshot.keys import part_of_key
 from snapkit.snapshot.patterns import PAYLOAD, Query
@@ -183,11 +183,11 @@ def _context(leaf: Leaf, query: Query, mask: Mask) -> str | None:
     if hit is None:
         return None
     if mask is not None:
-        if leaf.secret:
-            return mask(leaf.value)
-        shown = mask_passwords(value := text(leaf.value), mask)
-        if shown != value and (hit := query.find(shown.encode())) is None:
-            return mask(leaf.value)  # the hit is in a password
+        shown = shown_text(leaf.value, leaf.type, mask, leaf.secret)
+        if shown == mask(leaf.value):
+            return shown
+        if shown != text(leaf.value) and (hit := query.find(shown.encode())) is None:
+            return mask(leaf.value)  # the hit is in a masked part
     before, match, after = hit
     if len(before) > CONTEXT:
         before = f"…{before[-CONTEXT:]}"

@@ -22,6 +22,7 @@ from snapkit.report.frames import typed_frame
 from snapkit.report.html import render
 from snapkit.report.text import format_time
 from snapkit.schema.codec import Buffer, Mask, pick, split_list, to_json, unpack
+from snapkit.schema.masking import MetadataShown
 from snapkit.schema.types import (
     TIME_TABLE,
     TYPES,
@@ -142,9 +143,11 @@ class Snapshot:
         """The function that masks secrets in this snapshot."""
         return self._mask
 
-    def _mask_unless(self, reveal: bool) -> Mask:
-        if reveal:
+    def _mask_unless(self, reveal: bool, metadata: bool = False) -> Mask:
+        if reveal or self._mask is None:
             return None
+        if metadata:
+            return MetadataShown(self._mask)
         return self._mask
 
     @cached_property
@@ -229,7 +232,9 @@ class Snapshot:
 
     _ipython_key_completions_ = _table_names  # IPython completes `snap["` with them
 
-    def table(self, table: str, columns: Sequence[str] | None = None, *, reveal: bool = False) -> pd.DataFrame:
+    def table(
+        self, table: str, columns: Sequence[str] | None = None, *, reveal: bool = False, metadata: bool = False
+    ) -> pd.DataFrame:
         """Return the records of one type, one row each. A table that the snapshot lacks is empty.
 
         Args:
@@ -237,6 +242,7 @@ class Snapshot:
             columns: Nomad's field names. Default: all fields that are not nested. Nested fields are dicts and lists,
                 as in Nomad's JSON.
             reveal: Show secrets.
+            metadata: Show metadata, such as `Meta`, apart from the credentials in it.
 
         Returns:
             Index: the key fields, or a RangeIndex if the table has no key. Columns by Nomad's types: string -> str,
@@ -248,11 +254,11 @@ class Snapshot:
             NotInSnapshotError: There is no such table or column.
             RecordError: A value does not have the type of its field.
         """
-        if columns is None and not reveal:
+        if columns is None and not reveal and not metadata:
             if table not in self._frames:
                 self._frames[table] = self._frame(table, None, self._mask)
             return self._frames[table].copy(deep=False)  # pandas copies on write
-        return self._frame(table, columns, self._mask_unless(reveal))
+        return self._frame(table, columns, self._mask_unless(reveal, metadata))
 
     def _frame(self, table: str, columns: Sequence[str] | None, mask: Mask) -> pd.DataFrame:
         """Return a table as a DataFrame, with the key fields as its index."""
@@ -300,13 +306,14 @@ class Snapshot:
             names = rows.fields
         return list(dict.fromkeys([*rows.kind.key, *names]))
 
-    def arrow(self, table: str, *, nested: bool = False, reveal: bool = False) -> pa.Table:
+    def arrow(self, table: str, *, nested: bool = False, reveal: bool = False, metadata: bool = False) -> pa.Table:
         """Return the records of one type as an Arrow table. The key fields are columns.
 
         Args:
             table: The table's name, as in `tables`.
             nested: Include nested fields, as JSON text.
             reveal: Show secrets.
+            metadata: Show metadata, such as `Meta`, apart from the credentials in it.
 
         Raises:
             NotInSnapshotError: There is no such table.
@@ -316,7 +323,7 @@ class Snapshot:
         if nested:
             names = self.columns(table)
         rows = self._rows(table, names)
-        return rows.arrow(self._column_names(rows, names), self._mask_unless(reveal))
+        return rows.arrow(self._column_names(rows, names), self._mask_unless(reveal, metadata))
 
     def _rows(self, table: str, columns: Sequence[str] | None) -> Rows:
         """Split the records of a table into columns. Default: the fields that are not nested."""
@@ -366,7 +373,7 @@ class Snapshot:
 
     # -- single objects
 
-    def get(self, table: str, *key: Any, reveal: bool = False) -> Any:
+    def get(self, table: str, *key: Any, reveal: bool = False, metadata: bool = False) -> Any:
         """Return one complete object, as Nomad's JSON API does.
 
         Bytes are base64, times are RFC 3339, and durations are integers in nanoseconds. Fields that Nomad's JSON omits
@@ -377,12 +384,13 @@ class Snapshot:
             key: The key fields, one by one, as one tuple, or joined by slashes. Leave them out for a table without a
                 key. IDs must be complete, so that a program never gets the wrong object. `find()` resolves short IDs.
             reveal: Show secrets.
+            metadata: Show metadata, such as `Meta`, apart from the credentials in it.
 
         Raises:
             NotInSnapshotError: There is no such table or record.
             RecordError: The record can't be decoded.
         """
-        return self._json(self._find(table, _key_parts(table, key)), self._mask_unless(reveal))
+        return self._json(self._find(table, _key_parts(table, key)), self._mask_unless(reveal, metadata))
 
     def find(self, table: str, *key: Any) -> tuple[str, ...]:
         """Return the complete key of an object, from a key as people type it.
@@ -426,24 +434,27 @@ class Snapshot:
             if each.get("Name") == parts[-1] and key[:-1] == parts[:-1]:
                 yield key
 
-    def at(self, table: str, position: int, *, reveal: bool = False) -> Any:
+    def at(self, table: str, position: int, *, reveal: bool = False, metadata: bool = False) -> Any:
         """Return one complete object by its row in `table()`. Use this if the table has no key, or has a key twice.
 
         Args:
             table: The table's name.
             position: The number of the row, from 0.
             reveal: Show secrets.
+            metadata: Show metadata, such as `Meta`, apart from the credentials in it.
 
         Raises:
             NotInSnapshotError: There is no such table or row.
             RecordError: The record can't be decoded.
         """
         if position >= 0 and self._kind(table).byte == TIME_TABLE:  # each row is an entry of the only record
-            for entry in islice(chain.from_iterable(self.objects(table, reveal=reveal)), position, None):
+            for entry in islice(
+                chain.from_iterable(self.objects(table, reveal=reveal, metadata=metadata)), position, None
+            ):
                 return entry
         elif position >= 0:
             for number in islice(self._record_numbers(table), position, None):
-                return self._json(number, self._mask_unless(reveal))
+                return self._json(number, self._mask_unless(reveal, metadata))
         raise NotInSnapshotError(f"Table {table} has no row {position:,}.")
 
     def objects(
@@ -453,6 +464,7 @@ class Snapshot:
         *,
         positions: Iterable[int] | None = None,
         reveal: bool = False,
+        metadata: bool = False,
     ) -> Iterator[dict[str, Any]]:
         """Yield the records of a table as `get()` returns them.
 
@@ -462,12 +474,13 @@ class Snapshot:
                 Default: all fields.
             positions: The numbers of the rows in `table()`. Default: all rows.
             reveal: Show secrets.
+            metadata: Show metadata, such as `Meta`, apart from the credentials in it.
 
         Raises:
             NotInSnapshotError: There is no such table.
             RecordError: A record can't be decoded.
         """
-        mask = self._mask_unless(reveal)
+        mask = self._mask_unless(reveal, metadata)
         numbers: Iterable[int] = self._record_numbers(table)
         if positions is not None:
             all_numbers = list(numbers)
@@ -646,6 +659,7 @@ class Snapshot:
         tables: Iterable[str] | None = None,
         namespace: str | None = None,
         reveal: bool = False,
+        metadata: bool = False,
     ) -> pd.DataFrame:
         """Find all values that contain a text, some bytes or a match of a regular expression.
 
@@ -662,6 +676,7 @@ class Snapshot:
             tables: The tables to search. Default: all tables.
             namespace: Search only records with this Namespace.
             reveal: Show the context of hits in secrets. By default it is masked.
+            metadata: Show the context of hits in metadata, apart from the credentials in it.
 
         Returns:
             Table (str), Key (object; tuples), Path (str; of Nomad's field names), Context (str; the first hit in the
@@ -675,7 +690,13 @@ class Snapshot:
         """
 
         hits = self.hits(
-            pattern, regex=regex, ignore_case=ignore_case, tables=tables, namespace=namespace, reveal=reveal
+            pattern,
+            regex=regex,
+            ignore_case=ignore_case,
+            tables=tables,
+            namespace=namespace,
+            reveal=reveal,
+            metadata=metadata,
         )
         return typed_frame({"Table": "str", "Key": "object", "Path": "str", "Context": "str"}, hits)
 
@@ -688,13 +709,14 @@ class Snapshot:
         tables: Iterable[str] | None = None,
         namespace: str | None = None,
         reveal: bool = False,
+        metadata: bool = False,
     ) -> list[Hit]:
         """Return the rows of `search()` without a DataFrame. Arguments and errors are the same."""
         types = None
         if tables is not None:
             types = {self._kind(table).byte for table in tables}
         query = compile_query(pattern, regex=regex, ignore_case=ignore_case)
-        mask = self._mask_unless(reveal)
+        mask = self._mask_unless(reveal, metadata)
         hits = list(self._searcher.search(query, types, namespace, mask))
         if types is None or self._kind("variables").byte in types:
             reader = VariableReader([self])

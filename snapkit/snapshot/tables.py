@@ -22,7 +22,6 @@ from snapkit.schema.codec import (
     Mask,
     as_array,
     go_time,
-    mask_passwords,
     split_list,
     split_maps,
     text,
@@ -30,6 +29,7 @@ from snapkit.schema.codec import (
     unpack,
     unpack_texts,
 )
+from snapkit.schema.credentials import HINT, mask_credentials
 from snapkit.schema.types import ANY, Field, RecordType, Type, fields
 
 BATCH = 512  # records that are split at once, while they are in the processor's cache
@@ -120,7 +120,8 @@ class Rows:
             except RecordError as error:
                 raise error.at(place) from error
         try:
-            return _column(self._packed_values(name), field, mask)
+            # A key must stay as it is, so that `get()` finds its record.
+            return _column(self._packed_values(name), field, None if name in self.kind.key else mask)
         except (pa.ArrowException, RecordError, OverflowError, TypeError, ValueError) as error:
             raise RecordError(
                 f"A value is not a {field.type.kind} ({error}).",
@@ -157,9 +158,7 @@ def _column(packed: bytes, field: Field, mask: Mask) -> pa.Array:
         return pa.array(masked, TEXT).cast(SCALARS[kind])
     if kind == "string":
         texts = pa.array(unpack_texts(packed), TEXT)
-        if field.sensitivity in ("free", "url"):
-            return _mask_passwords(texts, mask)
-        return texts
+        return _mask_credentials(texts, mask, free_text=field.type.content == "free")
     values = unpack(packed)
     if kind == "bytes":
         return pa.array(map(_require_bytes, values), SCALARS[kind], size=len(values))
@@ -177,10 +176,16 @@ def _column(packed: bytes, field: Field, mask: Mask) -> pa.Array:
     return pa.array(values, SCALARS[kind])
 
 
-def _mask_passwords(texts: pa.Array, mask: Mask) -> pa.Array:
-    if mask is None or not pc.any(pc.match_substring_regex(texts, r"://|[?=$]")).as_py():
+def _mask_credentials(texts: pa.Array, mask: Mask, free_text: bool) -> pa.Array:
+    """Return texts with their credentials masked. Most columns have none, and few distinct texts that may have one."""
+    if mask is None:
         return texts
-    return pa.array([None if value is None else mask_passwords(value, mask) for value in texts.to_pylist()], TEXT)
+    suspects = texts if free_text else texts.filter(pc.match_substring_regex(texts, HINT))
+    distinct = suspects.unique().drop_null().to_pylist()
+    masked = {old: new for old in distinct if (new := mask_credentials(old, mask, free_text=free_text)) != old}
+    if not masked:
+        return texts
+    return pa.array([masked.get(value, value) for value in texts.to_pylist()], TEXT)
 
 
 def _require_bytes(value: Any) -> bytes | None:

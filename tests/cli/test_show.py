@@ -238,10 +238,16 @@ def test_reveal_names_variables_that_can_not_be_decrypted(tmp_path: Path) -> Non
     assert len(json.loads(fine("show", path, "variables", "--reveal", "--json", "--where", other))) == len(items)
 
 
-def test_where_does_not_match_masked_secrets() -> None:
-    secret = next(iter(secrets().values()))
-    ran = run("show", MONDAY, "acl_tokens", "--where", f"SecretID == '{secret}'", "--json")
-    assert ran == (0, "[]\n", "snapkit: note: SecretID is masked. Add --reveal to compare it.\n")
+def test_where_compares_the_real_values_and_shows_masks() -> None:
+    friday = path_of("v2.0.5/friday")
+    nodes = shown(friday, "nodes", "--columns", "Name,Meta", "--metadata")
+    in_rack = {node["Name"] for node in nodes if node["Meta"].get("rack") == "r2"}
+    assert 0 < len(in_rack) < len(nodes)
+    for sign, expected in ("=", in_rack), ("~", in_rack), ("!=", {node["Name"] for node in nodes} - in_rack):
+        rows = shown(friday, "nodes", "--columns", "Name,Meta", "--where", f"Meta.rack {sign} 'r2'")
+        assert {row["Name"] for row in rows} == expected
+        assert "r2" not in str(rows)
+    assert run("show", friday, "nodes", "--where", "Meta.rack = 'r22'", "--json") == (0, "[]\n", "")
 
 
 # -- errors

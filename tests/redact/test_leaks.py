@@ -16,7 +16,7 @@ from snapkit.redact import forms, letters, pseudonyms
 from snapkit.redact import leaks as module
 from snapkit.redact.profiles import Profile
 from snapkit.redact.redactor import redact
-from snapkit.schema import codec
+from snapkit.schema import credentials
 from tests import forge, samples
 from tests.conftest import path_of
 
@@ -152,9 +152,8 @@ def test_a_secret_equal_to_a_nomad_word_does_not_damage_the_state(tmp_path: Path
 # -- hostile text
 
 EXPRESSIONS = {
-    **forms._PATTERNS,
+    **{f"{form.name} {number}": form.pattern for number, form in enumerate(credentials.FORMS)},
     "public key": forms._PUBLIC_KEY,
-    "URL": codec._URL_SECRET,
     "addresses": pseudonyms._ADDRESS,
     "parts": pseudonyms._PARTS,
     "hexadecimal digits": re.compile(letters._HEX.pattern.decode()),

@@ -22,7 +22,7 @@ from snapkit.analysis.health.words import JobHealth, clock_time, reason
 from snapkit.archive import Source
 from snapkit.report.frames import typed_frame
 from snapkit.report.text import counted
-from snapkit.schema.codec import mask_passwords
+from snapkit.schema.credentials import mask_credentials
 from snapkit.snapshot import Snapshot, enter_snapshot
 
 if TYPE_CHECKING:
@@ -147,7 +147,7 @@ class Workload:
             return JobHealth(state, reason(why, _still_run(live)), (job.path, *_proof(live)))
         found = [slot for group in wanted for slot in slots(self._evidence, job, group, allocs)]
         health = rollout_health(self._evidence, job, allocs, found) or _summary(job, found)
-        return health._replace(why=mask_passwords(health.why, self.snapshot.mask))
+        return health._replace(why=mask_credentials(health.why, self.snapshot.mask, free_text=True))
 
 
 def _summary(job: Job, slots: Sequence[Slot]) -> JobHealth:

@@ -56,8 +56,7 @@ def content_of(record: bytes | None) -> dict[bytes, Any] | None:
 def changes_of(table: str, before: bytes, after: bytes) -> Sequence[FieldChange]:
     """Return the differences between two versions of a packed object, without the fields that servers set.
 
-    Images are shown, although the other values in Config are masked because they may be secrets. Payloads are
-    decompressed and shown as text. The items of variables are encrypted, so they are left out.
+    Payloads are decompressed and shown as text. The items of variables are encrypted, so they are left out.
     """
     changes = []
     for change in differences(before, after, BY_TABLE[table].type):
@@ -68,8 +67,6 @@ def changes_of(table: str, before: bytes, after: bytes) -> Sequence[FieldChange]
         is_empty = change.before in _EMPTY and change.after in _EMPTY
         if is_encrypted or is_empty or not is_set_by_people(change.path, table):
             continue
-        if change.path.endswith(".Config.image"):
-            change = change._replace(secret=False)
         changes.append(change)
     return changes
 
@@ -122,7 +119,7 @@ def _describe(change: FieldChange, mask: Mask) -> str:
     values = change.values(mask)
     if change.change == "moved":
         return f"{label} changed"
-    if (change.secret and mask) or any(isinstance(value, dict | list) or "\n" in str(value) for value in values):
+    if change.is_hidden(mask) or any(isinstance(value, dict | list) or "\n" in str(value) for value in values):
         return f"{label} {change.change}"
     was, now = ("none" if value in (None, "") else str(value) for value in values)
     repository = f"{was.rpartition(':')[0]}:"

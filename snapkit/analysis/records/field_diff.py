@@ -27,6 +27,7 @@ from snapkit.schema.codec import (
     to_json,
     unpack,
 )
+from snapkit.schema.masking import entry_type, is_shown
 from snapkit.schema.types import ANY, LIST_NAMES, Type, fields
 
 NIL = b"\xc0"  # msgpack's nil
@@ -46,6 +47,10 @@ class FieldChange(NamedTuple):
     kind: Type
     secret: bool  # whether the value is masked by default
     time_unit: str = ""  # "ns" or "s" if the value is a time as an integer, else ""
+
+    def is_hidden(self, mask: Mask) -> bool:
+        """Whether only masks are shown in place of the values."""
+        return self.secret and not is_shown(self.kind, mask)
 
     def values(self, mask: Mask) -> tuple[Any, Any]:
         """Return the earlier and the later value as in Nomad's JSON; None for a missing one."""
@@ -129,7 +134,7 @@ def _compare_maps(before: bytes, after: bytes, place: _Place) -> Iterator[FieldC
             child = place.below(step, field.type, field.secret, field.time_unit)
             yield from _compare(was or NIL, now or NIL, child)
         else:
-            child = place.below(step, place.kind.element or ANY, hides_items(place.kind, "map"))
+            child = place.below(step, entry_type(place.kind, name), hides_items(place.kind, "map"))
             yield from _compare(was, now, child)
 
 

@@ -23,7 +23,8 @@ from snapkit.archive import Progress
 from snapkit.archive.locations import shown
 from snapkit.errors import RecordError
 from snapkit.report.text import counted
-from snapkit.schema.codec import go_duration, go_time, mask_passwords, moment_field, number_field, pick, text_field
+from snapkit.schema.codec import go_duration, go_time, moment_field, number_field, pick, text_field
+from snapkit.schema.credentials import mask_credentials
 from snapkit.schema.types import BY_TABLE, TYPES, RecordType, fields
 from snapkit.snapshot import Snapshot
 
@@ -71,7 +72,8 @@ def events_of(snapshots: Sequence[Snapshot], progress: Progress | None) -> list[
         for step, read in enumerate(_READERS, 1):
             for each in read(period.after):
                 if each.index or each.time:
-                    subject, predicate = mask_passwords(each.subject, mask), mask_passwords(each.predicate, mask)
+                    subject = mask_credentials(each.subject, mask)
+                    predicate = mask_credentials(each.predicate, mask, free_text=True)
                     recorded.append(replace(each, subject=subject, predicate=predicate))
             if progress is not None:
                 progress(place * len(_READERS) + step, len(snapshots) * len(_READERS))

@@ -220,8 +220,7 @@ class ActionTexts:
     def _values(self, change: FieldChange) -> Sequence[str]:
         """Return the value of a field before and after a change. Empty if they are secret, or too long for a line."""
         values = change.values(self._cluster.mask)
-        is_hidden = change.secret and self._cluster.mask is not None
-        if is_hidden or any(isinstance(value, dict | list) for value in values):
+        if change.is_hidden(self._cluster.mask) or any(isinstance(value, dict | list) for value in values):
             return []
         was, now = _where_they_differ(*("none" if value in (None, "") else str(value) for value in values))
         if change.path.endswith("Config.image"):  # of the same repository, the new tag is enough

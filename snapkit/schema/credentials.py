@@ -1,0 +1,172 @@
+"""Recognises credentials in text that is no secret as a whole, such as a URL, a service tag or a message.
+
+Output and `redact` both use `FORMS`. Each form is applied to the result of those before it. Add a new form at the end:
+then text that an earlier release masked or redacted can be brought up to date, and its replacements stay the same.
+
+Each expression takes linear time for every text.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from functools import lru_cache
+from typing import NamedTuple, TypeAlias
+
+#: A function that returns the replacement of a secret. None: secrets are shown.
+Mask: TypeAlias = Callable[[bytes], str] | None
+#: What such a function returns.
+MASKED = re.compile(r"masked:[0-9a-f]{12}")
+
+
+class Form(NamedTuple):
+    """A way in which credentials are written."""
+
+    name: str  # what `redact --check` calls it
+    pattern: re.Pattern[str]  # the credential is the last group that matched, or else the whole match
+    is_guess: bool = False  # whether names and IDs can look the same, so that it only counts in free text
+
+    def replace(self, text: str, replacement: Callable[[str], str]) -> str:
+        """Return a text with each credential of this form replaced."""
+
+        def replaced(match: re.Match[str]) -> str:
+            if match.lastgroup == "harmless":
+                return match[0]
+            start, end = match.span(match.lastindex or 0)
+            return text[match.start() : start] + replacement(text[start:end]) + text[end : match.end()]
+
+        return self.pattern.sub(replaced, text)
+
+
+def _form(name: str, *patterns: str, is_guess: bool = False) -> Form:
+    return Form(name, re.compile("|".join(patterns), re.ASCII), is_guess)
+
+
+_PUBLIC_KEY = r"(?P<harmless>-----BEGIN (?:[A-Z ]{0,20}PUBLIC KEY|CERTIFICATE)-----[^-]*)"
+#: The end of a name whose value is a credential. The short words must be whole: `db.pass`, but not `bypass`.
+_NAME = (
+    r"(?:(?i:password|passwd|passphrase|secret|token|credentials?|authorization|cookie"
+    r"|(?:api|access|secret|private|auth|license|master|encryption|signing|app)[_.-]?key)"
+    r"|(?:(?<![A-Za-z])(?i:pass|pwd?|psk|auth|key|creds)|(?<=[a-z])(?:Pass|Pwd|Auth|Key)))"
+)
+_PASSWORD_NAME = r"(?i:password|passwd|passphrase|api[_-]?key|authorization|-token|-secret)"
+#: Values that switch something on or off, or that refer to a credential elsewhere.
+_NO_CREDENTIAL = (
+    r"(?!(?i:true|false|none|null|off|on|yes|no|enabled|disabled|required|optional)(?![^\s\"',;)])|\$\{|\{\{)"
+)
+_SCHEME = r"(?:(?i:bearer|basic|token|digest|apikey|bot) +)?+"
+_VALUE = r"(?:\"([^\"\n]{1,500})\"|'([^'\n]{1,500})'|`([^`\n]{1,500})`|([^\s\"'`]{2,}[^\s\"'`,;)]))"
+#: Notification services whose URLs have tokens in place of the host and the path.
+_NOTIFIERS = (
+    "pover|pushover|pbul|pushbullet|tgram|telegram|discord|slack|gotifys?|teams|msteams|ifttt|pagerduty|opsgenie"
+)
+_URL_START = r"://[^\s\"'`/]{1,300}+(?:/[^\s\"'`/]{0,100}+){0,12}?"
+
+#: `user:password@`, and the values in queries, except for parameters of go-getter without secrets.
+URL = Form(
+    "URL",
+    re.compile(
+        r"(?<=://)[^/?#\s]+(?=@)"
+        r"|(?<=[?&])(?!(?:archive|checksum|depth|filename|ref|region|version)=)[^=&?\s#\"']+=([^&\s#\"']+)"
+    ),
+)
+PASSWORDS = (
+    _form("password hash", r"\$(?:2[aby]|5|6|apr1|argon2id?|y)\$[\w./$=,+-]{20,}"),
+    _form("password", r"(?i:password|passwd|secret|token|api_?key)=(?!masked:)([^\s\"'$&;,]{6,})"),
+)
+TOKENS = (
+    _form("private key", r"-----BEGIN [A-Z ]{0,40}PRIVATE KEY(?s:.*?-----END|.*)"),
+    _form("JSON Web Token", r"(?<![\w-])eyJ[\w-]{8,}\.[\w-]{8,}\.[\w-]*"),
+    _form("AWS key", r"\b(?:AKIA|ASIA)[A-Z0-9]{16}\b"),
+    _form("GitHub or GitLab token", r"\b(?:gh[oprsu]_|github_pat_|glpat-)[\w-]{20,}"),
+    _form("Google API key", r"\bAIza[\w-]{35,}"),
+    _form("Slack token", r"\bxox[a-z]-[\w-]{10,}|hooks\.slack\.com/services/[\w/]+"),
+    _form("Stripe key", r"\b[rs]k_live_\w{16,}"),
+    _form("Vault token", r"\b(?:hv[brs]\.[\w-]{20,}|s\.[A-Za-z0-9]{24}\b)"),
+)
+RANDOM = (
+    _form(
+        "random text",
+        _PUBLIC_KEY,
+        r"(?<![A-Za-z0-9])(?=[a-z0-9]*[A-Z])(?=[A-Z0-9]*[a-z])(?=[A-Za-z]*\d[A-Za-z]*\d)[A-Za-z0-9]{20,}",
+        is_guess=True,
+    ),
+    _form(
+        "random digits",
+        _PUBLIC_KEY,
+        r"(?<![A-Za-z0-9-])(?<!sha256:)(?=\d*[a-f])[0-9a-f]{32,}(?![A-Za-z0-9-])",
+        is_guess=True,
+    ),
+)
+SETTINGS = (
+    _form(
+        "password hash",
+        r"\{(?i:S?SHA\d{0,3}|S?MD5|CRYPT|PLAIN)\}([^\s\"',]{6,})",
+        r"\$\$?(?:1|2[abxy]?|5|6|7|apr1|argon2i?d?|g?y|scrypt|pbkdf2[\w-]{0,10})\$([\w./$=,+-]{12,})",
+    ),
+    _form(
+        "URL",
+        r"://(?!masked:)([^\s:/@\"']{0,100}:(?!\d{1,5}[/?#])[^\s\"']{1,200})@(?=[\w\[$])",  # with `#`, `/` or `?`
+        rf"\b(?:{_NOTIFIERS})://([^\s\"'`,]+)",
+        # Without a scheme, as in Go's MySQL driver and in images. `redis:7@sha256:…` is a digest.
+        r"(?<![^\s\"'=(])(?!masked:|mailto:)([\w.-]{1,100}:(?!//)[^\s\"']{1,200})@(?!sha\d{3}:)(?=[\w\[])",
+    ),
+    _form(
+        "link with a token",
+        _URL_START + r"/(?:s|d|fi|share|shared|hooks?|webhooks?(?:/\d{1,30})?|push|ping)/((?=[\w-]*[\dA-Z])[\w-]{10,})",
+        _URL_START + r"(?<!allocations)(?<!allocation)(?<!clients)[/#]([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12})",
+        r"/bot(\d{5,12}:[\w-]{20,})",
+    ),
+    _form(
+        "password",
+        rf"{_NAME}[\"']?(?: = |=){_NO_CREDENTIAL}{_SCHEME}{_VALUE}",
+        rf"{_NAME}[\"'] ?: ?[\"']{_NO_CREDENTIAL}{_SCHEME}([^\"'\n]{{1,500}})",  # JSON
+        rf"(?<!/){_PASSWORD_NAME}: ?{_NO_CREDENTIAL}{_SCHEME}{_VALUE}",
+        # Errors go on with words or a path after the colon: `failed to renew token: permission denied`.
+        rf"{_NAME}(?:: | is )(?=[\w+=!-]{{0,100}}\d)([\w+=!-]{{6,}}+)(?![/:]|\.\w)",
+        rf"(?<![\w-])--?[\w-]{{0,30}}?{_NAME} (?!-){_NO_CREDENTIAL}{_VALUE}",  # an option of a command
+        r"(?<![\w-])(?:-u|--user)[ =][\"']?[\w.@-]{1,100}:(?!\d+\b)([^\s\"']+)",
+        rf"{_NAME}[`\"'], ?[`\"']{_SCHEME}([^`\"'\n]{{1,500}})",  # Traefik's Header(`X-Api-Key`, `…`)
+        r"\b(?:Bearer|Basic) +(?=[\w.~+/=-]{1,100}[\dA-Z=])([\w.~+/=-]{8,})(?!:)",
+        r"(?i:(?:basic|digest)_?auth\.users)=([^\s\"']+)",
+    ),
+)
+#: All forms, in the order in which output masks them.
+FORMS = (URL, *PASSWORDS, *TOKENS, *SETTINGS, *RANDOM)
+
+#: Text without a match has no credential, other than a guessed one. RE2 understands the pattern too.
+HINT = r"[=:$?{_. ]|eyJ|AKIA|ASIA|AIza|glpat-|xox"
+_HINT = re.compile(HINT)
+_HINT_OF_GUESS = re.compile(HINT + r"|[A-Za-z0-9]{20}")
+_SECRET_NAME = re.compile(rf"{_NAME}(?:s|[_.-]?(?i:id|hash|b64|base64|value))?$|(?i:passw|secret|token|webhook|dsn$)")
+MAX_CACHED = 2_000  # characters of a text whose result is cached
+
+
+def names_credential(name: str) -> bool:
+    """Whether the name of a setting says that its value is a credential, as `db_password` does."""
+    return _SECRET_NAME.search(name) is not None
+
+
+def mask_credentials(text: str, mask: Mask, *, free_text: bool = False) -> str:
+    """Return a text with its credentials masked. In free text, all that looks random counts as one.
+
+    Mask a text before you shorten or split it: a part of a credential can't be recognised.
+    """
+    if mask is None or not (_HINT_OF_GUESS if free_text else _HINT).search(text):
+        return text
+    if len(text) > MAX_CACHED:
+        return _masked.__wrapped__(text, mask, free_text)
+    return _masked(text, mask, free_text)
+
+
+@lru_cache(maxsize=20_000)  # most texts occur in many records
+def _masked(text: str, mask: Callable[[bytes], str], free_text: bool) -> str:
+    def replacement(secret: str) -> str:
+        if MASKED.fullmatch(secret.rstrip(").,;")):
+            return secret
+        return mask(secret.encode(errors="replace"))
+
+    for form in FORMS:
+        if free_text or not form.is_guess:
+            text = form.replace(text, replacement)
+    return text
