@@ -149,6 +149,21 @@ def temporary_folder(parent: Path | None = None) -> Iterator[Path]:
         os.close(handle)
 
 
+def memory_folder(room: int) -> Path | None:
+    """Return a writable folder on a file system in memory (tmpfs) with this many bytes free, if there is one."""
+    try:
+        mounts = [line.split() for line in Path("/proc/mounts").read_text(errors="replace").splitlines()]
+    except OSError:  # not Linux
+        return None
+    types = {Path(mount[1]): mount[2] for mount in mounts}
+    for name in filter(None, (tempfile.gettempdir(), "/dev/shm", os.environ.get("XDG_RUNTIME_DIR"))):
+        folder = Path(name).resolve()
+        mount = next((each for each in (folder, *folder.parents) if os.path.ismount(each)), folder)
+        if types.get(mount) == "tmpfs" and os.access(folder, os.W_OK) and shutil.disk_usage(folder).free >= room:
+            return folder
+    return None
+
+
 def _delete_abandoned(folder: Path) -> None:
     """Delete the temporary files and folders of processes that were killed. Those of running ones are locked."""
     for path in folder.glob(".snapkit-*.tmp"):

@@ -15,10 +15,11 @@ from snapkit.cli.app import app
 from snapkit.cli.inputs import NOTHING_TO_SALVAGE, expanded, moment_of, progress_bar, require_free, source_of
 from snapkit.cli.options import FILE, Identity, Json, Keystore, Now, Output, Overwrite, Target, argument, option
 from snapkit.cli.output import answer, deliver, form_of, json_text, note, note_decrypted, print_text, say
-from snapkit.errors import SnapshotError, SourceError
+from snapkit.errors import SnapshotError
 
 if TYPE_CHECKING:
     from snapkit.report.findings import Report, UnreadableSource
+    from snapkit.restore.rehearse import Rehearsal
 
 SeverityName = Literal["error", "warning", "note"]
 HINT = "--all lists the notes"
@@ -55,6 +56,9 @@ def verify(
     salvage: Annotated[Path | None, option("Save the intact records as a new snapshot.", "OUT")] = None,
     rehearse: Annotated[
         bool, option("Also restore into a temporary, isolated server. Needs the nomad binary (NOMAD_BIN or PATH).")
+    ] = False,
+    allow_plaintext: Annotated[
+        bool, option("With --rehearse: decrypt to a temporary folder on disk if no tmpfs has room.")
     ] = False,
     evidence: Annotated[
         Path | None, option("Record the file's hash and the findings in this log, in another folder.", "LOG")
@@ -98,12 +102,13 @@ def verify(
     options: dict[str, Any] = given | {"level": level or "references", "now": moment_of(now), "identity": identity}
     if all_:
         options["most"] = sys.maxsize  # findings of one check
-    reports, failed = _verify_each(sources, options, rehearse)
+    rehearsal = {"keystore": keystore, "identity": identity, "allow_plaintext": allow_plaintext} if rehearse else None
+    reports, failed, rehearsals = _verify_each(sources, options, rehearsal)
     unread += failed
     extras: list[Extra] = []
     try:
         if reports and rehearse:
-            extras.append(_rehearsal(reports, nomad, release))
+            extras.append(_rehearsal(rehearsals, len(reports), nomad, release))
         if reports and evidence is not None:
             arguments: dict[str, object] = {"files": files, **given, "fail_on": fail_on, "salvage": salvage}
             if rehearse:
@@ -126,15 +131,15 @@ def _find_nomad() -> tuple[str, str]:
 
 
 def _verify_each(
-    sources: list[str], options: dict[str, Any], rehearse: bool
-) -> tuple[list[Report], list[UnreadableSource]]:
-    """Return a report of each source, and the sources that can't be read."""
+    sources: list[str], options: dict[str, Any], rehearsal: dict[str, Any] | None
+) -> tuple[list[Report], list[UnreadableSource], dict[str, Rehearsal]]:
+    """Return a report of each source, the sources that can't be read, and the rehearsals, if these have options."""
     from snapkit.archive import describe
     from snapkit.checks import find_damage
     from snapkit.checks import verify as verify_snapshot
     from snapkit.report.findings import UnreadableSource
 
-    reports, unread = [], []
+    reports, unread, rehearsals = [], [], {}
     for number, source in enumerate(sources, 1):
         title = f"Verifying {describe(source)}"
         if len(sources) > 1:
@@ -142,26 +147,23 @@ def _verify_each(
         try:
             with progress_bar(title) as progress:
                 report = verify_snapshot(source_of(source), progress=progress, **options)
-            if rehearse and not find_damage(report):
-                report = _rehearsed(report, source)
+            if rehearsal is not None and not find_damage(report):
+                from snapkit.restore.rehearse import run_rehearsal
+
+                rehearsals[report.source] = run_rehearsal(source, **rehearsal)
+                report = _rehearsed(report, rehearsals[report.source])
             reports.append(report)
         except SnapshotError as error:
             unread.append(UnreadableSource(describe(source), str(error)))
-    return reports, unread
+    return reports, unread, rehearsals
 
 
-def _rehearsed(report: Report, source: str) -> Report:
-    """Restore a source into a temporary server, and add what it finds to the report."""
-    from snapkit.archive.age import IdentityMissingError
+def _rehearsed(report: Report, rehearsal: Rehearsal) -> Report:
+    """Add the findings of a rehearsal to a report."""
     from snapkit.checks import CHECKS
     from snapkit.checks.registry import REHEARSAL
-    from snapkit.restore.rehearse import rehearse
 
-    try:
-        findings = [*rehearse(source), *report.finding_list]
-    except IdentityMissingError as error:
-        message = "The snapshot is encrypted, and a rehearsal would write it to disk in the clear."
-        raise SourceError(message, source, "Decrypt it with `age -d` and rehearse the result.") from error
+    findings = [*rehearsal.findings, *report.finding_list]
     checks = [*report.checks, *(check.id for check in CHECKS.values() if check.level == REHEARSAL)]
     return replace(report, finding_list=tuple(findings), levels=(*report.levels, REHEARSAL), checks=tuple(checks))
 
@@ -174,13 +176,18 @@ class Extra(NamedTuple):
     facts: dict[str, object]  # the same for --json
 
 
-def _rehearsal(reports: list[Report], nomad: str, release: str) -> Extra:
-    """Return which server tried which sources. It does not try damaged ones."""
-    from snapkit.checks.registry import REHEARSAL
+def _rehearsal(rehearsals: dict[str, Rehearsal], files: int, nomad: str, release: str) -> Extra:
+    """Return which server tried which sources, and what it did. It does not try damaged ones."""
+    from snapkit.report.html import plain
 
-    sources = [report.source for report in reports if REHEARSAL in report.levels]
-    line = f"A temporary server ({release}, {nomad}) tried {len(sources)} of {len(reports)} files"
-    return Extra("rehearsal", line, {"binary": nomad, "release": release, "sources": sources})
+    lines = [f"A temporary server ({release}, {nomad}) tried {len(rehearsals)} of {files} files"]
+    results = []
+    for source, done in rehearsals.items():
+        lines.append(plain(f"  {source}: {done}" if files > 1 else f"  {done}"))
+        facts = {name: value for name, value in asdict(done).items() if name != "findings"}
+        results.append({"source": source, "ok": done.ok, **facts})
+    about: dict[str, object] = {"binary": nomad, "release": release, "sources": list(rehearsals), "results": results}
+    return Extra("rehearsal", "\n".join(lines), about)
 
 
 def _record(reports: list[Report], log: Path, arguments: dict[str, object]) -> Extra:
@@ -249,7 +256,8 @@ def _show(
         print_text(lines)
     for each in extras:
         if form == "text" or output is not None:
-            say(f"{each.name}: {each.line}")
+            for line in f"{each.name}: {each.line}".split("\n"):
+                say(line)
         elif each.name == "salvage" and form != "json":  # HTML and JUnit don't say what was lost
             note(f"{each.name}: {each.line}")
     if is_one and form == "text" and all(each.name != "salvage" for each in extras):

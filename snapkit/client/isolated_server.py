@@ -28,7 +28,7 @@ import socket
 import subprocess
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from datetime import UTC, datetime, timedelta
 from ipaddress import IPv4Address
@@ -91,6 +91,8 @@ class IsolatedServer:
         binary: str | os.PathLike[str] | None = None,
         *,
         data_dir: str | os.PathLike[str] | None = None,
+        parent: Path | None = None,
+        key_files: Sequence[Path] = (),
     ) -> None:
         """Find the binary. The server starts when the `with` block is entered.
 
@@ -98,19 +100,27 @@ class IsolatedServer:
             binary: The Nomad binary; by default the one that NOMAD_BIN or PATH names.
             data_dir: A data directory to start with. The server writes to it, so pass a copy. It is deleted if this
                 process is killed. By default the server starts empty, and its data directory is deleted when it stops.
+            parent: The folder in which the server's private folder is created. Default: TMPDIR.
+            key_files: Files of a keystore folder that the server gets before it starts.
 
         Raises:
             SnapshotError: There is no such binary.
         """
         self.binary = find_nomad(binary)
         self._given_data_dir = data_dir
+        self._parent = parent
+        self._key_files = key_files
         self._stack = ExitStack()
 
     def __enter__(self) -> Self:
         with ExitStack() as stack:
-            self.folder = folder = stack.enter_context(temporary_folder())
+            self.folder = folder = stack.enter_context(temporary_folder(self._parent))
             self._log = folder / "server.log"
             self.data_dir = Path(self._given_data_dir or folder / "data").absolute()
+            for file in self._key_files:
+                keystore = self.data_dir / "server" / "keystore"
+                keystore.mkdir(parents=True, exist_ok=True)
+                shutil.copyfile(file, keystore / file.name)
             certificate = folder / "certificate.pem"
             certificate.write_bytes(_certificate())
             http, rpc, serf = free_ports(3)

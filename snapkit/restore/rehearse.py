@@ -6,57 +6,155 @@ Only this proves that a snapshot restores. It needs a Nomad binary.
 from __future__ import annotations
 
 import os
+import time
 from collections.abc import Iterator
+from contextlib import ExitStack
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
+from urllib.parse import quote
 
 from snapkit import archive
 from snapkit.archive import Source
+from snapkit.archive.age import Identity
 from snapkit.checks import CHECKS
 from snapkit.client.cluster_errors import RestoreUnclearError, ServerError
 from snapkit.client.isolated_server import IsolatedServer
+from snapkit.errors import SourceError
+from snapkit.files import memory_folder
 from snapkit.report.findings import Finding
+from snapkit.report.text import counted, size_text
 from snapkit.restore.preflight import limited
-from snapkit.restore.preflight_inputs import region_servers
 from snapkit.schema.types import BY_TABLE
-from snapkit.snapshot import Snapshot, open_snapshot
+from snapkit.snapshot import Snapshot, enter_snapshot, open_snapshot
+from snapkit.snapshot.keyring import Keyring, keyring_of
+from snapkit.snapshot.root_keys import IN_STATE
 
 MOVED = {"root_key_meta": "root_keys"}  # servers from 1.9 on convert these records, and keep them there
 COMPUTED = frozenset({"Hash", "SigningKeyID"})  # fields of a record that each server computes itself
+NOT_COMPARED = ("time_table", "indexes")  # each server writes its own
+COPIES = 5  # of the state in the server's folder: our two archives, the server's spool files, and its Raft snapshot
+SERVER_BYTES = 32 << 20  # room for the server's other files
+KEY_TIMEOUT = 30.0  # seconds; a server decrypts its root keys in the background after a restore
 
 
-def rehearse(src: Source, *, binary: str | os.PathLike[str] | None = None) -> list[Finding]:
-    """Restore a snapshot into a private server, and compare the server's state with it.
+@dataclass(frozen=True, slots=True)
+class Rehearsal:
+    """What a temporary server did with a snapshot. It contains no secret."""
+
+    findings: tuple[Finding, ...]  # like those of `verify()`
+    release: str  # of the server, such as `1.11.3`
+    restore_seconds: float | None = None  # from the upload until the server answered reads; None if it failed
+    records: int = 0  # records that were compared with those of the server
+    tables: int = 0  # the tables that these records are in
+    keys: int = 0  # root keys that encrypt variables
+    variables_read: tuple[str, ...] = ()  # `namespace/path` of the variables that the server decrypted, one per key
+
+    @property
+    def ok(self) -> bool:
+        """Whether no finding is an error."""
+        return all(finding.severity != "error" for finding in self.findings)
+
+    def __str__(self) -> str:
+        if self.restore_seconds is None:
+            return f"Nomad {self.release} did not restore the snapshot."
+        variables = "The snapshot has no variables."
+        if self.keys:
+            variables = f"Read a variable for {len(self.variables_read):,} of {counted(self.keys, 'root key')}."
+        return (
+            f"Nomad {self.release} restored the snapshot in {self.restore_seconds:.1f} s. "
+            f"Compared {counted(self.records, 'record')} in {counted(self.tables, 'table')}. {variables}"
+        )
+
+
+def rehearse(
+    src: Source,
+    *,
+    binary: str | os.PathLike[str] | None = None,
+    keystore: str | os.PathLike[str] | None = None,
+    identity: Identity | None = None,
+    allow_plaintext: bool = False,
+) -> list[Finding]:
+    """Return the findings of `run_rehearsal()`: none if the server has every record and can read the variables."""
+    done = run_rehearsal(src, binary=binary, keystore=keystore, identity=identity, allow_plaintext=allow_plaintext)
+    return list(done.findings)
+
+
+def run_rehearsal(
+    src: Source | Snapshot,
+    *,
+    binary: str | os.PathLike[str] | None = None,
+    keystore: str | os.PathLike[str] | None = None,
+    identity: Identity | None = None,
+    allow_plaintext: bool = False,
+) -> Rehearsal:
+    """Restore a snapshot into a private server, compare the server's state with it, and read a variable per root key.
 
     Args:
-        src: Anything that `open()` takes.
+        src: Anything that `open()` takes, or an open snapshot.
         binary: The Nomad binary; by default the one that NOMAD_BIN or PATH names.
-
-    Returns:
-        Findings like those of `verify()`; none if the server has every record, unchanged.
+        keystore: A copy of a server's keystore folder, for root keys that are not in the snapshot.
+        identity: The identity that decrypts the snapshot (age): the path of an identity file, or its text.
+        allow_plaintext: Let the server write an encrypted snapshot to TMPDIR in plain text, if no file system in memory
+            (tmpfs) has room for it. The files are deleted afterwards.
 
     Raises:
-        SnapshotError: There is no such binary, or the server does not start.
+        SnapshotError: The snapshot or the keystore can't be read, there is no such binary, or it does not start.
     """
-    server = IsolatedServer(binary)
-    with open_snapshot(src) as wanted, server:
+    with ExitStack() as stack:
+        wanted = enter_snapshot(stack, src, identity=identity)
+        keyring = keyring_of(wanted, keystore)
+        server = IsolatedServer(binary, parent=_parent_folder(wanted, allow_plaintext), key_files=_key_files(keyring))
+        stack.enter_context(server)
         file = server.folder / "archive.snap"
-        meta = wanted.archive.meta or archive.BARE_META
-        archive.write(file, meta, wanted.chunks(), wanted.meta.size)
+        archive.write(file, wanted.archive.meta or archive.BARE_META, wanted.chunks(), wanted.meta.size)
         server.wait_for_leader()
-        failure = _restore(server, file)
-        if failure is not None:
-            return [failure]
-        with server.client.snapshot() as live:
-            return list(limited(_compare(wanted, live)))
+        release = str(server.client.members()[0]["Tags"]["build"])
+        started = time.monotonic()
+        if failure := _restore(server, file, release):
+            return Rehearsal((failure,), release)
+        seconds = time.monotonic() - started
+        # Not `client.snapshot()`, which would write the state to TMPDIR.
+        saved = server.client.save(server.folder / "restored.snap")
+        live = stack.enter_context(open_snapshot(saved.path, spill=not wanted.archive.encrypted))
+        counts = _compared_tables(wanted)
+        variables = _variable_per_key(wanted)
+        key_findings, read = _check_keys(server, wanted, keyring, variables)
+        findings = tuple(limited([*key_findings, *_compare(wanted, live)]))
+        return Rehearsal(findings, release, seconds, sum(counts.values()), len(counts), len(variables), read)
 
 
-def _restore(server: IsolatedServer, file: Path) -> Finding | None:
+def _parent_folder(wanted: Snapshot, allow_plaintext: bool) -> Path | None:
+    """Return the folder for the server's files; None for TMPDIR. The content of an encrypted file stays in memory."""
+    if not wanted.archive.encrypted:
+        return None
+    needed = COPIES * wanted.meta.size + SERVER_BYTES
+    folder = memory_folder(needed)
+    if folder is None and not allow_plaintext:
+        message = f"The snapshot is encrypted, and no file system in memory (tmpfs) has {size_text(needed)} free."
+        advice = (
+            "Set TMPDIR to a tmpfs, or let the server write plain text to disk until it stops: "
+            "--allow-plaintext (in Python: allow_plaintext=True)."
+        )
+        raise SourceError(message, wanted.archive.source, advice)
+    return folder
+
+
+def _key_files(keyring: Keyring) -> list[Path]:
+    """Return the usable files of the keystore. A damaged one, or one that needs a KMS, would stop the server."""
+    if keyring.keystore is None:
+        return []
+    usable = [key_id for key_id in keyring.wrapped if keyring.material(key_id) == "here"]
+    names = [key.place for key_id in usable for key in keyring.wrapped[key_id] if key.kek and key.place != IN_STATE]
+    return [Path(keyring.keystore, name) for name in names]
+
+
+def _restore(server: IsolatedServer, file: Path, release: str) -> Finding | None:
     """Restore the file. Return a finding if the server refuses it or dies of it."""
-    _, (member,) = region_servers(server.client)  # there is only this server
-    place = f"a server of {member.build}"  # another release may accept what this one refuses
+    place = f"a server of {release}"  # another release may accept what this one refuses
     try:
-        server.client.restore(file, force=True)  # verify reports its errors; this is about what a server does
+        # verify reports the errors of the file; this is about what a server does. No proxy can lose the response.
+        server.client.restore(file, force=True, wait=0)
     except RestoreUnclearError as error:
         check = "rehearse.died"
         if server.wait_for(server.has_leader):
@@ -69,13 +167,66 @@ def _restore(server: IsolatedServer, file: Path) -> Finding | None:
     return None
 
 
+def _variable_per_key(wanted: Snapshot) -> dict[str, tuple[str, str]]:
+    """Return the namespace and path of one variable for each root key that encrypts any, by the ID of the key."""
+    variables = wanted.objects("variables", {"Namespace": None, "Path": None, "KeyID": None}, reveal=True)
+    return {str(each.get("KeyID")): (str(each.get("Namespace")), str(each.get("Path"))) for each in variables}
+
+
+def _check_keys(
+    server: IsolatedServer, wanted: Snapshot, keyring: Keyring, variables: dict[str, tuple[str, str]]
+) -> tuple[list[Finding], tuple[str, ...]]:
+    """Return the findings about the root keys that the snapshot needs, and the variables that the server decrypted."""
+    findings, read = [], []
+    keys = wanted.keyring(keyring.keystore)
+    for key_id, row in keys[keys["Orphaned"] != "unused"].iterrows():
+        place, material = f"root key {key_id}", row["Material"]
+        if material == "external":
+            findings.append(CHECKS["rehearse.key-external"].finding(place, f"Only {row['Providers']} can decrypt it"))
+        elif key_id in variables:
+            namespace, path = variables[str(key_id)]
+            if error := _read_error(server, namespace, path, wait=material == "here"):
+                check = "rehearse.variable" if material == "here" else "rehearse.key-missing"
+                count = counted(int(row["Variables"]), "variable")
+                message = f"It encrypts {count}, and the server can't read {namespace}/{path}: {error}"
+                findings.append(CHECKS[check].finding(place, message))
+            else:
+                read.append(f"{namespace}/{path}")
+        elif material != "here":
+            message = f"The key is {material}. It encrypts no variable, but servers need it for workload identities"
+            findings.append(CHECKS["rehearse.key-missing"].finding(place, message))
+    return findings, tuple(read)
+
+
+def _read_error(server: IsolatedServer, namespace: str, path: str, *, wait: bool) -> str:
+    """Return the server's error for reading a variable, or "". `wait`: retry while the key may be loading."""
+    error = "the server stopped"
+
+    def is_settled() -> bool:
+        nonlocal error
+        try:
+            server.client.get(f"/v1/var/{quote(path)}", namespace=namespace)
+            error = ""
+        except ServerError as failure:
+            error = failure.body.strip() or failure.message
+        return not (wait and "key" in error)
+
+    server.wait_for(is_settled, KEY_TIMEOUT)
+    return error
+
+
+def _compared_tables(wanted: Snapshot) -> dict[str, int]:
+    """Return the number of records in each table that has any, and that a restore must not change."""
+    counts = {str(table): int(count) for table, count in wanted.tables["Count"].items() if count}
+    keyed = {table for table, kind in BY_TABLE.items() if kind.key and table not in NOT_COMPARED}
+    return {table: count for table, count in counts.items() if table in keyed}
+
+
 def _compare(wanted: Snapshot, live: Snapshot) -> Iterator[Finding]:
     """Report records that the server lacks or has changed. Records that it wrote since the restore don't count."""
     index = wanted.meta.index or 0
-    for table in wanted.tables.index:
-        kind = BY_TABLE.get(table)
-        if kind is None or table in ("time_table", "indexes") or not kind.key:
-            continue  # each server writes its own time table and indexes
+    for table in _compared_tables(wanted):
+        kind = BY_TABLE[table]
         theirs = {_key(kind.key, item): item for item in live.objects(table, reveal=True)}
         if table in MOVED:
             theirs |= {_key(kind.key, item): item for item in live.objects(MOVED[table])}

@@ -58,6 +58,7 @@ class Keyring:
     """The root keys of a snapshot and a keystore folder."""
 
     def __init__(self, objects: Objects, keystore: str | os.PathLike[str] | None = None) -> None:
+        self.keystore = keystore
         self.wrapped: dict[str, list[WrappedKey]] = {}  # the encrypted copies of each key, by its ID
         self._invalid: dict[str, KeyringError] = {}  # the errors of damaged keys in the snapshot, by ID
         self._decrypted: dict[str, bytes] = {}  # the data keys that `key()` returned, by ID

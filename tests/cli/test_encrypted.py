@@ -175,14 +175,15 @@ def test_an_invalid_recipient_is_explained_in_one_line(served: ServedCluster, tm
 # -- limits
 
 
-def test_encrypted_snapshots_can_not_be_rehearsed_or_salvaged(
+def test_encrypted_snapshots_are_not_decrypted_to_disk_for_a_rehearsal_or_salvaged(
     sealed: Path, key: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "nomad").write_text("")
     (tmp_path / "nomad").chmod(0o700)
     monkeypatch.setenv("NOMAD_BIN", str(tmp_path / "nomad"))
+    monkeypatch.setattr("snapkit.restore.rehearse.memory_folder", lambda room: None)
     ran = run("verify", sealed, "--identity", key, "--rehearse")
-    assert (ran.status, "in the clear" in ran.err) == (2, True)
+    assert (ran.status, "--allow-plaintext" in ran.err) == (2, True)
     sealed.write_bytes(sealed.read_bytes()[:-1])
     ran = run("verify", sealed, "--identity", key, "--salvage", tmp_path / "out.snap")
     assert (ran.status, "An encrypted snapshot can't be salvaged" in ran.err) == (2, True)

@@ -18,6 +18,7 @@ import snapkit.checks
 from snapkit.cli import verify as verify_command
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.report.findings import Finding, Report, UnreadableSource
+from snapkit.restore.rehearse import Rehearsal
 from tests import forge
 
 from ..conftest import ARCHIVES, DATA, RAFT_DIRECTORIES, path_of
@@ -482,11 +483,17 @@ def test_a_successful_rehearsal_is_recorded_as_evidence(tmp_path: Path, monkeypa
     nomad.write_text("#!/bin/sh\necho 'Nomad v9.9.9'\necho more\n")
     nomad.chmod(0o700)
     monkeypatch.setenv("NOMAD_BIN", str(nomad))
-    monkeypatch.setattr("snapkit.restore.rehearse.rehearse", lambda source: [])
+    result = Rehearsal((), "9.9.9", 1.26, records=40, tables=7, keys=1, variables_read=("shop/db",))
+    monkeypatch.setattr("snapkit.restore.rehearse.run_rehearsal", lambda source, **options: result)
     text = run("verify", "--rehearse", "--all", MONDAY).out
     assert "checked: archive, framing, records, references, rehearsal\n" in text
-    assert text.endswith(f"rehearsal: A temporary server (Nomad v9.9.9, {nomad}) tried 1 of 1 files\n")
+    assert text.splitlines()[-2:] == [
+        f"rehearsal: A temporary server (Nomad v9.9.9, {nomad}) tried 1 of 1 files",
+        "  Nomad 9.9.9 restored the snapshot in 1.3 s. Compared 40 records in 7 tables. "
+        "Read a variable for 1 of 1 root key.",
+    ]
     done = json.loads(run("verify", "--rehearse", MONDAY, "--json", "--evidence", tmp_path / "evidence").out)
+    assert [each["variables_read"] for each in done["rehearsal"].pop("results")] == [["shop/db"]]
     assert done["rehearsal"] == {"binary": str(nomad), "release": "Nomad v9.9.9", "sources": [str(MONDAY)]}
     assert done["reports"][0]["levels"][-1] == "rehearsal"
     entry = Path(done["evidence"]["path"]).read_text()

@@ -3,22 +3,65 @@
 from __future__ import annotations
 
 import io
+from pathlib import Path
 from typing import Any
 
 import pytest
 
 import snapkit
 from snapkit import archive as container
-from snapkit.restore.rehearse import rehearse
+from snapkit.files import memory_folder
+from snapkit.restore.rehearse import rehearse, run_rehearsal
 from snapkit.snapshot.edit import edited
 from tests import forge
-from tests.agents import binary, release
+from tests.agents import binary, bootstrap, installed, release, servers, wait_for_key
 from tests.conftest import DATA, path_of
 
 
 @pytest.mark.nomad
 def test_an_archive_of_the_same_release_is_restored_unchanged() -> None:
-    assert rehearse(path_of("v2.0.5/friday"), binary=binary()) == []
+    done = run_rehearsal(path_of("v2.0.5/friday"), binary=binary())
+    assert (done.findings, done.release) == ((), ".".join(map(str, release())))
+    assert len(done.variables_read) == done.keys > 0
+    assert done.records > done.tables > 10
+    assert f"restored the snapshot in {done.restore_seconds:.1f} s" in str(done)
+
+
+@pytest.mark.nomad
+@pytest.mark.parametrize("name", ["1.11.3", "1.7.7"])
+def test_a_backup_without_its_keys_fails_until_the_keystore_is_given(name: str, tmp_path: Path) -> None:
+    with servers(tmp_path, 1, nomad=installed("1.7.7")) as (old,):
+        token = bootstrap(old.address)
+        client = snapkit.Client(old.address, token=token)
+        wait_for_key(old.address, token)
+        client.put("/v1/var/first", {"Items": {"password": "CANARY"}})
+        client.put("/v1/operator/keyring/rotate", {})
+        client.put("/v1/var/second", {"Items": {"password": "CANARY"}})
+        backup = client.save(tmp_path / "old.snap").path
+    without = run_rehearsal(backup, binary=installed(name))
+    errors = [finding.check for finding in without.findings if finding.severity == "error"]
+    assert (errors, without.ok, without.variables_read) == (["rehearse.key-missing"] * 2, False, ())
+    done = run_rehearsal(backup, binary=installed(name), keystore=old.data / "server" / "keystore")
+    assert (done.ok, sorted(done.variables_read)) == (True, ["default/first", "default/second"])
+    assert "CANARY" not in repr(done)
+
+
+@pytest.mark.nomad
+def test_an_encrypted_backup_never_reaches_the_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    pyrage = pytest.importorskip("pyrage")
+    memory = memory_folder(40 << 20)
+    if memory is None:
+        pytest.skip("no tmpfs")
+    identity = pyrage.x25519.Identity.generate()
+    sealed = pyrage.encrypt(path_of("v2.0.5/friday").read_bytes(), [identity.to_public()])
+    nomad = binary()
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path / "missing"))  # every use of TMPDIR fails
+    done = run_rehearsal(sealed, binary=nomad, identity=str(identity))
+    assert (done.findings, len(done.variables_read) > 0) == ((), True)
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
+    monkeypatch.setattr("snapkit.restore.rehearse.memory_folder", lambda room: None)
+    assert rehearse(sealed, binary=nomad, identity=str(identity), allow_plaintext=True) == []
+    assert list(tmp_path.iterdir()) == []
 
 
 @pytest.mark.nomad
@@ -30,7 +73,7 @@ def test_a_raft_directory_can_be_rehearsed() -> None:
 @pytest.mark.nomad
 @pytest.mark.parametrize("archive", ["v1.8.4/tuesday", "v1.4.14/tuesday", "v0.12.12/tuesday"])
 def test_changes_by_a_newer_release_are_named(archive: str) -> None:
-    found = rehearse(path_of(archive), binary=binary())
+    found = [f for f in rehearse(path_of(archive), binary=binary()) if f.check != "rehearse.key-missing"]
     assert {f.check for f in found} == {"rehearse.changed"}
     assert {f.message for f in found} == {"The restored server has another Reserved"}, (
         "a field of nodes that 1.10 gave up"
