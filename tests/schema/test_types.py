@@ -139,7 +139,7 @@ def test_the_marks_of_fields_are_parsed() -> None:
 
 def test_nomad_types_json_has_only_known_marks() -> None:
     known = r"(since [\d.]+)?( ?last in [\d.]+)?|was \S+( \(in JSON: \w+\))?|time in n?s|text in JSON|names the item"
-    known = rf"{known}|sensitive: (always|may|url|identifies|free)"
+    known = rf"{known}|sensitive: (always|may|url|identifies|free)|content: \w+"
     definitions = json.loads((Path(types.__file__).parent / "nomad_types.json").read_text(encoding="utf-8"))["structs"]
     for struct, known_fields in definitions.items():
         for name, definition in known_fields.items():
