@@ -54,7 +54,6 @@ class RecordType:
     #: The preflight check that reports what a restore does to its records. Empty: people don't manage them.
     preflight: str = ""
     api_path: str = ""  # the path of one record in Nomad's API. Empty: it can't be written back on its own
-    settable: tuple[str, ...] = ()  # the fields that people set through the API. The server sets the others
     #: The capability that people need to write a record: `submit-job`, or `node write` with its scope. Empty: only
     #: servers and clients write it.
     write_right: str = ""
@@ -66,6 +65,13 @@ class RecordType:
         if self.table == "time_table":
             return Type("list", struct)
         return struct
+
+    @property
+    def settable(self) -> tuple[str, ...]:
+        """The fields that people set through the API. The server sets the others."""
+        if not self.api_path:
+            return ()
+        return tuple(name for name, field in fields(self.struct).items() if not field.set_by_server)
 
 
 # fmt: off
@@ -158,7 +164,6 @@ TYPES: tuple[RecordType, ...] = (
         columns=("Description", "ModifyIndex"),
         named_by=("ACLRolePolicyLink.Name", "ACLToken.Policies"),
         preflight="preflight.policies", api_path="/v1/acl/policy/{}",
-        settable=("Name", "Description", "Rules", "JobACL"),
         write_right="management",
     ),
     RecordType(
@@ -169,7 +174,6 @@ TYPES: tuple[RecordType, ...] = (
         named_by=("NomadTokenID", "DrainMetadata.AccessorID"),
         belongs_to={"acl_policies": "Policies", "acl_roles": "Roles"},
         preflight="preflight.tokens", api_path="/v1/acl/token/{}",
-        settable=("Name", "Type", "Policies", "Roles", "Global", "ExpirationTime"),
         write_right="management",
     ),
     RecordType(
@@ -257,7 +261,7 @@ TYPES: tuple[RecordType, ...] = (
         columns=("Name", "Description", "Policies"),
         named_by=("ACLTokenRoleLink.ID",),
         belongs_to={"acl_policies": "Policies"},
-        preflight="preflight.policies", api_path="/v1/acl/role/name/{}", settable=("Name", "Description", "Policies"),
+        preflight="preflight.policies", api_path="/v1/acl/role/name/{}",
         write_right="management",
     ),
     RecordType(
@@ -266,7 +270,6 @@ TYPES: tuple[RecordType, ...] = (
         event="acl_auth_method", label="Auth method {Name}", past_times=("CreateTime", "ModifyTime"),
         named_by=("AuthMethod",),
         preflight="preflight.policies", api_path="/v1/acl/auth-method/{}",
-        settable=("Name", "Type", "TokenLocality", "TokenNameFormat", "MaxTokenTTL", "Default", "Config"),
         write_right="management",
     ),
     RecordType(
@@ -276,7 +279,6 @@ TYPES: tuple[RecordType, ...] = (
         description=("AuthMethod", "BindName"), past_times=("CreateTime", "ModifyTime"),
         belongs_to={"acl_auth_methods": "AuthMethod"},
         preflight="preflight.policies", api_path="/v1/acl/binding-rule/{}",
-        settable=("Description", "AuthMethod", "Selector", "BindType", "BindName"),
         write_right="management",
     ),
     RecordType(
@@ -286,7 +288,6 @@ TYPES: tuple[RecordType, ...] = (
         event="node_pool", label="Node pool {Name}",
         named_by=("NodePool",),
         preflight="preflight.node-pools", api_path="/v1/node/pool/{}",
-        settable=("Name", "Description", "Meta", "SchedulerConfiguration", "NodeIdentityTTL"),
         write_right="node_pool write",
     ),
     RecordType(
@@ -321,8 +322,6 @@ TYPES: tuple[RecordType, ...] = (
         columns=("Description", "Quota"),
         named_by=("Namespace",),
         preflight="preflight.namespaces", api_path="/v1/namespace/{}",
-        settable=("Name", "Description", "Quota", "Meta", "Capabilities", "NodePoolConfiguration",
-            "VaultConfiguration", "ConsulConfiguration"),
         write_right="management",
     ),
 )
@@ -350,6 +349,14 @@ OMIT_EMPTY = frozenset({"AllocatedPortMapping", "Allocation", "Evaluation", "Net
 Sensitivity: TypeAlias = Literal["", "always", "may", "url", "identifies", "free"]
 #: What a text is, if that decides how much of it is shown. `masking.shown_text()` has the rules.
 Content: TypeAlias = Literal["", "free", "metadata", "template", "config", "image", "command"]
+
+#: What a field that only servers set says:
+#:
+#: - `age`: when, or at which index, the object was last written. Every routine update changes it.
+#: - `rewrite`: it changes if somebody writes the object again, also with the same content.
+#: - `state`: the state of the object, or something that is computed from its content.
+#: - `identity`: which object it is, or where it comes from. Unlike the others, a change of it matters to people.
+SetByServer: TypeAlias = Literal["", "age", "rewrite", "state", "identity"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -384,6 +391,13 @@ class Field:
     secret: bool = False  # whether it is masked by default: `always` or `may`
     text_duration: bool = False  # whether it is a duration that is text in Nomad's JSON
     nilable: bool = False  # whether it is a pointer in Go, which is nil without a value
+    set_by_server: SetByServer = ""  # why people can't set it. Empty if they can
+    added: tuple[int, ...] = ()  # the exact first release that has it, in objects that can be recovered. Or empty
+    removed: tuple[int, ...] = ()  # the exact first release that no longer has it. Or empty
+
+    def exists_in(self, release: tuple[int, ...]) -> bool:
+        """Whether a release, such as (1, 7, 7), has this field of an object that can be recovered."""
+        return self.added <= release and not (self.removed and self.removed <= release)
 
 
 def parse_type(text: str, content: Content = "") -> Type:
@@ -420,7 +434,14 @@ def _parse_field(name: str, definition: str) -> Field:
         secret=sensitivity in ("always", "may"),
         text_duration="text in JSON" in marks,
         nilable=go_type.endswith("?"),
+        set_by_server=cast("SetByServer", _value_of("set by server: ", definition)),
+        added=_release_after("added in ", definition),
+        removed=_release_after("removed in ", definition),
     )
+
+
+def _release_after(mark: str, definition: str) -> tuple[int, ...]:
+    return tuple(int(part) for part in _value_of(mark, definition).split(".") if part)
 
 
 def _value_of(mark: str, definition: str) -> str:
@@ -476,6 +497,18 @@ def fields(struct: str) -> Mapping[str, Field]:
     """Return the fields of a struct by name, from all known releases. Empty for an unknown struct."""
     definitions = _definitions()["structs"].get(struct, {})
     return {name: _parse_field(name, definition) for name, definition in definitions.items()}
+
+
+@cache
+def set_by_server(struct: str, *kinds: SetByServer) -> frozenset[str]:
+    """Return the fields of a struct that only servers set: all, or those of some kinds."""
+    marked = {name: field.set_by_server for name, field in fields(struct).items() if field.set_by_server}
+    return frozenset(name for name, kind in marked.items() if not kinds or kind in kinds)
+
+
+def names_set_by_server(*kinds: SetByServer) -> frozenset[str]:
+    """Return the names of such fields in all structs, for code that has a path but not its type."""
+    return frozenset(place.rpartition(".")[2] for place, kind in _marked("set by server: ").items() if kind in kinds)
 
 
 def type_name(byte: int) -> str:

@@ -140,11 +140,22 @@ def test_the_marks_of_fields_are_parsed() -> None:
 def test_nomad_types_json_has_only_known_marks() -> None:
     known = r"(since [\d.]+)?( ?last in [\d.]+)?|was \S+( \(in JSON: \w+\))?|time in n?s|text in JSON|names the item"
     known = rf"{known}|sensitive: (always|may|url|identifies|free)|content: \w+"
+    known = rf"{known}|(added|removed) in \d+\.\d+\.\d+|set by server: (age|rewrite|state|identity)"
     definitions = json.loads((Path(types.__file__).parent / "nomad_types.json").read_text(encoding="utf-8"))["structs"]
     for struct, known_fields in definitions.items():
         for name, definition in known_fields.items():
             for mark in definition.split("; ")[1:]:
                 assert re.fullmatch(known, mark), f"{struct}.{name}: {mark}"
+
+
+def test_every_type_that_the_schema_names_exists() -> None:
+    scalar = r"string|bytes|bool|time|duration|any|u?int(8|16|32|64)?|float64|struct"
+    for struct in types._definitions()["structs"]:
+        for field in types.fields(struct).values():
+            inner = field.type
+            while inner.element:
+                inner = inner.element
+            assert re.fullmatch(scalar, inner.kind), f"{struct}.{field.name}"
 
 
 def test_an_unknown_type_has_a_name_and_a_table() -> None:
