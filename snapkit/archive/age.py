@@ -8,6 +8,7 @@ detected.
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -199,6 +200,9 @@ def _recipient(text: str, place: str) -> Any:
     if text.startswith(_SECRET):
         advice = "Use its public recipient, which `age-keygen -y` prints."
         raise RecipientError("This is a secret identity and not a recipient.", place, advice)
+    if re.match(r"age1[a-z][a-z0-9.-]*1[a-z0-9]{20}", text):  # the data of a plain recipient has no "1"
+        message = "Plugin and post-quantum recipients, such as age1yubikey1… and age1pq1…, are not supported."
+        raise RecipientError(message, place, "Use a key from `age-keygen`, or run `snapkit save - | age -r … -o FILE`.")
     recipient_type = pyrage.ssh.Recipient if text.startswith("ssh-") else pyrage.x25519.Recipient
     try:
         return recipient_type.from_str(text)

@@ -13,13 +13,23 @@ from typing import IO, Any
 
 from snapkit.archive.age import Identity
 from snapkit.archive.model import DEFAULT_LIMITS, Limits
-from snapkit.archive.storage import GoneError, StorageStream, describe, file_system, open_remote, storage_errors
+from snapkit.archive.storage import (
+    AZURE_CONTAINER,
+    GoneError,
+    StorageStream,
+    describe,
+    file_system,
+    open_remote,
+    storage_errors,
+)
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.files import open_regular
 from snapkit.schema.codec import parse_time
 
 SUFFIXES = (".snap", ".snap.age")  # of the backups in a folder, as `snapkit save` names them, in any letter case
 _SNAP_PATTERN = "*.[sS][nN][aA][pP]*"  # finds them, and some other files
+_SCHEMES = {"s3a": "s3", "az": "abfs", "abfss": "abfs", "gcs": "gs", "local": "file"}  # aliases, and their main names
+_ARCHIVE_CLASSES = ("GLACIER", "DEEP_ARCHIVE")  # of S3: an object must be restored before it can be read
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,9 +48,9 @@ class Location:
 
     | it is written | in folders, as | in object storage, as |
     | --- | --- | --- |
-    | `file` in messages | `prod/a.snap` | `s3://backups/a.snap` |
+    | `file` in messages | `prod/a.snap` | `s3a://backups/a.snap` |
     | `path` to know it again | `/srv/prod/a.snap` | `s3://backups/a.snap` |
-    | `address` to open it, maybe with secrets | `prod/a.snap` | `s3://user:secret@backups/a.snap` |
+    | `address` to open it, maybe with secrets | `prod/a.snap` | `s3a://user:secret@backups/a.snap` |
     """
 
     file: str
@@ -50,6 +60,8 @@ class Location:
     size: int | None = None  # its size in bytes; None if unknown
     modified: int | None = None  # when it was modified, in nanoseconds since 1970; None if unknown
     etag: str = ""  # the ETag that object storage gives the content; empty for local files
+    archived: bool = False  # whether it is in an archive storage class, such as Glacier
+    versioned: bool = False  # whether the storage says that it keeps deleted versions. Listings do not say so
 
     @property
     def remote(self) -> bool:
@@ -58,8 +70,8 @@ class Location:
 
     @property
     def version(self) -> tuple[int | None, int | None, str]:
-        """The size, time and ETag. If they are the same, the content is the same."""
-        return self.size, self.modified, self.etag
+        """See `version_of()`."""
+        return version_of(self.size, self.modified, self.etag)
 
     @contextmanager
     def stream(self) -> Iterator[IO[bytes]]:
@@ -84,12 +96,12 @@ class Location:
             system.invalidate_cache()
             return _remote_location(self.address, system.info(path), self.access)
 
-    def remove(self) -> None:
-        """Delete the file, unless it changed since it was listed. Another process may have deleted it."""
+    def remove(self) -> bool:
+        """Delete the file, unless it changed since it was listed. Return whether the storage keeps a version."""
         try:
             current = self.current()
-        except GoneError:
-            return
+        except GoneError:  # another process deleted it
+            return False
         if current.version != self.version:
             advice = "Run the check again"
             raise SnapshotError("The file changed since it was checked, and was not removed", self.file, advice)
@@ -99,10 +111,19 @@ class Location:
                 system.rm_file(path)
             else:
                 Path(self.address).unlink(missing_ok=True)
+        return current.versioned
 
     def errors(self, action: str) -> AbstractContextManager[None]:
         """Turn any error of a file system into a SourceError that shows no credentials."""
         return storage_errors(action, self.address, self.access.storage_options, self.file)
+
+
+def version_of(size: int | None, modified: int | None, etag: str) -> tuple[int | None, int | None, str]:
+    """Return what stays the same as long as the content of a file does: its size, and its ETag or else its time.
+
+    MinIO and Ceph list times in milliseconds, but return seconds for a single object.
+    """
+    return size, None if etag else modified, etag
 
 
 # -- listing
@@ -118,7 +139,7 @@ def list_backups(sources: Sequence[str], access: BackupAccess) -> list[Location]
         for location in list_source(source, access):
             other = locations.setdefault(location.path, location)
             # The path lacks the user and the query, so nobody knows whether this is the same file.
-            if location.remote and other.address != location.address:
+            if location.remote and _without_alias(other.address) != _without_alias(location.address):
                 advice = "Name one of them"
                 raise SnapshotError("Two sources differ only in user or query", location.file, advice)
     return list(locations.values())
@@ -137,15 +158,28 @@ def covers(sources: Sequence[str], path: str) -> bool:
     """Whether `list_backups()` would return this path if the file existed."""
     from fsspec.utils import glob_translate
 
+    if "://" in path:
+        path = _remote_path(path)  # earlier releases stored the alias of a single file
     for source in sources:
-        absolute = _absolute(source)
-        if "://" in source:
-            absolute = describe(source)
+        absolute = _remote_path(source) if "://" in source else _absolute(source)
         if re.match(glob_translate(absolute), path):
             return True
         if re.match(glob_translate(f"{absolute.rstrip('/')}/**/*"), path) and is_backup(path):
             return True
     return False
+
+
+def _without_alias(url: str) -> str:
+    """Return a URL with the main name of its scheme: `s3://` for `s3a://`."""
+    scheme, _, rest = url.partition("://")
+    return f"{_SCHEMES.get(scheme, scheme)}://{rest}"
+
+
+def _remote_path(url: str) -> str:
+    """Return the `Location.path` of a URL, which is the same for all ways to write it."""
+    if azure := AZURE_CONTAINER.match(url):
+        url = f"abfs://{azure[1]}{url[azure.end() :]}"
+    return _without_alias(describe(url))
 
 
 def shown(path: str) -> str:
@@ -228,18 +262,37 @@ def _list_remote(source: str, access: BackupAccess) -> Iterator[Location]:
             if not files:
                 _require_bucket(system, re.split(r"[*\[]", path)[0].rpartition("/")[0])
         else:
-            about = system.info(path)
+            about = _info(system, path)
             is_one_file = about.get("type") != "directory"
             files = [about]
             if not is_one_file:
                 found = system.glob(f"{path.rstrip('/')}/**/{_SNAP_PATTERN}", detail=True)
                 files = [about for name, about in found.items() if is_backup(name)]
         files = sorted((about for about in files if about.get("type") != "directory"), key=lambda about: about["name"])
+        # The names lack the alias of the scheme, and the account or host. The folder in the source has them.
+        folder = source.partition("?")[0].rstrip("/")
+        if "*" in path or "[" in path:
+            folder = re.split(r"[*\[]", source)[0].rpartition("/")[0]
+        prefix = system._strip_protocol(folder).rstrip("/") + "/"
     for about in files:
-        address = source
-        if not is_one_file:
+        if is_one_file:
+            address = source
+        elif "://" in folder and about["name"].startswith(prefix):
+            address = f"{folder}/{about['name'].removeprefix(prefix)}"
+        else:
             address = system.unstrip_protocol(about["name"])
         yield _remote_location(address, about, access)
+
+
+def _info(system: Any, path: str) -> Mapping[str, Any]:
+    """Return fsspec's description of a path. In object storage, a folder disappears with its last file."""
+    try:
+        return dict(system.info(path))
+    except FileNotFoundError:
+        if is_backup(path) or "://" in path:  # a file, or a web server
+            raise
+        _require_bucket(system, path)
+        return {"type": "directory"}
 
 
 def _require_bucket(system: Any, folder: str) -> None:
@@ -255,8 +308,17 @@ def _remote_location(address: str, about: Mapping[str, Any], access: BackupAcces
     size, etag = about.get("size"), about.get("ETag") or about.get("etag") or about.get("md5Hash") or ""
     if size is not None:
         size = int(size)
-    name = describe(address)
-    return Location(name, name, address, access, size, _modified(about), str(etag).strip('"'))
+    return Location(
+        describe(address),
+        _remote_path(address),
+        address,
+        access,
+        size,
+        _modified(about),
+        str(etag).strip('"'),
+        archived=about.get("StorageClass") in _ARCHIVE_CLASSES,
+        versioned=(about.get("VersionId") or about.get("version_id")) not in (None, "", "null"),
+    )
 
 
 def _modified(about: Mapping[str, Any]) -> int | None:

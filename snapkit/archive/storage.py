@@ -6,8 +6,9 @@ import errno
 import hashlib
 import os
 import re
+import shutil
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import IO, Any, cast
 
@@ -18,6 +19,10 @@ REQUEST_BYTES = 8 << 20  # bytes per request to object storage
 #: The names of environment variables that may have secrets.
 _SECRET_NAMES = re.compile(r"KEY|SECRET|TOKEN|PASSWORD|CREDENTIAL|CONNECTION_STRING|SAS", re.IGNORECASE)
 _PUBLIC_OPTIONS = ("endpoint_url", "region_name")
+#: Azure's URLs have the container where others have a user: `abfs://container@account.dfs.core.windows.net/path`.
+AZURE_CONTAINER = re.compile(r"(?:abfss?|az)://([a-z0-9$-]+)@[\w.-]+\.core\.[\w.]+(?=/|$)")
+#: How S3 and Azure refuse to read an object in an archive storage class.
+_ARCHIVED = re.compile(r"InvalidObjectState|object's (storage class|access tier)|BlobArchived|archived blob")
 _NO_OPTIONS: Mapping[str, Any] = {}
 
 
@@ -29,6 +34,10 @@ class GoneError(SourceError):
     """The file does not exist."""
 
 
+class ArchivedError(SourceError):
+    """The file is in an archive storage class, such as Glacier, and can't be read until it is restored."""
+
+
 def describe(source: Source) -> str:
     """Return a short description of a source for messages. URLs lose their user and query, which may be secret."""
     if isinstance(source, bytes | bytearray | memoryview):
@@ -36,6 +45,8 @@ def describe(source: Source) -> str:
     if isinstance(source, str | os.PathLike):
         path = os.fspath(source)
         scheme, separator, rest = path.partition("://")
+        if AZURE_CONTAINER.match(path):
+            return path.partition("?")[0]
         if separator:
             return f"{scheme}://{rest.partition('?')[0].rpartition('@')[2]}"
         return path
@@ -120,6 +131,27 @@ def open_remote(
         yield StorageStream(opened, address, options, name).stream
 
 
+def upload(system: Any, path: str, file: IO[bytes], *, exclusive: bool = False) -> None:
+    """Copy a file to an fsspec file system. After an error or Ctrl-C, the path has its previous content.
+
+    `exclusive`: let the storage refuse the upload if the path exists.
+    """
+    from fsspec.spec import AbstractBufferedFile
+
+    with system.transaction:
+        out = system.open(path, "xb" if exclusive else "wb")
+        try:
+            shutil.copyfileobj(file, out, REQUEST_BYTES)
+        except BaseException:
+            if isinstance(out, AbstractBufferedFile):
+                out.closed = True  # adlfs ignores the transaction: close() would publish the truncated file
+            else:
+                with suppress(OSError):
+                    out.close()
+            raise
+        out.close()
+
+
 @contextmanager
 def storage_errors(
     action: str, address: str, options: Mapping[str, Any] = _NO_OPTIONS, name: str = ""
@@ -134,6 +166,9 @@ def storage_errors(
         raise
     except Exception as error:
         reason = reason_without_credentials(error, address, options)
+        if _ARCHIVED.search(reason):
+            advice = "Restore it to a standard storage class first, for example with `aws s3api restore-object`."
+            raise ArchivedError("The file is in an archive storage class.", name, advice) from None
         advice = "Check the path and mode."
         if "://" in address:
             advice = "Check the address, the network and your credentials."
@@ -162,7 +197,7 @@ def reason_without_credentials(error: Exception, address: str, options: Mapping[
     secrets |= {value for name, value in os.environ.items() if _SECRET_NAMES.search(name)}
     secrets = {value for value in secrets if len(value) > 3}  # shorter ones are in many words
     path, _, query = address.partition("://")[2].partition("?")
-    user = path.rpartition("@")[0]
+    user = "" if AZURE_CONTAINER.match(address) else path.rpartition("@")[0]
     secrets |= {user, user.partition(":")[2], query} - {""}
     for secret in sorted(secrets, key=len, reverse=True):
         text = text.replace(secret, "…")

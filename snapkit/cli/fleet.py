@@ -91,6 +91,9 @@ def check(
     ] = "error",
     only_new: Annotated[bool, option("Count a problem once, but a cluster without a fresh backup always.")] = False,
     again: Annotated[bool, option("Read all backups again: a disk may damage them.")] = False,
+    keystore: Annotated[
+        Path | None, option("Copies of the servers' keystores. Fail if a variable's root key is missing.", "FOLDER")
+    ] = None,
     forget: Annotated[str | None, option("Forget a retired cluster, whose backups are all gone.", "NAME")] = None,
     metrics: Annotated[Path | None, option("Write metrics for Prometheus.", "FILE.prom")] = None,
     junit: Annotated[Path | None, option("Write JUnit XML.", "FILE.xml")] = None,
@@ -125,6 +128,7 @@ def check(
             fail_on=fail_on,
             only_new=only_new,
             again=again,
+            keystore=keystore,
             now=moment_of(now) or datetime.now(UTC),
         )
     _show(result, json_)

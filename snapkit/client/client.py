@@ -47,8 +47,10 @@ from snapkit.client.transfer import (
     check_archive,
     describe_content,
     how_to_archive,
+    is_remote_folder,
     number_in,
     open_from_start,
+    put_object,
     receive,
     refuse_existing_object,
     translate_write_errors,
@@ -280,24 +282,17 @@ class Client:
     def _save_to_url(self, url: str, overwrite: bool, download: Callable[[IO[bytes]], Saved]) -> Saved:
         shown = archive.describe(url)
         with translate_write_errors(url, Exception), tempfile.TemporaryFile(prefix="snapkit-") as file:
-            # A separate instance, so that the transaction below does not include other uploads.
+            # A separate instance, so that the transaction of the upload does not include other uploads.
             system, path = file_system(url, {"skip_instance_cache": True})
-            folder = url.endswith("/") or system.isdir(path)
+            folder = url.endswith("/") or is_remote_folder(system, path)
             if not (folder or overwrite):
                 refuse_existing_object(system, path, shown)
             saved = download(file)
             if folder:
                 name = self._file_name(saved)
                 path, shown = f"{path.rstrip('/')}/{name}", f"{shown.rstrip('/')}/{name}"
-            if not overwrite:
-                refuse_existing_object(system, path, shown)
             file.seek(0)
-            # Without a transaction, an upload that fails in the middle would leave a part of the file.
-            with system.transaction, system.open(path, "wb") as out:
-                shutil.copyfileobj(file, out, CHUNK)
-            if (size := system.size(path)) != saved.size:
-                message = f"The file has {size} bytes after an upload of {saved.size:,}."
-                raise SourceError(message, shown, "Save it again.")
+            put_object(system, path, shown, file, saved.size, overwrite)
         return replace(saved, path=shown)
 
     @with_progress("Fetching the live state")

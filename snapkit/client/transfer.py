@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import hashlib
+import re
 import zlib
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
@@ -16,7 +17,7 @@ from snapkit.archive import Archive, Progress, age
 from snapkit.archive.age import Identity, Recipient
 from snapkit.archive.pipes import Consumer
 from snapkit.archive.records import Framer
-from snapkit.archive.storage import HashingReader, NamedStream
+from snapkit.archive.storage import HashingReader, NamedStream, upload
 from snapkit.client.cluster_errors import ClusterError, DigestError, InterruptedStreamError, NotAnArchiveError
 from snapkit.client.connection import CHUNK, body_of
 from snapkit.errors import ArchiveError, SnapshotError, SourceError, TargetExistsError
@@ -327,7 +328,49 @@ def translate_write_errors(target: str, errors: type[Exception] = OSError) -> It
         raise SourceError(f"The file can't be written ({reason}).", archive.describe(target), advice) from None
 
 
-def refuse_existing_object(system: Any, path: str, shown: str) -> None:
-    """Raise an error if a file exists in a file system of fsspec, like `refuse_existing()` for local files."""
-    if system.exists(path):
+def is_remote_folder(system: Any, path: str) -> bool:
+    """Whether a path in a file system of fsspec is a folder. False if the credentials may not list it."""
+    try:
+        return bool(system.isdir(path))
+    except Exception as error:
+        if not _is_forbidden(error):
+            raise
+        return False
+
+
+def refuse_existing_object(system: Any, path: str, shown: str) -> bool:
+    """Raise an error if a file exists in a file system of fsspec. Return False if the credentials may not ask."""
+    try:
+        exists = system.exists(path)
+    except Exception as error:
+        if not _is_forbidden(error):
+            raise
+        return False
+    if exists:
         raise TargetExistsError("The file exists already.", shown, HOW_TO_REPLACE)
+    return True
+
+
+def put_object(system: Any, path: str, shown: str, file: IO[bytes], size: int, overwrite: bool) -> None:
+    """Upload a file. The permission to write is enough: then the storage itself refuses to replace a file."""
+    exclusive = not overwrite and not refuse_existing_object(system, path, shown)
+    try:
+        upload(system, path, file, exclusive=exclusive)
+    except OSError as error:
+        if exclusive and (isinstance(error, FileExistsError) or re.search("pre-?condition", str(error), re.IGNORECASE)):
+            raise TargetExistsError("The file exists already.", shown, HOW_TO_REPLACE) from None
+        raise
+    try:
+        stored = system.size(path)
+    except Exception as error:
+        if not _is_forbidden(error):
+            raise
+        return
+    if stored != size:
+        raise SourceError(f"The file has {stored} bytes after an upload of {size:,}.", shown, "Save it again.")
+
+
+def _is_forbidden(error: Exception) -> bool:
+    """Whether a storage library reports HTTP 403: s3fs, adlfs and gcsfs each do so in another way."""
+    is_403 = 403 in (getattr(error, "status_code", None), getattr(error, "code", None))
+    return isinstance(error, PermissionError) or is_403 or str(error).startswith("Forbidden")

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from datetime import UTC, date, datetime, timedelta
 from typing import Literal, TypeAlias
 
-from snapkit.archive.locations import Location
+from snapkit.archive.locations import Location, version_of
 from snapkit.report.findings import Finding
 from snapkit.version import __version__
 
@@ -68,16 +68,24 @@ class Backup:
         """Whether this is a snapshot of another product, such as Consul."""
         return any(finding.check == "state.foreign" for finding in self.findings)
 
+    @property
+    def is_only_wrong_for_target(self) -> bool:
+        """Whether it has errors, but only for the release that it was verified for."""
+        errors = [finding.check for finding in self.findings if finding.severity == "error"]
+        return bool(errors) and all(check.startswith("target.") for check in errors)
+
     def describes(self, location: Location, target: str) -> bool:
         """Whether this is still what the file holds, verified for that release."""
-        version = (self.size, self.modified, self.etag)
+        version = version_of(self.size, self.modified, self.etag)
         known = location.modified is not None or location.etag != ""
         is_certain = self.verdict != "unread" and not self.gone and known
         return is_certain and version == location.version and self.target == target
 
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
-_DATE = re.compile(r"(20\d\d)-?([01]\d)-?([0-3]\d)")
+_DATE = re.compile(r"(?<!\d)(20\d\d)-?([01]\d)-?([0-3]\d)")
+#: Seconds or nanoseconds since 1970, as `nomad operator snapshot save` and the snapshot agent put them into names.
+_UNIX_TIME = re.compile(r"(?<!\d)(1[4-9]\d{8})(?:\d{3}){0,3}(?!\d)")
 
 
 def moment(backup: Backup) -> datetime:
@@ -92,6 +100,13 @@ def day_of(backup: Backup) -> date | None:
     """Return the day on which a backup was taken. For a damaged file, this is the date in its name. None: unknown."""
     if backup.created and moment(backup).year < date.max.year:
         return moment(backup).date()
+    return day_in_name(backup)
+
+
+def day_in_name(backup: Backup) -> date | None:
+    """Return the day in the name of a backup, if any."""
+    if match := _UNIX_TIME.search(backup.name):  # first, because Nomad does not pad the day of the date before it
+        return datetime.fromtimestamp(int(match[1]), UTC).date()
     with suppress(ValueError):
         if match := _DATE.search(backup.name):
             return date(*map(int, match.groups()))

@@ -10,7 +10,7 @@ from typing import Any
 
 from snapkit.archive import STATE, Progress, created_milliseconds
 from snapkit.archive.locations import Location
-from snapkit.archive.storage import GoneError, HashingReader, StorageError
+from snapkit.archive.storage import ArchivedError, GoneError, HashingReader, StorageError
 from snapkit.checks import find_damage, verify
 from snapkit.checks.subject import CheckInput
 from snapkit.errors import SnapshotError
@@ -45,6 +45,7 @@ class Reading:
     records: dict[str, bytes] = field(default_factory=dict)
     storage_failed: bool = False  # whether the storage failed, and not only this file
     was_deleted: bool = False  # since it was listed
+    is_archived: bool = False  # whether its storage class prevents reading it
 
 
 def read_backup(task: Task) -> Reading:
@@ -68,6 +69,7 @@ def read_backup(task: Task) -> Reading:
 def _failed(task: Task, error: SnapshotError) -> Reading:
     reading = unread(task, str(error))
     reading.storage_failed, reading.was_deleted = isinstance(error, StorageError), isinstance(error, GoneError)
+    reading.is_archived = isinstance(error, ArchivedError)
     return reading
 
 
@@ -76,7 +78,9 @@ def unread(task: Task, reason: str) -> Reading:
     location = task.location
     if not reason.startswith(location.file):
         reason = f"{location.file}: {reason}"
-    return Reading(Backup(location.path, location.file, *location.version, error=plain(reason)))
+    return Reading(
+        Backup(location.path, location.file, location.size, location.modified, location.etag, error=plain(reason))
+    )
 
 
 def _read(task: Task, location: Location) -> Reading:

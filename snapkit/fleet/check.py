@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import os
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from itertools import pairwise
@@ -14,7 +15,8 @@ from snapkit.fleet.backup import Backup, from_future, moment
 from snapkit.fleet.backup_reader import Task, read_backup
 from snapkit.fleet.catalog import Catalog
 from snapkit.fleet.check_result import LISTED, REPORTED, FleetCheck, Problem, reported_problems
-from snapkit.fleet.clusters import SHORT_ID, misplaced, names_by_id
+from snapkit.fleet.clusters import SHORT_ID, misplaced, names_by_id, usually_sharing
+from snapkit.fleet.keys import has_unlisted_keys, key_of, keys_in, missing_keys, needs_kms
 from snapkit.fleet.protection import Cluster, decide
 from snapkit.fleet.retention import Keep
 from snapkit.progress import with_progress
@@ -36,6 +38,7 @@ def check(
     only_new: bool = False,
     again: bool = False,
     now: datetime | None = None,
+    keystore: str | os.PathLike[str] | None = None,
     progress: Any = None,
 ) -> FleetCheck:
     """Read what is new, and judge all backups. Whatever goes wrong on the way is in the result.
@@ -49,9 +52,12 @@ def check(
         only_new: Don't count problems that an earlier check reported.
         again: Read all backups again.
         now: The time for which to judge them.
+        keystore: A folder with copies of the servers' keystores, also in subfolders. A backup is then a problem if its
+            variables need a root key that is in neither place. Without it, the result only says that they need one.
         progress: See `Catalog.refresh()`.
     """
     reported = reported_problems(catalog.folder / REPORTED)  # before anything is changed: it can be of a newer snapkit
+    keys = None if keystore is None else keys_in(keystore)
     now = now or datetime.now(UTC)
     if now.tzinfo is None:
         now = now.replace(tzinfo=UTC)
@@ -64,7 +70,7 @@ def check(
     errors = list(catalog.errors)
     is_complete = not errors
     if is_complete:  # else the storage may have failed, which explains unread files
-        unread = [backup.error for cluster in clusters for backup in cluster.listed if backup.verdict == "unread"]
+        unread = [backup.error for cluster in clusters for backup in _unread(cluster, catalog)]
         errors += unread[:LISTED]
         if len(unread) > LISTED:
             errors.append(f"{len(unread) - LISTED:,} more files could not be read.")
@@ -72,15 +78,23 @@ def check(
     if keep is not None:
         decisions = [decision for cluster in clusters for decision in decide(cluster, keep, catalog.links)]
     pruned: set[str] = set()  # the paths of the removed backups
+    notes: list[str] = []
     if prune and is_complete:
         going = {decision.backup.path for decision in decisions if not decision.keep}
-        for cluster in clusters:
-            pruned |= _prune(cluster, [b for b in cluster.backups if b.path in going], catalog, errors)
+        removed: dict[str, bool] = {}
+        for series in (series for cluster in clusters for series in cluster.series):
+            removed |= _prune(series, [b for b in series.backups if b.path in going], catalog, keys, errors)
+        pruned = set(removed)
+        if versions := sum(removed.values()):
+            notes.append(
+                f"The bucket has versioning, and keeps {counted(versions, 'removed backup')} as noncurrent versions, "
+                "with all their secrets. To delete them, add a lifecycle rule that expires noncurrent versions."
+            )
         clusters = [replace(c, backups=tuple(b for b in c.backups if b.path not in pruned)) for c in clusters]
     foreign = [backup.file for backup in catalog.mine if backup.is_foreign and not backup.gone]
     if not clusters and (foreign or not errors):
         errors.append("None of the files is a backup of Nomad." if foreign else "There are no backups.")
-    problems = [*_misplaced(catalog), *(p for cluster in clusters for p in _problems(cluster, max_age, fail_on))]
+    problems = [*_misplaced(catalog), *(p for cluster in clusters for p in _problems(cluster, max_age, fail_on, keys))]
     problems.sort(key=lambda problem: (not problem.lasting, problem.cluster))
     read = {backup.path for backup in catalog.read_now if backup.verdict != "unread"}
     return FleetCheck(
@@ -88,56 +102,102 @@ def check(
         clusters=clusters,
         problems=problems,
         errors=errors,
-        notes=list(_notes(clusters, max_age, foreign)),
+        notes=[
+            *_key_notes(clusters, keys),
+            *notes,
+            *_archive_notes(clusters, catalog),
+            *_notes(clusters, max_age, foreign),
+        ],
         decisions=decisions,
         pruned=frozenset(pruned),
         read=sum(backup.path in read for cluster in clusters for backup in cluster.backups),
         known=reported if only_new else frozenset(),
         folder=catalog.folder,
+        without_keys=[cluster.name for cluster in clusters if _lacks_keys(cluster, keys)],
     )
 
 
-def _prune(cluster: Cluster, going: Sequence[Backup], catalog: Catalog, errors: list[str]) -> set[str]:
-    """Remove backups, if the newest good one can still be restored. Return the paths of those that are gone.
+def _is_archived(backup: Backup, catalog: Catalog) -> bool:
+    """Whether a backup is listed, and in an archive storage class."""
+    try:
+        return catalog.location(backup).archived
+    except KeyError:  # it is gone, or the listing failed
+        return False
 
-    What went wrong is added to `errors`.
-    """
-    if folders := cluster.mixed_folders:
-        message = f"Nothing of {cluster.name} was removed: {' and '.join(folders)} have the same ClusterID"
-        errors.append(str(SnapshotError(message, "", "Check each folder with its own command and its own --store")))
-        return set()
+
+def _unread(cluster: Cluster, catalog: Catalog) -> list[Backup]:
+    """Return the backups that should have been read. Archived ones need not be, if the cluster has a good backup."""
+    unread = [backup for backup in cluster.listed if backup.verdict == "unread"]
+    return [backup for backup in unread if cluster.newest_good is None or not _is_archived(backup, catalog)]
+
+
+def _lacks_keys(cluster: Cluster, keys: Collection[str] | None) -> bool:
+    """Whether the variables of the newest good backup need a root key that is not known to exist."""
     good = cluster.newest_good
+    return good is not None and not good.gone and bool(missing_keys(good, keys or ()))
+
+
+def _prune(
+    series: Cluster, going: Sequence[Backup], catalog: Catalog, keys: Collection[str] | None, errors: list[str]
+) -> dict[str, bool]:
+    """Remove backups of one ClusterID, if its newest good one can still be restored. Add what failed to `errors`.
+
+    Return the paths of the removed backups, each with whether the storage keeps a version of it.
+    """
+    if folders := series.mixed_folders:
+        message = f"Nothing of {series.name} was removed: {' and '.join(folders)} have the same ClusterID"
+        errors.append(str(SnapshotError(message, "", "Check each folder with its own command and its own --store")))
+        return {}
+    good = series.newest_good
     if not going or good is None:
-        return set()
-    if good not in catalog.read_now and read_backup(Task(catalog.location(good))).backup.verdict != "ok":
-        message = "The newest good backup is damaged now, so nothing was removed"
-        errors.append(str(SnapshotError(message, good.file, "Run the check with --again")))
-        return set()
-    gone = set()
+        return {}
+    if obstacle := _why_not_restorable(good, catalog, keys):
+        errors.append(str(obstacle))
+        return {}
+    removed = {}
     for backup in going:
         try:
-            catalog.location(backup).remove()
-            gone.add(backup.path)
+            removed[backup.path] = bool(catalog.location(backup).remove())
         except SnapshotError as error:
             errors.append(str(error))
-    return gone
+    return removed
+
+
+def _why_not_restorable(good: Backup, catalog: Catalog, keys: Collection[str] | None) -> SnapshotError | None:
+    """Return why the newest good backup can't replace older ones now. It is read again, unless this check read it."""
+    if keys is not None and missing_keys(good, keys):
+        message = "A root key of the newest good backup is missing, so nothing was removed"
+        return SnapshotError(message, good.file, "Copy server/keystore from a server again")
+    if good in catalog.read_now:
+        return None
+    again = read_backup(Task(catalog.location(good))).backup
+    if again.verdict == "unread":
+        return SnapshotError("The newest good backup can't be read now, so nothing was removed", "", again.error)
+    if again.verdict != "ok" or again.cluster_id != good.cluster_id:
+        message = "The newest good backup is damaged now, so nothing was removed"
+        return SnapshotError(message, good.file, "Run the check with --again")
+    return None
 
 
 def _misplaced(catalog: Catalog) -> Iterator[Problem]:
     """Yield a problem for each backup that lies in the folder of another cluster."""
     backups, names = catalog.known.backups.values(), catalog.known.names
-    clusters = names_by_id(backups, names)
+    clusters, sharing = names_by_id(backups, names), usually_sharing(backups)
     existing = {backup.path for backup in catalog.mine if not backup.gone} - catalog.links
     for backup, owner_id in misplaced(backups, names):
         if backup.path in existing:
             short, name, owner = backup.cluster_id[:SHORT_ID], clusters[backup.cluster_id], clusters[owner_id]
             if name == short:
                 name = f"an unknown cluster ({short})"
-            advice = f"Move it. If it belongs there, add `--name {short}={owner}`"
+            advice = "Move it to the folder of its cluster. If a test cluster saved it, move it out of the backups"
+            if backup.cluster_id in sharing:
+                advice = f"If it belongs there, give its cluster a name of its own: `--name {short}=cluster-{short}`"
             yield Problem("wrong-folder", owner, f"{backup.file} is a backup of {name}", advice, backup.file)
 
 
-def _problems(cluster: Cluster, max_age: timedelta | None, fail_on: Severity) -> Iterator[Problem]:
+def _problems(
+    cluster: Cluster, max_age: timedelta | None, fail_on: Severity, keys: Collection[str] | None
+) -> Iterator[Problem]:
     """Yield the problems of a cluster: its backups are too old, some are missing, or some are not good."""
     name, age, gaps = cluster.name, cluster.age, cluster.gaps
     if not cluster.listed:
@@ -163,27 +223,68 @@ def _problems(cluster: Cluster, max_age: timedelta | None, fail_on: Severity) ->
                 advice = ""
             yield Problem("missing", name, f"About {counted(gap.missing, 'backup')} missing {between}", advice)
     for backup in cluster.listed:
-        yield from _problems_of_backup(backup, cluster, fail_on)
+        yield from _problems_of_backup(backup, cluster, fail_on, keys)
     for old, new in pairwise(backup for backup in cluster.dated if backup.index is not None):
-        if (new.index or 0) < (old.index or 0):
+        if (new.index or 0) < (old.index or 0) and not _are_of_two_clusters(old, new):
             message = f"Raft's index went back from {old.index:,} in {old.name} to {new.index:,} in {new.name}"
             yield Problem("index", name, message, "Was an older state restored? If not, a clock was wrong", new.file)
 
 
-def _problems_of_backup(backup: Backup, cluster: Cluster, fail_on: Severity) -> Iterator[Problem]:
-    bad = [finding for finding in backup.findings if at_or_above(finding.severity, fail_on)]
+def _are_of_two_clusters(one: Backup, other: Backup) -> bool:
+    return len({one.cluster_id, other.cluster_id} - {""}) == 2
+
+
+def _problems_of_backup(
+    backup: Backup, cluster: Cluster, fail_on: Severity, keys: Collection[str] | None
+) -> Iterator[Problem]:
+    bad = [each for each in backup.findings if at_or_above(each.severity, fail_on) and key_of(each) not in (keys or ())]
     errors = [finding for finding in backup.findings if finding.severity == "error"]
     if [error.check for error in errors] == ["archive.wrapped"]:
         message = f"{backup.file} is no good backup, because Nomad refuses it: {errors[0].message}"
         yield Problem("damaged", cluster.name, message, errors[0].advice, backup.file)
     elif backup.verdict == "damaged":
-        advice = "Delete damaged files, or save what is left: `snapkit verify FILE --salvage OUT`"
+        advice = "Keep it until a newer backup is good. To save what is left: `snapkit verify FILE --salvage OUT`"
+        if backup.is_only_wrong_for_target:
+            advice = errors[0].advice
         yield Problem("damaged", cluster.name, f"{backup.file} is damaged: {backup.error}", advice, backup.file)
+    elif keys is not None and (missing := missing_keys(backup, keys)):
+        message = f"The variables of {backup.file} can't be decrypted. Missing root keys: {listed(missing, 2)}"
+        advice = "Copy server/keystore from a server to the folder of --keystore"
+        yield Problem("keys", cluster.name, message, advice, backup.file, lasting=backup is cluster.newest_good)
     elif bad and backup.verdict == "ok":
         yield Problem("finding", cluster.name, f"{backup.file}: {bad[0].message}", bad[0].advice, backup.file)
     if from_future(backup, cluster.now):
         message = f"{backup.file} says that it was taken on {moment(backup):%Y-%m-%d}"
         yield Problem("clock", cluster.name, message, "Check the clocks of the servers", backup.file)
+
+
+def _key_notes(clusters: Sequence[Cluster], keys: Collection[str] | None) -> Iterator[str]:
+    """Yield what is unknown about the root keys of the newest good backups."""
+    for cluster in clusters:
+        if (good := cluster.newest_good) is None:
+            continue
+        if keys is None and _lacks_keys(cluster, keys):
+            yield (
+                f"{cluster.name}: {good.name} lacks the root keys of its variables. Nobody can read them after a "
+                "restore without a copy of server/keystore. To check your copy, add --keystore FOLDER."
+            )
+        elif keys is not None and has_unlisted_keys(good):
+            yield f"{cluster.name}: Not all root keys were checked. Run `snapkit verify {good.file} --keystore FOLDER`."
+        if needs_kms(good):
+            yield f"{cluster.name}: Only your KMS can decrypt the variables of {good.name}, which was not tried."
+
+
+def _archive_notes(clusters: Sequence[Cluster], catalog: Catalog) -> Iterator[str]:
+    for cluster in clusters:
+        archived = [backup for backup in cluster.listed if _is_archived(backup, catalog)]
+        if not archived:
+            continue
+        text = f"{cluster.name}: {counted(len(archived), 'backup')} in an archive storage class, and not read again."
+        if never := sum(backup.verdict == "unread" for backup in archived):
+            text += f" Never verified, and not pruned: {never:,}."
+        if cluster.newest_good in archived:
+            text += " The newest good backup is among them, and retrieving it can take hours."
+        yield text
 
 
 def _notes(clusters: Sequence[Cluster], max_age: timedelta | None, foreign: Sequence[str]) -> Iterator[str]:
@@ -197,8 +298,13 @@ def _notes(clusters: Sequence[Cluster], max_age: timedelta | None, foreign: Sequ
     for version, count in sorted(older.items()):
         yield f"{counted(count, 'backup')} checked by snapkit {version}. To check them by {__version__}, add --again."
     for cluster in clusters:
-        if folders := cluster.mixed_folders:
+        for folders in filter(None, (series.mixed_folders for series in cluster.series)):
             yield f"{' and '.join(folders)} have the same ClusterID, and count as one cluster: {cluster.name}."
+        if len(ids := sorted({backup.cluster_id[:SHORT_ID] for backup in cluster.listed} - {""})) > 1:
+            yield (
+                f"{cluster.name} is the name of several clusters ({', '.join(ids)}). Each keeps its own backups, but "
+                "only the age of the newest is checked. If more than one still runs, give each its own --name."
+            )
         growth, good = cluster.weekly_growth, cluster.newest_good
         if growth and good is not None and growth > FAST_GROWTH * (good.state_bytes or 0):
             yield f"{cluster.name} grows fast. To see why: `snapkit fleet growth … --by job --cluster {cluster.name}`"

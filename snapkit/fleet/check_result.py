@@ -26,7 +26,7 @@ WIDTH = 100  # columns of the mail
 LISTED = 5  # problems of one kind of one cluster that the mail lists
 #: Lists in the JSON of the first release, by which programs notice problems -> the kinds of problems that each has.
 FORMER_LISTS = {
-    "bad": ("damaged", "finding"),
+    "bad": ("damaged", "finding", "keys"),
     "gaps": ("missing",),
     "mixed": ("wrong-folder",),
     "stale": ("gone", "too-old"),
@@ -39,7 +39,7 @@ REPORTED = "reported.json"  # in the store: the problems that earlier checks rep
 class Problem:
     """Something to act on."""
 
-    kind: str  # gone, too-old, missing, damaged, finding, wrong-folder, clock or index
+    kind: str  # gone, too-old, missing, damaged, finding, keys, wrong-folder, clock or index
     cluster: str
     message: str  # what happened, as a sentence
     advice: str = ""
@@ -72,6 +72,7 @@ class FleetCheck:
     read: int  # backups that were read now
     known: frozenset[str]  # keys of problems that don't count, since an earlier check reported them
     folder: Path  # of the store
+    without_keys: Sequence[str] = ()  # clusters whose newest good backup needs root keys that were not found
 
     @property
     def status(self) -> int:
@@ -104,9 +105,12 @@ class FleetCheck:
             yield "The check is not complete."
         elif self.errors:
             yield "No backup could be checked."
+        elif not urgent and self.without_keys:
+            yield "Each cluster has an intact backup, but not all variables can be read from it."
         elif not urgent:
             yield "Each cluster has a good backup."
-        for title, names in (("No recent good backup", urgent), ("Other problems", others)):
+        titles = {"No recent good backup": urgent, "Root keys not found": self.without_keys, "Other problems": others}
+        for title, names in titles.items():
             if names:
                 yield textwrap.shorten(plain(f"{title}: {', '.join(sorted(names))}"), WIDTH)
 
@@ -143,6 +147,7 @@ class FleetCheck:
             "clusters": [_summary(cluster) for cluster in self.clusters],
             "problems": problems,
             "errors": list(map(plain, self.errors)),
+            "without_keys": list(map(plain, self.without_keys)),
             "notes": list(map(plain, self.notes)),
             "retention": [
                 {"file": plain(backup.file), "keep": keep, "reason": reason, "removed": backup.path in self.pruned}

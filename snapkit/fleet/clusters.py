@@ -6,6 +6,7 @@ import os
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from datetime import datetime
+from itertools import pairwise
 
 from snapkit.errors import SnapshotError
 from snapkit.fleet.backup import Backup, moment
@@ -20,32 +21,43 @@ def clusters_of(
 ) -> list[Cluster]:
     """Return the clusters that some chosen backups (paths) are of, by name, as they are at a time.
 
-    A backup in the folder of another cluster belongs to neither.
+    A backup in the folder of another cluster belongs to neither, unless its own cluster has no other backups.
     """
     by_path = cluster_names(backups, names)
     strangers = {backup.path for backup, _ in misplaced(backups, names)}
-    groups = defaultdict(list)
+    groups, homeless = defaultdict(list), defaultdict(list)
     for backup in sorted(backups, key=lambda b: (moment(b), b.index or 0, b.path)):
-        if backup.path in chosen and backup.path not in strangers:
-            groups[by_path[backup.path]].append(backup)
-    return [Cluster(name, tuple(groups[name]), now, keep) for name in sorted(groups)]
+        if backup.path in chosen:
+            (homeless if backup.path in strangers else groups)[by_path[backup.path]].append(backup)
+    every = homeless | groups
+    return [Cluster(name, tuple(every[name]), now, keep, misplaced=name not in groups) for name in sorted(every)]
 
 
 def misplaced(backups: Collection[Backup], names: Mapping[str, str]) -> list[tuple[Backup, str]]:
     """Return the backups that lie in the folder of another cluster, with the ClusterID of that cluster.
 
-    If a folder is the home of two clusters, its owner is the one with more backups there. The user can accept the other
-    one by giving it a name, or two clusters anywhere by giving them the same name.
+    If a folder is the home of two clusters, its owner is the one with more backups there. A name from the user accepts
+    a cluster in its home, in the folder of a cluster of the same name, and everywhere if it usually shares its folders.
     """
     homes, owners = _homes_and_owners(backups)
+    sharing = usually_sharing(backups)
     found = []
     for backup in backups:
         own, owner = backup.cluster_id, owners.get(backup.folder, "")
         shares_home = homes.get(own) == backup.folder  # with the owner
-        is_accepted = own in names and (shares_home or names[own] == names.get(owner))
+        is_accepted = own in names and (shares_home or own in sharing or names[own] == names.get(owner))
         if own and own != owner and not is_accepted:
             found.append((backup, owner))
     return found
+
+
+def usually_sharing(backups: Collection[Backup]) -> set[str]:
+    """Return the ClusterIDs that have most backups in folders with other clusters, as in `DATE/prod.snap`."""
+    known = [backup for backup in backups if backup.cluster_id]
+    clusters_in = Counter(folder for folder, _ in {(backup.folder, backup.cluster_id) for backup in known})
+    shared = Counter(backup.cluster_id for backup in known if clusters_in[backup.folder] > 1)
+    total = Counter(backup.cluster_id for backup in known)
+    return {cluster_id for cluster_id, count in shared.items() if 2 * count > total[cluster_id]}
 
 
 def cluster_names(backups: Collection[Backup], names: Mapping[str, str]) -> dict[str, str]:
@@ -63,7 +75,7 @@ def names_by_id(backups: Collection[Backup], names: Mapping[str, str]) -> dict[s
     """Return the name of each cluster, by ClusterID.
 
     A cluster is called as the user says, else by its folder: `prod`, or `prod (0f5b57f8)` if there are several. One
-    that owns no folder is called `0f5b57f8`.
+    that owns no folder is called `0f5b57f8`. Only clusters that followed each other can have the same name.
     """
     _, owners = _homes_and_owners(backups)
     folders = defaultdict(list)
@@ -73,7 +85,19 @@ def names_by_id(backups: Collection[Backup], names: Mapping[str, str]) -> dict[s
     found = {id_: _folder_name(folders[id_]) if id_ in folders else id_[:SHORT_ID] for id_ in ids}
     uses = Counter(found.values())
     unique = {id_: f"{name} ({id_[:SHORT_ID]})" if uses[name] > 1 else name for id_, name in found.items()}
-    return unique | {id_: name for id_, name in names.items() if id_ in ids}
+    named = unique | {id_: name for id_, name in names.items() if id_ in ids}
+    concurrent = _concurrent_names(backups, named)
+    return {id_: f"{name} ({id_[:SHORT_ID]})" if name in concurrent else name for id_, name in named.items()}
+
+
+def _concurrent_names(backups: Iterable[Backup], names: Mapping[str, str]) -> set[str]:
+    """Return the names under which several ClusterIDs have backups of overlapping periods."""
+    times = defaultdict(list)
+    for backup in backups:
+        if backup.cluster_id and backup.created:
+            times[backup.cluster_id].append(backup.created)
+    spans = sorted((names[id_], min(found), max(found)) for id_, found in times.items())
+    return {name for (name, _, end), (other, start, _) in pairwise(spans) if name == other and start <= end}
 
 
 def _folder_name(folders: Sequence[str]) -> str:

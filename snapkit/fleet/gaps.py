@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from datetime import datetime, timedelta
+from datetime import date, datetime, timedelta
 from itertools import dropwhile, pairwise
 from statistics import median_high
 
-from snapkit.fleet.backup import Backup, day_of, moment
+from snapkit.fleet.backup import Backup, day_in_name, day_of, moment
 from snapkit.fleet.retention import Keep, reasons
 
 RECENT_INTERVALS = 10  # the usual interval between backups is the median of so many
@@ -54,12 +54,21 @@ def find_gaps(dated: Sequence[Backup], undated: Sequence[Backup], now: datetime,
     for before, after in [*pairs, (dated[-1], None)]:
         end = now if after is None else moment(after)
         if end - moment(before) > MIN_GAP * interval:
-            # A file without a time belongs between those whose names are before and after its own.
-            inside = [b for b in undated if before.path < b.path and (after is None or b.path < after.path)]
+            inside = [backup for backup in undated if _is_between(backup, before, after)]
             gaps.append(_gap(moment(before), end, interval, inside, is_open=after is None))
     if keep is not None:
         gaps = _without_removed(gaps, [moment(backup) for backup in dated], keep)
     return [gap for gap in gaps if gap.missing > 0]
+
+
+def _is_between(undated: Backup, before: Backup, after: Backup | None) -> bool:
+    """Whether the name of a file puts it between two backups: by the day in it, or else in alphabetical order."""
+    day, first = day_in_name(undated), day_in_name(before)
+    last = date.max if after is None else day_in_name(after)
+    if day is None or first is None or last is None:
+        return before.path < undated.path and (after is None or undated.path < after.path)
+    position = day, undated.path
+    return (first, before.path) < position and (after is None or position < (last, after.path))
 
 
 def _gap(start: datetime, end: datetime, interval: timedelta, inside: Sequence[Backup], *, is_open: bool) -> Gap:

@@ -174,9 +174,11 @@ class Inventory:
         with closing(readings):  # this ends the processes
             for reading in readings:
                 backup = reading.backup
-                self.read_now.add(backup.path)
                 done += backup.size or 0
                 self._progress(done, total)
+                if reading.is_archived and self._keeps_verdict(backup.path):
+                    continue
+                self.read_now.add(backup.path)
                 if reading.was_deleted:
                     del self.by_path[backup.path]
                     continue
@@ -190,6 +192,12 @@ class Inventory:
                 if failures == FAILURES:
                     self._give_up([file for file in files if file.path not in self.read_now], backup.error)
                     break
+
+    def _keeps_verdict(self, path: str) -> bool:
+        """Note that a file is in an archive storage class. Return whether it was read before it was moved there."""
+        file = self.by_path[path] = replace(self.by_path[path], archived=True)
+        known = self.known.backups.get(path)
+        return known is not None and known.describes(file, self._target)
 
     def _give_up(self, files: Sequence[Location], reason: str) -> None:
         """Note that the last files were not read: they are neither damaged nor missing."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from itertools import pairwise
 from typing import NamedTuple
@@ -24,6 +24,7 @@ class Cluster:
     backups: tuple[Backup, ...]  # its backups by time; first those whose time is unknown
     now: datetime  # the time of the check
     keep: Keep | None = None  # the retention rule: what it would have removed is not missing
+    misplaced: bool = False  # whether all its backups are in the folders of other clusters. Then they all stay
 
     @property
     def listed(self) -> list[Backup]:
@@ -34,6 +35,14 @@ class Cluster:
     def dated(self) -> list[Backup]:
         """The backups with a plausible time, oldest first."""
         return [backup for backup in self.backups if backup.created and not from_future(backup, self.now)]
+
+    @property
+    def series(self) -> list[Cluster]:
+        """A cluster for each ClusterID. There are several if a rebuilt cluster has the name of its predecessor."""
+        by_id = defaultdict(list)
+        for backup in self.backups:
+            by_id[backup.cluster_id].append(backup)
+        return [replace(self, backups=tuple(backups)) for backups in by_id.values()]
 
     @property
     def mixed_folders(self) -> list[str]:
@@ -100,10 +109,16 @@ class Decision(NamedTuple):
 def decide(cluster: Cluster, keep: Keep, links: Collection[str] = ()) -> list[Decision]:
     """Return what the rule decides about each backup of a cluster.
 
-    It is applied to the good backups as if there were no others. A damaged one goes if the rule would not keep it if
-    it were good, and stays if the cluster has no good one. What can't be judged stays.
+    It is applied to each ClusterID by itself, and to the good backups as if there were no others. A damaged one goes if
+    the rule would not keep it if it were good, and stays if the cluster has no good one. What can't be judged stays.
     """
-    spared = {backup.path: _reason_to_spare(backup, cluster.now, links) for backup in cluster.listed}
+    decisions = {each.backup.path: each for series in cluster.series for each in _decide(series, keep, links)}
+    return [decisions[backup.path] for backup in cluster.listed]
+
+
+def _decide(cluster: Cluster, keep: Keep, links: Collection[str]) -> list[Decision]:
+    """Return the decisions about the backups of one ClusterID."""
+    spared = {backup.path: _reason_to_spare(backup, cluster, links) for backup in cluster.listed}
     judged = [backup for backup in reversed(cluster.listed) if not spared[backup.path]]  # the newest first
     good = [backup for backup in judged if backup.verdict == "ok"]
     kept_by = _kept_by(judged, keep) | _kept_by(good, keep)
@@ -124,14 +139,18 @@ def decide(cluster: Cluster, keep: Keep, links: Collection[str] = ()) -> list[De
     return decisions
 
 
-def _reason_to_spare(backup: Backup, now: datetime, links: Collection[str]) -> str:
+def _reason_to_spare(backup: Backup, cluster: Cluster, links: Collection[str]) -> str:
     """Return why a backup stays without asking the rule, or ""."""
     if backup.path in links:
         return "it leads to another backup"
+    if cluster.misplaced:
+        return "it is in the folder of another cluster"
     if backup.verdict == "unread":
         return "it could not be read"
-    if not backup.created or not backup.cluster_id or from_future(backup, now):
+    if not backup.created or not backup.cluster_id or from_future(backup, cluster.now):
         return "its time or its cluster is not certain"
+    if backup.is_only_wrong_for_target:
+        return "only the target release can't restore it"
     return ""
 
 

@@ -457,3 +457,9 @@ def test_verify_ignores_the_file_mode_of_an_encrypted_snapshot(tmp_path: Path) -
     path.write_bytes(SEALED)
     path.chmod(0o644)
     assert "archive.mode" not in set(snapkit.verify(path, identity=MINE).findings.Check)
+
+
+@pytest.mark.parametrize("plugin", ["yubikey", "pq"])
+def test_a_plugin_recipient_is_called_unsupported(plugin: str) -> None:
+    with pytest.raises(age.RecipientError, match=r"not supported.*snapkit save - \| age"):
+        age.parse_recipients(f"age1{plugin}1{'q' * 58}")

@@ -91,7 +91,7 @@ def test_clusters_are_named_by_folder_or_by_the_user(tmp_path: Path) -> None:
     written(flat, "other.snap", made(THERE))
     result = checked(flat, store, max_age=timedelta(days=1))
     assert kinds(result) == ["wrong-folder"]
-    assert f"add `--name {THERE[:8]}=flat`" in result.to_text().replace("\n    ", " ")
+    assert f"`--name {THERE[:8]}=cluster-{THERE[:8]}`" in result.to_text().replace("\n    ", " ")
     assert kinds(checked(flat, store, max_age=timedelta(days=1), names=[f"{THERE[:8]}=stage"])) == []
     assert [cluster.name for cluster in checked(flat, store, max_age=timedelta(days=1)).clusters] == [
         "flat",
