@@ -27,6 +27,11 @@ def to_frame(table: pa.Table) -> pd.DataFrame:
     return frame
 
 
+def from_frame(frame: pd.DataFrame) -> pa.Table:
+    """Return the columns of a DataFrame as an Arrow table, without pandas' metadata."""
+    return pa.Table.from_pandas(frame, preserve_index=False).replace_schema_metadata(None)
+
+
 def json_value(value: Any) -> Any:
     """Return a value of a DataFrame as JSON can have it."""
     if isinstance(value, dict | list | str | bool):

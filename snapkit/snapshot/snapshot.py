@@ -46,6 +46,7 @@ if TYPE_CHECKING:
     import pandas as pd
     import pyarrow as pa
 
+    from snapkit.snapshot.flat_tables import FlatTable
     from snapkit.snapshot.tables import Rows
 
 MAX_CACHED_RECORDS = 20_000  # larger tables are read again by each call of records()
@@ -219,7 +220,7 @@ class Snapshot:
         return self.table(table)
 
     def __getattr__(self, name: str) -> pd.DataFrame:
-        if name.startswith("_") or table_type(name) is None:
+        if name.startswith("_") or (table_type(name) is None and name not in _flat_tables()):
             raise AttributeError(f"a snapshot has no table or attribute {name!r}", name=name, obj=self)
         return self.table(name)
 
@@ -227,8 +228,8 @@ class Snapshot:
         return [*super().__dir__(), *self._table_names()]
 
     def _table_names(self) -> list[str]:
-        """Return the names of all tables that Nomad has, and of those with records of an unknown type."""
-        return list(dict.fromkeys([*(kind.table for kind in TYPES), *self.table_sizes]))
+        """Return the names of all tables that Nomad has, of those with unknown records, and of the flat ones."""
+        return list(dict.fromkeys([*(kind.table for kind in TYPES), *self.table_sizes, *_flat_tables()]))
 
     _ipython_key_completions_ = _table_names  # IPython completes `snap["` with them
 
@@ -263,24 +264,39 @@ class Snapshot:
     def _frame(self, table: str, columns: Sequence[str] | None, mask: Mask) -> pd.DataFrame:
         """Return a table as a DataFrame, with the key fields as its index."""
         import pandas as pd
+        import pyarrow as pa
 
         from snapkit.snapshot.arrow_frames import to_frame
+        from snapkit.snapshot.decoder import dotted_columns
 
+        if isinstance(columns, str):
+            columns = [columns]
+        if table in _flat_tables():
+            return self._flat_frame(table, columns, mask)
         rows = self._rows(table, columns)
         names = self._column_names(rows, columns)
-        flat = [name for name in names if not rows.field(name).type.nested]
-        if flat:
-            frame = to_frame(rows.arrow(flat, mask))
-        else:
-            frame = pd.DataFrame(index=pd.RangeIndex(rows.count))
+        paths = [name for name in names if name not in rows.fields and _is_path(name)]
+        values = dotted_columns(rows.kind, self._row_records(rows.kind), paths, mask) if paths else {}
         for name in names:
-            if name not in frame:
-                frame[name] = pd.Series(rows.objects(name, mask), dtype="object", index=frame.index)
+            if name not in values:
+                values[name] = rows.objects(name, mask) if rows.field(name).type.nested else rows.column(name, mask)
+        arrays = {name: values[name] for name in names if not isinstance(values[name], list)}
+        frame = to_frame(pa.table(arrays)).reindex(pd.RangeIndex(rows.count))
+        for name in names:
+            if name not in arrays:
+                frame[name] = pd.Series(values[name], dtype="object", index=frame.index)
         if names != list(frame):
             frame = frame[names]
         if rows.kind.key:
             return frame.set_index(list(rows.kind.key))
         return frame
+
+    def _flat_frame(self, table: str, columns: Sequence[str] | None, mask: Mask) -> pd.DataFrame:
+        if columns is None:
+            return _flat_tables()[table].frame(self._packed_records, mask)
+        frame = self.table(table) if mask is self._mask else self._flat_frame(table, None, mask)
+        _require_columns(table, columns, list(frame.columns))
+        return frame[list(dict.fromkeys(columns))]
 
     def _column_names(self, rows: Rows, columns: Sequence[str] | None) -> list[str]:
         """Return the names of the requested columns, key fields first. Default: the fields that are not nested."""
@@ -288,10 +304,7 @@ class Snapshot:
             names = rows.default_columns()
             return [*(name for name in rows.kind.key if name not in names), *names]
         known = list(dict.fromkeys([*rows.fields, *fields(rows.kind.struct)]))
-        for name in columns:
-            if name not in known:
-                message = f"Table {rows.kind.table} has no column {name!r}"
-                raise NotInSnapshotError(message, advice=suggest(name, known))
+        _require_columns(rows.kind.table, [name for name in columns if not _is_path(name)], known)
         return list(dict.fromkeys([*rows.kind.key, *columns]))
 
     def columns(self, table: str) -> list[str]:
@@ -300,6 +313,8 @@ class Snapshot:
         Raises:
             NotInSnapshotError: There is no such table.
         """
+        if table_type(table) is None and table in _flat_tables():
+            return list(_flat_tables()[table].frame(lambda _: (), None).columns)
         rows = self._rows(table, ())
         names = list(fields(rows.kind.struct))
         if rows.count:
@@ -319,6 +334,10 @@ class Snapshot:
             NotInSnapshotError: There is no such table.
             RecordError: A value does not have the type of its field.
         """
+        if table_type(table) is None and table in _flat_tables():
+            from snapkit.snapshot.arrow_frames import from_frame
+
+            return from_frame(self.table(table, reveal=reveal))
         names = None
         if nested:
             names = self.columns(table)
@@ -337,18 +356,23 @@ class Snapshot:
                 return name not in known or not known[name].type.nested
             return name in columns or name in kind.key
 
-        records: Iterable[Buffer] = self._packed_records(kind)
-        if kind.byte == TIME_TABLE:  # the only record is a list of entries
-            records = (entry for record in records for entry in split_list(record))
         try:
-            return Rows.split(kind, records, keep)
+            return Rows.split(kind, self._row_records(kind), keep)
         except RecordError as error:
             raise error.at(f"{kind.name} records") from error
+
+    def _row_records(self, kind: RecordType) -> Iterable[Buffer]:
+        """Return the packed value of each row of a table."""
+        records = self._packed_records(kind)
+        if kind.byte == TIME_TABLE:  # the only record is a list of entries
+            return (entry for record in records for entry in split_list(record))
+        return records
 
     def _kind(self, table: str) -> RecordType:
         """Return the record type of a table, or raise NotInSnapshotError."""
         kind = table_type(table)
         if kind is None:
+            refuse_flat_table(table)
             advice = suggest(table, self._table_names())
             raise NotInSnapshotError(f"There is no table {table!r}", advice=advice)
         return kind
@@ -771,6 +795,30 @@ class Snapshot:
         if self.archive.warnings:
             facts["Note"] = "; ".join(warning.message for warning in self.archive.warnings)
         return facts
+
+
+def _flat_tables() -> Mapping[str, FlatTable]:
+    from snapkit.snapshot.flat_tables import FLAT_TABLES  # it imports pandas, which takes long
+
+    return FLAT_TABLES
+
+
+def refuse_flat_table(table: str) -> None:
+    """Raise NotInSnapshotError for the name of a flat table, where only stored records make sense."""
+    if table_type(table) is None and table in _flat_tables():
+        sources = " and ".join(_flat_tables()[table].sources)
+        message = f"{table} is a flat table: it is computed from {sources}, and has no records of its own"
+        raise NotInSnapshotError(message, advice=f"Use {sources} here, or list it with `snapkit show FILE {table}`.")
+
+
+def _is_path(column: str) -> bool:
+    return "." in column or "[" in column
+
+
+def _require_columns(table: str, columns: Iterable[str], known: Sequence[str]) -> None:
+    for name in columns:
+        if name not in known:
+            raise NotInSnapshotError(f"Table {table} has no column {name!r}", advice=suggest(name, known))
 
 
 def _key_parts(table: str, key: tuple[Any, ...]) -> tuple[str, ...]:

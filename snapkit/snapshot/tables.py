@@ -150,6 +150,15 @@ class Rows:
             raise error.at(f"{self.kind.name} records, field {name}") from error
 
 
+def decode_column(packed: bytes, field: Field, mask: Mask) -> pa.Array:
+    """Return the column of a field that is not nested, from a msgpack array of its values."""
+    try:
+        return _column(packed, field, mask)
+    except (pa.ArrowException, RecordError, OverflowError, TypeError, ValueError) as error:
+        advice = "Select the other columns by name. `get()` shows complete records."
+        raise RecordError(f"A value is not a {field.type.kind} ({error}).", f"field {field.name}", advice) from error
+
+
 def _column(packed: bytes, field: Field, mask: Mask) -> pa.Array:
     """Return the column of a field that is not nested. Raise an error if a value does not have its type."""
     kind = field.type.kind

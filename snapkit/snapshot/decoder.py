@@ -1,0 +1,291 @@
+"""Decodes nested values straight into columns, by a plan that is compiled from the schema.
+
+A plan is a tree with one node for each struct, list, map and value that somebody needs. It gives msgspec the types to
+decode, so msgspec skips everything else. The values at the leaves stay packed until a whole column is decoded.
+
+This module has no rule for masking. Text goes through `to_json()` or `decode_column()`, as in every other table.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from enum import Enum
+from itertools import chain, islice
+from operator import attrgetter
+from typing import Any
+
+import msgspec
+import numpy as np
+import pyarrow as pa
+
+from snapkit.errors import RecordError
+from snapkit.schema.codec import (
+    MAX_DEPTH,
+    MSGSPEC_ERRORS,
+    NIL,
+    Buffer,
+    Mask,
+    as_array,
+    pack,
+    split_list,
+    text,
+    to_json,
+    unpack,
+)
+from snapkit.schema.types import ANY, Field, RecordType, Type
+from snapkit.snapshot.comparisons import select
+from snapkit.snapshot.paths import Path, resolve
+from snapkit.snapshot.tables import BATCH, INTEGERS, SCALARS, TEXT, decode_column
+
+_MISSING = msgspec.Raw(NIL)
+
+
+class Own(Enum):
+    """What a column can show of the item itself, instead of one of its fields."""
+
+    KEY = "its key in the map"
+    NUMBER = "its position among all items of its level, from 0"
+    VALUE = "its value, in a list or map of text or numbers"
+
+
+@dataclass(frozen=True, slots=True)
+class Selection:
+    """The rows and columns to read from a table. Each level is a list or map inside an item of the level before.
+
+    There is one row for each item of the last level. It also has the columns of the items that contain it.
+    """
+
+    table: str
+    levels: tuple[tuple[str, Mapping[str, str | Own]], ...]  # the path to the items, and the path of each column
+
+    @classmethod
+    def of(cls, table: str, **columns: str | Own) -> Selection:
+        """Select one row for each record."""
+        return cls(table, (("", columns),))
+
+    def each(self, path: str, **columns: str | Own) -> Selection:
+        """Select one row for each item of a list or map."""
+        return replace(self, levels=(*self.levels, (path, columns)))
+
+    def plus(self, **columns: str | Own) -> Selection:
+        """Add columns to the last level."""
+        path, known = self.levels[-1]
+        return replace(self, levels=(*self.levels[:-1], (path, {**known, **columns})))
+
+
+class _Node:
+    """A struct, list, map or leaf in a plan, with the values that were found there."""
+
+    def __init__(self) -> None:
+        self.fields: dict[str, _Node] = {}  # of a struct, or of a map of which only some keys are needed
+        self.item: _Node | None = None  # of a list or map of which all items are needed
+        self.is_map = False
+        self.count = 0  # the number of values, including missing ones
+        self.lengths: list[int] = []  # of each list or map
+        self.keys: list[str] = []  # of all maps
+        self._pieces: list[bytes] = []  # the packed values of a leaf
+        self._empty: Any = None  # the struct that stands for a missing one
+
+    def at(self, keys: Iterable[str]) -> _Node:
+        """Return the node at some keys below this one. Add it to the plan if it is new."""
+        node = self
+        for key in keys:
+            node = node.fields.setdefault(key, _Node())
+        return node
+
+    def compile(self) -> Any:
+        """Return the type that msgspec decodes here."""
+        if self.item is not None:
+            item = self.item.compile()
+            return (dict[str, item] if self.is_map else list[item]) | None  # type: ignore[valid-type]
+        if not self.fields:
+            return msgspec.Raw
+        names = {f"f{number}": key for number, key in enumerate(self.fields)}  # keys need not be identifiers
+        types = [node.compile() for node in self.fields.values()]
+        defaults = [_MISSING if type_ is msgspec.Raw else None for type_ in types]
+        struct = msgspec.defstruct("Part", list(zip(names, types, defaults, strict=True)), rename=names, gc=False)
+        self._empty = struct()
+        return struct | None
+
+    def collect(self, values: list[Any]) -> None:
+        """Hand decoded values down to the leaves."""
+        self.count += len(values)
+        if self.item is not None:
+            self.lengths += [len(value) if value else 0 for value in values]
+            filled = list(filter(None, values))
+            if self.is_map:
+                self.keys += chain.from_iterable(filled)
+            self.item.collect(list(chain.from_iterable(map(dict.values, filled) if self.is_map else filled)))
+        elif self.fields:
+            structs = [value or self._empty for value in values]
+            for number, node in enumerate(self.fields.values()):
+                node.collect(list(map(attrgetter(f"f{number}"), structs)))
+        else:
+            self._pieces.append(b"".join(values))
+
+    @property
+    def packed(self) -> bytes:
+        """The values of a leaf, as a msgpack array."""
+        return as_array(self._pieces, self.count)
+
+
+@dataclass(frozen=True, slots=True)
+class _Level:
+    """A level of a selection in a plan."""
+
+    container: _Node | None  # the list or map. None for the records
+    container_type: Type
+    item: _Node
+    columns: Mapping[str, Path | Own]
+
+
+def read(kind: RecordType, records: Iterable[Buffer], selections: Sequence[Selection], mask: Mask) -> list[pa.Table]:
+    """Read several selections in one pass. None may need a value as a whole of which another needs a part."""
+    root = _Node()
+    plans = [_add_to_plan(root, kind, selection) for selection in selections]
+    try:
+        _run(root, records)
+        return [_assemble(levels, mask) for levels in plans]
+    except RecordError as error:
+        raise error.at(f"{kind.name} records") from error
+
+
+def dotted_columns(
+    kind: RecordType, records: Iterable[Buffer], names: Iterable[str], mask: Mask
+) -> dict[str, pa.Array | list[Any]]:
+    """Return one value for each record at each path. Nested values are lists of dicts and lists, as in Nomad's JSON."""
+    paths = {name: resolve(Type("struct", struct=kind.struct), name) for name in names}
+    columns: dict[str, pa.Array | list[Any]] = {}
+    records = list(records)
+    # One pass for each depth, so that no leaf is inside another one.
+    for depth in {len(path.keys) for path in paths.values()}:
+        root = _Node()
+        leaves = {name: root.at(path.keys) for name, path in paths.items() if len(path.keys) == depth}
+        try:
+            _run(root, records)
+            for name, leaf in leaves.items():
+                path = paths[name]
+                if path.type.nested:
+                    columns[name] = [_json_at(value, path, mask) for value in unpack(leaf.packed)]
+                else:
+                    columns[name] = _column(leaf, path, mask)
+        except RecordError as error:
+            raise error.at(f"{kind.name} records") from error
+    return columns
+
+
+def _add_to_plan(root: _Node, kind: RecordType, selection: Selection) -> list[_Level]:
+    levels = []
+    node, type_ = root, kind.type
+    for items, columns in selection.levels:
+        container, container_type = None, ANY
+        if items:
+            path = resolve(type_, items)
+            if path.rest or path.field.secret:
+                raise ValueError(f"{items} is masked as a whole, so its items can't be rows")
+            container, container_type = node.at(path.keys), path.type
+            container.is_map = path.type.kind == "map"
+            container.item = container.item or _Node()
+            node, type_ = container.item, path.type.element or ANY
+        paths = {name: each if isinstance(each, Own) else resolve(type_, each) for name, each in columns.items()}
+        for each in paths.values():
+            if isinstance(each, Path):
+                node.at(each.keys)
+        levels.append(_Level(container, container_type, node, paths))
+    return levels
+
+
+def _run(root: _Node, records: Iterable[Buffer]) -> None:
+    """Decode records by a plan, which keeps their values."""
+    decode = msgspec.msgpack.Decoder(root.compile()).decode
+    remaining = iter(records)
+    while batch := list(islice(remaining, BATCH)):
+        try:
+            root.collect(list(map(decode, batch)))
+        except MSGSPEC_ERRORS:
+            try:
+                root.collect([decode(pack(_with_text_keys(unpack(record)))) for record in batch])
+            except MSGSPEC_ERRORS as error:
+                reason = str(error).partition(" - at ")[0].replace("`", "")
+                advice = "Run `snapkit verify FILE` to find the record. `get()` shows complete records."
+                raise RecordError(f"A value does not have the type of its field ({reason}).", "", advice) from error
+
+
+def _with_text_keys(value: Any, depth: int = MAX_DEPTH) -> Any:
+    """Return an unpacked value whose keys are all valid UTF-8, as msgspec requires."""
+    if depth == 0:
+        raise RecordError(f"The value is nested more than {MAX_DEPTH} deep")
+    if isinstance(value, list):
+        return [_with_text_keys(item, depth - 1) for item in value]
+    if isinstance(value, dict):
+        keys = (text(key) if isinstance(key, bytes) else str(key) for key in value)
+        return {key: _with_text_keys(item, depth - 1) for key, item in zip(keys, value.values(), strict=True)}
+    return value
+
+
+def _assemble(levels: Sequence[_Level], mask: Mask) -> pa.Table:
+    """Return the table of a selection. The columns of outer levels are repeated for each item."""
+    columns: dict[str, pa.Array] = {}
+    for level in levels:
+        if level.container is not None:
+            parents = pa.array(np.repeat(np.arange(level.container.count), level.container.lengths))
+            columns = {name: column.take(parents) for name, column in columns.items()}
+        for name, path in level.columns.items():
+            if isinstance(path, Path):
+                columns[name] = _column(level.item.at(path.keys), path, mask, level.container is None)
+            else:
+                columns[name] = _own_column(level, path, mask)
+    return pa.table(columns)
+
+
+def _own_column(level: _Level, what: Own, mask: Mask) -> pa.Array:
+    if what is Own.NUMBER or level.container is None:
+        return pa.array(np.arange(level.item.count))
+    if what is Own.KEY:
+        keys = pa.array(level.container.keys, TEXT).dictionary_encode()
+        entries = (to_json({key.encode(): None}, level.container_type, mask) for key in keys.dictionary.to_pylist())
+        return pa.array([next(iter(entry)) for entry in entries], TEXT).take(keys.indices)
+    type_ = level.container_type.element or ANY
+    return _column(level.item, Path(("item",), Type("map", type_), Field("item", type_, "item"), "", type_), mask)
+
+
+def _column(leaf: _Node, path: Path, mask: Mask, of_record: bool = False) -> pa.Array:
+    """Return the values at a path. They are text if the schema has no simple type for them."""
+    field = path.field
+    is_stored_column = of_record and len(path.keys) == 1  # it must equal the column of the stored table, for merges
+    if not path.rest and not field.type.nested:
+        if is_stored_column or not (field.secret or field.type.kind == "string"):
+            return decode_column(leaf.packed, field, mask)
+        if not field.secret:
+            texts = decode_column(leaf.packed, field, None).dictionary_encode()
+            shown = [_json_at(each.encode(), path, mask) for each in texts.dictionary.to_pylist()]
+            return pa.array(shown, TEXT).take(texts.indices)
+    # Many records have the same value, such as the allocations of one job. Each is decoded once.
+    distinct: dict[bytes, int] = {}
+    numbers = [distinct.setdefault(packed, len(distinct)) for packed in map(bytes, split_list(leaf.packed))]
+    values = [_json_at(unpack(packed), path, mask) for packed in distinct]
+    return _array(values, path).take(pa.array(numbers, pa.int64()))
+
+
+def _json_at(value: Any, path: Path, mask: Mask) -> Any:
+    """Return what is at the end of a path, as in Nomad's JSON. `value` is the unpacked value at its last key."""
+    converted = to_json({path.field.name.encode(): value}, path.container, mask).get(path.field.json)
+    if not path.rest:
+        return converted
+    found = select({"value": converted}, f"value{path.rest}")
+    if path.type.kind == "list" or len(found) > 1:
+        return [each for each in found if each is not None]
+    return found[0]
+
+
+def _array(values: list[Any], path: Path) -> pa.Array:
+    """Return values of Nomad's JSON as a column."""
+    kind = path.type.kind
+    if kind in (*INTEGERS, "bool", "float64", "duration") and not any(isinstance(value, str) for value in values):
+        try:
+            return pa.array(values, SCALARS[kind])
+        except (pa.ArrowException, OverflowError, TypeError) as error:
+            raise RecordError(f"A value is not a {kind}.", f"field {path.field.name}") from error
+    return pa.array([value if isinstance(value, str | None) else json.dumps(value) for value in values], TEXT)

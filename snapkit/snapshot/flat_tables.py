@@ -1,0 +1,353 @@
+"""Declares the flat tables, which have one row for each task, event, port and so on inside the stored records.
+
+To add one, add an entry to `FLAT_TABLES`. Missing or empty text is NaN, and all integers are Int64.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+import pandas as pd
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from snapkit.errors import RecordError
+from snapkit.schema.codec import Buffer, Mask, mask_passwords
+from snapkit.schema.types import BY_TABLE, RecordType
+from snapkit.snapshot.arrow_frames import to_frame
+from snapkit.snapshot.decoder import Own, Selection, read
+from snapkit.snapshot.tables import TEXT
+from snapkit.snapshot.template_references import references
+
+KEY, NUMBER, VALUE = Own.KEY, Own.NUMBER, Own.VALUE
+ENDED = ["complete", "failed", "lost"]  # the scheduler counts the resources of all other allocations
+
+
+@dataclass(frozen=True, slots=True)
+class FlatTable:
+    """A table that is computed from stored records."""
+
+    row: str  # what one row is
+    selections: tuple[Selection, ...]
+    #: Takes one DataFrame for each selection, and returns the table. Columns that begin with `_` are then dropped.
+    combine: Callable[..., pd.DataFrame] = lambda frame: frame
+    #: The column that `combine` derives from secrets. It gets them unmasked, and passwords in this column are masked.
+    from_secrets: str = ""
+
+    @property
+    def sources(self) -> list[str]:
+        """The stored tables that it is made of."""
+        return list(dict.fromkeys(selection.table for selection in self.selections))
+
+    def frame(self, records_of: Callable[[RecordType], Iterable[Buffer]], mask: Mask) -> pd.DataFrame:
+        """Compute the table."""
+        parts = []
+        for source in self.sources:  # the selections of one table are next to each other
+            kind = BY_TABLE[source]
+            selections = [each for each in self.selections if each.table == source]
+            parts += read(kind, records_of(kind), selections, None if self.from_secrets else mask)
+        frame = self.combine(*map(_plain_frame, parts))
+        frame = frame[[name for name in frame.columns if not name.startswith("_")]].reset_index(drop=True)
+        if self.from_secrets:
+            names = frame[self.from_secrets]
+            shown = {name: mask_passwords(name, mask) for name in names.dropna().unique()}
+            frame[self.from_secrets] = names.map(shown).astype("str")
+        return frame
+
+
+def _plain_frame(table: pa.Table) -> pd.DataFrame:
+    """Return a DataFrame without empty text and unsigned integers, whose differences would wrap around."""
+    columns = {}
+    for name, column in zip(table.column_names, table.columns, strict=True):
+        columns[name] = column
+        if column.type == TEXT:
+            columns[name] = pc.if_else(pc.equal(column, ""), None, column)
+        elif pa.types.is_integer(column.type):
+            try:
+                columns[name] = column.cast(pa.int64())
+            except pa.ArrowInvalid as error:
+                advice = "Run `snapkit verify FILE` to find the record. `get()` shows complete records."
+                raise RecordError(f"A value of {name} is too large.", "", advice) from error
+    return to_frame(pa.table(columns))
+
+
+def _text(frame: pd.DataFrame, **values: Any) -> pd.DataFrame:
+    """Return a DataFrame with more columns of text. They have that dtype also without rows."""
+    return frame.assign(**{name: pd.Series(value, frame.index, dtype="str") for name, value in values.items()})
+
+
+def _holds_resources(allocs: pd.DataFrame) -> pd.Series[Any]:
+    return (~allocs["ClientStatus"].isin(ENDED)).astype("boolean")
+
+
+# -- how the selections of a table are combined
+
+
+def _task_states(states: pd.DataFrame, events: pd.DataFrame, tasks: pd.DataFrame) -> pd.DataFrame:
+    exits = events[events["Type"] == "Terminated"].drop_duplicates("_state", keep="last")
+    states = states.merge(exits[["_state", "LastExitCode"]], how="left", on="_state")
+    task = ["_alloc", "TaskGroup", "Task"]
+    return states.merge(tasks.drop_duplicates(task), how="left", on=task)
+
+
+def _task_events(events: pd.DataFrame) -> pd.DataFrame:
+    is_exit = events["Type"] == "Terminated"  # all other events have zeros
+    out_of_memory = (events["OOMKilled"] == "true").astype("boolean")
+    return events.assign(
+        ExitCode=events["ExitCode"].where(is_exit), Signal=events["Signal"].where(is_exit), OOMKilled=out_of_memory
+    )
+
+
+def _alloc_resources(allocs: pd.DataFrame, tasks: pd.DataFrame, lifecycles: pd.DataFrame) -> pd.DataFrame:
+    """Count as the scheduler does: tasks that never run at the same time share their CPU and memory.
+
+    Source: AllocatedResources.Comparable in Nomad's nomad/structs.
+    """
+    tasks = tasks.merge(lifecycles.dropna(subset="Hook"), how="left", on=["_alloc", "Task"])
+    prestart, poststop = tasks["Hook"] == "prestart", tasks["Hook"] == "poststop"
+    phases = [prestart, ~poststop & (~prestart | tasks["Sidecar"].fillna(False)), poststop]
+    has_cores = tasks["FirstCore"].notna()  # reserved cores are never shared
+
+    def total(name: str, counted: list[pd.Series[Any]]) -> pd.Series[Any]:
+        amounts = pd.DataFrame({number: tasks[name].where(each, 0) for number, each in enumerate(counted)})
+        largest = amounts.groupby(tasks["_alloc"]).sum().astype("int64").max(axis="columns")
+        return largest.reindex(allocs.index).astype("Int64")
+
+    allocs.insert(allocs.columns.get_loc("DiskMB"), "CPU", total("CPU", [each | has_cores for each in phases]))  # type: ignore[arg-type]
+    allocs.insert(len(allocs.columns) - 1, "MemoryMB", total("MemoryMB", phases))
+    return allocs.assign(HoldsResources=_holds_resources(allocs))
+
+
+def _node_resources(nodes: pd.DataFrame, *of_allocs: pd.DataFrame) -> pd.DataFrame:
+    allocs = _alloc_resources(*of_allocs)
+    by_node = allocs[allocs["HoldsResources"]].groupby("NodeID")
+
+    def of_nodes(amounts: pd.Series[Any]) -> pd.Series[Any]:
+        return amounts.reindex(nodes["NodeID"], fill_value=0).set_axis(nodes.index).astype("Int64")
+
+    nodes["Allocs"] = of_nodes(by_node.size())
+    for name in ("CPU", "MemoryMB"):
+        capacity, reserved = nodes.pop(f"Capacity{name}"), nodes.pop(f"Reserved{name}").fillna(0)
+        allocated = of_nodes(by_node[name].sum())
+        nodes[f"Capacity{name}"], nodes[f"Reserved{name}"] = capacity, reserved
+        nodes[f"Allocated{name}"], nodes[f"Free{name}"] = allocated, capacity - reserved - allocated
+    return nodes
+
+
+def _ports(allocs: pd.DataFrame, *places: pd.DataFrame) -> pd.DataFrame:
+    """Nomad keeps most ports twice. The first of the places has the right address of each host network."""
+    ports = pd.concat(places).drop_duplicates(["_alloc", "Label", "Port"])
+    ports["To"] = ports["To"].where(ports["To"].fillna(0) > 0)
+    ports = allocs.merge(ports, on="_alloc")
+    return ports.assign(HoldsResources=_holds_resources(ports)).drop(columns="ClientStatus")
+
+
+def _job_references(
+    volumes: pd.DataFrame,
+    group_services: pd.DataFrame,
+    task_services: pd.DataFrame,
+    upstreams: pd.DataFrame,
+    secrets: pd.DataFrame,
+    templates: pd.DataFrame,
+) -> pd.DataFrame:
+    written = templates[["_text", "_left", "_right"]].fillna("").itertuples(index=False)
+    found = [(row, *reference) for row, template in enumerate(written) for reference in references(*template)]
+    rows, kinds, names = zip(*found, strict=True) if found else ((), (), ())
+    providers = secrets["_provider"].map({"nomad": "variable", "vault": "Vault path"})
+    parts = [
+        _text(volumes, Kind="volume", Via="volume"),
+        _text(group_services, Kind="service", Via="service"),
+        _text(task_services, Kind="service", Via="service"),
+        _text(upstreams, Kind="service", Via="upstream"),
+        _text(secrets, Kind=providers, Via="secret").dropna(subset="Kind"),
+        _text(templates.iloc[list(rows)].reset_index(drop=True), Kind=kinds, Name=names, Via="template"),
+    ]
+    columns = ["Namespace", "JobID", "TaskGroup", "Task", "Kind", "Name", "Via"]
+    ordered = pd.concat(parts).sort_values("_job", kind="stable")
+    return ordered[columns].astype("str").drop_duplicates()
+
+
+def _placement_failures(
+    evals: pd.DataFrame,
+    groups: pd.DataFrame,
+    filtered: pd.DataFrame,
+    exhausted: pd.DataFrame,
+    quotas: pd.DataFrame,
+    datacenters: pd.DataFrame,
+) -> pd.DataFrame:
+    """The reasons are those that `nomad job status` prints, without the counts by node class."""
+    no_nodes = groups[groups["Nodes"] == 0]
+    empty = datacenters[datacenters["Nodes"] == 0]
+    parts = [
+        _text(no_nodes, Kind="no nodes", Reason="no nodes were eligible for evaluation"),
+        _text(empty, Kind="no nodes", Reason="no nodes are available in datacenter " + empty["Reason"]),
+        _text(filtered, Kind="constraint"),
+        _text(exhausted, Kind="exhausted"),
+        _text(quotas, Kind="quota"),
+    ]
+    reasons = pd.concat(parts).dropna(subset="_source")
+    blocked = evals[evals["_status"] == "blocked"]
+    # In old releases, only the evaluation that created the blocked one has the reasons.
+    source = blocked["EvalID"].where(blocked["EvalID"].isin(reasons["_source"]), blocked["_previous"])
+    rows = blocked.assign(_source=source).merge(reasons, how="left", on="_source")
+    rows = _text(rows, Kind=rows["Kind"].fillna("unknown"), Reason=rows["Reason"].fillna(rows["_description"]))
+    return rows[["EvalID", "Namespace", "JobID", "TaskGroup", "Kind", "Reason", "Nodes"]]
+
+
+# -- the tables
+
+_GROUPS = Selection.of("jobs", _job=NUMBER, Namespace="Namespace", JobID="ID").each("TaskGroups", TaskGroup="Name")
+_TASKS = _GROUPS.each("Tasks", Task="Name")
+_ALLOC_NUMBERS = Selection.of("allocs", _alloc=NUMBER)
+_ALLOCS = _ALLOC_NUMBERS.plus(
+    AllocID="ID", Namespace="Namespace", JobID="JobID", TaskGroup="TaskGroup", NodeID="NodeID", NodeName="NodeName"
+)
+_ALLOCS_WITH_STATUS = _ALLOCS.plus(ClientStatus="ClientStatus")
+_AMOUNTS = (
+    _ALLOC_NUMBERS.each(
+        "AllocatedResources.Tasks",
+        Task=KEY,
+        CPU="Cpu.CpuShares",
+        FirstCore="Cpu.ReservedCores[0]",
+        MemoryMB="Memory.MemoryMB",
+    ),
+    _ALLOC_NUMBERS.each("AllocatedResources.TaskLifecycles", Task=KEY, Hook="Hook", Sidecar="Sidecar"),
+)
+_RESOURCES = (_ALLOCS_WITH_STATUS.plus(JobVersion="Job.Version", DiskMB="AllocatedResources.Shared.DiskMB"), *_AMOUNTS)
+_NETWORKS = (
+    _ALLOC_NUMBERS.each("AllocatedResources.Shared.Networks", Address="IP"),
+    _ALLOC_NUMBERS.each("AllocatedResources.Tasks").each("Networks", Address="IP"),
+)
+_FAILED_GROUPS = Selection.of("evals", _source="ID").each("FailedTGAllocs", TaskGroup=KEY)
+
+FLAT_TABLES: Mapping[str, FlatTable] = {
+    "task_groups": FlatTable(
+        "a task group of a job",
+        (_GROUPS.plus(Count="Count", NetworkMode="Networks[0].Mode", DiskMB="EphemeralDisk.SizeMB"),),
+    ),
+    "tasks": FlatTable(
+        "a task of a job",
+        (
+            _TASKS.plus(
+                Driver="Driver",
+                Image="Config.image",
+                Command="Config.command",
+                User="User",
+                CPU="Resources.CPU",
+                Cores="Resources.Cores",
+                MemoryMB="Resources.MemoryMB",
+                MemoryMaxMB="Resources.MemoryMaxMB",
+                VaultRole="Vault.Role",
+                Lifecycle="Lifecycle.Hook",
+            ),
+        ),
+    ),
+    "task_states": FlatTable(
+        "a task of an allocation",
+        (
+            _ALLOCS_WITH_STATUS.each(
+                "TaskStates",
+                _state=NUMBER,
+                Task=KEY,
+                State="State",
+                Restarts="Restarts",
+                Failed="Failed",
+                StartedAt="StartedAt",
+                FinishedAt="FinishedAt",
+            ),
+            Selection.of("allocs")
+            .each("TaskStates", _state=NUMBER)
+            .each("Events", Type="Type", LastExitCode="ExitCode"),
+            _ALLOC_NUMBERS.each("Job.TaskGroups", TaskGroup="Name").each(
+                "Tasks", Task="Name", AllocImage="Config.image", AllocCommand="Config.command"
+            ),
+        ),
+        _task_states,
+    ),
+    "task_events": FlatTable(
+        "an event of a task",
+        (
+            _ALLOCS.each("TaskStates", Task=KEY).each(
+                "Events",
+                Time="Time",
+                Type="Type",
+                ExitCode="ExitCode",
+                Signal="Signal",
+                OOMKilled="Details.oom_killed",
+                Message="DisplayMessage",
+            ),
+        ),
+        _task_events,
+    ),
+    "alloc_resources": FlatTable("an allocation", _RESOURCES, _alloc_resources),
+    "node_resources": FlatTable(
+        "a node",
+        (
+            Selection.of(
+                "nodes",
+                NodeID="ID",
+                Name="Name",
+                Datacenter="Datacenter",
+                NodePool="NodePool",
+                NodeClass="NodeClass",
+                Status="Status",
+                CapacityCPU="NodeResources.Cpu.CpuShares",
+                ReservedCPU="ReservedResources.Cpu.CpuShares",
+                CapacityMemoryMB="NodeResources.Memory.MemoryMB",
+                ReservedMemoryMB="ReservedResources.Memory.MemoryMB",
+            ),
+            *_RESOURCES,
+        ),
+        _node_resources,
+    ),
+    "ports": FlatTable(
+        "a port of an allocation",
+        (
+            _ALLOCS_WITH_STATUS,
+            _ALLOC_NUMBERS.each(
+                "AllocatedResources.Shared.Ports", Label="Label", Address="HostIP", Port="Value", To="To"
+            ),
+            *(
+                networks.each(ports, Label="Label", Port="Value", To="To")
+                for networks in _NETWORKS
+                for ports in ("ReservedPorts", "DynamicPorts")
+            ),
+        ),
+        _ports,
+    ),
+    "job_references": FlatTable(
+        "a variable, volume, service or Vault path that a job uses",
+        (
+            _GROUPS.each("Volumes", Name="Source"),
+            _GROUPS.each("Services", Name="Name"),
+            _TASKS.each("Services", Name="Name"),
+            _GROUPS.each("Services").each("Connect.SidecarService.Proxy.Upstreams", Name="DestinationName"),
+            _TASKS.each("Secrets", _provider="Provider", Name="Path"),
+            _TASKS.each("Templates", _text="EmbeddedTmpl", _left="LeftDelim", _right="RightDelim"),
+        ),
+        _job_references,
+        from_secrets="Name",
+    ),
+    "placement_failures": FlatTable(
+        "a reason why an evaluation is blocked",
+        (
+            Selection.of(
+                "evals",
+                EvalID="ID",
+                Namespace="Namespace",
+                JobID="JobID",
+                _status="Status",
+                _description="StatusDescription",
+                _previous="PreviousEval",
+            ),
+            _FAILED_GROUPS.plus(Nodes="NodesEvaluated"),
+            _FAILED_GROUPS.each("ConstraintFiltered", Reason=KEY, Nodes=VALUE),
+            _FAILED_GROUPS.each("DimensionExhausted", Reason=KEY, Nodes=VALUE),
+            _FAILED_GROUPS.each("QuotaExhausted", Reason=VALUE),
+            _FAILED_GROUPS.each("NodesAvailable", Reason=KEY, Nodes=VALUE),
+        ),
+        _placement_failures,
+    ),
+}
