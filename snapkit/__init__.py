@@ -12,6 +12,9 @@ from snapkit.version import __version__
 
 if TYPE_CHECKING:  # the names in _LAZY, for type checkers and editors
     from snapkit.analysis.access.rotation import secrets_to_rotate as secrets_to_rotate
+    from snapkit.analysis.access.who import rights as rights
+    from snapkit.analysis.access.who import rights_changes as rights_changes
+    from snapkit.analysis.access.who import subjects as permissions  # noqa: F401
     from snapkit.analysis.access.who import who_could as who_could
     from snapkit.analysis.access.who import who_did as who_did
     from snapkit.analysis.actions import actions as actions
@@ -20,22 +23,40 @@ if TYPE_CHECKING:  # the names in _LAZY, for type checkers and editors
     from snapkit.analysis.diff.result import Changes as Changes
     from snapkit.analysis.health.workload import health as health
     from snapkit.analysis.log import open_log as open_log
+    from snapkit.analysis.sizes import duplication as duplication
+    from snapkit.analysis.sizes import growth as growth
+    from snapkit.analysis.sizes import sizes as sizes
     from snapkit.analysis.timeline import timeline as timeline
     from snapkit.analysis.triage import triage as triage
     from snapkit.archive import Limits as Limits
     from snapkit.checks import verify as verify
     from snapkit.client.client import Client as Client
     from snapkit.fleet.catalog import Catalog as Catalog
+    from snapkit.fleet.check import check as check_backups  # noqa: F401
     from snapkit.jupyter.browse import browse as browse
+    from snapkit.jupyter.wizard import RestoreWizard as RestoreWizard
     from snapkit.overview.case import Case as Case
+    from snapkit.overview.health import failures as failures
+    from snapkit.overview.health import placements as placements
+    from snapkit.overview.overview import overview as cluster_overview  # noqa: F401
     from snapkit.overview.page import handout as handout
+    from snapkit.redact.leaks import leaks as leaks
+    from snapkit.redact.redactor import redact as redact_snapshot  # noqa: F401
+    from snapkit.report.dataframe import plain as plain
     from snapkit.restore.peers import write_peers as write_peers
     from snapkit.restore.rebuild import rebuild as rebuild
     from snapkit.restore.recover import recover as recover
+    from snapkit.restore.rehearse import rehearse as rehearse
+    from snapkit.restore.restore import apply as apply_restore  # noqa: F401
+    from snapkit.restore.restore import plan as plan_restore  # noqa: F401
+    from snapkit.restore.restore import preflight as preflight
+    from snapkit.restore.restore import resume as resume_restore  # noqa: F401
+    from snapkit.restore.restore import rollback as rollback_restore  # noqa: F401
     from snapkit.runbooks.runbook import Runbook as Runbook
     from snapkit.server.server import serve as serve
     from snapkit.snapshot import Snapshot as Snapshot
     from snapkit.snapshot import open_snapshot as open
+    from snapkit.snapshot.export import export as export
 
 # The module and the name of each attribute. They are imported on first use, because pandas takes long to import.
 _LAZY = {
@@ -44,20 +65,41 @@ _LAZY = {
     "Changes": ("snapkit.analysis.diff.result", "Changes"),
     "Client": ("snapkit.client.client", "Client"),
     "Limits": ("snapkit.archive", "Limits"),
+    "RestoreWizard": ("snapkit.jupyter.wizard", "RestoreWizard"),
     "Runbook": ("snapkit.runbooks.runbook", "Runbook"),
     "Snapshot": ("snapkit.snapshot", "Snapshot"),
     "actions": ("snapkit.analysis.actions", "actions"),
+    "apply_restore": ("snapkit.restore.restore", "apply"),
     "browse": ("snapkit.jupyter.browse", "browse"),
+    "check_backups": ("snapkit.fleet.check", "check"),
+    "cluster_overview": ("snapkit.overview.overview", "overview"),
     "compare": ("snapkit.analysis.diff.compare", "compare"),
+    "duplication": ("snapkit.analysis.sizes", "duplication"),
+    "export": ("snapkit.snapshot.export", "export"),
+    "failures": ("snapkit.overview.health", "failures"),
+    "growth": ("snapkit.analysis.sizes", "growth"),
     "handout": ("snapkit.overview.page", "handout"),
     "health": ("snapkit.analysis.health.workload", "health"),
     "history": ("snapkit.analysis.diff.history", "history"),
+    "leaks": ("snapkit.redact.leaks", "leaks"),
     "open": ("snapkit.snapshot", "open_snapshot"),
     "open_log": ("snapkit.analysis.log", "open_log"),
+    "permissions": ("snapkit.analysis.access.who", "subjects"),
+    "placements": ("snapkit.overview.health", "placements"),
+    "plain": ("snapkit.report.dataframe", "plain"),
+    "plan_restore": ("snapkit.restore.restore", "plan"),
+    "preflight": ("snapkit.restore.restore", "preflight"),
     "rebuild": ("snapkit.restore.rebuild", "rebuild"),
     "recover": ("snapkit.restore.recover", "recover"),
+    "redact_snapshot": ("snapkit.redact.redactor", "redact"),
+    "rehearse": ("snapkit.restore.rehearse", "rehearse"),
+    "resume_restore": ("snapkit.restore.restore", "resume"),
+    "rights": ("snapkit.analysis.access.who", "rights"),
+    "rights_changes": ("snapkit.analysis.access.who", "rights_changes"),
+    "rollback_restore": ("snapkit.restore.restore", "rollback"),
     "secrets_to_rotate": ("snapkit.analysis.access.rotation", "secrets_to_rotate"),
     "serve": ("snapkit.server.server", "serve"),
+    "sizes": ("snapkit.analysis.sizes", "sizes"),
     "timeline": ("snapkit.analysis.timeline", "timeline"),
     "triage": ("snapkit.analysis.triage", "triage"),
     "verify": ("snapkit.checks", "verify"),

@@ -254,7 +254,7 @@ class Redactor:
         }
         record = from_json(about, BY_BYTE[_TOKEN].type)
         if len(indexes):  # the fields that tokens have in this release
-            columns = self._snapshot.columns("acl_tokens")
+            columns = {name for token in self._snapshot.objects("acl_tokens") for name in token}
             record = {name: value for name, value in record.items() if name.decode() in columns}
         return _TOKEN.to_bytes() + pack(record)
 

@@ -28,4 +28,11 @@ def typed_frame(
             frame[name] = times.astype(dtype)
         else:
             frame[name] = pd.Series(column, dtype=dtype)
-    return pd.DataFrame(frame, columns=list(columns))
+    return own_frame(pd.DataFrame(frame, columns=list(columns)))
+
+
+def own_frame(frame: pd.DataFrame) -> pd.DataFrame:
+    """Return a DataFrame as snapkit returns all of them. See `snapkit.report.dataframe.DataFrame`."""
+    from snapkit.report.dataframe import DataFrame
+
+    return DataFrame(frame)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass
 
 from snapkit.schema.credentials import MASKED, Mask, mask_credentials, names_credential
@@ -80,7 +80,9 @@ def shown_text(value: bytes, type_: Type, mask: Mask, secret: bool) -> str:
     return f"{shown} {mask(value)}" if options else shown
 
 
-def paths_read(template: str, left: str = "{{", right: str = "}}") -> Iterator[tuple[str, str]]:
+def paths_read(
+    template: str, left: str = "{{", right: str = "}}", functions: Collection[str] = _READS
+) -> Iterator[tuple[str, str]]:
     """Yield each function and literal path with which a template reads a variable or a secret in Vault.
 
     Only actions count, which are between the delimiters. Other text is the content of a file, where `secret "…"` can be
@@ -93,7 +95,7 @@ def paths_read(template: str, left: str = "{{", right: str = "}}") -> Iterator[t
         for token in tokens.finditer(template, start + len(left)):
             if token[0] == right:
                 break
-            if previous in _READS and (path := _PATH.fullmatch(token[0])):
+            if previous in functions and (path := _PATH.fullmatch(token[0])):
                 reads.append((previous, path[1]))
             previous = token[0]
         else:

@@ -9,6 +9,8 @@ import numpy as np
 import pandas as pd
 import pyarrow as pa
 
+from snapkit.report.dataframe import DataFrame
+
 _DTYPES = {
     pa.large_string(): pd.StringDtype("pyarrow", na_value=np.nan),
     pa.large_binary(): pd.ArrowDtype(pa.large_binary()),
@@ -23,8 +25,7 @@ _DTYPES = {
 
 def to_frame(table: pa.Table) -> pd.DataFrame:
     """Return an Arrow table as a DataFrame with Arrow-backed strings and nullable integers and booleans."""
-    frame: pd.DataFrame = table.to_pandas(types_mapper=_DTYPES.get)
-    return frame
+    return DataFrame(table.to_pandas(types_mapper=_DTYPES.get))
 
 
 def from_frame(frame: pd.DataFrame) -> pa.Table:

@@ -147,7 +147,7 @@ def read(kind: RecordType, records: Iterable[Buffer], selections: Sequence[Selec
     plans = [_add_to_plan(root, kind, selection) for selection in selections]
     try:
         _run(root, records)
-        return [_assemble(levels, mask) for levels in plans]
+        return [_assemble(kind, levels, mask) for levels in plans]
     except RecordError as error:
         raise error.at(f"{kind.name} records") from error
 
@@ -225,7 +225,7 @@ def _with_text_keys(value: Any, depth: int = MAX_DEPTH) -> Any:
     return value
 
 
-def _assemble(levels: Sequence[_Level], mask: Mask) -> pa.Table:
+def _assemble(kind: RecordType, levels: Sequence[_Level], mask: Mask) -> pa.Table:
     """Return the table of a selection. The columns of outer levels are repeated for each item."""
     columns: dict[str, pa.Array] = {}
     for level in levels:
@@ -234,7 +234,11 @@ def _assemble(levels: Sequence[_Level], mask: Mask) -> pa.Table:
             columns = {name: column.take(parents) for name, column in columns.items()}
         for name, path in level.columns.items():
             if isinstance(path, Path):
-                columns[name] = _column(level.item.at(path.keys), path, mask, level.container is None)
+                leaf = level.item.at(path.keys)
+                if level.container is None and len(path.keys) == 1 and not path.rest:  # as in the stored table
+                    columns[name] = decode_column(leaf.packed, path.field, None if path.keys[0] in kind.key else mask)
+                else:
+                    columns[name] = _column(leaf, path, mask)
             else:
                 columns[name] = _own_column(level, path, mask)
     return pa.table(columns)
@@ -251,17 +255,11 @@ def _own_column(level: _Level, what: Own, mask: Mask) -> pa.Array:
     return _column(level.item, Path(("item",), Type("map", type_), Field("item", type_, "item"), "", type_), mask)
 
 
-def _column(leaf: _Node, path: Path, mask: Mask, of_record: bool = False) -> pa.Array:
+def _column(leaf: _Node, path: Path, mask: Mask) -> pa.Array:
     """Return the values at a path. They are text if the schema has no simple type for them."""
     field = path.field
-    is_stored_column = of_record and len(path.keys) == 1  # it must equal the column of the stored table, for merges
-    if not path.rest and not field.type.nested:
-        if is_stored_column or not (field.secret or field.type.kind == "string"):
-            return decode_column(leaf.packed, field, mask)
-        if not field.secret:
-            texts = decode_column(leaf.packed, field, None).dictionary_encode()
-            shown = [_json_at(each.encode(), path, mask) for each in texts.dictionary.to_pylist()]
-            return pa.array(shown, TEXT).take(texts.indices)
+    if not (path.rest or field.type.nested or field.secret):
+        return decode_column(leaf.packed, field, mask)
     # Many records have the same value, such as the allocations of one job. Each is decoded once.
     distinct: dict[bytes, int] = {}
     numbers = [distinct.setdefault(packed, len(distinct)) for packed in map(bytes, split_list(leaf.packed))]

@@ -14,7 +14,8 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from snapkit.errors import RecordError
-from snapkit.schema.codec import Buffer, Mask, mask_passwords
+from snapkit.schema.codec import Buffer, Mask
+from snapkit.schema.credentials import mask_credentials
 from snapkit.schema.types import BY_TABLE, RecordType
 from snapkit.snapshot.arrow_frames import to_frame
 from snapkit.snapshot.decoder import Own, Selection, read
@@ -33,7 +34,7 @@ class FlatTable:
     selections: tuple[Selection, ...]
     #: Takes one DataFrame for each selection, and returns the table. Columns that begin with `_` are then dropped.
     combine: Callable[..., pd.DataFrame] = lambda frame: frame
-    #: The column that `combine` derives from secrets. It gets them unmasked, and passwords in this column are masked.
+    #: The column that `combine` derives from secrets. It gets them unmasked, and credentials in it are masked.
     from_secrets: str = ""
 
     @property
@@ -52,7 +53,7 @@ class FlatTable:
         frame = frame[[name for name in frame.columns if not name.startswith("_")]].reset_index(drop=True)
         if self.from_secrets:
             names = frame[self.from_secrets]
-            shown = {name: mask_passwords(name, mask) for name in names.dropna().unique()}
+            shown = {name: mask_credentials(name, mask, free_text=True) for name in names.dropna().unique()}
             frame[self.from_secrets] = names.map(shown).astype("str")
         return frame
 
@@ -137,7 +138,7 @@ def _node_resources(nodes: pd.DataFrame, *of_allocs: pd.DataFrame) -> pd.DataFra
 
 
 def _ports(allocs: pd.DataFrame, *places: pd.DataFrame) -> pd.DataFrame:
-    """Nomad keeps most ports twice. The first of the places has the right address of each host network."""
+    """List each port once. Nomad keeps most twice, and only the first place has the address of each host network."""
     ports = pd.concat(places).drop_duplicates(["_alloc", "Label", "Port"])
     ports["To"] = ports["To"].where(ports["To"].fillna(0) > 0)
     ports = allocs.merge(ports, on="_alloc")
@@ -177,7 +178,7 @@ def _placement_failures(
     quotas: pd.DataFrame,
     datacenters: pd.DataFrame,
 ) -> pd.DataFrame:
-    """The reasons are those that `nomad job status` prints, without the counts by node class."""
+    """List the reasons that `nomad job status` prints, without the counts by node class."""
     no_nodes = groups[groups["Nodes"] == 0]
     empty = datacenters[datacenters["Nodes"] == 0]
     parts = [

@@ -239,9 +239,9 @@ class Snapshot:
         """Return the records of one type, one row each. A table that the snapshot lacks is empty.
 
         Args:
-            table: The table's name, as in `tables`.
-            columns: Nomad's field names. Default: all fields that are not nested. Nested fields are dicts and lists,
-                as in Nomad's JSON.
+            table: The table's name, as in `tables`, or that of a flat table such as `tasks`.
+            columns: Nomad's field names, or paths such as `Job.Version`. Default: all fields that are not nested.
+                Nested fields are dicts and lists, as in Nomad's JSON.
             reveal: Show secrets.
             metadata: Show metadata, such as `Meta`, apart from the credentials in it.
 
@@ -310,16 +310,15 @@ class Snapshot:
     def columns(self, table: str) -> list[str]:
         """Return all fields of a table, including nested ones: key fields first, then in Nomad's order.
 
+        These are the fields of the newest known release, and any others that the records have.
+
         Raises:
             NotInSnapshotError: There is no such table.
         """
         if table_type(table) is None and table in _flat_tables():
             return list(_flat_tables()[table].frame(lambda _: (), None).columns)
         rows = self._rows(table, ())
-        names = list(fields(rows.kind.struct))
-        if rows.count:
-            names = rows.fields
-        return list(dict.fromkeys([*rows.kind.key, *names]))
+        return list(dict.fromkeys([*rows.kind.key, *rows.all_columns()]))
 
     def arrow(self, table: str, *, nested: bool = False, reveal: bool = False, metadata: bool = False) -> pa.Table:
         """Return the records of one type as an Arrow table. The key fields are columns.
@@ -337,7 +336,7 @@ class Snapshot:
         if table_type(table) is None and table in _flat_tables():
             from snapkit.snapshot.arrow_frames import from_frame
 
-            return from_frame(self.table(table, reveal=reveal))
+            return from_frame(self.table(table, reveal=reveal, metadata=metadata))
         names = None
         if nested:
             names = self.columns(table)

@@ -50,6 +50,22 @@ SCALARS = INTEGERS | {
     "time": TIMES,
     "duration": pa.duration("ns"),
 }
+#: Nomad's order of the fields of records that omit empty ones. The first records of a snapshot don't show it.
+_ORDER = {
+    "Allocation": """
+        ID Namespace EvalID Name NodeID NodeName JobID Job TaskGroup Resources SharedResources TaskResources
+        AllocatedResources Metrics DesiredStatus DesiredDescription DesiredTransition ClientStatus ClientDescription
+        TaskStates AllocStates PreviousAllocation NextAllocation DeploymentID DeploymentStatus RescheduleTracker
+        NetworkStatus FollowupEvalID PreemptedAllocations PreemptedByAllocation SignedIdentities SigningKeyID
+        CreateIndex ModifyIndex AllocModifyIndex CreateTime ModifyTime
+    """,
+    "Evaluation": """
+        ID Namespace Priority Type TriggeredBy JobID JobModifyIndex NodeID NodeModifyIndex DeploymentID Status
+        StatusDescription Wait WaitUntil NextEval PreviousEval BlockedEval RelatedEvals FailedTGAllocs
+        PlanAnnotations ClassEligibility QuotaLimitReached MissingNonNodeResources EscapedComputedClass AnnotatePlan
+        QueuedAllocations LeaderACL SnapshotIndex CreateIndex ModifyIndex CreateTime ModifyTime
+    """,
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,12 +115,14 @@ class Rows:
         guessed = _guess_type(unpack(self._packed_values(name)))
         return Field(name, guessed, name, secret=guessed.nested or guessed.kind in ("string", "bytes"))
 
+    def all_columns(self) -> list[str]:
+        """Return the fields that occur in the records, and all others of the newest known release."""
+        newest = [field.name for field in fields(self.kind.struct).values() if not field.last]
+        return list(dict.fromkeys([*_ORDER.get(self.kind.struct, "").split(), *self.fields, *newest]))
+
     def default_columns(self) -> list[str]:
-        """Return the fields that are not nested. Without records, these are the fields of the newest known release."""
-        names = self.fields
-        if not self.count:
-            names = [field.name for field in fields(self.kind.struct).values() if not field.last]
-        return [name for name in names if not self.field(name).type.nested]
+        """Return the columns that are not nested."""
+        return [name for name in self.all_columns() if not self.field(name).type.nested]
 
     def arrow(self, names: Sequence[str], mask: Mask) -> pa.Table:
         """Return an Arrow table of some fields. Nested fields are JSON text."""
@@ -119,15 +137,8 @@ class Rows:
                 return pa.array(self._json_texts(field, mask), TEXT, size=self.count)
             except RecordError as error:
                 raise error.at(place) from error
-        try:
-            # A key must stay as it is, so that `get()` finds its record.
-            return _column(self._packed_values(name), field, None if name in self.kind.key else mask)
-        except (pa.ArrowException, RecordError, OverflowError, TypeError, ValueError) as error:
-            raise RecordError(
-                f"A value is not a {field.type.kind} ({error}).",
-                place,
-                "Select the other columns by name. `get()` shows complete records.",
-            ) from error
+        # A key must stay as it is, so that `get()` finds its record.
+        return decode_column(self._packed_values(name), field, None if name in self.kind.key else mask, place)
 
     def _json_texts(self, field: Field, mask: Mask) -> Iterator[str | None]:
         """Return the values of a nested field as JSON. Many are equal, so the JSON of the last ones is cached."""
@@ -150,13 +161,14 @@ class Rows:
             raise error.at(f"{self.kind.name} records, field {name}") from error
 
 
-def decode_column(packed: bytes, field: Field, mask: Mask) -> pa.Array:
+def decode_column(packed: bytes, field: Field, mask: Mask, place: str = "") -> pa.Array:
     """Return the column of a field that is not nested, from a msgpack array of its values."""
     try:
         return _column(packed, field, mask)
     except (pa.ArrowException, RecordError, OverflowError, TypeError, ValueError) as error:
         advice = "Select the other columns by name. `get()` shows complete records."
-        raise RecordError(f"A value is not a {field.type.kind} ({error}).", f"field {field.name}", advice) from error
+        message = f"A value is not a {field.type.kind} ({error})."
+        raise RecordError(message, place or f"field {field.name}", advice) from error
 
 
 def _column(packed: bytes, field: Field, mask: Mask) -> pa.Array:

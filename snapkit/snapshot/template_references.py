@@ -5,13 +5,18 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-_KINDS = {"nomadVar": "variable", "nomadService": "service", "service": "service", "secret": "Vault path"}
-_CALL = re.compile(rf'\b({"|".join(_KINDS)})\s+"([\w./@-]+)"')
+from snapkit.schema.masking import paths_read
+
+_KINDS = {
+    **dict.fromkeys(("nomadVar", "nomadVarExists", "nomadVarList", "nomadVarListSafe"), "variable"),
+    **dict.fromkeys(("nomadService", "service", "connect"), "service"),
+    **dict.fromkeys(("secret", "secrets", "pkiCert"), "Vault path"),
+}
+#: The arguments before the name in `nomadService 2 $id "redis"`, which chooses two instances.
+_CHOICE = re.compile(r'(?<=nomadService)\s+\d+\s+(?:\$\w+|\(env\s+"\w+"\)|"[\w-]*")')
 
 
 def references(template: str, left: str, right: str) -> Iterator[tuple[str, str]]:
-    """Yield the kind and the name of each. `left` and `right` are the template's delimiters, or empty."""
-    for part in template.split(left or "{{")[1:]:
-        action, end, _ = part.partition(right or "}}")
-        if end:
-            yield from ((_KINDS[function], name) for function, name in _CALL.findall(action))
+    """Yield the kind and the literal name of each. `left` and `right` are the template's delimiters, or empty."""
+    for function, name in paths_read(_CHOICE.sub("", template), left or "{{", right or "}}", _KINDS):
+        yield _KINDS[function], name

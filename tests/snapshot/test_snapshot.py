@@ -17,6 +17,7 @@ import pytest
 import snapkit
 from snapkit.errors import NotInSnapshotError, RecordError, SnapshotError
 from snapkit.schema.types import TYPES, record_type
+from snapkit.snapshot.flat_tables import FLAT_TABLES
 from tests import forge, samples
 from tests.conftest import ARCHIVES, DATA, RAFT_DIRECTORIES, path_of
 
@@ -95,7 +96,7 @@ def test_a_table_is_available_as_attribute_and_as_item(open_: Open) -> None:
 
 def test_table_names_are_completed(open_: Open) -> None:
     snap = open_(forge.archive(forge.state(forge.record(200, {"a": 1}), forge.record(2, {"Key": "a"}))))
-    names = {kind.table for kind in TYPES} | {"unknown_200"}
+    names = {kind.table for kind in TYPES} | {"unknown_200", *FLAT_TABLES}
     assert names | {"tables", "meta", "get", "search"} <= set(dir(snap))
     assert set(snap._ipython_key_completions_()) == names
     assert list(snap.tables.index) == ["unknown_200", "indexes"] or set(snap.tables.index) == {"unknown_200", "indexes"}
