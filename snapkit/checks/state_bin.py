@@ -158,7 +158,8 @@ def index_table(subject: CheckInput) -> Iterator[PlaceAndMessage]:
         return
     for row, table in {**STAMPED, **AHEAD}.items():
         highest = _highest(subject, table)
-        if highest > last.get(row, 0):
+        # A client that joins a new node pool creates it, and Nomad notes only the write to the nodes.
+        if highest > max(last.get(row, 0), last.get("nodes", 0) if table == "node_pools" else 0):
             yield (
                 f"table indexes, {row}",
                 f"the last write to {table} is {last.get(row, 'unknown')}, but a record has {highest}",
