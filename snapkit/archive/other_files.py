@@ -13,6 +13,7 @@ _AS_BYTES = "Save it again with `nomad operator snapshot save FILE` or `curl -o 
 #: The beginning of a file, what it is, and what to do.
 _FORMATS: tuple[tuple[bytes, str, str], ...] = (
     (rb"7z\xbc\xaf\x27\x1c", "a 7-Zip archive", "Unpack it: `7z x FILE`."),
+    (rb"PK\x03\x04", "a zip file with other files", "Unpack it, and name the snapshot in it: `unzip FILE`."),
     (rb"Rar!", "a RAR archive", "Unpack it: `unrar x FILE`."),
     (
         # A text, or a packet with a session key: for a passphrase (version 4) or for a public key (version 3).

@@ -1,7 +1,7 @@
 """Takes off what people's tools put around a snapshot, such as HTTP headers, base64 or a second compression.
 
 `unwrap()` calls `_take_off()` until a snapshot appears, or nothing is recognised. That function tries one step for each
-kind of wrapping. A step returns None if its wrapping is not there. The limits for hostile files hold for each step.
+kind of wrapping. A step returns None if its wrapping is not there. All steps share one `_Budget`.
 
 For example, `curl -i --raw` saves a response with its headers, in chunks. The first round takes off the headers
 (`_known_front()`), the second one joins the chunks (`_http_chunks()`), and the third one finds a plain snapshot.
@@ -11,14 +11,17 @@ from __future__ import annotations
 
 import binascii
 import bz2
+import copy
 import io
 import lzma
 import mmap
 import re
+import struct
 import zipfile
 import zlib
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, suppress
+from itertools import islice
 from typing import IO, Any, TypeAlias
 
 from isal import isal_zlib
@@ -52,13 +55,31 @@ _Data: TypeAlias = bytes | mmap.mmap
 _Found: TypeAlias = tuple[str, Spool] | None
 
 
+class _Budget:
+    """Counts what all layers and members of a file decompress to. The size of the outer file sets the limit."""
+
+    def __init__(self, outer_size: int, limits: Limits) -> None:
+        self.limits = limits
+        self._outer_size = outer_size
+        self._spent = 0
+
+    def counted(self, pieces: Iterable[bytes]) -> Iterator[bytes]:
+        """Yield decompressed pieces, and raise LimitError as soon as they exceed the budget."""
+        for piece in pieces:
+            self._spent += len(piece)
+            check_ratio(self._spent, self._outer_size, self.limits)
+            yield piece
+
+
 def unwrap(content: Spool, limits: Limits, stack: ExitStack) -> tuple[Spool, list[str]]:
     """Return what is inside all wrappings, or the content itself, and the name of each wrapping.
 
     The result is closed with the stack, and what was around it at once.
     """
     names: list[str] = []
-    while found := _take_off(content, limits):
+    outer_size = len(content.bytes)
+    budget = _Budget(outer_size, limits)
+    while found := _take_off(content, budget):
         name, inner = found
         stack.enter_context(inner)
         content.close()
@@ -66,12 +87,15 @@ def unwrap(content: Spool, limits: Limits, stack: ExitStack) -> tuple[Spool, lis
         names.append(name)
         if len(names) > MAX_LAYERS:
             raise LimitError(f"The snapshot is wrapped more than {MAX_LAYERS} times.", "", "Unpack the file first.")
+    if len(content.bytes) > outer_size and content.bytes[:2] == GZIP_MAGIC:
+        # Its reader would allow the full ratio once more. The state may have been counted already, so count anew.
+        _is_complete(content.bytes, _Budget(outer_size, limits))
     return content, names
 
 
-def _take_off(content: Spool, limits: Limits) -> _Found:
+def _take_off(content: Spool, budget: _Budget) -> _Found:
     """Take off the outermost wrapping."""
-    if found := _line_ends(content, limits) or _join(content, limits):  # such a file begins like a plain snapshot
+    if found := _line_ends(content, budget) or _join(content, budget):  # such a file begins like a plain snapshot
         return found
     if is_plain(content.bytes[:BLOCK]):
         return None
@@ -81,9 +105,9 @@ def _take_off(content: Spool, limits: Limits) -> _Found:
         or _http_chunks(content)  # these have headers in front, which an earlier round took off
         or _text_in_front(content)  # after the known texts, because it takes off any
         or _base64(content)
-        or _tar(content, limits)
-        or _zip(content, limits)
-        or _compression(content, limits)  # after the archives, which can be compressed
+        or _tar(content, budget)
+        or _zip(content, budget)
+        or _compression(content, budget)  # after the archives, which can be compressed
     )
 
 
@@ -151,14 +175,14 @@ def is_converted_or_joined(stream: IO[bytes], on_piece: Callable[[], object] | N
 # -- backups that were changed or joined
 
 
-def _line_ends(content: Spool, limits: Limits) -> _Found:
+def _line_ends(content: Spool, budget: _Budget) -> _Found:
     """Undo a conversion from LF to CR LF, which loses nothing. If all LF were removed, nobody can undo it: an error."""
     data = content.bytes
     if data[:2] != GZIP_MAGIC:
         return None
     if _has_converted_lines(data):
         return "converted line ends", content.another([data[:].replace(b"\r\n", b"\n")])
-    if _has_no_line_feed(data) and not _is_complete(data, limits):
+    if _has_no_line_feed(data) and not _is_complete(data, budget):
         advice = "Send the file again, with `curl --data-binary` and not `curl -d`."
         raise ArchiveError("A program removed all line feeds from the archive.", "", advice, check="archive.gzip")
     return None
@@ -174,13 +198,13 @@ def _has_no_line_feed(data: _Data) -> bool:
     return len(data) > 8192 and data.find(b"\n") == -1
 
 
-def _join(content: Spool, limits: Limits) -> _Found:
+def _join(content: Spool, budget: _Budget) -> _Found:
     """Return the newest of several backups in one file, as `curl … >> FILE` leaves them. Cut ones count last.
 
     Each backup begins with a gzip header. But one archive can have several such headers, too: then what follows the
     second one does not begin like a snapshot.
     """
-    data = content.bytes
+    data, limits = content.bytes, budget.limits
     starts = [0]
     while data[:2] == GZIP_MAGIC and (following := data.find(GO_GZIP, starts[-1] + 1)) != -1:
         starts.append(following)
@@ -194,7 +218,7 @@ def _join(content: Spool, limits: Limits) -> _Found:
     if len(backups) < 2:
         return None
     # Two downloads of one snapshot have the same time. The later one is complete if the first was interrupted.
-    best = sorted(backups, key=lambda backup: (_is_complete(backup, limits), _time_taken(backup)))[-1]
+    best = sorted(backups, key=lambda backup: (_is_complete(backup, budget), _time_taken(backup)))[-1]
     newest_time = max(map(_time_taken, backups))
     which = "the newest"
     if _time_taken(best) < newest_time:  # the newest was cut
@@ -202,11 +226,13 @@ def _join(content: Spool, limits: Limits) -> _Found:
     return f"a file with {len(backups)} backups, of which this is {which}", content.another([best])
 
 
-def _is_complete(archive: _Data, limits: Limits) -> bool:
-    """Whether an archive can be decompressed to its end."""
+def _is_complete(archive: _Data, budget: _Budget) -> bool:
+    """Whether an archive can be decompressed to its end. Raises LimitError if that exceeds the budget."""
     try:
-        for _ in _gunzip(archive, limits):
+        for _ in _gunzip(archive, budget):
             pass
+    except LimitError:
+        raise
     except SnapshotError:
         return False
     return True
@@ -222,6 +248,7 @@ def _time_taken(archive: bytes) -> int:
 # -- text around the archive
 
 MAX_TEXT_IN_FRONT = 64 << 10  # bytes of headers or messages before the archive
+MAX_SMALL_CHUNKS = 100_000  # of HTTP. Each takes more memory than its bytes
 _NO_TEXT = re.compile(rb"[\x00-\x08\x0e-\x1a\x1c-\x1f\x7f]")  # a byte that no text has
 #: Finds where a text ends, and an archive, a compressed file or an encrypted one begins.
 _ARCHIVE_BEGIN = re.compile(
@@ -270,7 +297,7 @@ def _http_chunks(content: Spool) -> _Found:
         end = size.end() + length
         if length == 0:
             break
-        if data[end : end + 2] != b"\r\n":
+        if data[end : end + 2] != b"\r\n" or len(chunks) > MAX_SMALL_CHUNKS + at // BLOCK:
             return None
         chunks.append((size.end(), end))
         at = end + 2
@@ -299,12 +326,23 @@ def _text_in_front(content: Spool) -> _Found:
     return name, content.another(content.pieces(begin))
 
 
+#: Base64, also between the lines that `certutil -encode` and OpenSSL add. An archive in hexadecimal is not base64.
+_BASE64 = re.compile(
+    rb"(?:-----BEGIN (?!PGP)[A-Z ]{1,60}-----\r?\n)?(?!(?i:1f8b))([A-Za-z0-9+/\r\n]++={0,2})\s*+"
+    rb"(?:-----END [A-Z ]{1,60}-----\s*+)?"
+)
+
+
 def _base64(content: Spool) -> _Found:
-    """Decode base64, unless it is a word of the same letters, or an archive in hexadecimal."""
-    if re.fullmatch(rb"(?!(?i:1f8b))[A-Za-z0-9+/\r\n]+={0,2}\s*", content.bytes):
-        with suppress(ValueError):
-            decoded = binascii.a2b_base64(content.bytes[:])
-            if len(decoded) >= 512 or decoded.startswith(GZIP_MAGIC):
+    """Decode base64, also as UTF-16, which PowerShell writes. A short word of the same letters is left as it is."""
+    data = content.bytes
+    with suppress(ValueError):
+        if data[:2] in (b"\xff\xfe", b"\xfe\xff"):
+            data = data[:].decode("utf-16").encode("ascii")
+        if match := _BASE64.fullmatch(data):
+            decoded = binascii.a2b_base64(match[1])
+            is_bare = match.start(1) == 0  # otherwise it may be a key or a certificate
+            if _ARCHIVE_BEGIN.match(decoded) or decoded.startswith(GZIP_MAGIC) or (is_bare and len(decoded) >= BLOCK):
                 return "base64", content.another([decoded])
     return None
 
@@ -312,31 +350,60 @@ def _base64(content: Spool) -> _Found:
 # -- archives
 
 
-def _tar(content: Spool, limits: Limits) -> _Found:
+def _tar(content: Spool, budget: _Budget) -> _Found:
     """Unpack a tar archive that is not as Nomad writes it."""
     data = content.bytes
     chunks: Iterator[bytes | memoryview]
     if data[_TAR_MAGIC] == b"ustar":
         name, chunks = "a tar archive that is not gzipped", content.pieces()
     elif data[:2] == GZIP_MAGIC and _inflated(data[:BLOCK])[_TAR_MAGIC] == b"ustar":
-        name, chunks = "a repacked tar archive", _gunzip(data, limits)
+        name, chunks = "a repacked tar archive", _gunzip(data, budget)
     else:
         return None
-    return _unpack(content, name, ((path, pieces) for path, _, pieces in TarReader(chunks, limits).members()))
+    members = TarReader(chunks, budget.limits).members()
+    return _unpack(content, name, ((path, pieces) for path, _, pieces in members))
 
 
-def _zip(content: Spool, limits: Limits) -> _Found:
-    data = content.bytes
+#: What zipfile raises for a damaged file. RuntimeError: it needs a password. ValueError: a name is not UTF-8.
+_ZIP_ERRORS = (zipfile.BadZipFile, RuntimeError, ValueError, OverflowError, OSError, struct.error)
+
+
+def _zip(content: Spool, budget: _Budget) -> _Found:
+    data, most = content.bytes, budget.limits.members
     if data[:4] != b"PK\3\4":
         return None
+    too_many = LimitError(f"The zip file has more than {most} members.", "", "Unpack it first.")
+    # zipfile loads the whole directory first. Those of uncompressed zip files inside have the same signature.
+    if any(islice(re.finditer(b"PK\1\2", data), most * most, None)):
+        raise too_many
     try:
-        with zipfile.ZipFile(io.BytesIO(data)) as file:
-            if len(file.infolist()) > limits.members:
-                raise LimitError(f"The zip file has more than {limits.members} members.")
-            members = ((each.filename, _read_pieces(file.open(each), len(data), limits)) for each in file.infolist())
+        with zipfile.ZipFile(content.open()) as file:
+            if len(file.infolist()) > most:
+                raise too_many
+            members = ((each.filename, _read_pieces(_open_member(file, each), budget)) for each in file.infolist())
             return _unpack(content, "a zip file", members)
-    except (zipfile.BadZipFile, RuntimeError, NotImplementedError) as error:  # RuntimeError: it needs a password
+    except SnapshotError:
+        raise
+    except _ZIP_ERRORS as error:
         raise ArchiveError(f"The zip file can't be read ({error}).", "byte 0", "Unpack it first.") from error
+
+
+def _open_member(file: zipfile.ZipFile, member: zipfile.ZipInfo) -> Any:
+    """Open a member of a zip file. zipfile itself decompresses only deflate in pieces of a limited size."""
+    if member.compress_type in (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED):
+        return file.open(member)
+    as_stored = copy.copy(member)
+    as_stored.compress_type, as_stored.file_size = zipfile.ZIP_STORED, member.compress_size
+    del as_stored.CRC  # it is that of the decompressed bytes. A snapshot has checksums of its own
+    raw = file.open(as_stored)
+    if member.compress_type == zipfile.ZIP_BZIP2:
+        return bz2.BZ2File(raw)
+    if member.compress_type != zipfile.ZIP_LZMA:
+        raise NotImplementedError(f"compression method {member.compress_type}")
+    properties = raw.read(9)[4:]  # after a version and their length. An .lzma file has the size after them
+    has_end_marker = member.flag_bits & 2
+    header = properties + struct.pack("<q", -1 if has_end_marker else member.file_size)
+    return lzma.LZMAFile(io.BytesIO(header + raw.read()), format=lzma.FORMAT_ALONE)
 
 
 def _unpack(archive: Spool, name: str, members: Iterable[tuple[str, Iterable[bytes | memoryview]]]) -> _Found:
@@ -347,6 +414,7 @@ def _unpack(archive: Spool, name: str, members: Iterable[tuple[str, Iterable[byt
     """
     files: dict[str, Spool] = {}  # those of an unpacked snapshot
     backups: list[Spool] = []
+    nested: list[Spool] = []  # archives and base64, which the next round takes off
     has_others = False
     with ExitStack() as stack:
         for path, content in members:
@@ -358,13 +426,19 @@ def _unpack(archive: Spool, name: str, members: Iterable[tuple[str, Iterable[byt
                 files[base] = file
             elif file.bytes[:2] == GZIP_MAGIC or age.is_encrypted(file.bytes[:BLOCK]):
                 backups.append(file)
+            elif _is_wrapping(file.bytes[:BLOCK]):
+                nested.append(file)
             else:
                 has_others = True
                 file.close()
         if STATE in files:
-            if has_others or backups:
+            if has_others or backups or nested:
                 return None
             return name, archive.another(_as_archive(files))
+        if not backups and len(nested) > 1:
+            message = f"This is {name} with {len(nested)} other archives in it."
+            raise ArchiveError(message, "byte 0", "Unpack it, and name one of them.", check="archive.not-a-snapshot")
+        backups = backups or nested
         if not backups:
             return None
         times = [_time_taken(backup.bytes[:CHUNK]) for backup in backups]
@@ -372,6 +446,14 @@ def _unpack(archive: Spool, name: str, members: Iterable[tuple[str, Iterable[byt
             which = "the newest" if all(times) else "only one, because the time of some can't be read"
             name = f"{name} with {len(backups)} backups, of which this is {which}"
         return name, archive.another(backups[times.index(max(times))].pieces())
+
+
+def _is_wrapping(head: bytes) -> bool:
+    """Whether a member is an archive or a compressed file, or one of these in base64."""
+    if _ARCHIVE_BEGIN.match(head) or head[_TAR_MAGIC] == b"ustar":
+        return True
+    text = head.replace(b"\0", b"").lstrip(b"\xef\xbb\xbf\xff\xfe")  # without UTF-16 and byte order marks
+    return re.match(rb"(-----BEGIN [A-Z ]+-----\s+)?(H4sI|UEsDB|/Td6WF|QlpoO|KLUv/|YWdlLW)", text) is not None
 
 
 def _as_archive(files: dict[str, Spool]) -> Iterator[bytes]:
@@ -389,7 +471,7 @@ def _as_archive(files: dict[str, Spool]) -> Iterator[bytes]:
 # -- compressions
 
 
-def _compression(content: Spool, limits: Limits) -> _Found:
+def _compression(content: Spool, budget: _Budget) -> _Found:
     data = content.bytes
     if data[:2] == GZIP_MAGIC:
         start = _inflated(data[:BLOCK])[:BLOCK]
@@ -397,10 +479,10 @@ def _compression(content: Spool, limits: Limits) -> _Found:
             return None
         if not _may_contain_a_snapshot(start):
             return None
-        return "gzip", content.another(_gunzip(data, limits))
+        return "gzip", content.another(_gunzip(data, budget))
     for magic, (name, open_) in _DECOMPRESSORS.items():
         if data[: len(magic)] == magic:
-            return name, content.another(_read_pieces(open_(io.BytesIO(data)), len(data), limits))
+            return name, content.another(_read_pieces(open_(io.BytesIO(data)), budget))
     return None
 
 
@@ -418,18 +500,17 @@ _DECOMPRESSORS: dict[bytes, tuple[str, Callable[[IO[bytes]], Any]]] = {
 }
 
 
-def _gunzip(data: _Data, limits: Limits) -> Iterator[bytes]:
-    return Inflater(iter([data[:]]), limits).chunks()
+def _gunzip(data: _Data, budget: _Budget) -> Iterator[bytes]:
+    pieces = (data[at : at + CHUNK] for at in range(0, len(data), CHUNK))
+    return budget.counted(Inflater(pieces, budget.limits).chunks())
 
 
-def _read_pieces(stream: Any, compressed: int, limits: Limits) -> Iterator[bytes]:
-    """Yield what a stream decompresses from this number of bytes, or raise LimitError if it is a decompression bomb."""
-    size = 0
+def _read_pieces(stream: Any, budget: _Budget) -> Iterator[bytes]:
+    """Yield what a stream decompresses, or raise LimitError if it is a decompression bomb."""
     try:
-        while piece := stream.read(CHUNK):
-            size += len(piece)
-            check_ratio(size, compressed, limits)
-            yield piece
+        yield from budget.counted(iter(lambda: stream.read(CHUNK), b""))
+    except MemoryError as error:  # the header of xz can ask for a dictionary of gigabytes
+        raise LimitError("Decompressing the file needs too much memory.", "", "Unpack it first.") from error
     except (OSError, EOFError, lzma.LZMAError, zlib.error) as error:
         message = f"The compressed file is damaged ({error})."
         raise ArchiveError(message, "", "Fetch the file again.", check="archive.damaged") from error

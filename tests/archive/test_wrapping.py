@@ -5,7 +5,9 @@ import bz2
 import gzip
 import io
 import lzma
+import random
 import tarfile
+import tracemalloc
 import zipfile
 
 import pytest
@@ -15,6 +17,7 @@ from hypothesis import strategies as st
 import snapkit
 from snapkit.archive import DEFAULT_LIMITS, Limits
 from snapkit.archive.storage import NamedStream
+from snapkit.archive.targz import go_header
 from snapkit.errors import ArchiveError, LimitError, SnapshotError
 from tests import forge
 from tests.conftest import path_of
@@ -43,9 +46,9 @@ def packed(files: dict[str, bytes], folder: str = "", mode: str = "w:gz") -> byt
     return out.getvalue()
 
 
-def zipped(files: dict[str, bytes]) -> bytes:
+def zipped(files: dict[str, bytes], method: int = zipfile.ZIP_DEFLATED) -> bytes:
     out = io.BytesIO()
-    with zipfile.ZipFile(out, "w", zipfile.ZIP_DEFLATED) as file:
+    with zipfile.ZipFile(out, "w", method) as file:
         for name, content in files.items():
             file.writestr(name, content)
     return out.getvalue()
@@ -198,3 +201,69 @@ def test_limits_hold_for_each_layer():
         data = gzip.compress(data)
     with pytest.raises(LimitError, match="wrapped more than"):
         snapkit.open(data, limits=DEFAULT_LIMITS)
+
+
+@pytest.mark.parametrize(
+    "wrap",
+    [
+        lambda data: zipped({"a.snap": data}, zipfile.ZIP_BZIP2),
+        lambda data: zipped(members(data), zipfile.ZIP_LZMA),
+        lambda data: zipped({"inner.zip": zipped({"a.snap": data}), "README": b"hello"}),
+        lambda data: zipped({"a.txt": base64.encodebytes(data)}),
+        lambda data: packed({"a.zip": zipped({"a.snap": data})}),
+        lambda data: packed({"a.snap.xz": lzma.compress(data)}, mode="w"),
+        lambda data: base64.encodebytes(data).decode().encode("utf-16"),
+        lambda data: b"-----BEGIN CERTIFICATE-----\r\n" + base64.encodebytes(data) + b"-----END CERTIFICATE-----\r\n",
+    ],
+    ids=range(8),
+)
+def test_nested_archives_and_other_forms_of_base64_come_off(wrap):
+    with snapkit.open(wrap(EARLIER)) as wrapped, snapkit.open(EARLIER) as clean:
+        assert b"".join(wrapped.chunks()) == b"".join(clean.chunks())
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        zipped({"ä.snap": GOOD}).replace("ä.snap".encode(), b"\xff\xfe.snap"),
+        zipped({"notes.txt": b"hello"}),
+        zipped({name: zipped({"a.snap": GOOD}) for name in "ab"}),
+    ],
+    ids=range(3),
+)
+def test_a_zip_file_without_one_clear_snapshot_is_to_be_unpacked(content):
+    with pytest.raises(ArchiveError, match="Unpack it"):
+        snapkit.open(content)
+
+
+def compressible_megabyte():
+    """Return text that gzip compresses about 150 times, which is within the limit of one layer."""
+    chance = random.Random(1)
+    return b"".join(b"a" * 1020 + bytes(chance.choices(b"bcdefghijklmnop ", k=4)) for _ in range(1024))
+
+
+def repeated_state():
+    """Return an archive with 100 MiB of state, whose gzip members are all the same."""
+    state = b"\x80\x00\xc6" + (100 << 20).to_bytes(4)
+    head = go_header("state.bin", len(state) + (100 << 20), 0) + state
+    return gzip.compress(head) + gzip.compress(compressible_megabyte()) * 100
+
+
+BOMBS = {
+    "layers": lambda: lzma.compress(gzip.compress(compressible_megabyte()) * 300, preset=1),
+    "members": lambda: zipped({f"{n}.snap": b"\x1f\x8b" + bytes(24 << 20) for n in range(3)}),
+    "bzip2 in a zip": lambda: zipped({"a.snap": bytes(130 << 20)}, zipfile.ZIP_BZIP2),
+    "the snapshot inside": lambda: lzma.compress(repeated_state(), preset=1),
+}
+
+
+@pytest.mark.parametrize("name", BOMBS)
+def test_all_layers_and_members_share_one_budget(name):
+    bomb = BOMBS[name]()
+    tracemalloc.start()
+    try:
+        with pytest.raises(LimitError, match="decompression bomb"):
+            snapkit.open(bomb)
+        assert tracemalloc.get_traced_memory()[1] < 120 << 20
+    finally:
+        tracemalloc.stop()

@@ -10,6 +10,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -98,7 +99,10 @@ def _find_state(source: RereadableSource, limits: Limits, stack: ExitStack) -> D
             copy, _ = find_raft_snapshot(copy)
         state = stack.enter_context(RereadableSource(copy / STATE, limits).view())
         return from_state("raft directory", str(copy), state, _meta_of(copy, limits))
-    data = _unwrapped(stack.enter_context(source.view()), limits, stack)
+    outer = stack.enter_context(source.view())
+    data = _unwrapped(outer, limits, stack)
+    if len(data) > len(outer):  # the limit is relative to the file, and not to what a wrapping inflated to
+        limits = replace(limits, ratio=round(limits.ratio * len(outer) / len(data), 3))
     begin = deflate_begin(data)
     if begin is not None:
         return from_archive(source.name, data, begin, stack.enter_context(Spool(limits.total)), limits)
