@@ -57,6 +57,9 @@ def serve(
         str, option("The address to listen on. Any except 127.0.0.1 needs --allow-remote and TLS.", "ADDRESS")
     ] = "127.0.0.1",
     allow_remote: Annotated[bool, option("Let everybody on the network connect.")] = False,
+    allow_anonymous: Annotated[
+        bool, option("Answer requests without a token if the snapshot's ACLs allow them, as Nomad does.")
+    ] = False,
     tls_cert: Annotated[Path | None, option("A certificate chain, PEM.", "FILE")] = None,
     tls_key: Annotated[Path | None, option("Its key, PEM.", "FILE")] = None,
     ui: Annotated[bool, option("Serve Nomad's own web UI too.")] = False,
@@ -87,6 +90,7 @@ def serve(
         host=bind,
         port=port,
         consent=allow_remote,
+        allow_anonymous=allow_anonymous,
         tls_cert=tls_cert,
         tls_key=tls_key,
         keystore=keystore,

@@ -34,6 +34,10 @@ MAX_RECOVERED = 8 << 30  # bytes to read for deleted entries, which can overlap.
 _BEGINNING = re.compile(rb"\x86\xaaAppendedAt|\x85\xa4Data")
 
 
+class OutsideLogError(SnapshotError):
+    """A Raft log does not have the requested entry, or does not reach back to the requested time."""
+
+
 @dataclass(frozen=True, slots=True)
 class Entry:
     """An entry of the Raft log."""

@@ -32,7 +32,7 @@ from snapkit.client.isolated_server import IsolatedServer, find_nomad, read_vers
 from snapkit.errors import SnapshotError
 from snapkit.files import refuse_existing, temporary_folder
 from snapkit.progress import with_progress
-from snapkit.raftlog.entries import Entries, Entry, read_entries, write_entries
+from snapkit.raftlog.entries import Entries, Entry, OutsideLogError, read_entries, write_entries
 from snapkit.raftlog.requests import REQUEST, request_type_of
 from snapkit.report.text import format_time
 from snapkit.schema.codec import text, unpack
@@ -107,7 +107,8 @@ def _last_entry(log: Entries, index: int | None, until: str | datetime | None) -
         if moment.tz is None:
             moment = moment.tz_localize("UTC")
         dated = [(entry.time, entry) for entry in log.entries if entry.time is not None]
-        before = [entry for time, entry in dated if time <= moment.value]
+        limit = min(max(moment, pd.Timestamp("1970", tz="UTC")), pd.Timestamp("2262", tz="UTC")).value  # in nanoseconds
+        before = [entry for time, entry in dated if time <= limit]
         if before:
             return before[-1]
         advice = "Give an --index."
@@ -115,14 +116,14 @@ def _last_entry(log: Entries, index: int | None, until: str | datetime | None) -
             covered = (format_time(pd.Timestamp(time)) for time, _ in (dated[0], dated[-1]))
             advice = f"It covers {' to '.join(covered)}."
         message = f"The Raft log does not reach back to {format_time(moment)} UTC."
-        raise SnapshotError(message, str(log.source), advice)
+        raise OutsideLogError(message, str(log.source), advice)
     if index is None:
         return log.entries[-1]
     for entry in log.entries:
         if entry.index == index:
             return entry
     advice = f"It has the entries {log.entries[0].index:,} to {log.entries[-1].index:,}."
-    raise SnapshotError(f"The Raft log has no entry {index:,}.", str(log.source), advice)
+    raise OutsideLogError(f"The Raft log has no entry {index:,}.", str(log.source), advice)
 
 
 def _state_before(log: Entries, last: Entry, base: Source | None, stack: ExitStack, progress: Any) -> Snapshot | None:

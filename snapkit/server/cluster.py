@@ -224,8 +224,15 @@ class SimulatedCluster:
 
     def knows(self, secret: str) -> bool:
         """Whether a token is that of the session or one in the state."""
+        if self._is_session_token(secret):  # this needs no state, which can go on sleeping
+            return True
         with self._awake():
-            return self._is_session_token(secret) or self._state.authority.has(secret.lower())
+            return self._state.authority.has(secret.lower())
+
+    def has_acls(self) -> bool:
+        """Whether the state is that of a cluster with ACLs."""
+        with self._awake():
+            return self._state.authority.enabled
 
     def may_snapshot(self, secret: str, restore: bool) -> bool:
         """Whether a token may restore a snapshot or, if `restore` is false, save one."""

@@ -24,7 +24,7 @@ from snapkit.archive import Source, age
 from snapkit.archive.reading import read_meta
 from snapkit.errors import SnapshotError, suggest
 from snapkit.files import temporary_folder
-from snapkit.raftlog.entries import find_log
+from snapkit.raftlog.entries import OutsideLogError, find_log
 from snapkit.report.text import format_time
 from snapkit.server.api import ApiError
 from snapkit.server.cluster import SimulatedCluster
@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     from snapkit.restore.rebuild import RebuiltState
 
 WRITES = "writes"  # stands for the list of writes in place of a name
+EARLIEST, LATEST = datetime(1970, 1, 1, tzinfo=UTC), datetime(2262, 1, 1, tzinfo=UTC)  # of times in nanoseconds
 
 
 @dataclass(eq=False)
@@ -126,9 +127,11 @@ class Days:
 
     def choose(self, name: str, label: str = "") -> None:
         """Let a day answer if a request names none."""
-        self.chosen = self._find_or_build(name)
-        self.chosen.label = label or self.chosen.label
-        self.find().wake()
+        day = self._find_or_build(name)
+        self.find(day.key).wake()  # first, so that a damaged day is not chosen
+        day.label = label or day.label
+        self.chosen = day
+        self.find()  # the day that was chosen before falls asleep
 
     def named(self, name: str) -> Day | None:
         """Return the day with this name, if it does not need to be built."""
@@ -142,7 +145,10 @@ class Days:
         if self.log is None or wanted is None:
             raise ApiError(404, f"There is no state {name!r:.60}. {suggest(name, [day.name for day in self.all])}")
         with self._building, temporary_folder() as folder:
-            built = self._replay(wanted, folder / "state.snap")
+            try:
+                built = self._replay(wanted, folder / "state.snap")
+            except OutsideLogError as error:
+                raise ApiError(404, f"{error.message} {error.advice}") from error
             # Another request may have built it. Only the replay tells at which entry the state of a time ends.
             return self.named(f"entry-{built.index}") or self._add_built(built)
 
@@ -162,6 +168,8 @@ class Days:
         moment: dict[str, Any] = {"index" if isinstance(wanted, int) else "until": wanted}
         try:
             return rebuild(str(self.log), target, **moment)
+        except OutsideLogError:
+            raise
         except SnapshotError:  # perhaps the log does not begin with the first entry
             earlier = [day for day in self._backups if day.is_until(wanted)]
             if not earlier:
@@ -237,5 +245,5 @@ def _parse_moment(name: str) -> int | datetime | None:
     except ValueError:
         return None
     if moment.tzinfo is None:
-        return moment.replace(tzinfo=UTC)
-    return moment
+        moment = moment.replace(tzinfo=UTC)
+    return min(max(moment, EARLIEST), LATEST)

@@ -14,7 +14,8 @@ import secrets
 import time
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from pathlib import Path
+from typing import Any
 from urllib.parse import unquote
 
 from starlette.concurrency import run_in_threadpool
@@ -33,9 +34,6 @@ from snapkit.server.protocol import receive_pieces
 from snapkit.server.responses import answer_response, archive_response, compressed_response, redirect, text_response
 from snapkit.server.web_ui import POLICY, WebUI
 
-if TYPE_CHECKING:
-    from snapkit.server.server import ServedCluster
-
 _Answered = tuple[Answer, dict[str, str]]  # an answer and its headers
 
 SNAPSHOT = "/v1/operator/snapshot"
@@ -46,12 +44,40 @@ _WITHOUT_SLASH = re.compile("/v1/(job|node|allocation|evaluation|deployment|serv
 MAX_BODY = 64 << 20  # bytes; a job's specification has some kilobytes
 MAX_ANONYMOUS_BODY = 256 << 10  # bytes from a caller without a valid token; parsed JSON needs 25 times as much memory
 POLL_INTERVAL = 1.0  # seconds after which a blocking query checks whether nodes have missed their heartbeats
+#: What needs no token: it has nothing of the state, or is the exchange of a login link.
+OPEN_PATHS = (
+    "/v1/status/leader",
+    "/v1/status/peers",
+    "/v1/regions",
+    "/v1/agent/health",
+    "/v1/acl/token/onetime/exchange",
+)
+NEEDS_TOKEN = (
+    "Permission denied: a served snapshot needs a token. Use the NOMAD_TOKEN that snapkit printed. "
+    "For Nomad's own behavior, serve it with --allow-anonymous (in Python: allow_anonymous=True)."
+)
+
+
+class Site(SimulatedCluster):
+    """A cluster with the settings that an `Endpoint` needs. `ServedCluster` sets and describes them."""
+
+    address: str
+    uds: Path | None
+    http_auth: str | None
+    allow_anonymous: bool
+    web_ui: WebUI | None
+    days: Days | None
+
+    @property
+    def ending(self) -> bool:
+        """Whether the server is about to stop."""
+        raise NotImplementedError
 
 
 class Endpoint:
     """The ASGI application. It uses the raw path, because a job's ID may contain an escaped slash."""
 
-    def __init__(self, served: ServedCluster) -> None:
+    def __init__(self, served: Site) -> None:
         self._served = served
 
     async def __call__(self, scope: Any, receive: Any, send: Any) -> None:
@@ -95,8 +121,14 @@ class Endpoint:
             await self._check_right_to_archive(served, request, restore=True)
         if is_about_days:
             return await self._respond_about_days(days, request, name)
+        if not _secret(request) and path not in OPEN_PATHS:  # refuse it before a day is opened
+            await self._require_token(served, request)
         chosen = days.chosen
-        cluster = await run_in_threadpool(days.find, name)
+        try:
+            cluster = await run_in_threadpool(days.find, name)
+        except SnapshotError:  # the error has the path of the file
+            await self._check_right_to_archive(served, request, restore=True)
+            raise
         cluster.faults = served.faults
         # If somebody chooses another day, the web UI asks nothing more about this one.
         return await self._respond_from(cluster, request, path, lambda: served.ending or days.chosen is not chosen)
@@ -136,13 +168,16 @@ class Endpoint:
         query = dict(reversed(request.query_params.multi_items()))  # if a parameter is repeated, the first value counts
         lacks_slash = _WITHOUT_SLASH.fullmatch(path) is not None
         if "//" in path or lacks_slash:
-            return redirect(re.sub("/+", "/", path) + "/" * lacks_slash, request.url.query)
+            with_day = request.scope["raw_path"].decode("ascii", "replace")
+            return redirect(re.sub("/+", "/", with_day) + "/" * lacks_slash, request.url.query)
         _refuse_early(cluster, request.method, path, query)
         if path == SNAPSHOT:
             await self._check_right_to_archive(cluster, request, restore=request.method != "GET")
             if request.method == "GET":
                 return archive_response(cluster, request)
             return await self._receive_archive(cluster, request)
+        if path not in OPEN_PATHS:
+            await self._require_token(cluster, request)
         secret = _secret(request)
         max_body = MAX_ANONYMOUS_BODY
         if request.method != "GET" and await run_in_threadpool(cluster.knows, secret):
@@ -155,8 +190,18 @@ class Endpoint:
             answer, headers = await run_in_threadpool(ask)
         return answer_response(answer, headers, request, is_pretty=query.get("pretty", "0") != "0")
 
+    async def _require_token(self, cluster: SimulatedCluster, request: HttpRequest) -> None:
+        """Refuse a request without a known token, whatever the snapshot's own ACLs allow."""
+        secret = _secret(request)
+        if self._served.allow_anonymous or (secret and await run_in_threadpool(cluster.knows, secret)):
+            return
+        if secret and await run_in_threadpool(cluster.has_acls):  # Nomad refuses this token, too
+            raise ApiError(403, "Permission denied")
+        raise ApiError(403, NEEDS_TOKEN)
+
     async def _check_right_to_archive(self, cluster: SimulatedCluster, request: HttpRequest, *, restore: bool) -> None:
         """Refuse a request whose token may not save a snapshot or, with `restore`, restore one."""
+        await self._require_token(cluster, request)
         if not await run_in_threadpool(cluster.may_snapshot, _secret(request), restore=restore):
             raise ApiError(403, "Permission denied")
 

@@ -15,21 +15,25 @@ import threading
 from collections.abc import Sequence
 from contextlib import suppress
 from itertools import pairwise
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from snapkit.analysis.triage import triage
-from snapkit.archive import age
+from snapkit.archive import Source, age
 from snapkit.errors import SnapshotError
 from snapkit.snapshot import open_snapshot
 
-if TYPE_CHECKING:
-    from snapkit.server.days import Day
+
+class Judged(Protocol):
+    """A backup, and the place for its findings."""
+
+    source: Source
+    findings: list[dict[str, str]] | None
 
 
 class Judge:
-    """The process, and a thread that fills in `Day.findings` with what it writes."""
+    """The process, and a thread that fills in the findings of each backup with what it writes."""
 
-    def __init__(self, backups: Sequence[Day], identity: age.Identity | None) -> None:
+    def __init__(self, backups: Sequence[Judged], identity: age.Identity | None) -> None:
         self._process = subprocess.Popen(
             [sys.executable, "-P", "-m", "snapkit.server.judge"],  # -P: import nothing from the current folder
             stdin=subprocess.PIPE,
@@ -42,7 +46,7 @@ class Judge:
     def close(self) -> None:
         self._process.kill()
 
-    def _fill_in(self, backups: Sequence[Day], identity: age.Identity | None) -> None:
+    def _fill_in(self, backups: Sequence[Judged], identity: age.Identity | None) -> None:
         first, *others = backups
         first.findings = []
         with self._process as process, suppress(BrokenPipeError):

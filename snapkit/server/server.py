@@ -6,6 +6,7 @@ archive at any time. Nothing is scheduled, and nothing reaches the cluster from 
 
 from __future__ import annotations
 
+import logging
 import math
 import os
 import socket
@@ -33,15 +34,21 @@ from snapkit.server.web_ui import WebUI, WebUILink
 with requires("A served snapshot", "starlette", "uvicorn"):
     import uvicorn
 
-    from snapkit.server.endpoint import Endpoint, is_loopback
+    from snapkit.server.endpoint import Endpoint, Site, is_loopback
     from snapkit.server.protocol import Protocol
 
 __all__ = ["NO_FAULTS", "Faults", "ServedCluster", "require_consent", "serve"]
 
 DEFAULT_VERSION = "2.0.5"  # the Nomad release that a served cluster claims to be
+ANONYMOUS_WARNING = (
+    "Requests without a token are allowed, as far as the snapshot's own ACLs allow them. "
+    "Everybody who can connect may be able to read its secrets."
+)
+
+log = logging.getLogger(__name__)
 
 
-class ServedCluster(SimulatedCluster):
+class ServedCluster(Site):
     """A cluster that answers on an address. Call `close()` or leave the `with` block to stop it.
 
     This object is the HTTP server, and also the cluster whose state it serves. With several days, it is the cluster of
@@ -51,6 +58,7 @@ class ServedCluster(SimulatedCluster):
         address: The value for NOMAD_ADDR: `http://127.0.0.1:PORT`, `https://…` or `unix://…`.
         uds: The path of the unix socket; None for TCP.
         http_auth: The `user:password` that each request needs; None if none is needed.
+        allow_anonymous: Whether the snapshot's own ACLs decide about requests without a token.
         web_ui: Nomad's web UI; None until `ui()` is called.
         days: The days between which the web UI switches; None if there is only one state.
     """
@@ -73,6 +81,7 @@ class ServedCluster(SimulatedCluster):
         tls_key: str | os.PathLike[str] | None = None,
         tls_client_ca: str | os.PathLike[str] | None = None,
         http_auth: str | None = None,
+        allow_anonymous: bool = False,
         heartbeat: float | None = None,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
@@ -80,8 +89,11 @@ class ServedCluster(SimulatedCluster):
             require_consent(host, consent, tls_cert)
         self.uds = Path(uds) if uds is not None else None
         self.http_auth = http_auth
-        self.web_ui: WebUI | None = None
-        self.days: Days | None = None
+        self.allow_anonymous = allow_anonymous
+        self.web_ui = None
+        self.days = None
+        if allow_anonymous:
+            log.warning(ANONYMOUS_WARNING)
         sources = list_sources(source)
         tls: dict[str, Any] = {"ssl_certfile": tls_cert, "ssl_keyfile": tls_key}
         if tls_client_ca:
@@ -168,7 +180,7 @@ class ServedCluster(SimulatedCluster):
         """
         with self._awake():
             created = self._state.snapshot.meta.created
-            needs_login = self._state.authority.enabled
+            needs_login = self._state.authority.enabled or not self.allow_anonymous
         if self.web_ui is None:
             moment = "of an unknown time"
             if created is not None:
@@ -226,6 +238,8 @@ def serve(source: Source | Sequence[Source], **options: Any) -> ServedCluster:
             - `faults`: Simulated faults, as `Faults`.
             - `tls_cert`, `tls_key`, `tls_client_ca`: PEM files for TLS.
             - `http_auth`: The `user:password` that each request needs.
+            - `allow_anonymous`: True lets the snapshot's `anonymous` policy decide about requests without a token, as
+              in Nomad, and allows everything if it has no ACLs. By default such requests get status 403.
             - `heartbeat`: The seconds after a restore until nodes that do not exist go down. Default: never.
             - `clock`: A replacement for `time.monotonic`, for tests.
 

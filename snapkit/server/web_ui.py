@@ -16,19 +16,20 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Self
+from typing import Any, Self
 from urllib.parse import urlsplit
 
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError
 from snapkit.client.isolated_server import IsolatedServer
 from snapkit.errors import SnapshotError
-
-if TYPE_CHECKING:
-    from snapkit.server.days import Days
+from snapkit.server.days import Days
 
 #: A text that only the pages of the UI contain. A binary without the UI answers with another page.
 _UI_MARKER = b"nomad-ui/config/environment"
+#: The names of the UI's files. Only these are loaded, so a request can't reach the API of the agent that has them.
+_ASSET = re.compile(r"assets(/[\w@+-][\w.@+-]*)+|(favicon|robots)[\w.-]*", re.ASCII)
+MAX_CACHED = 500  # files. An agent answers any name, and these requests need no token
 #: Two files that snapkit adds to those of the UI: web_ui.js, which each page loads, and one that contains `WebUI.name`.
 SCRIPT, NAME = "snapkit.js", "snapkit.txt"
 #: The Content-Security-Policy. It stops the UI from requesting logs and files from the nodes themselves.
@@ -69,9 +70,11 @@ class WebUI:
         # Every other path is a page, such as `jobs/web.v2`: the ID of a job may contain a dot.
         is_asset = path.startswith(("assets/", "favicon", "robots")) and "." in path.rpartition("/")[2]
         name = path if is_asset else "index.html"
-        if name not in self._files:
-            self._files[name] = self._load(name)
-        content = self._files[name]
+        if is_asset and not _ASSET.fullmatch(name):
+            return b"", ""
+        content = self._files.get(name) or self._load(name)
+        if len(self._files) < MAX_CACHED:
+            self._files[name] = content
         media_type = mimetypes.guess_type(name)[0] or "application/octet-stream"
         if not is_asset:
             content = self._page(content, prefix, token, days)
