@@ -941,7 +941,7 @@ def test_a_full_backlog_is_a_timeout() -> None:
 
 def test_a_missing_token_is_explained(served: ServedCluster, tmp_path: Path) -> None:
     error = no_save(PermissionDeniedError, Client(served.address), tmp_path)
-    assert (error.status, error.body, error.advice) == (
+    assert (error.status, error.body.partition(":")[0], error.advice) == (
         403,
         "Permission denied",
         "Set NOMAD_TOKEN to a management token, or to one with the capability snapshot-save.",

@@ -143,7 +143,7 @@ def test_other_methods_are_refused(target: Target, method: str) -> None:
 @pytest.mark.parametrize("token", ["", "11111111-2222-3333-4444-555555555555", "no uuid"])
 def test_a_request_without_a_valid_token_is_denied(target: Target, method: str, token: str) -> None:
     answer = target.ask(method, token=token, data=FRIDAY if method == "PUT" else None)
-    assert (answer.status_code, answer.text.strip()) == (403, "Permission denied")
+    assert (answer.status_code, answer.text.strip().partition(":")[0]) == (403, "Permission denied")
     assert answer.headers["Content-Type"].startswith("text/plain")
 
 

@@ -65,7 +65,7 @@ ACLS = ("acl_tokens", "acl_policies", "acl_roles", "acl_auth_methods", "acl_bind
 
 def test_a_cluster_without_acls_can_be_restored(tmp_path: Path) -> None:
     without = build_archive(damage.without(*ACLS), damage.without("indexes", Key="acl_token_bootstrap"))
-    with snapkit.serve(without) as cluster:
+    with snapkit.serve(without, allow_anonymous=True) as cluster:
         client = Client(cluster.address)
         assert client.self_token()["AccessorID"] == "acls-disabled", "as Nomad answers since 1.10.1"
         planned = plan(client, without)

@@ -431,6 +431,6 @@ def test_the_recorded_requests_are_those_of_this_file() -> None:
 
 
 def test_each_answer_equals_that_of_a_real_server() -> None:
-    with serve(frozen(), now=LATER) as cluster:
+    with serve(frozen(), now=LATER, allow_anonymous=True) as cluster:
         ours = answers(cluster.address)
     assert {name: (ours[name], theirs) for name, theirs in recorded().items() if ours[name] != theirs} == {}

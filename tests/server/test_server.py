@@ -167,7 +167,7 @@ def test_a_web_page_can_neither_read_nor_write(
     headers: dict[str, str], status: int, serve: Callable[..., ServedCluster]
 ) -> None:
     """Without tokens, everybody may do everything. A hostile page could point its own host name to this address."""
-    cluster = serve(samples.archive({"namespaces": [{"Name": "default"}]}))
+    cluster = serve(samples.archive({"namespaces": [{"Name": "default"}]}), allow_anonymous=True)
     assert requests.get(f"{cluster.address}/v1/jobs", headers=headers, timeout=10).status_code == status
     posted = requests.post(f"{cluster.address}/v1/search", headers=headers, data="{}", timeout=10).status_code
     assert (posted == 403) is (status == 403)
@@ -178,8 +178,11 @@ def test_a_number_with_too_many_digits_is_refused(query: str, friday: ServedClus
     assert ask(friday, f"/v1/jobs?{query}{'9' * 5_000}", friday.token).status_code == 400
 
 
-def test_only_known_tokens_can_send_large_bodies(friday: ServedCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_only_known_tokens_can_send_large_bodies(
+    serve: Callable[..., ServedCluster], monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Parsed JSON needs 25 times its size in memory."""
+    friday = serve(FRIDAY, allow_anonymous=True)
     monkeypatch.setattr("snapkit.server.endpoint.MAX_BODY", 300_000)
     for token, size, status in [
         ("", 280_000, 413),
@@ -279,7 +282,8 @@ def test_a_match_without_a_scope_has_no_such_field(friday: ServedCluster) -> Non
         assert answer.json()["Matches"] == {context: [{"ID": name}]}
 
 
-def test_a_request_without_a_token_gets_the_anonymous_policy(friday: ServedCluster) -> None:
+def test_a_request_without_a_token_gets_the_anonymous_policy(serve: Callable[..., ServedCluster]) -> None:
+    friday = serve(FRIDAY, allow_anonymous=True)
     assert {job["Namespace"] for job in ask(friday, "/v1/jobs?namespace=*", "").json()} == {"default"}
     assert ask(friday, "/v1/jobs?namespace=shop", "").status_code == 403
     assert ask(friday, "/v1/nodes", "").status_code == 403
@@ -289,7 +293,7 @@ def test_a_request_without_a_token_gets_the_anonymous_policy(friday: ServedClust
 def test_an_unknown_token_has_no_rights(friday: ServedCluster) -> None:
     answer = ask(friday, "/v1/jobs", "11111111-2222-3333-4444-555555555555")
     assert (answer.status_code, answer.text) == (403, "Permission denied")
-    for path in ["/v1/status/leader", "/v1/regions", "/v1/agent/health", "/v1/acl/auth-methods"]:
+    for path in ["/v1/status/leader", "/v1/regions", "/v1/agent/health"]:
         assert ask(friday, path, "11111111-2222-3333-4444-555555555555").ok, "open to all"
 
 
@@ -318,7 +322,9 @@ def test_a_token_expires_by_the_given_time(serve: Callable[..., ServedCluster]) 
 
 
 def test_without_tokens_in_the_state_everybody_may_do_everything(serve: Callable[..., ServedCluster]) -> None:
-    cluster = serve(samples.archive({"namespaces": [samples.struct("Namespace", Name="default")]}))
+    cluster = serve(
+        samples.archive({"namespaces": [samples.struct("Namespace", Name="default")]}), allow_anonymous=True
+    )
     for token in ["", "whatever"]:
         assert ask(cluster, "/v1/namespaces", token).ok
         assert ask(cluster, "/v1/acl/tokens", token).json() == []

@@ -419,7 +419,7 @@ def test_a_real_server_still_gives_the_recorded_results(tmp_path: Path) -> None:
 
 @pytest.fixture(scope="module")
 def ours() -> dict[str, Any]:
-    with serve(before()) as cluster:
+    with serve(before(), allow_anonymous=True) as cluster:
         return dict(outcome(cluster.address, token_of(FRIDAY), cluster._raft_index))
 
 
