@@ -6,6 +6,7 @@ import re
 
 from snapkit.archive.model import GZIP_HEADER
 from snapkit.errors import ArchiveError
+from snapkit.schema.credentials import mask_credentials
 
 ADVICE = "A snapshot is a gzipped tar archive, as `nomad operator snapshot save` writes it."
 _AS_BYTES = "Save it again with `nomad operator snapshot save FILE` or `curl -o FILE`, which keep all bytes."
@@ -109,8 +110,8 @@ def _without_tags(html: str) -> str:
 
 
 def quoted(text: str) -> str:
-    """Return a text from a file for a message, shortened and without keys."""
-    text = _LONG_WORD.sub("…", text)
+    """Return a text from a file for a message, shortened and without credentials."""
+    text = _LONG_WORD.sub("…", mask_credentials(text, lambda _: "…", free_text=True))
     if len(text) > 120:
         return f"“{text[:120]}…”"
     return f"“{text}”"

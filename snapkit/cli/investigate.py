@@ -195,6 +195,9 @@ def history(
     """
     from snapkit.analysis.diff.history import history as history_of
 
+    kind = BY_TABLE.get(table_name(object_))
+    if kind is not None and kind.key and files and not _may_be_file(files[0]):  # `job web`, as `show` takes it
+        object_, files = f"{kind.table}/{files[0]}", files[1:]
     if not files and log is None:
         advice = f"Example: `snapkit history {shlex.quote(object_)} monday.snap tuesday.snap`"
         raise SnapshotError("Missing argument FILE.", advice=advice)
@@ -207,3 +210,8 @@ def history(
         table = table_name(object_.partition("/")[0])
         if len(snapshots) > 1 and BY_TABLE[table].api_path:
             say(f"To bring back the version in one of these files: snapkit recover FILE {shlex.quote(object_)}")
+
+
+def _may_be_file(argument: str) -> bool:
+    """Whether an argument is meant as a snapshot, and not as the key of an object."""
+    return Path(argument).is_file() or any(part in argument.lower() for part in (".snap", "*", "://"))

@@ -6,6 +6,7 @@ Templates escape each value, and control characters become U+FFFD. So a hostile 
 from __future__ import annotations
 
 import html
+import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from datetime import datetime
 from functools import cache
@@ -29,12 +30,16 @@ COLOURS: Mapping[str, str] = {
     **dict.fromkeys(("moved", "note"), BLUE),
 }
 
+_JOINER = "\N{ZERO WIDTH JOINER}"
+_EMOJI = "[\u2190-\u2bff\ufe0f\U0001f000-\U0001faff]"
+_JOINER_OF_EMOJI = re.compile(f"(?<={_EMOJI}){_JOINER}(?={_EMOJI})")  # elsewhere it makes different names look equal
+
 
 def plain(text: str) -> str:
     """Return a text as one line. U+FFFD replaces control characters, and those that reorder a line."""
     if text.isprintable():
         return text
-    return "".join(map(_plain_character, text))
+    return _JOINER.join("".join(map(_plain_character, part)) for part in _JOINER_OF_EMOJI.split(text))
 
 
 def _plain_character(character: str) -> str:

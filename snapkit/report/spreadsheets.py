@@ -13,11 +13,14 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 #: Patterns for RE2 and their replacements: the beginning of a formula, unusual ends of lines, and characters that
-#: control a terminal or reorder a line. `[^\P{Cc}\t\n\r]` is a control character, but none of these three.
+#: control a terminal or reorder a line. `[^\P{Cc}\t\n]` is a control character, but none of these two. U+200D stays
+#: after an emoji, which it joins to the next one.
 _REPLACEMENTS = (
     (r"\A([=+\-@\t\r])", r"'\1"),
-    (r"[\v\f\x1c-\x1f\x{85}\p{Zl}\p{Zp}]", " "),
-    (r"[^\P{Cc}\t\n\r]|\p{Cf}", "\N{REPLACEMENT CHARACTER}"),
+    (r"\r\n", "\n"),
+    (r"[\r\v\f\x1c-\x1f\x{85}\p{Zl}\p{Zp}]", " "),
+    (r"[^\P{Cc}\t\n]|[^\P{Cf}\x{200d}]", "\N{REPLACEMENT CHARACTER}"),
+    (r"(\A|[^\x{2190}-\x{2bff}\x{fe0f}\x{1f000}-\x{1faff}])\x{200d}+", "\\1\N{REPLACEMENT CHARACTER}"),
 )
 
 

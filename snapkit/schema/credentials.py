@@ -109,7 +109,8 @@ SETTINGS = (
         r"://(?!masked:)([^\s:/@\"']{0,100}:(?!\d{1,5}[/?#])[^\s\"']{1,200})@(?=[\w\[$])",  # with `#`, `/` or `?`
         rf"\b(?:{_NOTIFIERS})://([^\s\"'`,]+)",
         # Without a scheme, as in Go's MySQL driver and in images. `redis:7@sha256:…` is a digest.
-        r"(?<![^\s\"'=(])(?!masked:|mailto:)([\w.-]{1,100}:(?!//)[^\s\"']{1,200})@(?!sha\d{3}:)(?=[\w\[])",
+        r"(?<![^\s\"'=(])(?!masked:|mailto:)([\w.-]{1,100}:(?!//)[^\s\"']{1,200})@"
+        r"(?!sha\d{3}:)(?=tcp\(|unix\(|[\w.-]{1,253}+(?::\d|/))",
     ),
     _form(
         "link with a token",
@@ -121,14 +122,18 @@ SETTINGS = (
         "password",
         rf"{_NAME}[\"']?(?: = |=){_NO_CREDENTIAL}{_SCHEME}{_VALUE}",
         rf"{_NAME}[\"'] ?: ?[\"']{_NO_CREDENTIAL}{_SCHEME}([^\"'\n]{{1,500}})",  # JSON
-        rf"(?<!/){_PASSWORD_NAME}: ?{_NO_CREDENTIAL}{_SCHEME}{_VALUE}",
-        # Errors go on with words or a path after the colon: `failed to renew token: permission denied`.
-        rf"{_NAME}(?:: | is )(?=[\w+=!-]{{0,100}}\d)([\w+=!-]{{6,}}+)(?![/:]|\.\w)",
         rf"(?<![\w-])--?[\w-]{{0,30}}?{_NAME} (?!-){_NO_CREDENTIAL}{_VALUE}",  # an option of a command
         r"(?<![\w-])(?:-u|--user)[ =][\"']?[\w.@-]{1,100}:(?!\d+\b)([^\s\"']+)",
         rf"{_NAME}[`\"'], ?[`\"']{_SCHEME}([^`\"'\n]{{1,500}})",  # Traefik's Header(`X-Api-Key`, `…`)
         r"\b(?:Bearer|Basic) +(?=[\w.~+/=-]{1,100}[\dA-Z=])([\w.~+/=-]{8,})(?!:)",
         r"(?i:(?:basic|digest)_?auth\.users)=([^\s\"']+)",
+    ),
+    _form(
+        "password",
+        rf"(?<!/){_PASSWORD_NAME}: ?{_NO_CREDENTIAL}{_SCHEME}{_VALUE}",
+        # Errors go on with words or a path after the colon: `failed to renew token: permission denied`.
+        rf"{_NAME}(?:: | is )(?!masked:)(?=[\w+=!-]{{0,100}}\d)([\w+=!-]{{6,}}+)(?![/:]|\.\w)",
+        is_guess=True,
     ),
 )
 #: All forms, in the order in which output masks them.

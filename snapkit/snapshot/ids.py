@@ -35,8 +35,8 @@ def job_of_run(job: str) -> str:
 
 
 def is_id_prefix(text: str) -> bool:
-    """Whether a text can be the beginning of a UUID, which has 36 characters."""
-    return re.fullmatch(r"[0-9a-f-]{1,35}", text) is not None
+    """Whether a text can be a UUID or its beginning, in any case."""
+    return re.fullmatch(r"[0-9a-fA-F-]{1,36}", text) is not None
 
 
 def match_prefix(key: tuple[str, ...], keys: Iterable[tuple[str, ...]]) -> list[tuple[str, ...]]:
@@ -64,4 +64,6 @@ def resolve_prefix(key: tuple[str, ...], keys: Iterable[tuple[str, ...]], place:
 
 def _begins(part: str, complete: str) -> bool:
     """Whether a part of a key equals the complete part, or is the beginning of a UUID."""
-    return part == complete or (part != "" and complete.startswith(part) and UUID.fullmatch(complete) is not None)
+    return part == complete or (
+        part != "" and complete.startswith(part.lower()) and UUID.fullmatch(complete) is not None
+    )

@@ -59,6 +59,7 @@ ORDINARY = [
     "git@github.com:hashicorp/nomad.git",
     "redis:7@sha256:" + "0123abcd" * 8,
     "Basic authentication is off",
+    "oidc:alice@example.com",
 ]
 
 

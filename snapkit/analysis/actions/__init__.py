@@ -18,11 +18,13 @@ from snapkit.analysis.access.scopes import MANAGEMENT, explain, explain_acl
 from snapkit.analysis.actions.ledger import ledger
 from snapkit.analysis.actions.objects import BY_NOMAD, RIGHTS, Action, rights_of
 from snapkit.analysis.records.changed_fields import content_of, describe_changes, describe_programs, noun
+from snapkit.analysis.records.excerpts import Excerpt
 from snapkit.analysis.records.one_cluster import require_one_cluster
 from snapkit.archive import Source
 from snapkit.report.frames import TIME, typed_frame
 from snapkit.report.text import counted, format_time, key_text, told_apart
 from snapkit.schema.codec import NIL, Mask, as_list, pack, pick, text_field, unpack
+from snapkit.schema.credentials import mask_credentials
 from snapkit.snapshot import Snapshot, enter_snapshot
 from snapkit.snapshot.keyring import VariableReader
 from snapkit.snapshot.secrets import masker
@@ -71,7 +73,7 @@ def names_of_tokens(snapshots: Iterable[Snapshot], log: Log | None = None) -> di
     names = {} if log is None else dict(log.tokens)
     for snapshot in snapshots:
         for (accessor,), record in snapshot.records("acl_tokens").items():
-            names[accessor] = text_field(pick(record, {"Name": None}).get(b"Name"))
+            names[accessor] = mask_credentials(text_field(pick(record, {"Name": None}).get(b"Name")), snapshot.mask)
     return names
 
 
@@ -115,7 +117,7 @@ def name_of(action: Action, tokens: Mapping[str, str]) -> str:
         return f"token {tokens.get(key) or key[:8]}"
     record = unpack(action.after or action.before or NIL)
     name = record.get(b"Name") if isinstance(record, dict) else None
-    return f"{noun(action.table)} {text_field(name) or key}"
+    return str(Excerpt(f"{noun(action.table)} {{}}", text_field(name) or key, public=True))
 
 
 def describe_actions(
@@ -205,9 +207,12 @@ class _Words:
 
     def describe(self, action: Action) -> Action:
         """Return an action with the difference in its details."""
+        if action.message is not None:
+            action = replace(action, detail=action.detail + action.message.shown(self._mask))
         if action.action not in _DESCRIBED or action.was_overwritten:
             return action
         words = self._items(action) if action.table == "variables" else _difference(action, self._mask)
+        words = mask_credentials(words, self._mask) if action.table.startswith("acl_") else words  # names in rights
         return replace(action, detail=", ".join(part for part in (action.detail, words) if part))
 
     def _items(self, action: Action) -> str:

@@ -19,6 +19,7 @@ from snapkit.analysis.actions.periods import Deletion, Period
 from snapkit.analysis.health.records import Periodic, decoded
 from snapkit.analysis.health.schedule import next_run
 from snapkit.analysis.records.changed_fields import changes_of
+from snapkit.analysis.records.excerpts import message_of
 from snapkit.analysis.records.packed import (
     Key,
     can_end,
@@ -273,9 +274,8 @@ class JobActions:
                 index, count = number(event, "CreateIndex"), event.get(b"Count")
                 if index > self._period.since and count is not None and not event.get(b"Error"):
                     detail = f"group {group} from {event.get(b'PreviousCount')} to {count}"
-                    if reason := text_field(event.get(b"Message")):
-                        detail += f" ({reason})"
-                    yield self._action("scaled", key, detail, index=index, time=moment(event, "Time"))
+                    message = message_of(text_field(event.get(b"Message")))
+                    yield self._action("scaled", key, detail, index=index, time=moment(event, "Time"), message=message)
 
     # -- evaluations and allocations
 

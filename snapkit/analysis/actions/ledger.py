@@ -117,6 +117,7 @@ def _with_details(action: Action, same: Action) -> Action:
     return replace(
         action,
         detail=action.detail if same.is_unclear else same.detail or action.detail,  # the log is certain
+        message=same.message or action.message,
         before=action.before or same.before,
         after=action.after or same.after,
         consequences=same.consequences,
@@ -157,9 +158,8 @@ def _from_log(row: LogWrite, period: tuple[int, int], jobs: Mapping[Key, bytes])
         before = jobs.get(key)
         after = run_as_job(after, before)
     accessor = row.author.id if row.author.kind == "token" else ""
-    return Action(
-        done, write.table, key, period, write.detail, entry.index, entry.time, accessor, before=before, after=after
-    )
+    action = Action(done, write.table, key, period, write.detail, entry.index, entry.time, accessor, before, after)
+    return replace(action, message=write.message)
 
 
 # -- several actions on one object

@@ -16,6 +16,7 @@ from snapkit.analysis.access.rules import parse_rules
 from snapkit.analysis.access.scopes import summarize_acl
 from snapkit.analysis.actions.periods import Period
 from snapkit.analysis.log.authors import REPLICATED
+from snapkit.analysis.records.excerpts import Excerpt
 from snapkit.analysis.records.packed import Key, copies_rights, index_of, moment, number
 from snapkit.errors import SnapshotError
 from snapkit.schema.codec import maps, pick, text, text_field, unpack
@@ -58,7 +59,7 @@ class Action:
     table: str
     key: Key  # the key of the object. Empty if no snapshot holds the object, or if the action is on the whole cluster
     between: tuple[int, int]  # the Raft indexes of the last snapshot before the action, and of the first one after it
-    detail: str = ""
+    detail: str = ""  # in our own words. Text from the records belongs in `message`
     index: int | None = None  # of the write; None if unknown
     time: int | None = None  # of the write in Unix nanoseconds, if known exactly
     accessor: str = ""  # the AccessorID of the token that was used, if a record or the log names it
@@ -68,6 +69,7 @@ class Action:
     consequences: int = 0  # the number of evaluations and allocations that followed from the action
     is_unclear: bool = False  # whether Nomad itself may have done it
     is_at_most: bool = False  # whether the write can also have a lower index than `index`, as a deletion without a log
+    message: Excerpt | None = None  # what its author wrote about it. `find_actions()` adds it to `detail`
 
     @property
     def latest_index(self) -> int:

@@ -175,6 +175,9 @@ def _select_object(name: str, actions: Sequence[Action]) -> list[Action]:
         if action.table == table:
             by_key.setdefault(tuple(map(str, action.key)), []).append(action)
     requested = tuple(key.split("/", len(BY_TABLE[table].key) - 1)) if key else ()
+    in_namespaces = [each for each in by_key if each[1:] == (key,)]
+    if requested not in by_key and len(in_namespaces) == 1:  # `jobs/web` for `jobs/shop/web`
+        [requested] = in_namespaces
     requested = resolve_prefix(requested, by_key, f"table {table}")
     if requested not in by_key:
         written = sorted("/".join((table, *each)) for each in by_key if each)
@@ -219,9 +222,8 @@ def _changes(action: Action, variables: VariableReader, mask: Mask) -> Iterator[
                 yield from (_row(path, value, None) for path, value in _leaves(field.path, before))
             else:
                 yield _row(field.path, before, after, field.change)
-    elif action.table == "jobs" and action.after is not None and mask is None:
-        # A new job: its images, commands, arguments and variables. Any of them can hold a secret, so a mask hides all.
-        yield from (_row(path, None, value) for path, value in programs_of(action.after))
+    elif action.table == "jobs" and action.after is not None:
+        yield from (_row(path, None, value) for path, value in programs_of(action.after, mask))
 
 
 def _leaves(path: str, value: Any) -> Iterator[tuple[str, Any]]:

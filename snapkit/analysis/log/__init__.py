@@ -25,6 +25,7 @@ from snapkit.raftlog.requests import RequestType, command_type, field_of, fields
 from snapkit.report.frames import TIME, typed_frame
 from snapkit.report.text import key_text
 from snapkit.schema.codec import EMPTY_MAP, Mask, pick, text_field, to_json, unpack
+from snapkit.schema.credentials import mask_credentials
 from snapkit.schema.types import ANY, BY_TABLE, TYPES, Type
 from snapkit.snapshot import Snapshot, open_snapshot
 from snapkit.snapshot.ids import UUID, resolve_prefix
@@ -36,6 +37,7 @@ LIMITS = (
     "callers' addresses. A write may have had no effect, and the newest ones may not be committed."
 )
 NOTHING = ObjectWrite("", (), "")  # of an entry that changes no object, or can't be read
+MOST_TEXT = 61  # characters of the message of a scaling event
 EVAL_GC_THRESHOLD = 3600 * 10**9  # nanoseconds that Nomad keeps an evaluation, unless eval_gc_threshold is set
 ONE_COLLECTION = 60 * 10**9  # nanoseconds in which all deletions belong to one garbage collection
 
@@ -156,7 +158,7 @@ class Log:
 
     @cached_property
     def _authors(self) -> Authors:
-        return Authors(tuple(self._entries.values()), self.snapshots)
+        return Authors(tuple(self._entries.values()), self.snapshots, self._mask)
 
     @cached_property
     def writes(self) -> pd.DataFrame:
@@ -352,9 +354,9 @@ def _describe(write: ObjectWrite, before: bytes | None, authors: Authors, mask: 
     """Return a sentence without its subject, such as `registered shop/web, version 4: image 1.4.2 → 1.5.0`."""
     if not write.table:
         return write.action
-    sentence = f"{write.action} {_name(write, before, authors)}"
-    if write.detail:
-        sentence += f", {write.detail}"
+    sentence = mask_credentials(f"{write.action} {_name(write, before, authors)}", mask)
+    if detail := write.detail + (write.message.shown(mask, MOST_TEXT) if write.message else ""):
+        sentence += f", {detail}"
     if write.record is None or before is None:
         return sentence
     if changes := describe_changes(write.table, before, write.record, mask):

@@ -19,6 +19,7 @@ from snapkit.errors import SnapshotError
 from snapkit.raftlog.entries import Entry
 from snapkit.raftlog.requests import RequestType, field_of, fields_of, request_type_of
 from snapkit.schema.codec import EMPTY_LIST, EMPTY_MAP, NIL, Buffer, pick, split_list, split_map, text_field
+from snapkit.schema.credentials import Mask, mask_credentials
 from snapkit.snapshot import Snapshot
 
 #: The sender: an ACL token, a task by its workload identity, a node or a server by themselves, or `unknown` if the log
@@ -52,7 +53,8 @@ SERVER, UNKNOWN = Author("server"), Author("unknown")
 class Authors:
     """The owners of all secrets in a log and its snapshots."""
 
-    def __init__(self, entries: Iterable[Entry], snapshots: Iterable[Snapshot]) -> None:
+    def __init__(self, entries: Iterable[Entry], snapshots: Iterable[Snapshot], mask: Mask) -> None:
+        self._mask = mask
         self.names: dict[str, dict[str, str]] = {table: {} for table in _OWNERS}  # by table and ID
         self._secrets: dict[str, Author] = {}
         self._entries = {entry.index: entry for entry in entries}
@@ -86,7 +88,7 @@ class Authors:
         """Add a token or a node."""
         kind, key = _OWNERS[table]
         identity, name, secret = (str(record.get(field) or "") for field in (key, "Name", "SecretID"))
-        self.names[table][identity] = name
+        name = self.names[table][identity] = mask_credentials(name, self._mask)
         if secret:
             self._secrets[secret] = Author(kind, identity, name)
 

@@ -14,10 +14,10 @@ from typing import Any, NamedTuple
 
 import msgpack
 
+from snapkit.analysis.records.excerpts import Excerpt, message_of
 from snapkit.analysis.records.packed import Key, index_of
 from snapkit.errors import RecordError
 from snapkit.raftlog.requests import REQUEST, RequestType, field_of, plain
-from snapkit.report.html import brief
 from snapkit.report.text import key_text
 from snapkit.schema.codec import EMPTY_MAP, NIL, Buffer, Mask, is_list, is_map, split_list, split_map, to_json, unpack
 from snapkit.schema.types import BY_TABLE
@@ -28,7 +28,6 @@ from snapkit.snapshot.keys import keys
 GONE = ("deleted", "purged")
 #: What a write was if the servers refused it.
 REFUSED = "tried to write"
-MOST_TEXT = 61  # characters of the message of a scaling event
 #: The tables whose objects are never complete in a request: clients send only the state of their allocations, servers
 #: plan allocations without their job, and they fill in the scheduler configuration.
 _ALWAYS_PARTIAL = ("allocs", "scheduler_config")
@@ -45,6 +44,7 @@ class ObjectWrite(NamedTuple):
     record: bytes | None = None  # the complete object, packed; None if the request has only a part of it
     detail: str = ""  # an addition to the action, such as `group cache to 5`
     expected: int | None = None  # the ModifyIndex that the object must have; 0 if it must not exist. None: any
+    message: Excerpt | None = None  # what the author wrote about it
 
 
 # -- the objects in a request
@@ -55,14 +55,14 @@ def objects_of(request: RequestType, values: Mapping[str, Buffer]) -> Iterator[O
 
     If a later part of the request is damaged, the objects before it are yielded first.
     """
-    action, detail = _action(request, values), _detail(request, values)
+    action, detail, message = _action(request, values), _detail(request, values), _message(request, values)
     is_complete = request.table not in _ALWAYS_PARTIAL and action not in _PARTIAL_ACTIONS
     is_conditional = request.name == "VarApplyState" and field_of(values, "Op") in ("cas", "delete-cas")
     names_any = False
     for key, record in _keys_and_records(request, values):
         names_any = True
         expected = index_of(record) if is_conditional else None
-        yield ObjectWrite(request.table, key, action, record if is_complete else None, detail, expected)
+        yield ObjectWrite(request.table, key, action, record if is_complete else None, detail, expected, message)
     if not names_any:
         yield ObjectWrite(request.table, (), action)
     job = values.get("Job", NIL)
@@ -92,17 +92,22 @@ def _action(request: RequestType, values: Mapping[str, Buffer]) -> str:
 
 
 def _detail(request: RequestType, values: Mapping[str, Buffer]) -> str:
-    """Return the tag of a job version, or the new count of a scaled group; "" for other requests."""
-    if request.name == "JobVersionTag":
-        return str(field_of(values, "Name"))
+    """Return the new count of a scaled group; "" for other requests."""
     if request.name != "ScalingEventRegister":
         return ""
     detail, event = f"group {field_of(values, 'TaskGroup')}", split_map(values.get("ScalingEvent", EMPTY_MAP))
     if (count := field_of(event, "Count")) is not None:
         detail += f" to {count}"
-    if message := field_of(event, "Message"):
-        detail += f" ({brief(str(message), MOST_TEXT)})"
     return detail
+
+
+def _message(request: RequestType, values: Mapping[str, Buffer]) -> Excerpt | None:
+    """Return the message of a scaling event, or the name of a version's tag."""
+    if request.name == "JobVersionTag":
+        return Excerpt("{}", str(field_of(values, "Name")), public=True)
+    if request.name == "ScalingEventRegister":
+        return message_of(str(field_of(split_map(values.get("ScalingEvent", EMPTY_MAP)), "Message") or ""))
+    return None
 
 
 #: Fields with a map of objects by their IDs, such as `Updates: {"n1": {…}}`.

@@ -14,7 +14,8 @@ from snapkit.analysis.records.field_diff import FieldChange, differences
 from snapkit.analysis.records.packed import json_of
 from snapkit.report.text import listed, shortened
 from snapkit.schema.codec import Mask, decompress_payload, entries, maps, pack, text_field, unpack
-from snapkit.schema.types import BY_TABLE, Type
+from snapkit.schema.masking import entry_type, is_shown, shown_text
+from snapkit.schema.types import BY_TABLE, Type, fields
 
 #: A missing value, and nil, "", 0, {}, [], False and b"" as they are packed.
 _EMPTY = (None, b"\xc0", b"\xa0", b"\x00", b"\x80", b"\x90", b"\xc2", b"\xc4\x00")
@@ -24,6 +25,7 @@ MOST_PARTS = 10  # images, commands, argument lists and variables of a new job i
 MOST_PROGRAM = 200  # characters of each of them
 #: The options of a driver that say what a task runs.
 _PROGRAM = ("image", "entrypoint", "command", "args")
+_CONFIG = fields("Task")["Config"].type
 
 #: Fields that a server sets when it applies an entry, or that are not useful in a description. The expression must
 #: match the complete path, because people use the same names in maps such as Env.
@@ -46,10 +48,10 @@ def is_set_by_people(path: str, table: str = "") -> bool:
 
 def content_of(record: bytes | None) -> dict[bytes, Any] | None:
     """Return an object without what servers set themselves."""
-    fields = None if record is None else unpack(record)
-    if not isinstance(fields, dict):
+    values = None if record is None else unpack(record)
+    if not isinstance(values, dict):
         return None
-    return {name: value for name, value in fields.items() if is_set_by_people(text_field(name))}
+    return {name: value for name, value in values.items() if is_set_by_people(text_field(name))}
 
 
 @lru_cache(maxsize=2_000)  # triage needs the same changes for its rules and for several sentences
@@ -78,8 +80,11 @@ def _decompressed(payload: bytes) -> bytes:
     return payload if text is None else pack(text)
 
 
-def programs_of(job: bytes) -> Iterator[tuple[str, str]]:
-    """Yield what the tasks of a job run: the path and the text of each image, command, argument list and variable."""
+def programs_of(job: bytes, mask: Mask) -> Iterator[tuple[str, str]]:
+    """Yield what the tasks of a job run: the path and the text of each image, command, argument list and variable.
+
+    With a mask, only images and commands: the others would be nothing but masks.
+    """
     for group in maps(json_of("jobs", job), "TaskGroups"):
         for task in maps(group, "Tasks"):
             path = f'TaskGroups["{group.get("Name")}"].Tasks["{task.get("Name")}"]'
@@ -88,9 +93,11 @@ def programs_of(job: bytes) -> Iterator[tuple[str, str]]:
                 value = config.get(name)
                 if isinstance(value, list):
                     value = " ".join(map(str, value))
-                if value:
-                    yield f"{path}.Config.{name}", str(value)
-            yield from ((f"{path}.Env.{name}", str(value)) for name, value in entries(task, "Env"))
+                type_ = entry_type(_CONFIG, name)
+                if value and is_shown(type_, mask):
+                    yield f"{path}.Config.{name}", shown_text(str(value).encode(), type_, mask, secret=True)
+            if mask is None:
+                yield from ((f"{path}.Env.{name}", str(value)) for name, value in entries(task, "Env"))
 
 
 # -- sentences
@@ -109,7 +116,9 @@ def describe_changes(table: str, before: bytes, after: bytes, mask: Mask) -> str
 
 def describe_programs(job: bytes) -> str:
     """Return what the tasks of a job run as one line, with secrets: `image redis:7, args --port 6379`."""
-    parts = [f"{_label(path)} {shortened(' '.join(value.split()), MOST_PROGRAM)}" for path, value in programs_of(job)]
+    parts = [
+        f"{_label(path)} {shortened(' '.join(value.split()), MOST_PROGRAM)}" for path, value in programs_of(job, None)
+    ]
     return listed(parts, MOST_PARTS)
 
 

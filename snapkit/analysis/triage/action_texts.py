@@ -19,6 +19,7 @@ from snapkit.analysis.triage.rule_files import FactFinder
 from snapkit.report.html import brief, plain
 from snapkit.report.text import listed
 from snapkit.schema.codec import EMPTY_MAP, Buffer, GoTime, entries, pick, text_field
+from snapkit.schema.credentials import mask_credentials
 from snapkit.snapshot.ids import job_of_run
 
 MOST_LINES = 8  # of the changes of one action
@@ -64,7 +65,7 @@ class ActionTexts:
             fields = pick(record, {"NodeName": None, "TaskStates": None})
             for _, state in entries(fields, b"TaskStates"):
                 if isinstance(state, dict) and (started := moment(state, "StartedAt")):
-                    nodes.add(text_field(fields.get(b"NodeName")))
+                    nodes.add(mask_credentials(text_field(fields.get(b"NodeName")), self._cluster.mask))
                     starts.append(started)
                     if finished := moment(state, "FinishedAt"):
                         ends.append(finished)
@@ -162,7 +163,7 @@ class ActionTexts:
         yield from changes[:MOST_LINES]
         if len(changes) > MOST_LINES:
             yield f"and {len(changes) - MOST_LINES} more changes"
-        traits = self._finder.content.traits(action)
+        traits = [each.shown(self._cluster.mask) for each in self._finder.content.traits(action)]
         if new := dict.fromkeys("reads files of others" if each.startswith("reads ") else each for each in traits):
             yield f"new in this cluster: {', '.join(new)}"
         yield from (f"holds the secret of the {token}" for token in self._finder.content.tokens(action))
@@ -192,10 +193,10 @@ class ActionTexts:
         return [detail]
 
     def _programs(self, job: bytes | None) -> Sequence[str]:
-        """Return what a new job runs. Command lines and variables can hold secrets, so a mask hides all of it."""
-        if self._cluster.mask is not None or job is None:
+        """Return what a new job runs."""
+        if job is None:
             return []
-        return [f"{_short(path)}: {brief(value, MOST_TEXT)}" for path, value in programs_of(job)]
+        return [f"{_short(path)}: {brief(value, MOST_TEXT)}" for path, value in programs_of(job, self._cluster.mask)]
 
     def _first_values(self, table: str, record: bytes) -> Iterator[str]:
         """Yield the fields of a new object as `Description: for tests`."""

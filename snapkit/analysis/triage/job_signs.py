@@ -85,7 +85,7 @@ class JobSigns:
         settings = self.unusual_settings(action)
         if any("Templates" in path for path in settings):
             was, now = (set(traits_of_job(record)) for record in (action.before, action.after))
-            if any(trait.startswith("secret ") for trait in now - was):
+            if any(trait.real.startswith("secret ") for trait in now - was):
                 yield "reads another secret than before"
         if index_of(action.after, "Priority") > max(self._highest_priority, 50):  # Nomad's default
             yield "priority above all others"
@@ -269,7 +269,7 @@ class JobSigns:
         }
         jobs = defaultdict(set)
         for (key, _), record in versions.items():
-            for path, value in programs_of(bytes(record)):
+            for path, value in programs_of(bytes(record), None):
                 jobs[path.rpartition(".Env.")[2], value].add(key)
         return jobs
 

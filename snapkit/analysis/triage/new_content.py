@@ -5,18 +5,20 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
 from difflib import SequenceMatcher
 from functools import cached_property
 from itertools import chain
 
 from snapkit.analysis.actions import Action
+from snapkit.analysis.records.excerpts import Excerpt
 from snapkit.analysis.records.packed import Key
 from snapkit.analysis.triage.context import ClusterActions
-from snapkit.analysis.triage.traits import traits_of_job, traits_of_text
+from snapkit.analysis.triage.traits import CONTACTS, traits_of_job, traits_of_text
 from snapkit.schema.codec import Buffer, pick, text_field
+from snapkit.schema.credentials import mask_credentials
 from snapkit.snapshot.ids import job_of_run
 
-CONTACTS = "contacts "  # the trait of an address begins with this
 MIN_COMPANY = 5  # characters; shorter company names are not searched for in other domains
 #: The middle of a token's secret, which is a UUID. A search for a hyphen is faster than one for a digit.
 _MIDDLE = re.compile(rb"-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-")
@@ -30,17 +32,17 @@ class NewContent:
 
     # -- what a job does, or where a variable leads
 
-    def traits(self, action: Action) -> Sequence[str]:
+    def traits(self, action: Action) -> Sequence[Excerpt]:
         """Return the traits that a job or a variable has since an action, and that none had at first. See `traits`."""
         if action.table == "variables":
             return self._new_addresses(action.after)
         return self._new_traits_of_jobs.get(action, ())
 
     @cached_property
-    def _new_traits_of_jobs(self) -> Mapping[Action, Sequence[str]]:
+    def _new_traits_of_jobs(self) -> Mapping[Action, Sequence[Excerpt]]:
         """Traits that no job had at first, and that the last version lacked, for each registration or run of a job."""
-        found: dict[Action, Sequence[str]] = {}
-        last: dict[Key, set[str]] = defaultdict(set)  # what the last version of each job and its runs did
+        found: dict[Action, Sequence[Excerpt]] = {}
+        last: dict[Key, set[Excerpt]] = defaultdict(set)  # what the last version of each job and its runs did
         for action in self._cluster.actions:
             if action.table == "jobs" and action.action in ("registered", "dispatched"):
                 namespace, name = action.key
@@ -54,45 +56,44 @@ class NewContent:
         return found
 
     @cached_property
-    def _traits_at_first(self) -> Collection[str]:
+    def _traits_at_first(self) -> Collection[Excerpt]:
         """The traits of the jobs in the first snapshot; none if there is no later snapshot."""
         tables = ("jobs", "job_versions") if self._cluster.baseline else ()
         jobs = chain(*(self._cluster.snapshots[0].records(table).values() for table in tables))
         return dict.fromkeys(trait for job in jobs for trait in traits_of_job(bytes(job))).keys()
 
-    def _lookalikes(self, trait: str) -> Iterator[str]:
+    def _lookalikes(self, trait: Excerpt) -> Iterator[Excerpt]:
         """Yield a trait for an address that looks like a known one, or contains the company name of one."""
-        name = trait.removeprefix(CONTACTS)
-        if name == trait or len(name) > 253 or name.partition(".")[0] in self._job_names:
+        name = trait.value
+        if trait.words != CONTACTS or len(name) > 253 or name.partition(".")[0] in self._job_names:
             return  # DNS allows 253 characters, and `web.service.consul` is the job `web`
-        known = [each.removeprefix(CONTACTS) for each in self._traits_at_first if each.startswith(CONTACTS)]
-        for address in known:
-            company = address.partition(".")[0]
-            if SequenceMatcher(None, name, address).ratio() >= 0.8:
-                yield f"lookalike of {address}"
+        for known in (each for each in self._traits_at_first if each.words == CONTACTS):
+            company = known.value.partition(".")[0]
+            if SequenceMatcher(None, name, known.value).ratio() >= 0.8:
+                yield replace(known, words="lookalike of {}")
             elif "." in name and len(company) >= MIN_COMPANY and company in name:
-                yield f"name of {address} in another domain"
+                yield replace(known, words="name of {} in another domain")
 
     @cached_property
     def _job_names(self) -> set[str]:
         return {str(name) for _, name in self._cluster.newest("jobs")}
 
-    def _new_addresses(self, variable: Buffer | None) -> Sequence[str]:
+    def _new_addresses(self, variable: Buffer | None) -> Sequence[Excerpt]:
         """Return the places that a variable names, and that nothing named in the first snapshot.
 
         Without a later snapshot all of them would be new, and an ordinary address says nothing.
         """
         if variable is None or not self._cluster.baseline:
             return []
-        return sorted(self._addresses(variable) - self._addresses_at_first)
+        return sorted(self._addresses(variable) - self._addresses_at_first, key=lambda each: each.value)
 
-    def _addresses(self, variable: Buffer) -> set[str]:
+    def _addresses(self, variable: Buffer) -> set[Excerpt]:
         """Return the places that the items of a variable name, as traits."""
         found = traits_of_text("\n".join(self._cluster.items(variable).values()))
-        return {each for each in found if each.startswith(CONTACTS)}
+        return {each for each in found if each.words == CONTACTS}
 
     @cached_property
-    def _addresses_at_first(self) -> set[str]:
+    def _addresses_at_first(self) -> set[Excerpt]:
         """The places that the jobs and variables of the first snapshot name."""
         variables = self._cluster.snapshots[0].records("variables").values()
         return {*self._traits_at_first, *(address for each in variables for address in self._addresses(each))}
@@ -125,5 +126,6 @@ class NewContent:
         for record in self._cluster.newest("acl_tokens").values():
             token = pick(record, dict.fromkeys(("SecretID", "Type", "Name")))
             if isinstance(secret := token.get(b"SecretID"), bytes):
-                secrets[secret] = text_field(token.get(b"Type")), text_field(token.get(b"Name"))
+                name = mask_credentials(text_field(token.get(b"Name")), self._cluster.mask)
+                secrets[secret] = text_field(token.get(b"Type")), name
         return secrets

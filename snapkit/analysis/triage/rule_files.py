@@ -67,7 +67,7 @@ FACTS: Mapping[str, Callable[[Action, FactFinder], Any]] = {
     ),
     "TokenIsNew": lambda action, find: ("acl_tokens", (action.accessor,)) in find.cluster.created,
     "TokenWasIdle": lambda action, find: action.accessor in find.cluster.idle,
-    "New": lambda action, find: find.content.traits(action),
+    "New": lambda action, find: [each.real for each in find.content.traits(action)],
     "Secrets": lambda action, find: find.content.tokens(action),
     "Settings": lambda action, find: find.jobs.unusual_settings(action),
     "Object": lambda action, _: json_of(action.table, action.after or action.before),

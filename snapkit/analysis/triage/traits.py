@@ -8,8 +8,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from functools import lru_cache
 from typing import Any
 
+from snapkit.analysis.records.excerpts import Excerpt
 from snapkit.analysis.records.packed import json_of
 from snapkit.schema.codec import as_list, decompress_payload, entries, maps, text
+from snapkit.schema.credentials import mask_credentials
+from snapkit.schema.masking import paths_read
 
 #: Options of a driver that open the host to a container.
 _OPEN_TO_HOST = {"privileged": (True,), "network_mode": ("host",), "ipc_mode": ("host",), "pid_mode": ("host",)}
@@ -53,20 +56,25 @@ _WAYS = [
 _ADDRESS = re.compile(r"\b[a-z][a-z0-9+.-]{1,20}://(?:[^/@\s\"']{1,200}@)?([\w.-]{3,253})", re.IGNORECASE)
 _HOST_AND_PORT = re.compile(r"(?<![\w.@/-])((?:[a-z0-9-]{1,63}\.){1,9}[a-z]{2,20}):\d{2,5}\b", re.IGNORECASE)
 _IP_ADDRESS = re.compile(r"(?<![\w./-])((?!0\.0\.0\.0|127\.)(?:\d{1,3}\.){3}\d{1,3})(?![\w./-])")
-_SECRET = re.compile(r"(?:nomadVar|secret)\s+\"([^\"]+)\"")
+CONTACTS = "contacts {}"  # the words of the trait of an address
+#: Values in the settings of a driver that are the same on all Linux machines, and therefore no secret.
+_WELL_KNOWN = re.compile(
+    r"/(?:(?:var/)?run(?:/docker\.sock)?|etc|root|proc|dev|sys|home|var(?:/log|/lib/docker)?)?/?"
+    r"|(?i:(?:cap_)?(?:all|bpf|sys_(?:admin|ptrace|module|rawio|time)|net_(?:admin|raw)|dac_(?:override|read_search)))"
+)
 
 
 @lru_cache(maxsize=10_000)
-def traits_of_job(packed: bytes | None) -> Sequence[str]:
+def traits_of_job(packed: bytes | None) -> Sequence[Excerpt]:
     """Return what a packed job does. See `traits()`."""
     return tuple(dict.fromkeys(traits(json_of("jobs", packed))))
 
 
-def traits(job: Mapping[str, Any]) -> Iterator[str]:
+def traits(job: Mapping[str, Any]) -> Iterator[Excerpt]:
     """Yield what a job does, such as `driver raw_exec`, `contacts example.com` or `script that mines`."""
     for service in services(job):
         if service.get("Address"):
-            yield f"contacts {domain(str(service['Address']))}"
+            yield _cut_from(str(service["Address"]), CONTACTS, domain(str(service["Address"])))
     for group in maps(job, "TaskGroups"):
         for task in maps(group, "Tasks"):
             yield from _traits_of_task(task)
@@ -82,41 +90,56 @@ def services(job: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
             yield from maps(part, "Services")
 
 
-def _traits_of_task(task: Mapping[str, Any]) -> Iterator[str]:
+def _traits_of_task(task: Mapping[str, Any]) -> Iterator[Excerpt]:
     config = dict(entries(task, "Config"))
-    yield f"driver {task.get('Driver')}"
+    yield Excerpt("driver {}", str(task.get("Driver")), public=True)
     if isinstance(image := config.get("image"), str):
-        yield f"image {without_tag(image)}"
+        yield _cut_from(image, "image {}", without_tag(image))
         registry = image.partition("/")[0]
         if "." in registry:  # `redis` and `library/redis` name none
-            yield f"contacts {domain(registry)}"
+            yield _cut_from(image, CONTACTS, domain(registry))
     if task.get("User") in ("root", "0"):
-        yield "user root"
+        yield Excerpt("user root")
     for name, values in _OPEN_TO_HOST.items():
         if config.get(name) in values:
-            yield f"{name} {str(config[name]).lower()}"
-    yield from (f"capability {name}" for name in as_list(config.get("cap_add")))
+            yield Excerpt(f"{name} {str(config[name]).lower()}")  # one of the values above
+    yield from (_setting("capability {}", str(name)) for name in as_list(config.get("cap_add")))
     for volume in as_list(config.get("volumes")):
         if str(volume).startswith("/"):
-            yield f"host path {str(volume).partition(':')[0]}"
-    yield from (f"download from {host(str(artifact.get('GetterSource')))}" for artifact in maps(task, "Artifacts"))
-    templates = [str(template.get("EmbeddedTmpl")) for template in maps(task, "Templates")]
-    yield from (f"secret {name}" for template in templates for name in _SECRET.findall(template))
+            yield _setting("host path {}", str(volume).partition(":")[0])
+    for source in (str(artifact.get("GetterSource")) for artifact in maps(task, "Artifacts")):
+        yield _cut_from(source, "download from {}", host(source))
+    templates = []
+    for template in maps(task, "Templates"):
+        templates.append(str(template.get("EmbeddedTmpl")))
+        delimiters = str(template.get("LeftDelim") or "{{"), str(template.get("RightDelim") or "}}")
+        for _, path in paths_read(templates[-1], *delimiters):
+            yield Excerpt("secret {}", path, public=True, free_text=True)
     line = " ".join(map(str, (*as_list(config.get("entrypoint")), config.get("command"), *as_list(config.get("args")))))
     environment = [f"{name}={value}" for name, value in entries(task, "Env")]
     yield from traits_of_text("\n".join((line, *environment, *templates)))
 
 
+def _cut_from(whole: str, words: str, part: str) -> Excerpt:
+    """Return a part of a field that output shows. It is public unless it is in a credential of this field."""
+    return Excerpt(words, part, public=part.lower() in mask_credentials(whole, lambda _: "\0").lower())
+
+
+def _setting(words: str, value: str) -> Excerpt:
+    """Return a value in the settings of a driver, which are sensitive."""
+    return Excerpt(words, value, public=_WELL_KNOWN.fullmatch(value) is not None)
+
+
 @lru_cache(maxsize=10_000)  # the versions of a job, its runs and its copies have the same texts
-def traits_of_text(content: str) -> Sequence[str]:
-    """Return what a command line, a script or a setting does."""
+def traits_of_text(content: str) -> Sequence[Excerpt]:
+    """Return what a command line, a script or a setting does. All that is cut from it is secret."""
     places = [place for pattern in (_ADDRESS, _HOST_AND_PORT, _IP_ADDRESS) for place in pattern.findall(content)]
-    found = [f"contacts {domain(place)}" for place in places]
+    found = [Excerpt(CONTACTS, domain(place)) for place in places]
     possible = [(parts, deed) for parts, deed in _WAYS if parts[0].search(content)]  # most texts match none
     for line in content.splitlines():
-        found += [f"script that {deed}" for parts, deed in possible if _has_in_order(line, parts)]
+        found += [Excerpt(f"script that {deed}") for parts, deed in possible if _has_in_order(line, parts)]
     if re.search(_PRIVATE_PATHS, content):
-        found += [f"reads {word}" for word in content.split() if re.search(_PRIVATE_PATHS, word)]
+        found += [Excerpt("reads {}", word) for word in content.split() if re.search(_PRIVATE_PATHS, word)]
     return found
 
 

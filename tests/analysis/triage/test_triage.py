@@ -73,7 +73,8 @@ def test_a_finding_says_who_did_what_and_when_in_short_lines() -> None:
     ]
     miner = found.loc["jobs/default/metrics-agent"]
     assert miner["Who"] == '"svc-backup" (new management token, created 2026-11-23 22:08:55)'
-    assert "  new in this cluster: contacts example.invalid, script that mines" in miner["What"].splitlines()
+    assert "  new in this cluster: contacts masked:" in miner["What"]  # the address is in the arguments
+    assert ", script that mines\n" in miner["What"]
     assert max(len(line) for what in found["What"] for line in what.splitlines()) < 160
 
 
@@ -259,7 +260,7 @@ def test_a_rule_names_a_policy_only_if_it_is_about_nothing_else() -> None:
     ],
 )
 def test_only_an_open_debug_console_counts(setting: str, is_open: bool) -> None:
-    assert ("script that has a debug console" in traits_of_text(setting)) is is_open
+    assert ("script that has a debug console" in map(str, traits_of_text(setting))) is is_open
 
 
 @pytest.mark.parametrize(("jobs", "is_suspicious"), [(1, True), (MAX_JOBS, True), (MAX_JOBS + 1, False)])
@@ -276,4 +277,4 @@ def test_a_new_release_of_an_image_is_no_new_image(image: str) -> None:
 
 
 def test_each_line_of_a_script_can_be_suspicious() -> None:
-    assert "script that looks around" in traits_of_text("set -e\nid; hostname")
+    assert "script that looks around" in map(str, traits_of_text("set -e\nid; hostname"))

@@ -1,0 +1,32 @@
+"""Commands find an object by the names that people type, and show names as they were written."""
+
+from snapkit.archive.other_files import quoted
+from snapkit.report.html import plain
+from snapkit.report.spreadsheets import harmless_text
+from tests.cli import fine
+from tests.conftest import path_of
+
+FRIDAY = path_of("v2.0.5/friday")
+
+
+def test_history_takes_objects_as_show_does():
+    expected = fine("history", "jobs/shop/web", FRIDAY)
+    for words in ("job web", "jobs shop/web", "jobs/web"):
+        assert fine("history", *words.split(), FRIDAY) == expected
+
+
+def test_ids_can_be_in_capitals():
+    assert fine("show", FRIDAY, "nodes", "21D5BE79") == fine("show", FRIDAY, "nodes", "21d5be79")
+
+
+def test_an_emoji_keeps_its_joiner():
+    for shown in (plain, harmless_text):
+        assert shown("\U0001f469\u200d\U0001f4bb a\u200db") == "\U0001f469\u200d\U0001f4bb a\ufffdb"
+
+
+def test_csv_has_no_carriage_returns():
+    assert harmless_text("a\r\nb\rc\td") == "a\nb c\td"
+
+
+def test_text_from_other_files_is_quoted_without_credentials():
+    assert quoted("login password=hunter2hunter2 ok") == "“login password=… ok”"
