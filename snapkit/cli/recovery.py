@@ -239,13 +239,20 @@ def _recover_live(
                 sys.exit(1)
             return
         planned.require_writable()
-        _require_address(client, typer.prompt("Type the cluster's address to write this", err=True))
+        region = f" to region {client.region}" if client.region else ""
+        _require_address(client, typer.prompt(f"Type the cluster's address to write this{region}", err=True))
     try:
         _show(recover_objects(client, snapshot, requested, **options), json_, reveal)
     except RecoverError as error:
-        if error.recovery is not None and (error.recovery.steps["Result"] == "written").any():
+        if error.recovery is not None and _has_written(error.recovery):
             _show(error.recovery, json_, reveal)  # the only chance to see the secrets of new tokens
         raise
+
+
+def _has_written(recovery: Recovery) -> bool:
+    """Whether the cluster accepted a write, even if the object then differed."""
+    steps = recovery.steps
+    return bool((steps["Result"].eq("written") | steps["Index"].notna()).any())
 
 
 def _require_address(client: Client, typed: str) -> None:

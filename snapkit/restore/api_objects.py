@@ -12,25 +12,30 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import Any, TypeAlias, Unpack
-from urllib.parse import unquote_plus
 
 from snapkit.arguments import check_arguments
 from snapkit.client.client import Client
-from snapkit.errors import NotInSnapshotError, SnapshotError
+from snapkit.errors import NotInSnapshotError, RecordError, SnapshotError
+from snapkit.restore.job_files import flags_as_hcl, submission_of
 from snapkit.restore.older_states import older_copies
 from snapkit.restore.options import ObjectOptions
 from snapkit.restore.selection import TABLES, TableAndKey, is_pattern, matching, parse
-from snapkit.schema.codec import from_json, to_json
-from snapkit.schema.types import BY_TABLE, Type
-from snapkit.server.api.jobspec import SET_BY_SERVER
+from snapkit.schema.codec import from_json
+from snapkit.schema.types import ANY, BY_TABLE, Type, fields, set_by_server
 from snapkit.snapshot import Snapshot, open_snapshot
 from snapkit.snapshot.keyring import Keyring, keyring_of
 
 Object: TypeAlias = dict[str, Any]
 
-#: Fields of a job that are not sent when it is registered again.
-_NOT_SENT = (*SET_BY_SERVER, "Version", "VersionTag", "Payload", "VaultToken", "ConsulToken")
-#: A constraint that the server adds again each time a job is registered, so that it would be there twice.
+#: Fields of a job that are not sent when it is registered again. The last four belong to one registration or run.
+_NOT_SENT = (*set_by_server("Job"), "VersionTag", "Payload", "VaultToken", "ConsulToken")
+#: What a server sets in place of an empty value. Older releases lack these fields.
+_DEFAULTS = {
+    ("ACLAuthMethod", "TokenNameFormat"): "${auth_method_type}-${auth_method_name}",
+    ("NodePool", "NodeIdentityTTL"): 24 * 3600 * 10**9,
+    ("Vault", "Cluster"): "default",
+}
+#: A constraint that the server adds to a group with identities each time, so that it would be there twice.
 _IMPLIED_CONSTRAINT = {"LTarget": "${attr.nomad.version}", "RTarget": ">= 1.7.0-a", "Operand": "semver"}
 
 _ONLY_JOB_FILE = "source of version "  # the origin of a job of which only the job file is left
@@ -145,7 +150,7 @@ def _complete(snapshot: Snapshot, wanted: tuple[str, ...]) -> tuple[str, ...]:
         takes = ", ".join(BY_TABLE[table].key)
         raise NotInSnapshotError(f"A key of {table} has the fields {takes}, and {len(key)} were given")
     if table == "acl_roles":
-        roles = (_all_fields("acl_roles", role) for role in snapshot.objects("acl_roles", {"Name": None, "ID": None}))
+        roles = (_checked("acl_roles", role) for role in snapshot.objects("acl_roles", {"Name": None, "ID": None}))
         names = {role["Name"]: role["ID"] for role in roles}
         key = [str(names.get(key[0], key[0]))]
     return (table, *key)
@@ -153,26 +158,26 @@ def _complete(snapshot: Snapshot, wanted: tuple[str, ...]) -> tuple[str, ...]:
 
 def _other(snapshot: Snapshot, table: str, key: tuple[str, ...], options: ObjectOptions) -> ApiObject:
     """Convert an object that is neither a job nor a variable."""
-    record = _all_fields(table, snapshot.get(table, *key, reveal=True))
-    body = {name: record[name] for name in BY_TABLE[table].settable}
+    record = _checked(table, snapshot.get(table, *key, reveal=True))
+    body = {name: value for name, value in record.items() if name not in set_by_server(BY_TABLE[table].struct)}
     needs: list[tuple[str, ...]] = []
     notes: list[str] = []
     problem = ""
     if options.get("name") is not None and "Name" in body:
         body["Name"] = options["name"]
     if table == "acl_roles":
-        needs = [("acl_policies", str(link["Name"])) for link in _not_none(body["Policies"])]
-    elif table == "node_pools" and not body["NodeIdentityTTL"]:
-        del body["NodeIdentityTTL"]  # an older release lacks it, and the server refuses 0
+        needs = [("acl_policies", str(link.get("Name"))) for link in _not_none(body["Policies"])]
+    elif table == "node_pools" and not body.get("NodeIdentityTTL"):
+        body.pop("NodeIdentityTTL", None)  # a pool from before an upgrade has 0, which the server refuses
     elif table == "acl_binding_rules":
         needs = [("acl_auth_methods", str(body["AuthMethod"]))]
         notes = ["gets a new ID unless it is live"]
     elif table == "acl_tokens":
-        body["Roles"] = [{"Name": _role_name(snapshot, link)} for link in _not_none(body["Roles"])]
+        body["Roles"] = [{"Name": _role_name(snapshot, link)} for link in _not_none(body.get("Roles"))]
         needs = [("acl_policies", str(policy)) for policy in _not_none(body["Policies"])]
         needs += [("acl_roles", str(link["Name"])) for link in body["Roles"]]
         notes = ["the new token gets another accessor and secret"]
-        expires = body["ExpirationTime"]
+        expires = body.get("ExpirationTime")
         if expires and datetime.fromisoformat(expires) <= datetime.now(UTC):
             problem = f"the token expired at {expires}"
         if options.get("same_secrets"):
@@ -189,11 +194,38 @@ def _other(snapshot: Snapshot, table: str, key: tuple[str, ...], options: Object
     return ApiObject(table, key, target, body, needs=tuple(needs), notes=tuple(notes), problem=problem)
 
 
-def _all_fields(table: str, record: Mapping[str, Any]) -> Object:
-    """Return a record with all fields of the newest release. A missing field gets Go's zero value."""
-    kind = Type("struct", struct=BY_TABLE[table].struct)
-    complete: Object = to_json(from_json(record, kind), kind)
-    return complete
+def _checked(table: str, record: Mapping[str, Any]) -> Object:
+    """Return a record as it was saved. Raise RecordError if a value has the wrong type."""
+    kind = BY_TABLE[table]
+    as_record(record, kind.type)
+    in_all_releases = [name for name, field in fields(kind.struct).items() if not field.since and not field.last]
+    return {**dict.fromkeys(in_all_releases), **record}
+
+
+def as_record(value: Any, type_: Type) -> Any:
+    """Convert a value from Nomad's JSON into a form that is the same for all releases, and that `pack()` takes.
+
+    Unlike `from_json()`, this keeps removed and unknown fields. Empty lists and maps become None.
+    """
+    element = type_.element or ANY
+    if type_.kind == "list" and isinstance(value, list):
+        return [as_record(item, element) for item in value] or None
+    if type_.kind == "map" and isinstance(value, dict):
+        return {key.encode(): as_record(item, element) for key, item in value.items()} or None
+    if type_.kind != "struct" or not isinstance(value, dict):
+        return from_json(value, type_)
+    record, unknown = {}, dict(value)
+    for name, known in fields(type_.struct).items():
+        item = unknown.pop(known.json or name, None)
+        if not item:
+            item = _DEFAULTS.get((type_.struct, name), item)
+        if item is None and known.type.kind == "struct" and not known.nilable:
+            item = {}
+        try:
+            record[name.encode()] = None if item is None and known.nilable else as_record(item, known.type)
+        except RecordError as error:
+            raise error.at(f"{type_.struct}.{name}") from error.__cause__
+    return record | {name.encode(): from_json(item, ANY) for name, item in unknown.items() if item}
 
 
 def _not_none(items: Iterable[Any] | None) -> list[Any]:
@@ -203,9 +235,9 @@ def _not_none(items: Iterable[Any] | None) -> list[Any]:
 
 def _role_name(snapshot: Snapshot, link: Mapping[str, Any]) -> str:
     try:
-        return str(snapshot.get("acl_roles", link["ID"])["Name"])
+        return str(snapshot.get("acl_roles", str(link.get("ID")))["Name"])
     except NotInSnapshotError:
-        return str(link.get("Name") or link["ID"])
+        return str(link.get("Name") or link.get("ID"))
 
 
 def _target(key: tuple[str, ...], options: ObjectOptions) -> tuple[str, str]:
@@ -214,12 +246,14 @@ def _target(key: tuple[str, ...], options: ObjectOptions) -> tuple[str, str]:
 
 
 def _variable(snapshot: Snapshot, key: tuple[str, ...], keyring: Keyring, options: ObjectOptions) -> ApiObject:
-    record = _all_fields("variables", snapshot.get("variables", *key, reveal=True))
+    record = _checked("variables", snapshot.get("variables", *key, reveal=True))
     data = base64.b64decode(record["Data"] or "")
     items = keyring.open_variable(key[0], key[1], str(record["KeyID"]), data)
     target = _target(key, options)
     body = {"Namespace": target[0], "Path": target[1], "Items": items}
     obj = ApiObject("variables", key, target, body, needs=(("namespaces", target[0]),))
+    if not items:
+        return replace(obj, problem="it is only a lock, and Nomad refuses to write a variable without items")
     if (record.get("Lock") or {}).get("ID"):
         return replace(obj, notes=("it was locked, and comes back without its lock",))
     return obj
@@ -227,14 +261,14 @@ def _variable(snapshot: Snapshot, key: tuple[str, ...], keyring: Keyring, option
 
 def _job(snapshot: Snapshot, key: tuple[str, ...], options: ObjectOptions) -> ApiObject:
     job, origin = _find_job(snapshot, key)
-    record = _all_fields("jobs", job)
+    record = _checked("jobs", job)
     if record.get("ParentID") or record.get("Dispatched"):
         parent = record.get("ParentID") or key[1].partition("/")[0]
         message = "This is one run of a periodic or parameterized job, which can't be recovered"
         raise SnapshotError(message, f"job {'/'.join(key)}", f"Recover {parent}, and dispatch it again")
     target = _target(key, options)
     notes = []
-    submission = _submission(snapshot, key, int(record.get("Version") or 0))
+    submission = submission_of(snapshot, key, record)
     if origin.startswith(_ONLY_JOB_FILE):
         notes = ["only its job file is left, so it gets the counts in that file"]
         return ApiObject("jobs", key, target, {}, origin, (("namespaces", target[0]),), tuple(notes), submission)
@@ -248,7 +282,9 @@ def _job(snapshot: Snapshot, key: tuple[str, ...], options: ObjectOptions) -> Ap
         notes.append("it was finished, and will run again")
     if body.get("Stop"):
         notes.append("stopped")
-    needs = [("namespaces", target[0]), ("node_pools", str(record.get("NodePool") or "default"))]
+    needs = [("namespaces", target[0])]
+    if (pool := record.get("NodePool")) and pool not in ("all", "default"):  # those exist, or the release has no pools
+        needs.append(("node_pools", str(pool)))
     return ApiObject("jobs", key, target, body, origin, tuple(needs), tuple(notes), submission)
 
 
@@ -270,10 +306,8 @@ def parse_source(client: Client, obj: ApiObject, stopped: bool | None) -> ApiObj
         body = json.loads(source)
         body = body.get("Job", body)
     else:
-        flags = obj.submission.get("VariableFlags") or {}
-        # In HCL, `$${` stands for the text `${`, which would begin an expression.
-        lines = [f"{name} = {json.dumps(value).replace('${', '$${')}" for name, value in flags.items()]
-        request = {"JobHCL": source, "Variables": "\n".join([variables, *lines]), "Canonicalize": True}
+        variables += f"\n{flags_as_hcl(obj.submission)}"
+        request = {"JobHCL": source, "Variables": variables, "Canonicalize": True}
         body = client.put("/v1/jobs/parse", request, namespace=obj.target[0]).value
     return replace(obj, body=_renamed(job_body(body), obj.key, obj.target, stopped))
 
@@ -308,7 +342,8 @@ def job_body(record: Mapping[str, Any]) -> Object:
     groups = []
     for group in _not_none(body.get("TaskGroups")):
         constraints = _not_none(group.get("Constraints"))
-        constraints = [each for each in constraints if not _IMPLIED_CONSTRAINT.items() <= each.items()]
+        if _has_identities(group):
+            constraints = [each for each in constraints if not _IMPLIED_CONSTRAINT.items() <= each.items()]
         tasks = []
         for task in _not_none(group.get("Tasks")):
             policies = [_scaling_policy(policy) for policy in _not_none(task.get("ScalingPolicies"))]
@@ -319,17 +354,17 @@ def job_body(record: Mapping[str, Any]) -> Object:
     return body
 
 
+def _has_identities(group: Mapping[str, Any]) -> bool:
+    """Whether a group has workload identities besides the default ones of its tasks."""
+    tasks = _not_none(group.get("Tasks"))
+    services = [service for owner in (group, *tasks) for service in _not_none(owner.get("Services"))]
+    return any(task.get("Identities") for task in tasks) or any(service.get("Identity") for service in services)
+
+
 def _scaling_policy(policy: Mapping[str, Any]) -> Object:
-    return {name: value for name, value in policy.items() if name not in ("ID", "CreateIndex", "ModifyIndex", "Target")}
+    return {name: value for name, value in policy.items() if name not in set_by_server("ScalingPolicy")}
 
 
-def _submission(snapshot: Snapshot, key: tuple[str, ...], version: int) -> Object | None:
-    """Return the job file of a version, with its format and variables."""
-    try:
-        submission = snapshot.get("job_submissions", *key, version, reveal=True)
-    except NotInSnapshotError:
-        return None
-    fields: Object = {name: submission[name] for name in ("Source", "Format", "Variables")}
-    if flags := submission.get("VariableFlags"):  # Nomad stores their values as in a query: `a+b%0A`
-        fields["VariableFlags"] = {name: unquote_plus(value) for name, value in flags.items()}
-    return fields
+def job_to_send(obj: ApiObject) -> Object:
+    """Return a job without its region. Nomad would forward the request there, wherever it was sent."""
+    return {name: value for name, value in obj.body.items() if name != "Region"}

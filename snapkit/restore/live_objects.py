@@ -1,26 +1,21 @@
-"""Reads single objects of a live cluster, compares them with those of a snapshot, and writes them."""
+"""Reads single objects of a live cluster, and writes them."""
 
 from __future__ import annotations
 
-import json
-from collections.abc import Iterator, Mapping
-from typing import Any
 from urllib.parse import quote
 
-from snapkit.analysis.records.field_diff import differences as field_differences
 from snapkit.client.client import ApiResponse, Client
 from snapkit.client.cluster_errors import PermissionDeniedError, ServerError
-from snapkit.errors import RecordError
-from snapkit.restore.api_objects import REDACTED, ApiObject, Object, job_body
-from snapkit.schema.codec import Mask, from_json, pack, to_json
-from snapkit.schema.types import BY_TABLE, Type
-from snapkit.server.api import jobspec
+from snapkit.restore.api_objects import ApiObject, Object, job_to_send
+from snapkit.schema.types import BY_TABLE
 
 
 def find_live(client: Client, obj: ApiObject) -> Object | None:
     """Return the live object that this one would replace; None if there is none."""
     if obj.table == "acl_binding_rules":
         return _find_binding_rule(client, obj)
+    if obj.table == "jobs" and "/" in obj.target[1]:
+        return _find_last_version(client, *obj.target)
     namespace = {}
     if obj.table in ("jobs", "variables"):
         namespace = {"namespace": obj.target[0]}
@@ -30,6 +25,13 @@ def find_live(client: Client, obj: ApiObject) -> Object | None:
     if obj.table == "acl_tokens":  # its roles may have other IDs than in the snapshot
         return answer.value | {"Roles": [{"Name": link["Name"]} for link in answer.value.get("Roles") or ()]}
     return answer.value
+
+
+def _find_last_version(client: Client, namespace: str, job: str) -> Object | None:
+    """Return a live job by its versions. Nomad takes the path of a job such as `shop/services` for another endpoint."""
+    answer = client.find(f"{_path('jobs', job)}/versions", namespace=namespace)
+    versions: list[Object] = (answer and answer.value.get("Versions")) or []
+    return max(versions, key=lambda version: version["Version"], default=None)
 
 
 def _find_binding_rule(client: Client, obj: ApiObject) -> Object | None:
@@ -57,50 +59,6 @@ def _path(table: str, name: str) -> str:
     return BY_TABLE[table].api_path.format(quote(name, safe=""))
 
 
-# -- comparing
-
-
-def differences(obj: ApiObject, live: Object | None, mask: Mask) -> Iterator[tuple[str, Any, Any]]:
-    """Yield the path, the live value, and the value in the snapshot of each difference."""
-    if obj.table == "variables":
-        yield from _different_items((live or {}).get("Items") or {}, obj.body["Items"], mask)
-        return
-    kind = Type("struct", struct=BY_TABLE[obj.table].struct)
-    if live is None:
-        fields = to_json(from_json(obj.body, kind), kind, mask)
-        yield from ((name, None, value) for name, value in fields.items() if value)
-        return
-    bodies = [{name: live.get(name) for name in obj.body}, obj.body]
-    if obj.table == "jobs":
-        bodies = [_with_defaults(obj, body) for body in (job_body(live), obj.body)]
-    before, after = (pack(from_json(body, kind)) for body in bodies)
-    for change in field_differences(before, after, kind):
-        values = change.values(None)
-        # Nobody can compare a secret that the server does not show. A token can have null for no policies.
-        if values[0] != REDACTED and any(value not in ([], None) for value in values):
-            yield change.path, *change.values(mask)
-
-
-def _different_items(live: Mapping[str, str], wanted: Mapping[str, str], mask: Mask) -> Iterator[tuple[str, Any, Any]]:
-    """Yield the differences between the items of two variables."""
-    for name in sorted({*live, *wanted}):
-        values = live.get(name), wanted.get(name)
-        if values[0] != values[1]:
-            before, after = (text if text is None or mask is None else mask(text.encode()) for text in values)
-            yield f"Items[{json.dumps(name)}]", before, after
-
-
-def _with_defaults(obj: ApiObject, body: Object) -> Object:
-    """Return a job with the defaults that today's servers fill in. A job of an older release lacks them."""
-    try:
-        return jobspec.canonical(body, obj.target[0], str(body.get("Region") or "global"))
-    except (AttributeError, KeyError, TypeError) as error:
-        raise RecordError(f"The record is damaged ({error})", f"job {'/'.join(obj.key)}") from error
-
-
-# -- writing
-
-
 def write(client: Client, obj: ApiObject, live: Object | None, live_index: int) -> ApiResponse:
     """Write an object. `live` is the one that it replaces, and `live_index` the index of its last write; 0 without one.
 
@@ -110,7 +68,7 @@ def write(client: Client, obj: ApiObject, live: Object | None, live_index: int) 
     path = BY_TABLE[obj.table].api_path.replace("/role/name/", "/role/")  # a role is found by its name, but has an ID
     match obj.table:
         case "jobs":
-            request = {"Job": body, "EnforceIndex": True, "JobModifyIndex": live_index}
+            request = {"Job": job_to_send(obj), "EnforceIndex": True, "JobModifyIndex": live_index}
             if obj.submission is not None:
                 request["Submission"] = obj.submission
             return client.put("/v1/jobs", request, namespace=obj.target[0])

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import json
+import re
 import shlex
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Unpack
-from urllib.parse import quote
+from urllib.parse import quote, unquote
 
 from snapkit.archive import Source
 from snapkit.archive.age import Identity
@@ -17,7 +18,8 @@ from snapkit.arguments import check_arguments
 from snapkit.client.transfer import translate_write_errors
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.files import atomic, refuse_existing
-from snapkit.restore.api_objects import ApiObject, api_objects
+from snapkit.restore.api_objects import ApiObject, api_objects, job_to_send
+from snapkit.restore.job_files import flags_as_hcl
 from snapkit.restore.options import ObjectOptions
 from snapkit.restore.selection import TableAndKey
 from snapkit.restore.wording import nomad_command
@@ -88,9 +90,37 @@ def write_files(
     return written
 
 
+def _stem(obj: ApiObject) -> str:
+    """Return the name of an object's files, without a suffix."""
+    stem = "_".join(quote(part, safe="") for part in obj.target)
+    # `nomad job run` parses its argument as a URL, and decodes it if Go would encode it the same way again.
+    if obj.table == "jobs" and quote(unquote(stem), safe="$&+,/:;=@") == stem:
+        return stem.replace("%", "=")
+    return stem
+
+
+def _submitted_files(obj: ApiObject, stem: Path) -> Iterator[tuple[ObjectFile, bytes]]:
+    """Yield the files with a job's variables, and last its job file, with the command that uses them all."""
+    assert obj.submission is not None
+    source, command = str(obj.submission["Source"]), ["nomad", "job", "run"]
+    if obj.target[0] != "default" and not re.search(r"^\s*namespace\s*=", source, re.MULTILINE):
+        command.append(f"-namespace={obj.target[0]}")
+    variables = {"-var-file": str(obj.submission.get("Variables") or ""), "-var": flags_as_hcl(obj.submission)}
+    for option, content in variables.items():  # the later file wins, as `-var` did
+        if content.strip():
+            path = Path(f"{stem}{option}.hcl")
+            command.append(f"-var-file={path}")
+            comment = f"# The values that were submitted with {option}: {shlex.quote(str(path))}"
+            yield ObjectFile(path, obj.table, obj.key, comment), content.encode()
+    path = Path(f"{stem}.hcl")
+    if str(path).startswith("-"):
+        command.append("--")
+    yield ObjectFile(path, obj.table, obj.key, shlex.join([*command, str(path)])), source.encode()
+
+
 def _files_of(obj: ApiObject, folder: Path) -> Iterator[tuple[ObjectFile, bytes]]:
     """Yield the files of an object with their contents. Names may be hostile."""
-    stem = "_".join(quote(part, safe="") for part in obj.target)
+    stem = _stem(obj)
     body = json.dumps(obj.body, indent=2, ensure_ascii=False)
 
     def new_file(suffix: str, content: str, command: str, *words: str, **flags: Any) -> tuple[ObjectFile, bytes]:
@@ -101,17 +131,16 @@ def _files_of(obj: ApiObject, folder: Path) -> Iterator[tuple[ObjectFile, bytes]
     match obj.table:
         case "jobs" if obj.needs_parsing:
             assert obj.submission is not None
-            source = str(obj.submission["Source"])
             if obj.submission["Format"] == "json":
-                yield new_file("job.json", source, "job run -json")
+                yield new_file("job.json", str(obj.submission["Source"]), "job run -json")
             else:
-                yield new_file("job.hcl", source, "job run")
+                yield from _submitted_files(obj, folder / f"{stem}.job")
         case "jobs":
-            yield new_file("job.json", json.dumps({"Job": obj.body}, indent=2), "job run", json=True)
+            yield new_file("job.json", json.dumps({"Job": job_to_send(obj)}, indent=2), "job run", json=True)
             if obj.submission is not None and obj.submission["Format"] == "hcl2":
-                file, content = new_file("submitted.hcl", str(obj.submission["Source"]), "job run")
+                *variables, (file, content) = _submitted_files(obj, folder / f"{stem}.submitted")
                 comment = "# The job file as somebody submitted it; its counts may differ"
-                yield replace(file, command=f"{comment}: {shlex.quote(str(file.path))}"), content
+                yield from (*variables, (replace(file, command=f"{comment}: {file.command}"), content))
         case "variables":
             file, content = new_file("var.json", body, "var put")
             yield replace(file, command=nomad_command("var put -in json", f"@{file.path}")), content

@@ -29,12 +29,14 @@ from snapkit.client.cluster_errors import (
 )
 from snapkit.errors import RecordError, SnapshotError
 from snapkit.report.text import listed
-from snapkit.restore.api_objects import ApiObject, api_objects, parse_source
+from snapkit.restore.api_objects import ApiObject, api_objects, job_to_send, parse_source
+from snapkit.restore.comparison import differences
 from snapkit.restore.impact import LAST_WRITE
-from snapkit.restore.live_objects import differences, find_live, is_live, write
+from snapkit.restore.live_objects import find_live, is_live, write
 from snapkit.restore.options import ObjectOptions
 from snapkit.restore.recovery_result import RecoverError, Recovery, Step, joined
 from snapkit.restore.selection import TableAndKey, finished_jobs, matching
+from snapkit.restore.target import Target
 from snapkit.snapshot import Snapshot, enter_snapshot
 
 __all__ = ["RecoverError", "Recovery", "Step", "changed_objects", "matching", "recover"]
@@ -54,8 +56,10 @@ def recover(
     """Bring single objects of a snapshot back into a live cluster.
 
     It compares all objects with the live ones first, and writes nothing if one of them needs `overwrite`. An object
-    that others need is written before them. After each write, the object is read again and compared. Objects that can't
-    be recovered, such as expired tokens, are left out. The error at the end names them.
+    that others need is written before them. After each write, the object is read again: if it is absent or has lost a
+    value, the write has failed. Objects that can't be recovered are left out, and the error at the end names them:
+    expired tokens, objects with fields that the servers' release lacks, and writes that Nomad would forward to another
+    region.
 
     If somebody changes a job or a variable in the meantime, the server refuses the write. Nomad has no such protection
     for other objects.
@@ -82,9 +86,11 @@ def recover(
         snapshot = enter_snapshot(stack, src, identity=identity)
         steps = []
         converted = api_objects(snapshot, objects, **options)
+        target = Target(client)
         for obj in converted:
             try:
-                steps.append(_compare(client, obj, snapshot, overwrite, options))
+                obj = replace(obj, problem=obj.problem or target.lacks_table(obj.table))
+                steps.append(_check_target(_compare(client, obj, snapshot, overwrite, options), target))
             except SnapshotError as error:
                 if len(converted) == 1 or not _is_about_one_object(error):
                     raise
@@ -125,6 +131,8 @@ def _compare(client: Client, obj: ApiObject, snapshot: Snapshot, overwrite: bool
     """Return the step that recovers an object, or that says why it can't be recovered."""
     if obj.table == "acl_tokens" and obj.body and find_live(client, obj):  # even if it has expired
         obj = replace(obj, notes=("the token is live and has the same secret",), problem="")
+    if obj.table == "variables" and obj.problem and obj.body and (lock := find_live(client, obj)) is not None:
+        obj = replace(obj, problem=obj.problem if lock.get("Items") else "")  # both are only a lock
     if obj.problem:
         return Step(obj, "blocked", note=obj.problem)
     if obj.needs_parsing:
@@ -143,6 +151,15 @@ def _compare(client: Client, obj: ApiObject, snapshot: Snapshot, overwrite: bool
     if overwrite:
         return Step(obj, "update", live, index, fields, note)
     return Step(obj, "skip" if obj.by_pattern else "keep", live, index, fields, note)
+
+
+def _check_target(step: Step, target: Target) -> Step:
+    """Return the step, blocked if the target would not store the object as it is."""
+    if step.action not in ("create", "update", "keep"):
+        return step
+    if refusal := target.refusal(step.obj):
+        return replace(step, action="blocked", note=refusal)
+    return replace(step, note=joined(step.note, *target.notes(step.obj)))
 
 
 def _tokens_with(snapshot: Snapshot, role: str) -> list[str]:
@@ -188,7 +205,7 @@ def _plan_job(client: Client, step: Step, waits_for: Sequence[tuple[str, ...]]) 
     obj = step.obj
     path = f"/v1/job/{quote(obj.target[1], safe='')}/plan"
     try:
-        plan = client.put(path, {"Job": obj.body, "Diff": True}, namespace=obj.target[0]).value
+        plan = client.put(path, {"Job": job_to_send(obj), "Diff": True}, namespace=obj.target[0]).value
     except ServerError as error:
         if not waits_for or isinstance(error, PermissionDeniedError):
             raise
@@ -244,7 +261,7 @@ def _write(client: Client, step: Step, snapshot: Snapshot, recovery: Recovery) -
     step.result, step.index = "written", answer.index
     if isinstance(answer.value, dict):
         step.answer = answer.value
-    step.note = joined(step.note, _read_again(client, step, snapshot))
+    _read_again(client, step)
 
 
 def _is_unanswered(error: SnapshotError) -> bool:
@@ -261,19 +278,27 @@ def _is_written(client: Client, obj: ApiObject, snapshot: Snapshot) -> bool:
     return False
 
 
-def _read_again(client: Client, step: Step, snapshot: Snapshot) -> str:
-    """Return a note if an object that was written differs, or can't be read."""
-    obj = step.obj
-    if obj.table == "acl_tokens":
-        return ""
-    if obj.table == "acl_binding_rules" and step.answer is not None:  # it has a new ID
-        obj = replace(obj, key=(str(step.answer["ID"]),))
-    paths = ["all fields"]
+def _read_again(client: Client, step: Step) -> None:
+    """Compare an object that was written with the live one. The step fails if that is absent, or has lost a value."""
+    obj, answer = step.obj, step.answer or {}
+    if obj.table == "acl_binding_rules" and answer:  # these have a new ID
+        obj = replace(obj, key=(str(answer["ID"]),))
+    elif obj.table == "acl_tokens" and answer:
+        obj = replace(obj, target=(str(answer["AccessorID"]),))
     try:
-        if live := find_live(client, obj):
-            paths = [path for path, *_ in differences(obj, live, snapshot.mask)]
+        live = find_live(client, obj)
+        changes = list(differences(obj, live, None))
     except SnapshotError as error:
-        return f"it can't be read after the write ({error.message})"
-    if paths:
-        return f"differs after the write: {', '.join(paths[:5])}"
-    return ""
+        step.note = joined(step.note, f"it can't be read after the write ({error.message})")
+        return
+    # A server adds defaults and constraints that the release or the configuration of the saved one did not.
+    added = [path for path, _, saved in changes if obj.table == "jobs" and saved in (None, "")]
+    lost = [path for path, _, _ in changes if path not in added]
+    if live is None:
+        step.result, step.note = "failed", joined("The cluster accepted it, but does not have it", step.note)
+    elif lost:
+        message = f"It was written, but the live object differs in {listed(lost, most=5)}"
+        step.result, step.note = "failed", joined(message, step.note)
+    elif added:
+        places = dict.fromkeys(re.sub(r"\[\d+\]$", "", path) for path in added)
+        step.note = joined(step.note, f"the server added to {listed(list(places), most=3)}")

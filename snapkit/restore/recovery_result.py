@@ -51,7 +51,7 @@ class Step:
     #: The differences: path, live value, and value in the snapshot. Secrets are masked
     fields: list[tuple[str, Any, Any]] = field(default_factory=list)
     note: str = ""  #: Remarks for the user
-    result: str = ""  #: `written`, `failed`, `unclear` (no answer came) or `not tried`. Empty before the write
+    result: str = ""  #: `written`, `failed`, `unclear` (no response) or `not tried`. Empty before the write
     index: int | None = None  #: The Raft index of the write
     answer: Object | None = field(default=None, repr=False)  #: The answer of the server
 

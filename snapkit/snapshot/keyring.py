@@ -128,6 +128,8 @@ class Keyring:
             items = json.loads(plain)
         except (ValueError, RecursionError) as error:
             raise KeyringError("The variable decrypts, but not to JSON.", place) from error
+        if items is None:  # a variable that is only a lock
+            return {}
         if not isinstance(items, dict) or not all(isinstance(value, str) for value in items.values()):
             raise KeyringError("The variable decrypts, but its items are not text.", place)
         return items

@@ -1,0 +1,109 @@
+"""Finds out, before a recovery writes, whether the target region would store an object as it is."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from functools import cached_property
+from typing import Any
+
+from snapkit.client.client import Client
+from snapkit.client.cluster_errors import ClusterError
+from snapkit.report.text import listed
+from snapkit.restore.api_objects import ApiObject
+from snapkit.restore.comparison import unsupported_fields
+from snapkit.restore.preflight_inputs import region_servers, release
+from snapkit.schema.types import BY_TABLE
+from snapkit.snapshot.release import parse
+
+#: Nomad forwards writes to these tables, and of global tokens, to the authoritative region.
+_REPLICATED = ("namespaces", "node_pools", "acl_policies", "acl_roles", "acl_auth_methods", "acl_binding_rules")
+_LOCAL_WITHOUT_ACLS_SINCE = (1, 7, 7)  # from this release on, it forwards them only with ACLs
+_JOB_FILES_SINCE = (1, 6)
+
+
+class Target:
+    """The region that a client reads from. What the token may not read about it is empty."""
+
+    def __init__(self, client: Client) -> None:
+        self._client = client
+        self.region = client.region or ""
+        self.releases: list[tuple[int, ...]] = []  # of its live servers
+        with suppress(ClusterError, AttributeError):
+            self.region, servers = region_servers(client)
+            self.releases = sorted({release(server.build) for server in servers if server.status == "alive"} - {()})
+
+    @cached_property
+    def _is_federated(self) -> bool:
+        answer = self._client.find("/v1/regions")  # needs no permission
+        return answer is not None and len(answer.value or ()) > 1
+
+    @cached_property
+    def _agent(self) -> dict[str, Any]:
+        """The configuration of the agent that receives the requests. It may belong to another region."""
+        with suppress(ClusterError, KeyError, TypeError):
+            return dict(self._client.get("/v1/agent/self").value["config"])
+        return {}
+
+    @property
+    def _authoritative(self) -> str:
+        """The authoritative region. By default, each region is its own."""
+        server = self._agent.get("Server") or {}
+        is_own_server = server.get("Enabled") and self._agent.get("Region") == self.region
+        return str(server.get("AuthoritativeRegion") or (self.region if is_own_server else ""))
+
+    def _is_replicated(self, obj: ApiObject) -> bool:
+        """Whether the authoritative region of several writes this object for all of them."""
+        is_global_token = obj.table == "acl_tokens" and obj.body.get("Global")
+        if not (obj.table in _REPLICATED or is_global_token) or not self._is_federated:
+            return False
+        has_no_acls = (self._agent.get("ACL") or {}).get("Enabled") is False
+        return not (has_no_acls and min(self.releases, default=()) >= _LOCAL_WITHOUT_ACLS_SINCE)
+
+    def lacks_table(self, table: str) -> str:
+        """Return the reason if a server's release has no such objects; otherwise an empty string."""
+        since = BY_TABLE[table].since
+        if self.releases and self.releases[0] < parse(since):
+            return f"Nomad {_text(self.releases[0])} has no {table}, which need {since} or later"
+        return ""
+
+    def refusal(self, obj: ApiObject) -> str:
+        """Return the reason why a write would lose values or reach another region; empty if there is none."""
+        for each in self.releases:
+            if lost := unsupported_fields(obj, each):
+                advice = "write it to a file with --to, and edit that"
+                return f"Nomad {_text(each)} does not support {listed(lost, most=5)}: {advice}"
+        if obj.table == "jobs":
+            return self._job_refusal(obj)
+        if self._is_replicated(obj):
+            if not self._authoritative:
+                advice = "set NOMAD_ADDR to one of its servers, and use a token with agent:read"
+                return f"Nomad writes this to the authoritative region, which is unknown: {advice}"
+            if self._authoritative != self.region:
+                where = f"the authoritative region {self._authoritative}, and from there to all regions"
+                return f"Nomad would write this to {where}: set NOMAD_REGION={self._authoritative} to do that"
+        return ""
+
+    def _job_refusal(self, obj: ApiObject) -> str:
+        if (obj.body.get("Multiregion") or {}).get("Regions"):
+            return "a multiregion job would also start in other regions: write it to a file with --to, and run that"
+        # For a job, Nomad takes `?region=global` to mean the agent's own region (regionForJob). Reads go to `global`.
+        if self._client.region == "global" and self._is_federated and self._agent.get("Region") != "global":
+            advice = "set NOMAD_ADDR to an agent of region global, and unset NOMAD_REGION"
+            return f"Nomad would register the job in the agent's own region: {advice}"
+        return ""
+
+    def notes(self, obj: ApiObject) -> list[str]:
+        """Return what a user should know before an object is written."""
+        notes = []
+        if self._is_replicated(obj):
+            notes.append(f"regions that replicate from {self.region} get it, too")
+        saved_in = obj.body.get("Region") if obj.table == "jobs" else None
+        if saved_in and self.region and saved_in != self.region:
+            notes.append(f"it was in region {saved_in}, and goes to region {self.region}")
+        if obj.submission is not None and self.releases and self.releases[0] < _JOB_FILES_SINCE:
+            notes.append(f"Nomad {_text(self.releases[0])} does not store its job file")
+        return notes
+
+
+def _text(release: tuple[int, ...]) -> str:
+    return ".".join(map(str, release))
