@@ -282,7 +282,7 @@ def growth(
     with catalog_of(backups, store, workers, name, identity) as catalog:
         sizes = catalog.sizes(by, measure=measure, cluster=cluster)
     if output is not None:
-        from snapkit.jupyter.charts import growth_chart
+        from snapkit.charts.frames import growth_chart
 
         title = f"{'Bytes of state' if measure == 'bytes' else 'Records'} by {by}, UTC"
         growth_chart(chart_data(sizes, CHART_LINES), title).save(output, overwrite=overwrite)

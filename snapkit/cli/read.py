@@ -173,7 +173,7 @@ def sizes(
     if output is None:
         show_frame(frame, json_, limit, columns="filled")
         return
-    from snapkit.jupyter.charts import bar_chart
+    from snapkit.charts.frames import bar_chart
 
     largest = frame["Bytes"].head(limit or CHART_BARS)
     bar_chart(largest, f"Bytes of state by {by}").save(output, overwrite=overwrite)

@@ -189,7 +189,8 @@ def _events(snapshots: Sequence[Snapshot], wanted: Wanted) -> pd.DataFrame:
 
 def _write(events: pd.DataFrame, output: Path, form: str | None, overwrite: bool, json_: bool) -> None:
     from snapkit.analysis.timeline import write
-    from snapkit.jupyter.charts import PICTURES, timeline_chart
+    from snapkit.charts.chart import PICTURES
+    from snapkit.charts.frames import timeline_chart
 
     if form is None and output.suffix.lower() in PICTURES:
         timeline_chart(events).save(output, overwrite=overwrite)

@@ -20,6 +20,7 @@ from snapkit.analysis.records.changed_fields import content_of
 from snapkit.analysis.triage.action_texts import MOST_NAMES, ActionTexts
 from snapkit.analysis.triage.context import ClusterActions
 from snapkit.analysis.triage.leads import Lead, Triage
+from snapkit.analysis.triage.python_steps import python_step
 from snapkit.analysis.triage.rule_files import FactFinder, Facts, Rule, load_rules
 from snapkit.analysis.triage.scoring import POINTS, Match, Suspicion, Urgency, find_suspects, find_suspicions
 from snapkit.archive import Source
@@ -131,12 +132,14 @@ def _lead(cluster: ClusterActions, texts: ActionTexts, points: float, alike: Seq
         message += f" The same happened to {listed(names, MOST_NAMES)}."
         what += f"\nthe same with {texts.names_with_times(others, actions[0])}"
     also = "; ".join(dict.fromkeys(other.title for other, _ in matches if other.id != rule.id))
+    subject = name_of(action, cluster.tokens) + (f" and {len(others):,} more" if others else "")
+    command, code = _next_step(rule, action, cluster.snapshots, cluster.log)
     return Lead(
         check=f"triage.{rule.id}",
         severity=next(level for level in SEVERITIES if points >= POINTS[level]),
         place="/".join((action.table, *map(str, action.key))),
         message=message,
-        advice=_next_command(rule, action, cluster.snapshots, cluster.log),
+        advice=command,
         title=rule.title,
         also=also and f"{also}.",
         why=rule.why,
@@ -145,6 +148,9 @@ def _lead(cluster: ClusterActions, texts: ActionTexts, points: float, alike: Seq
         when=texts.when(actions),
         what=what,
         between=action.between,
+        subject=subject,
+        code=code,
+        actions=(*actions, *others),
         checks=_checks([matches[0], *(match for suspicion in alike for match in suspicion.matches)]),
     )
 
@@ -158,13 +164,12 @@ def _checks(matches: Sequence[Match]) -> tuple[str, ...]:
 # -- the next command
 
 
-def _next_command(rule: Rule, action: Action, snapshots: Sequence[Snapshot], log: Log | None) -> str:
-    """Return the command of a rule, with its names quoted for a shell. Empty if a name would become an option.
+def _next_step(rule: Rule, action: Action, snapshots: Sequence[Snapshot], log: Log | None) -> tuple[str, str]:
+    """Return the command of a rule, with its names quoted for a shell, and the same step in Python.
 
-    If only the Raft log has the object, or has it as the action left it, the command shows its history.
+    The command is empty if a name would become an option. If only the Raft log has the object, or has it as the action
+    left it, the step shows its history.
     """
-    if action.key and str(action.key[-1]).startswith("-"):
-        return ""
     holding = [each for each in snapshots if action.key and action.key in each.records(action.table)]
     content = content_of(action.after or action.before)
     as_left = [s for s in holding if content_of(bytes(s.records(action.table)[action.key])) == content]
@@ -182,9 +187,15 @@ def _next_command(rule: Rule, action: Action, snapshots: Sequence[Snapshot], log
         "token": action.accessor,
         "log": "" if log is None else log.source,
     }
+    files = sources
+    if len(sources) > MAX_FILES:  # only those around the action
+        files = [each.meta.source for each in snapshots if each.meta.index in action.between] or sources[-1:]
+    code = python_step(command, values, files, action.key)
+    if action.key and str(action.key[-1]).startswith("-"):
+        return "", code
     quoted = {name: shlex.quote(value) for name, value in values.items()}
     quoted["files"] = _files(sources)
-    return re.sub(r"{(\w+)}", lambda match: quoted[match[1]], command)
+    return re.sub(r"{(\w+)}", lambda match: quoted[match[1]], command), code
 
 
 def _files(sources: Sequence[str]) -> str:

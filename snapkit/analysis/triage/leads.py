@@ -15,6 +15,8 @@ from snapkit.report.text import counted
 if TYPE_CHECKING:
     import pandas as pd
 
+    from snapkit.analysis.actions import Action
+
 FIRST = 15  # findings that are listed at first
 MOST_SIGNS = 3  # other titles in the text of a finding
 
@@ -34,6 +36,9 @@ class Lead(Finding):
     between: tuple[int, int] = field(repr=False)
     #: The IDs of all rules that match, `check` first. Which rule gives the title can change between releases.
     checks: tuple[str, ...] = field(default=(), repr=False)
+    subject: str = field(default="", repr=False)  # the object in words: `job shop/web and 2 more`
+    code: str = field(default="", repr=False)  # `advice` as Python. Empty: there is none
+    actions: tuple[Action, ...] = field(default=(), repr=False, compare=False)  # those that the finding describes
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +71,7 @@ class Triage(Report):
         return typed_frame(names, rows).join(checks)
 
     def _repr_html_(self) -> str:
-        return render("leads.html", triage=self, most=FIRST, command="findings or to_text()")
+        return render("triage.html", triage=self, most=FIRST)
 
     def to_text(self, *, details: bool = True, hint: str = "") -> str:
         """Return the findings for a terminal, each with its evidence, reason and next command.

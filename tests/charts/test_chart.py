@@ -10,9 +10,9 @@ from xml.etree import ElementTree as ET
 import pandas as pd
 import pytest
 
+from snapkit.charts.chart import INK
 from snapkit.errors import SnapshotError, TargetExistsError
 from snapkit.jupyter import Chart, bar_chart, growth_chart, timeline_chart
-from snapkit.jupyter.charts import INK
 
 TIMES = pd.DatetimeIndex(["2026-11-23T22:00:00Z", "2026-11-23T22:05:00Z", pd.NaT])
 EVENTS = pd.DataFrame(
@@ -69,7 +69,7 @@ def test_a_chart_has_its_own_background_with_enough_contrast(chart: Chart) -> No
 
 def test_the_values_of_a_chart_are_also_text() -> None:
     def words(name: str) -> str:
-        return " ".join(re.findall(r"<!-- (.*?) -->", svg(CHARTS[name])))
+        return " ".join(re.findall(r">([^<]*)</text>", svg(CHARTS[name])))
 
     assert "12,345" in words("bars")
     assert "Bytes by table" in words("bars")
@@ -80,7 +80,7 @@ def test_the_values_of_a_chart_are_also_text() -> None:
 
 def test_labels_with_several_parts_are_joined() -> None:
     index = pd.MultiIndex.from_tuples([("shop", "web"), (None, None), ("batch", float("nan"))])
-    words = re.findall(r"<!-- (.*?) -->", bar_chart(pd.Series([3, 2, 1], index=index), "Bytes")._repr_svg_())
+    words = re.findall(r">([^<]*)</text>", bar_chart(pd.Series([3, 2, 1], index=index), "Bytes")._repr_svg_())
     assert {"shop/web", "no job", "batch"} <= set(words)
 
 
@@ -110,7 +110,7 @@ def test_each_label_of_a_time_axis_is_unambiguous() -> None:
     def ticks(step: str) -> list[str]:
         times = pd.date_range("2026-11-23T22:08:36Z", periods=5, freq=step)
         chart = growth_chart(pd.DataFrame({"allocs": [1_000, 2_000, 3_000, 4_000, 5_000]}, index=times), "Bytes")
-        return re.findall(r"<!-- (.*?) -->", chart._repr_svg_())
+        return re.findall(r">([^<]*)</text>", chart._repr_svg_())
 
     assert {"22:08:40", "22:09:00", "2026-11-23 UTC", "1,000"} <= set(ticks("9s"))
     assert {"22:10", "22:30", "2026-11-23 UTC"} <= set(ticks("7min"))

@@ -1,0 +1,153 @@
+"""Draws charts with matplotlib. They need no network, and the same values give the same bytes.
+
+The background is white, because a picture can't know the theme of the page around it, and no colour of text is readable
+on both light and dark.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import warnings
+from collections.abc import Callable, Sequence
+from io import BytesIO
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from snapkit.errors import SnapshotError, requires
+from snapkit.files import atomic
+from snapkit.report.html import escaped, plain
+
+if TYPE_CHECKING:
+    from matplotlib.axes import Axes
+
+INK = "#4d4d4d"
+FILL = "#4c8bf5"
+BAD, WARN, GOOD, QUIET = "#c62f35", "#a86200", "#2b7f47", "#737373"  # each is readable as text on white
+PALE = "#e6e6e6"
+WIDTH = 8.5  # inches
+ROW = 0.23  # inches
+PICTURES = (".svg", ".png")
+#: Formats of dates for `ConciseDateFormatter`, if the ticks are years, months, days, hours, minutes or seconds.
+TICKS = ("%Y", "%Y-%m", "%m-%d", "%H:%M", "%H:%M", "%H:%M:%S.%f")
+FIRST = ("", "%Y", "%m-%d", "%m-%d", "%H:%M", "%H:%M:%S")  # for a tick where a new year, month, day and so on begins
+AXIS = ("", "%Y", "%Y", "%Y-%m-%d UTC", "%Y-%m-%d UTC", "%Y-%m-%d UTC")  # for the text at the end of the axis
+STYLE: Any = {
+    **dict.fromkeys(("text.color", "axes.edgecolor", "axes.labelcolor", "xtick.color", "ytick.color"), INK),
+    "font.size": 9.0,
+    "font.sans-serif": ["DejaVu Sans"],
+    "legend.fontsize": 8.0,
+    "legend.frameon": False,
+    "svg.fonttype": "none",  # text stays text: it can be searched, and the file is smaller
+    "svg.hashsalt": "snapkit",
+    "text.parse_math": False,  # a name can have dollar signs
+    "text.usetex": False,
+}
+#: What an SVG inside a page must not have: addresses, rules for the whole page, and IDs that two charts would share.
+_NOT_INLINE = re.compile(r'<metadata>.*?</metadata>|<style.*?</style>| clip-path="[^"<>]*"|(?<=<g) id="[^"<>]*"', re.S)
+
+
+class Chart:
+    """A chart that a notebook shows, and that can be saved as SVG or PNG."""
+
+    def __init__(self, draw: Callable[[Axes], None], height: float, title: str) -> None:
+        self._draw = draw
+        self._height = height  # inches
+        self._title = title
+
+    def _repr_svg_(self) -> str:
+        return self._rendered("svg").decode("utf-8")
+
+    def _repr_png_(self) -> bytes:
+        """Return the chart as PNG. JupyterLab shows no SVG in a notebook that it does not trust, until it is run."""
+        return self._rendered("png", dpi=100)
+
+    def __repr__(self) -> str:
+        return f"<Chart {self._title}>"
+
+    def to_html(self) -> str:
+        """Return the chart as an `<svg>` element for a page. It loads nothing, and shrinks to the page's width."""
+        svg = self._repr_svg_()
+        head, content = svg[svg.index("<svg") :].split(">", 1)
+        box = head.partition('viewBox="')[2].partition('"')[0]
+        size = f"width:{WIDTH}in;max-width:100%;height:auto;display:block"
+        attributes = f'role="img" aria-label="{escaped(self._title)}" viewBox="{box}" style="{size}"'
+        return f"<svg {attributes}>{_NOT_INLINE.sub('', content)}"
+
+    def save(self, path: str | os.PathLike[str], *, overwrite: bool = False) -> None:
+        """Write the chart to a `.svg` or `.png` file.
+
+        Raises:
+            SnapshotError: The name has another suffix, the file exists and `overwrite` is false, or matplotlib is not
+                installed.
+        """
+        suffix = Path(path).suffix.lower()
+        if suffix not in PICTURES:
+            raise SnapshotError("This is not the name of a picture.", str(path), "Call it .svg or .png.")
+        rendered = self._rendered(suffix.removeprefix("."))
+        with atomic(path, overwrite) as file:
+            file.write(rendered)
+
+    def _rendered(self, form: str, dpi: int = 150) -> bytes:
+        with requires("A chart", "matplotlib"):
+            import matplotlib as mpl
+        from matplotlib.figure import Figure
+
+        with mpl.rc_context(STYLE), warnings.catch_warnings():
+            warnings.filterwarnings("ignore", "Glyph .* missing|Matplotlib currently does not support")  # such as CJK
+            figure = Figure(figsize=(WIDTH, self._height), layout="constrained")
+            axes = figure.add_subplot()
+            figure.suptitle(self._title, x=0.006, ha="left", fontsize=10, fontweight="bold")
+            axes.spines[["top", "right"]].set_visible(False)
+            self._draw(axes)
+            file = BytesIO()
+            metadata = {"Date": None, "Creator": None} if form == "svg" else {"Software": None}
+            figure.savefig(file, format=form, metadata=metadata, dpi=dpi)
+        return file.getvalue()
+
+
+def date_axis(axes: Axes) -> None:
+    """Label the x axis with UTC times."""
+    from matplotlib.dates import AutoDateLocator, ConciseDateFormatter
+
+    locator = AutoDateLocator(minticks=3, maxticks=6)  # type: ignore[no-untyped-call]
+    axes.xaxis.set_major_locator(locator)
+    axes.xaxis.set_major_formatter(
+        ConciseDateFormatter(  # type: ignore[no-untyped-call]
+            locator, formats=TICKS, zero_formats=FIRST, offset_formats=AXIS
+        )
+    )
+
+
+def require_rows(most: int) -> None:
+    """Raise an error unless a chart may have at least one row."""
+    if most < 1:
+        raise SnapshotError(f"The number of rows is {most}.", "", "Give 1 or more.")
+
+
+def short(text: str, most: int = 36) -> str:
+    """Return a text from a snapshot as a label: one line, shortened in the middle, where names differ least."""
+    text = plain(text)
+    if len(text) <= most:
+        return text
+    return f"{text[: most // 2]}…{text[-(most - most // 2 - 1) :]}"
+
+
+def label_rows(axes: Axes, left: Sequence[str], right: Sequence[tuple[str, str]] = ()) -> None:
+    """Label the rows 0, 1, … from the top down. `right` has a text and its colour for each row."""
+    axes.set_yticks(range(len(left)), left)
+    axes.set_ylim(len(left) - 0.5, -0.5)
+    axes.tick_params(axis="y", length=0)
+    axes.spines["left"].set_visible(False)
+    for row, (text, colour) in enumerate(right):
+        axes.text(1.015, row, text, color=colour, va="center", fontsize=8, transform=axes.get_yaxis_transform())
+
+
+def empty_chart(title: str, reason: str) -> Chart:
+    """Return a chart that only says why there is nothing to draw."""
+
+    def draw(axes: Axes) -> None:
+        axes.set_axis_off()
+        axes.text(0, 0.5, reason, va="center")
+
+    return Chart(draw, 0.7, title)

@@ -1,0 +1,51 @@
+"""Triage in a notebook: one line for each finding, and next steps in Python."""
+
+import ast
+import re
+
+import pytest
+
+import snapkit
+from snapkit.analysis.triage.python_steps import python_step
+from snapkit.analysis.triage.rule_files import load_rules
+
+from ...conftest import DATA
+
+WEEK = sorted(map(str, (DATA / "v2.0.5").glob("*.snap")))
+
+
+@pytest.fixture(scope="module")
+def found():
+    return snapkit.triage(*WEEK)
+
+
+def test_each_finding_is_one_collapsed_line(found):
+    html = found._repr_html_()
+    lines = [re.sub("<.*?>", "", line) for line in re.findall("<summary.*?</summary>", html)]
+    assert len(lines) == len(found.finding_list)
+    assert lines[0].startswith("#1 error ")
+    assert any(line.endswith("job default/metrics-agent") for line in lines)
+    assert "<details open" not in html
+    assert "In a terminal" not in html
+
+
+def test_the_next_steps_run(found):
+    case = DATA / "who-did-it"
+    with_log = snapkit.triage(*case.glob("*.snap"), log=snapkit.open_log(case / "server"))
+    for lead in (*found.finding_list, *with_log.finding_list):
+        assert "snapkit." in lead.code
+        exec(lead.code, {"snapkit": snapkit})
+
+
+def test_every_rule_has_a_step_in_python_in_which_names_stay_text():
+    hostile = "x'\"); import os  # {files}\n"
+    values = dict.fromkeys(("first", "last", "file", "table", "key", "name", "token", "log"), hostile)
+    for rule in load_rules():
+        code = python_step(rule.next, values, [hostile, hostile], (hostile, hostile))
+        assert code.startswith(("snapkit.", "events = snapkit.")), rule.id
+        assert not [node for node in ast.walk(ast.parse(code)) if isinstance(node, ast.Import)]
+
+
+@pytest.mark.parametrize("command", ["", "nomad job status {name}", "snapkit show 'unclosed", "snapkit sizes {file}"])
+def test_another_command_has_no_step_in_python(command):
+    assert python_step(command, {"name": "web", "file": "a.snap"}, ["a.snap"], ("shop", "web")) == ""

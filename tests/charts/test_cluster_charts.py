@@ -1,0 +1,115 @@
+"""The charts of a cluster: what their labels say, and that they stay legible for large and hostile snapshots."""
+
+import html
+import re
+from functools import cache
+from xml.etree import ElementTree as ET
+
+import pytest
+
+import snapkit
+from snapkit.charts.chart import BAD
+from snapkit.charts.tokens import Mark, _rows
+
+from .. import samples
+from ..conftest import DATA, path_of
+
+HOSTILE = "$\\frac{$ <script>alert(1)</script>\x1b\u202e 節點 " * 20
+
+
+def labels(chart, colour=""):
+    """Return the texts of a chart, or those in one colour."""
+    texts = re.findall(r"<text ([^>]*)>([^<]*)</text>", chart._repr_svg_())
+    return [html.unescape(text) for attributes, text in texts if colour in attributes]
+
+
+def cluster(names):
+    """Return a snapshot with a node, a job and an allocation for each name. The last is failed, on a full node."""
+    nodes, jobs, allocs = [], [], []
+    for number, name in enumerate(names):
+        is_last = number == len(names) - 1
+        capacity = {"Cpu": {"CpuShares": 1000}, "Memory": {"MemoryMB": 1024}}
+        node = {"ID": f"n{number}", "Name": name, "Status": "ready", "SchedulingEligibility": "eligible"}
+        nodes.append(node | {"NodeResources": capacity})
+        group = {"Name": "g", "Count": 2 if is_last else 1}
+        jobs.append({"Namespace": "ns", "ID": name, "Type": "service", "TaskGroups": [group]})
+        task = {"Cpu": {"CpuShares": 950 if is_last else 100}, "Memory": {"MemoryMB": 256}}
+        alloc = {"Namespace": "ns", "JobID": name, "TaskGroup": "g", "NodeID": f"n{number}", "NodeName": name}
+        alloc |= {"DesiredStatus": "run", "AllocatedResources": {"Tasks": {"t": task}}, "Job": jobs[-1]}
+        alloc |= {"CreateTime": 1_700_000_000 * 10**9, "ModifyTime": 1_700_000_060 * 10**9}
+        allocs.append(alloc | {"ID": f"a{number}", "Name": f"{name}.g[0]", "ClientStatus": "running"})
+    allocs.append(allocs[-1] | {"ID": "failed", "Name": f"{names[-1]}.g[1]", "ClientStatus": "failed"})
+    return snapkit.open(samples.archive({"nodes": nodes, "jobs": jobs, "allocs": allocs}))
+
+
+@cache
+def large():
+    return cluster([f"x{number:04}" for number in range(1000)])
+
+
+def test_capacity_shows_the_fullest_of_1000_nodes_and_sums_up_the_others():
+    chart = snapkit.capacity_chart(large(), most=5)
+    texts = labels(chart)
+    assert [text for text in texts if text.startswith("x")] == ["x0999", "x0000", "x0001", "x0002", "x0003"]
+    assert {"995 other nodes", "95%", "99.5 of 995.0 GHz", "248.8 of 995.0 GiB"} <= set(texts)
+
+
+def test_the_map_shows_the_worst_of_1000_jobs_and_nodes():
+    texts = labels(snapkit.placement_chart(large(), most=5))
+    assert next(text for text in texts if text.startswith("ns/")) == "ns/x0999"
+    assert next(text for text in texts if text.startswith("x")) == "x0999"
+    assert {"995 other jobs", "986 other nodes", "fine"} <= set(texts)
+    assert sum(int(text) for text in texts if text.isdigit()) == 1000, "each running allocation is in one cell"
+
+
+def test_the_map_names_the_reason_and_the_state_of_a_node():
+    texts = labels(snapkit.placement_chart(path_of("v2.0.5/wednesday")))
+    assert any(text.startswith("degraded: 3 of 4 run") for text in texts)
+    assert "ineligible" in texts
+    assert "batch/train" not in texts, "it is stopped"
+
+
+def test_allocations_show_the_job_that_fails():
+    chart = snapkit.allocation_chart(path_of("v2.0.5/monday"))
+    assert "Allocations of payments/payments over time" in labels(chart)
+    assert labels(chart, BAD) == ["v0, failed, exit code 137, 1 restart"] * 2
+
+
+def test_allocations_of_a_named_job_have_its_versions():
+    with snapkit.open(path_of("v2.0.5/tuesday")) as snap:
+        assert {"version 0", "version 2"} <= set(labels(snapkit.allocation_chart(snap, "shop/web")))
+        assert sum(" on client" in text for text in labels(snapkit.allocation_chart(snap, "web", most=3))) == 3
+        with pytest.raises(snapkit.SnapshotError, match="shop/nothing"):
+            snapkit.allocation_chart(snap, "shop/nothing")
+
+
+def test_the_intruder_has_the_first_lane():
+    case = DATA / "who-did-it"
+    chart = snapkit.token_chart(*case.glob("*.snap"), log=snapkit.open_log(case / "server"))
+    lanes = [text for text in labels(chart) if text in ("deploy bot", "svc-metrics", "carol (contractor)")]
+    assert lanes == ["svc-metrics", "carol (contractor)", "deploy bot"]
+    assert any(re.fullmatch(r"#\d registered job default/metrics-agent", text) for text in labels(chart, BAD))
+
+
+def test_1000_tokens_share_lanes_and_lose_no_action():
+    marks = [Mark(f"token {number % 1000}", "registered job", number, number) for number in range(5000)]
+    marks.append(Mark("token 999", "changed policy", 5000, 5000, 1, "error"))
+    rows = list(_rows(marks, 16))
+    assert len(rows) == 12
+    assert (rows[0].lane, rows[0].text, rows[-1].lane) == ("token 999", "#1 changed policy", "990 other tokens")
+    assert sorted(mark for row in rows for mark in row.marks) == sorted(marks)
+
+
+@pytest.mark.parametrize("name", ["capacity_chart", "placement_chart", "allocation_chart"])
+def test_names_stay_short_text(name):
+    chart = getattr(snapkit, name)(cluster([HOSTILE]))
+    ET.fromstring(chart._repr_svg_())
+    assert any("$\\frac{$" in text for text in labels(chart))
+    assert max(map(len, labels(chart))) < 90
+    assert not re.search("<script|\x1b|\u202e|url\\(|//", chart.to_html())
+
+
+@pytest.mark.parametrize("name", ["capacity_chart", "placement_chart", "allocation_chart", "token_chart"])
+def test_a_count_below_1_is_refused(name):
+    with pytest.raises(snapkit.SnapshotError, match="rows is 0"):
+        getattr(snapkit, name)(path_of("v2.0.5/monday"), most=0)
