@@ -20,6 +20,7 @@ import pandas as pd
 
 from snapkit.analysis.health.workload import Workload
 from snapkit.archive.locations import backups_in
+from snapkit.charts.chart import Chart
 from snapkit.checks import verify
 from snapkit.client.client import Client
 from snapkit.errors import NotInSnapshotError, SnapshotError, suggest
@@ -32,6 +33,7 @@ from snapkit.jupyter.grid_columns import filter_for, terms, text_of
 from snapkit.jupyter.tree import Record, RecordReader, key_parts
 from snapkit.overview.case import Mark, examined, mark_object
 from snapkit.overview.overview import Overview, overview
+from snapkit.overview.pictures import overview_charts
 from snapkit.report.html import AMBER, RED, brief, escaped, moment, plain
 from snapkit.report.text import counted, listed, size_text
 from snapkit.schema.types import TYPES, format_version_range, table_type
@@ -61,6 +63,8 @@ class SnapshotBrowser(Browser):
         self._counts = self._records.counts
         self._positions: dict[str, dict[tuple[str, ...], int]] = {}  # the row of each key, in tables that a link led to
         self._overview: Overview | None = None  # None: not read yet
+        self._charts: Sequence[Chart] = ()  # those of the overview that are not drawn yet
+        self._is_seen = False  # whether a web browser shows the widget
         self.place = Place()
         self._earlier: Sequence[Place] = ()  # to which the Back button leads, the last one first
         self._later: Sequence[Place] = ()  # to which the Forward button leads, the first one first
@@ -82,15 +86,17 @@ class SnapshotBrowser(Browser):
         self.title = ipywidgets.HTML()
         self.everything = ipywidgets.ToggleButton(description="All columns", layout={"width": "max-content"})
         self.everything.observe(self._toggle_columns, "value")
-        self.page = widgets.prose()  # the overview, in place of the rows
+        # The overview, in place of the rows.
+        self.alerts, self.pictures, self.page = widgets.prose(), widgets.prose(), widgets.prose()
         self.grid = Grid(pd.DataFrame(), on_select=self._choose_row, on_filter=self.filter, code=self._code)
         self.tree = widgets.create_widget("tree")
         self.tree.on_msg(self._receive)
         count = ipywidgets.HTML(f"<b>{len(self._counts)} tables</b>")
+        title = widgets.strip([self.title, self.everything])
         self._show_panes(
             [self.head, widgets.strip([*controls, self.message])],
             tables=ipywidgets.VBox([widgets.strip([count]), self.tables.widget]),
-            rows=ipywidgets.VBox([widgets.strip([self.title, self.everything]), self.page, self.grid.widget]),
+            rows=ipywidgets.VBox([title, self.alerts, self.pictures, self.page, self.grid.widget]),
             record=self.tree,
         )
         self.widget.add_class("snapkit-explorer")
@@ -207,7 +213,8 @@ class SnapshotBrowser(Browser):
         is_overview = place.unfiltered == Place()
         if is_overview and not self.page.value:
             self._show_overview()
-        widgets.set_visible(self.page, is_overview)
+        for part in (self.alerts, self.pictures, self.page):
+            widgets.set_visible(part, is_overview)
         widgets.set_visible(self.grid.widget, not is_overview)
         widgets.set_visible(self.everything, place.table in self._counts)
         self.grid.show(rows.frame, place.table or f"Hits of {plain(place.query)}", filter=place.filter)
@@ -224,16 +231,27 @@ class SnapshotBrowser(Browser):
                 self._follows = asyncio.get_running_loop().create_task(self._follow_up())
                 self.page.value = "<p>Reading the overview…</p>"
                 return
-        self.page.value = self._read_overview().to_html(datetime.now(UTC), links=True)
+        self._fill_overview(self._read_overview())
 
     async def _follow_up(self) -> None:
-        found = await asyncio.to_thread(self._read_overview)
-        self.page.value = found.to_html(datetime.now(UTC), links=True)
+        self._fill_overview(await asyncio.to_thread(self._read_overview))
         self._update_static()
+
+    def _fill_overview(self, found: Overview) -> None:
+        self.alerts.value = found.alerts_html()
+        self.page.value = found.tables_html(datetime.now(UTC), links=True)
+        self._draw_charts()
+
+    def _draw_charts(self) -> None:
+        """Draw the overview's charts once somebody can see them. It takes a second, which papermill need not spend."""
+        if self._is_seen and self._charts:
+            self.pictures.value = "".join(chart.to_html() for chart in self._charts)
+            self._charts = ()
 
     def _read_overview(self) -> Overview:
         if self._overview is None:
             self._overview = overview(self._snapshot, workload=self._workload)
+            self._charts = overview_charts(self._workload)
             self._workload.forget_records()  # the other views need only the health that it found
         return self._overview
 
@@ -317,6 +335,8 @@ class SnapshotBrowser(Browser):
         match message:
             case {"ask": "view"}:
                 self.tree.send(self._read_record(self.place))
+                self._is_seen = True
+                self._draw_charts()
             case {"ask": "related", "table": str(table), "values": dict(values)}:
                 here = self.place
                 self.go(

@@ -24,7 +24,7 @@ from snapkit.errors import SnapshotError
 from snapkit.overview.health import OLDER, TONES, Tone, failed_allocs, why_failed
 from snapkit.overview.timeline_svg import utc
 from snapkit.report.html import AMBER, GREEN, RED, brief, plain, render
-from snapkit.report.text import aligned, counted, duration_text, format_time
+from snapkit.report.text import aligned, counted, duration_text, format_time, listed
 from snapkit.schema.types import format_version_range
 from snapkit.snapshot import Snapshot
 
@@ -91,6 +91,7 @@ class Overview:
     created: datetime | None  # when it was taken. None: unknown
     facts: tuple[tuple[str, str], ...]  # names and values, such as the cluster's ID
     parts: tuple[OverviewPart, ...]  # jobs, nodes, failures and rights
+    alerts: tuple[str, ...] = ()  # the critical facts, as sentences
 
     def __repr__(self) -> str:
         return plain(f"<Overview {self.source}: {' '.join(part.headline for part in self.parts)}>")
@@ -109,7 +110,15 @@ class Overview:
         return "".join(f"{plain(line).rstrip()}\n" for line in lines)
 
     def to_html(self, now: datetime | None = None, *, links: bool = False) -> str:
-        """Return it as a piece of a page. With `links`, names of objects are buttons for the viewer."""
+        """Return it as a piece of a page, with the alerts first. With `links`, names are buttons for the viewer."""
+        return self.alerts_html() + self.tables_html(now, links=links)
+
+    def alerts_html(self) -> str:
+        """Return only the alerts."""
+        return render("alerts.html", alerts=self.alerts)
+
+    def tables_html(self, now: datetime | None = None, *, links: bool = False) -> str:
+        """Return all but the alerts."""
         return render(
             "overview.html", facts=self._facts(now), parts=self.parts, longest=LONGEST, target=links and _target
         )
@@ -154,7 +163,31 @@ def overview(snapshot: Snapshot, *, now: datetime | None = None, workload: Workl
         _part("Recent failures", lambda: _failures(workload)),
         _part("Management rights", lambda: _managers(snapshot, now)),
     )
-    return Overview(meta.source, meta.created, tuple(facts), parts)
+    jobs, nodes, _, managers = parts
+    alerts = list(_open_access(managers))
+    if nodes.rows:  # else there are none, or their records are damaged
+        away = [node.name or id for id, node in workload.nodes.items() if TONES.get(node.state) == "bad"]
+        alerts += _alert(away, "node", "down or disconnected")
+    if jobs.rows:
+        failed = ["/".join(key) for key, job in workload.jobs.items() if job.state == "failed" and not job.parent]
+        alerts += _alert(failed, "job", "failed")
+    return Overview(meta.source, meta.created, tuple(facts), parts, tuple(alerts))
+
+
+def _open_access(managers: OverviewPart) -> Iterator[str]:
+    """Yield a sentence if requests without a token can change the cluster."""
+    for row in managers.rows[:1]:
+        if row.state == "warning":
+            cause = f"The policy anonymous lets everybody {row.cells[1]}."
+            if not row.link:
+                cause = "ACLs are disabled, or were never bootstrapped."
+            yield f"Anybody can change this cluster without a token. {cause}"
+
+
+def _alert(names: Sequence[str], noun: str, state: str) -> Iterator[str]:
+    """Yield a sentence such as `2 nodes down: a, b.` if there are names."""
+    if names:
+        yield f"{counted(len(names), noun)} {state}: {listed([brief(name, MAX_WIDTH) for name in sorted(names)], 4)}."
 
 
 def _part(title: str, make: Callable[[], OverviewPart]) -> OverviewPart:

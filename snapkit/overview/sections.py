@@ -18,12 +18,14 @@ import pandas as pd
 from snapkit.analysis.access import who
 from snapkit.analysis.actions import ActionTimes, describe_actions, find_actions_between, names_of_tokens
 from snapkit.analysis.diff.compare import compare
+from snapkit.analysis.health.workload import Workload
 from snapkit.analysis.log import Log
 from snapkit.analysis.sizes import By, growth, sizes
 from snapkit.analysis.timeline import format_time_range, timeline
 from snapkit.analysis.triage import triage
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.overview.overview import LONGEST, overview, strong_holders
+from snapkit.overview.pictures import overview_charts
 from snapkit.overview.timeline_svg import timeline_svg, utc
 from snapkit.report.findings import Report
 from snapkit.report.html import AMBER, BLUE, COLOURS, GREEN, RED, brief, escaped, label, plain, render
@@ -187,7 +189,11 @@ class SectionWriter:
     # -- the sections
 
     def _overview(self) -> _Parts:
-        for part in overview(self._opened[-1], now=self.now).parts:
+        workload = Workload(self._opened[-1])
+        found = overview(self._opened[-1], now=self.now, workload=workload)
+        yield found.alerts_html()
+        yield from (chart.to_html() for chart in overview_charts(workload))
+        for part in found.parts:
             caption = f"{part.title}: {part.headline}"
             if not part.rows:
                 yield f"<p><b>{_text(caption)}</b></p>"

@@ -15,6 +15,7 @@ from snapkit.overview.overview import Overview, OverviewPart, overview
 
 from .. import forge, samples
 from ..cli import fine
+from ..conftest import path_of
 
 Open = Callable[[str], snapkit.Snapshot]
 
@@ -159,3 +160,13 @@ def test_damaged_allocations_do_not_affect_other_parts() -> None:
 )
 def test_the_reason_of_a_failure_is_extracted_from_task_events(event: dict[str, object], reason: str) -> None:
     assert failure_reason({"TaskStates": {"task": {"Failed": True, "Events": [event]}}}) == reason
+
+
+def test_critical_facts_come_first() -> None:
+    wednesday = overview(snapkit.open(path_of("v2.0.5/wednesday")))
+    [alert] = wednesday.alerts
+    assert alert.startswith("Anybody can change this cluster without a token. The policy anonymous lets everybody")
+    assert wednesday.to_html().index(alert) < wednesday.to_html().index("Taken")
+    assert overview(snapkit.open(path_of("v2.0.5/monday"))).alerts == ()
+    larger = overview(snapkit.open(path_of("larger/larger")))
+    assert larger.alerts == ("1 node down or disconnected: app-3.", "1 job failed: data/import-stock.")

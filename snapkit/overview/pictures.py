@@ -1,0 +1,24 @@
+"""Draws the charts of the overview: the map of jobs on nodes, and the nodes' capacity."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from importlib.util import find_spec
+
+from snapkit.analysis.health.workload import Workload
+from snapkit.charts.capacity import capacity_chart
+from snapkit.charts.chart import Chart
+from snapkit.charts.placement import chart_of_workload
+from snapkit.errors import SnapshotError
+
+JOBS, NODES = 10, 6  # with a row of their own, so that both charts fit on the first screen
+
+
+def overview_charts(workload: Workload) -> list[Chart]:
+    """Return the charts. There are none without matplotlib, or for a cluster without nodes."""
+    charts = []
+    with suppress(SnapshotError):  # the overview's tables say which record is damaged
+        if find_spec("matplotlib") and workload.nodes:
+            charts.append(chart_of_workload(workload, JOBS))
+            charts.append(capacity_chart(workload.snapshot, most=NODES))
+    return charts
