@@ -19,7 +19,7 @@ import msgpack
 import pandas as pd
 
 from snapkit.analysis.diff.changed_object import ChangedObject
-from snapkit.analysis.diff.result import field_lines, short_value, text_diff
+from snapkit.analysis.diff.result import field_html, field_lines, text_diff
 from snapkit.errors import NotInSnapshotError, suggest
 from snapkit.fleet.schema import require_table
 from snapkit.report.frames import TIME, typed_frame
@@ -160,13 +160,10 @@ class History:
 
     def _repr_html_(self) -> str:
         states = [
-            (state, [
-                (row["Path"], row["Diff"], short_value(row["Before"]), short_value(row["After"]))
-                for row in self._changes(state)
-                if row["Path"] != "Hash"  # which Nomad computes from the other fields
-            ])
+            # Nomad computes Hash from the other fields.
+            (state, [field_html(row) for row in self._changes(state) if row["Path"] != "Hash"])
             for state in self.state_list
-        ]  # fmt: skip
+        ]
         return render("history.html", history=self, states=states)
 
     def to_json(self) -> dict[str, Any]:

@@ -242,6 +242,8 @@ def _values(row: dict[Any, Any]) -> str:
     if row["Diff"]:
         return _pre(map(_diff_line, cut(row["Diff"], MAX_TEXT).splitlines()))
     before, after = (_code(_text(row[name])) for name in ("Before", "After"))
+    if row["Change"] != "summary":
+        before, after = f'<span style="color:{RED}">{before}</span>', f'<span style="color:{GREEN}">{after}</span>'
     both = f"{before} {ARROW} {after}"
     shown = {"summary": after, "added": after, "removed": before, "moved": f"in another order: {both}"}
     return shown.get(row["Change"], both)

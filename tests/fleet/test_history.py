@@ -5,6 +5,7 @@ from __future__ import annotations
 import html
 import json
 import random
+import re
 import shutil
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import timedelta
@@ -160,7 +161,7 @@ def test_a_history_has_a_text_and_an_html_representation(week: Catalog) -> None:
     text = found.to_text()
     assert 'TaskGroups["front"].Count: 3 -> 4' in text
     page = html.unescape(found._repr_html_())
-    assert 'TaskGroups["front"].Count: 3 → 4' in page
+    assert re.search(r'"front"].Count: <span style="color:[^>]+>3</span> → <span style="color:[^>]+>4<', page)
     assert f"restore it from {WEEK[-1]}" in text
     assert "shop/web:1.5.0" not in text + page  # The values in Env are masked.
     document = json.loads(json.dumps(found.to_json()))

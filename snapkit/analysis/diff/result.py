@@ -412,10 +412,20 @@ def field_lines(row: Mapping[str, Any]) -> Iterator[str]:
     yield plain(f"    {lines[row['Change']]}")
 
 
+def _value_html(row: Mapping[str, Any]) -> str:
+    """Return the line of `field_lines()` as HTML, with what was removed in red and what was added in green."""
+    if row["Change"] == "changed":
+        path, before, after = (escaped(short_value(row[name])) for name in ("Path", "Before", "After"))
+        return f'{path}: <span style="color:{RED}">{before}</span> → <span style="color:{GREEN}">{after}</span>'
+    [line] = field_lines(row)
+    colour = {"added": GREEN, "removed": RED}.get(row["Change"], "inherit")
+    return f'<span style="color:{colour}">{escaped(line.strip())}</span>'
+
+
 def field_html(row: Mapping[str, Any], most: int | None = None) -> str:
     """Return a changed field as HTML. With `most`, a diff has at most that many lines, and these are shortened."""
     if not row["Diff"]:
-        return "".join(f"<div>{escaped(line.strip())}</div>" for line in field_lines(row))
+        return f"<div>{_value_html(row)}</div>"
     colours = {"+": GREEN, "-": RED, "@": BLUE}
     lines_of_diff = row["Diff"].splitlines()
     shown = lines_of_diff if most is None else map(short_value, lines_of_diff[:most])
