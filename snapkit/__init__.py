@@ -29,6 +29,14 @@ if TYPE_CHECKING:  # the names in _LAZY, for type checkers and editors
     from snapkit.analysis.timeline import timeline as timeline
     from snapkit.analysis.triage import triage as triage
     from snapkit.archive import Limits as Limits
+    from snapkit.charts.allocations import allocation_chart as allocation_chart
+    from snapkit.charts.capacity import capacity_chart as capacity_chart
+    from snapkit.charts.chart import Chart as Chart
+    from snapkit.charts.frames import bar_chart as bar_chart
+    from snapkit.charts.frames import growth_chart as growth_chart
+    from snapkit.charts.frames import timeline_chart as timeline_chart
+    from snapkit.charts.placement import placement_chart as placement_chart
+    from snapkit.charts.tokens import token_chart as token_chart
     from snapkit.checks import verify as verify
     from snapkit.client.client import Client as Client
     from snapkit.fleet.catalog import Catalog as Catalog
@@ -63,14 +71,18 @@ _LAZY = {
     "Case": ("snapkit.overview.case", "Case"),
     "Catalog": ("snapkit.fleet.catalog", "Catalog"),
     "Changes": ("snapkit.analysis.diff.result", "Changes"),
+    "Chart": ("snapkit.charts.chart", "Chart"),
     "Client": ("snapkit.client.client", "Client"),
     "Limits": ("snapkit.archive", "Limits"),
     "RestoreWizard": ("snapkit.jupyter.wizard", "RestoreWizard"),
     "Runbook": ("snapkit.runbooks.runbook", "Runbook"),
     "Snapshot": ("snapkit.snapshot", "Snapshot"),
     "actions": ("snapkit.analysis.actions", "actions"),
+    "allocation_chart": ("snapkit.charts.allocations", "allocation_chart"),
     "apply_restore": ("snapkit.restore.restore", "apply"),
+    "bar_chart": ("snapkit.charts.frames", "bar_chart"),
     "browse": ("snapkit.jupyter.browse", "browse"),
+    "capacity_chart": ("snapkit.charts.capacity", "capacity_chart"),
     "check_backups": ("snapkit.fleet.check", "check"),
     "cluster_overview": ("snapkit.overview.overview", "overview"),
     "compare": ("snapkit.analysis.diff.compare", "compare"),
@@ -78,6 +90,7 @@ _LAZY = {
     "export": ("snapkit.snapshot.export", "export"),
     "failures": ("snapkit.overview.health", "failures"),
     "growth": ("snapkit.analysis.sizes", "growth"),
+    "growth_chart": ("snapkit.charts.frames", "growth_chart"),
     "handout": ("snapkit.overview.page", "handout"),
     "health": ("snapkit.analysis.health.workload", "health"),
     "history": ("snapkit.analysis.diff.history", "history"),
@@ -85,6 +98,7 @@ _LAZY = {
     "open": ("snapkit.snapshot", "open_snapshot"),
     "open_log": ("snapkit.analysis.log", "open_log"),
     "permissions": ("snapkit.analysis.access.who", "subjects"),
+    "placement_chart": ("snapkit.charts.placement", "placement_chart"),
     "placements": ("snapkit.overview.health", "placements"),
     "plain": ("snapkit.report.dataframe", "plain"),
     "plan_restore": ("snapkit.restore.restore", "plan"),
@@ -101,6 +115,8 @@ _LAZY = {
     "serve": ("snapkit.server.server", "serve"),
     "sizes": ("snapkit.analysis.sizes", "sizes"),
     "timeline": ("snapkit.analysis.timeline", "timeline"),
+    "timeline_chart": ("snapkit.charts.frames", "timeline_chart"),
+    "token_chart": ("snapkit.charts.tokens", "token_chart"),
     "triage": ("snapkit.analysis.triage", "triage"),
     "verify": ("snapkit.checks", "verify"),
     "who_could": ("snapkit.analysis.access.who", "who_could"),
@@ -115,10 +131,8 @@ compat.install()
 
 if "ipykernel" in sys.modules:  # in a notebook
     from snapkit.jupyter.progress import install as show_progress
-    from snapkit.jupyter.tables import align_text
 
     show_progress()
-    align_text()
 
 
 def __getattr__(name: str) -> Any:

@@ -11,6 +11,7 @@ import numpy as np
 import pandas as pd
 import pyarrow as pa
 
+from snapkit.report.frame_html import to_html
 from snapkit.report.spreadsheets import harmless_text
 from snapkit.report.text import key_text
 from snapkit.schema.types import TYPES, fields
@@ -51,6 +52,9 @@ class DataFrame(pd.DataFrame, metaclass=_SameAsPandas):
                 if isinstance(name, str) and name not in self.columns and (hint := _hint(self, name)):
                     error.add_note(hint)
             raise
+
+    def _repr_html_(self) -> str | None:
+        return to_html(self)
 
     def to_json(self, *args: Any, **options: Any) -> Any:
         """Write JSON as pandas does. Bytes become base64, and an index with duplicates becomes a column."""

@@ -71,7 +71,7 @@ def test_a_finding_links_to_its_object() -> None:
         assert not browser.object_buttons[0].disabled
         browser.object_buttons[0].click()
         assert f"<b>{title}</b>" in "".join(texts(browser.object))
-    gone = ReportBrowser(Report("gone.snap", (WARNING,)))
+    gone = snapkit.browse(Report("gone.snap", (WARNING,)))
     gone.grid._receive(None, {"ask": "choose", "version": gone.grid._version, "place": 0}, None)
     gone.object_buttons[0].click()
     assert 'role="alert"' in gone.object.children[0].value
