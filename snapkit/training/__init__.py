@@ -9,12 +9,23 @@ from __future__ import annotations
 from snapkit.errors import SnapshotError
 from snapkit.training.exercises import PLANS
 from snapkit.training.learner import here, is_copy
+from snapkit.training.month import write_month
 from snapkit.training.results import Course, group
 from snapkit.training.setup import open_course, prepare_training, reset_training
 from snapkit.training.story import KINDS
 from snapkit.training.tutor import Exercise
 
-__all__ = ["KINDS", "course", "exercise", "group", "is_copy", "open_course", "prepare_training", "reset_training"]
+__all__ = [
+    "KINDS",
+    "course",
+    "exercise",
+    "group",
+    "is_copy",
+    "open_course",
+    "prepare_training",
+    "reset_training",
+    "write_month",
+]
 
 
 def exercise(number: int) -> Exercise:

@@ -58,14 +58,12 @@ def _what_a_snapshot_is(exercise: Any) -> Iterator[Solution]:
 
 def _read_one(exercise: Any) -> Iterator[Solution]:
     snapshot = snapkit.open(exercise.folder / "backup.snap")
-    allocs = snapshot.table("allocs", ["ClientStatus", "DesiredStatus", "TaskStates"])
+    allocs = snapshot.table("allocs", ["ClientStatus", "DesiredStatus"])
     meant = float((allocs["DesiredStatus"] == "run").sum())
     # a: How many allocations are running?
     yield Solution("a", float((allocs["ClientStatus"] == "running").sum()), {"all": len(allocs), "meant": meant})
     # b: With which exit code did the failed task end?
-    failed = allocs["TaskStates"][allocs["ClientStatus"] == "failed"]
-    events = [event for states in failed for state in states.values() for event in state["Events"]]
-    yield Solution("b", float(max(event["ExitCode"] or 0 for event in events)))
+    yield Solution("b", float(snapshot.table("task_states").query("Failed")["LastExitCode"].max()))
     # c: Which client gets no new work?
     nodes = snapshot.nodes
     ineligible = nodes["Name"][nodes["SchedulingEligibility"] == "ineligible"]

@@ -8,16 +8,7 @@ backup = snapkit.open(exercise.folder / "backup.snap", key="training")
 
 exercise.check("a", (backup.allocs["ClientStatus"] == "running").sum())
 
-allocs = backup.table("allocs", ["Name", "ClientStatus", "TaskStates"])
-failed = allocs[allocs["ClientStatus"] == "failed"]
-codes = {
-    event["ExitCode"]
-    for states in failed["TaskStates"]
-    for state in states.values()
-    for event in state["Events"]
-    if event["Type"] == "Terminated"
-}
-exercise.check("b", codes)
+exercise.check("b", backup.task_states.query("Failed").LastExitCode.unique())
 
 nodes = backup.nodes
 exercise.check("c", nodes[nodes["SchedulingEligibility"] != "eligible"]["Name"])

@@ -1,0 +1,53 @@
+"""Makes a month of nightly backups with typical problems from the sample week, for the notebook on many backups."""
+
+from __future__ import annotations
+
+import io
+import os
+import uuid
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+from snapkit.archive.writing import write_to
+from snapkit.bundled import shared
+from snapkit.files import atomic
+from snapkit.snapshot import open_snapshot
+from snapkit.snapshot.edit import Edits, edited
+
+FIRST = datetime(2026, 11, 1, 2, tzinfo=UTC)
+#: The night from which the cluster has the state of a sample.
+STATES = {1: "monday", 10: "tuesday", 17: "wednesday", 20: "thursday", 25: "friday"}
+MISSING = (13, 14)  # the backup host was down
+TRUNCATED = (29, 30)  # its disk was full
+LEAK = 12  # from this night on, evaluations are not garbage-collected
+ROLLED_BACK = (20, 21)  # then somebody restored an older state, so the Raft index falls
+
+
+def write_month(folder: str | os.PathLike[str]) -> Path:
+    """Write the backups of November 2026 into a folder, and return it. Existing files are kept."""
+    folder = Path(folder)
+    folder.mkdir(exist_ok=True)
+    for night in range(1, 31):
+        path = folder / f"2026-11-{night:02d}.snap"
+        if night not in MISSING and not path.exists():
+            content = _backup(night)
+            with atomic(path) as file:
+                file.write(content[:20_000] if night in TRUNCATED else content)
+    return folder
+
+
+def _backup(night: int) -> bytes:
+    """Return the backup of a night: one of the samples, with another time and more evaluations."""
+    sample = STATES[max(first for first in STATES if first <= night)]
+    with open_snapshot(shared("data") / "v2.0.5" / f"{sample}.snap") as snapshot:
+        edits = Edits()
+        evaluation = next(snapshot.objects("evals"))
+        for number in range(60 * max(night - LEAK + 1, 0)):
+            edits.put("evals", evaluation | {"ID": str(uuid.UUID(int=number))})
+        state = list(edited(snapshot, edits=edits))
+        index = (snapshot.meta.index or 0) + (9 if night in ROLLED_BACK else 0)
+        milliseconds = int((FIRST + timedelta(days=night - 1)).timestamp() * 1000)
+        meta = {**snapshot.archive.meta, "ID": f"2-{index}-{milliseconds}", "Index": index}
+    file = io.BytesIO()
+    write_to(file, meta, state, sum(map(len, state)))
+    return file.getvalue()
