@@ -99,8 +99,6 @@ def atomic(path: str | os.PathLike[str], overwrite: bool = False) -> Iterator[Bi
     with temporary_name(path) as temporary:
         with temporary.open("wb") as file:
             yield file
-            file.flush()
-            os.fsync(file.fileno())
         publish(temporary, path, overwrite)
 
 
@@ -115,18 +113,26 @@ def temporary_name(path: Path) -> Iterator[Path]:
     handle = None
     try:
         handle = _create(temporary, path)
-        yield temporary
-    except OSError as error:
-        # A failed write gives no name. Another name is that of another file, which the caller opened.
-        if error.errno in _FULL and error.filename in (None, str(temporary)):
-            advice = "Make room on its disk, and on that of temporary files (TMPDIR)."
-            raise SourceError(f"The file can't be written ({error.strerror}).", str(path), advice) from error
-        raise
+        with full_disk_errors(path, temporary):
+            yield temporary
     finally:  # also after Ctrl-C in _create()
         with suppress(OSError):
             temporary.unlink()
         if handle is not None:
             os.close(handle)
+
+
+@contextmanager
+def full_disk_errors(path: Path, temporary: Path) -> Iterator[None]:
+    """Name `path` in the error if the disk fills up while a temporary file or folder is written in its place."""
+    try:
+        yield
+    except OSError as error:
+        # A failed write gives no name. Another name is that of another file, which the caller opened.
+        if error.errno in _FULL and (error.filename is None or str(error.filename).startswith(str(temporary))):
+            advice = "Make room on its disk, and on that of temporary files (TMPDIR)."
+            raise SourceError(f"The file can't be written ({os.strerror(error.errno)}).", str(path), advice) from error
+        raise
 
 
 @contextmanager
@@ -205,7 +211,8 @@ def _unwritable(error: Exception, path: Path) -> SourceError:
 
 
 def publish(temporary: Path, path: Path, overwrite: bool = False) -> None:
-    """Give a finished temporary file its name."""
+    """Write a finished temporary file to the disk, and give it its name."""
+    sync_file(temporary)
     linked = False
     if not overwrite:
         with suppress(OSError):  # the file exists, or the file system has no hard links
@@ -215,6 +222,12 @@ def publish(temporary: Path, path: Path, overwrite: bool = False) -> None:
         refuse_existing(path, overwrite)
         temporary.replace(path)
     sync_folder(path.parent)
+
+
+def sync_file(path: Path) -> None:
+    """Write a file to the disk. Otherwise, a crash after a rename can leave an empty file under the new name."""
+    with path.open("rb") as file:
+        os.fsync(file.fileno())
 
 
 def sync_folder(folder: Path) -> None:

@@ -268,13 +268,43 @@ def moment_of(text: str | None) -> datetime | None:
 
     if text is None:
         return None
-    if text == "now":
+    if text.strip().lower() == "now":
         return datetime.now(UTC)
-    if parse_time(text) is None:
+    iso = _as_iso(text)
+    if parse_time(iso) is None:
         advice = "Examples: 2026-11-24, '2026-11-24 08:00', 2026-11-24T08:00:00Z"
         raise SnapshotError(f"The time {text!r:.40} can't be read.", advice=advice)
-    moment = datetime.fromisoformat(text.removesuffix(" UTC"))
+    moment = datetime.fromisoformat(iso)
     return moment if moment.tzinfo is not None else moment.replace(tzinfo=UTC)
+
+
+#: The offsets of zone names that have only one meaning. CST, IST and BST have several.
+_ZONES = {
+    "UTC": 0, "GMT": 0, "WET": 0, "WEST": 1, "CET": 1, "CEST": 2, "EET": 2, "EEST": 3, "JST": 9,
+    "EST": -5, "EDT": -4, "MST": -7, "MDT": -6, "PST": -8, "PDT": -7,
+}  # fmt: skip
+#: What `date` prints in the C locale, in English ones, and with -R.
+_DATE_OUTPUTS = (
+    "%a %b %d %H:%M:%S %z %Y",
+    "%a %b %d %I:%M:%S %p %z %Y",
+    "%a %d %b %Y %I:%M:%S %p %z",
+    "%a %d %b %H:%M:%S %z %Y",
+    "%a, %d %b %Y %H:%M:%S %z",
+)
+
+
+def _as_iso(text: str) -> str:
+    """Return a time in ISO 8601 if it is in any letter case, or as `date` or Go print it."""
+    text = " ".join(text.upper().split())
+    text = re.sub(r" ([+-]\d{4}) [A-Z+-]\w*( M=\S+)?$", r" \1", text)  # Go: `+0100 CET m=+0.01`
+    text = re.sub(r"(?<=Z) UTC$|(?<=[+-]00:00) UTC$", "", text)
+    if re.fullmatch(r"[\d-]+ UTC", text):  # a date without a time takes no offset
+        return text.removesuffix(" UTC")
+    text = " ".join(f"{_ZONES[word]:+03d}00" if word in _ZONES else word for word in text.split())
+    for form in _DATE_OUTPUTS:
+        with suppress(ValueError):
+            return datetime.strptime(text, form).isoformat()
+    return re.sub(r"(?<=:\d\d)((?:\.\d+)?) (?=[+-]\d)", r"\1", text)
 
 
 def note_namespace(snapshot: Snapshot, name: str | None) -> None:

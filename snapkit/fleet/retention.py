@@ -31,7 +31,7 @@ def parse_rule(text: str) -> dict[str, int]:
     """Parse a rule such as `hourly=24,daily=14,monthly=12`."""
     rule: dict[str, int] = {}
     for part in text.split(","):
-        match = re.fullmatch(r"\s*([a-z]+)\s*=\s*(\d{1,9})\s*", part, re.ASCII)
+        match = re.fullmatch(r"\s*([a-z]+)\s*=\s*(\d{1,9})\s*", part.lower(), re.ASCII)
         if match is None or match[1] in rule or match[1] not in _PERIODS:
             advice = f"Example: hourly=24,daily=14,monthly=12. Known: {', '.join(_PERIODS)}"
             raise SnapshotError(f"The retention rule has a mistake at {part!r:.40}", "", advice)

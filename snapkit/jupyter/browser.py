@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 from urllib.parse import quote
 
 import pandas as pd
@@ -59,6 +59,8 @@ class Browser:
     browse: Callable[..., Browser]
     _displayed: Displayed | None = None
     _served: ServedCluster | None = None
+    _servers: ClassVar[list[ServedCluster]] = []  # those that any browser has started
+    _exports: ClassVar[dict[Path, tuple[Path, bytes]]] = {}  # by case file: its last exported page, and the content
 
     def to_html(self) -> str:
         """Return a short version for a notebook without a kernel. The same content gives the same HTML."""
@@ -128,8 +130,16 @@ class Browser:
         """Return Nomad's web UI for a snapshot, or for several."""
         from snapkit.server.server import serve
 
-        self._served = self._served or serve(source)
+        if self._served is None:
+            self._served = serve(source)
+            self._servers.append(self._served)
         return prose(self._served.ui()._repr_html_())
+
+    @classmethod
+    def close_servers(cls) -> None:
+        """Stop the servers behind the web UI of all browsers. Call this when no browser is shown any more."""
+        while cls._servers:
+            cls._servers.pop().close()
 
     # -- the case file
 
@@ -161,8 +171,14 @@ class Browser:
         return f"Entry {len(self.case.entries):,} of {self.case.path}: {mark.title}"
 
     def _export_case(self) -> str:
-        page = self.case.path.with_suffix(".html")
-        self.case.save(page, overwrite=True)
+        """Write the page of the case. It replaces only the previous export, and only if nobody has changed that."""
+        case = self.case.path.absolute()
+        page, content = self._exports.get(case, (None, b""))
+        if page is not None and page.is_file() and page.read_bytes() == content:
+            self.case.save(page, overwrite=True)
+        else:
+            page, _ = write_new(str(self.case.path.with_suffix("")), ".html", self.case.save)
+        self._exports[case] = page, page.read_bytes()
         link = f'<a href="{quote(os.path.relpath(page))}">Open {escaped(page.name)}</a>'
         data = {"text/html": link, "text/plain": str(page)}
         self.case_page.outputs = ({"output_type": "display_data", "data": data, "metadata": {}},)

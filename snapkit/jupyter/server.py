@@ -49,7 +49,24 @@ def _jupyter_server_extension_points() -> list[dict[str, str]]:
     return [{"module": "snapkit.jupyter.server"}]
 
 
+def _isolate_viewers(sessions: Any) -> None:
+    """Start the kernels of viewer.js with PYTHONSAFEPATH.
+
+    They work next to evidence, where `python -m ipykernel_launcher` would run a file of that name.
+    """
+    usual_environment = sessions.get_kernel_env
+
+    def environment(path: str | None, name: str | None = None) -> dict[str, str]:
+        variables = dict(usual_environment(path, name))
+        if (name or "").endswith(" (snapkit viewer)"):
+            variables["PYTHONSAFEPATH"] = "1"
+        return variables
+
+    sessions.get_kernel_env = environment
+
+
 def _load_jupyter_server_extension(app: Any) -> None:
+    _isolate_viewers(app.session_manager)
     base = url_path_join(app.web_app.settings["base_url"], "snapkit")
     app.web_app.add_handlers(
         ".*$",

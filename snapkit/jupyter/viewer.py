@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 import re
 from collections.abc import Sequence
 from pathlib import Path
@@ -61,18 +62,21 @@ def show(*names: str, view: str = "") -> Browser:
     """Return the browser of a snapshot. With a `view` of `ChangesBrowser`, such as `first`, return that of changes."""
     global _page
     ipywidgets().Widget.close_all()  # of the last time
+    Browser.close_servers()
     if view:
         names = tuple(sorted(names, key=raft_index))
     try:
         browser = _changes(names, view) if view else _open(names[0])
     except KeyboardInterrupt as error:  # the button "Stop reading"
         raise SnapshotError("This was stopped.", ", ".join(names), "The button “Read again” is above.") from error
-    browser.case = Case(CASE_FILE)
-    if any(Path(name).parent == Path() for name in names):
-        # The snapshot is in JupyterLab's top folder, where the kernel works, too. The case file gets a folder.
-        browser.case = Case(Path("case", CASE_FILE))
+    browser.case = Case(_own_folder(names) / CASE_FILE)
     _page = browser, names
     return browser
+
+
+def _own_folder(names: Sequence[str]) -> Path:
+    """Return the folder for new files. It is the kernel's, unless a snapshot is there: in JupyterLab's top folder."""
+    return Path("case") if any(Path(name).parent == Path() for name in names) else Path()
 
 
 def _changes(names: Sequence[str], view: str) -> Browser:
@@ -116,21 +120,25 @@ def write_notebook() -> Any:
     about = f"# {title}\n\nTo run all cells, choose **Run All Cells** in the menu **Run**."
     cells: list[dict[str, Any]] = [{"cell_type": "markdown", "id": "about", "metadata": {}, "source": about}]
     empty: dict[str, Any] = {"cell_type": "code", "execution_count": None, "metadata": {}, "outputs": []}
-    first, *others = _code(browser, names)
+    folder = _own_folder(names)
+    first, *others = _code(browser, names, folder)
     for number, source in enumerate([f"import snapkit\n\n{first}", *others]):
         cells.append(empty | {"id": f"code-{number}", "source": source})
     notebook = {"cells": cells, "metadata": notebook_metadata(), "nbformat": 4, "nbformat_minor": 5}
 
     def write(target: Path) -> None:
+        folder.mkdir(exist_ok=True)
         with atomic(target) as file:
             file.write(json.dumps(notebook, indent=1).encode())
 
-    path, _ = write_new(snapshot_stem(names[0]), ".ipynb", write)
+    path, _ = write_new(str(folder / snapshot_stem(names[0])), ".ipynb", write)
     return JSON({"name": str(path)})  # type: ignore[no-untyped-call]
 
 
-def _code(browser: Browser, names: Sequence[str]) -> list[str]:
+def _code(browser: Browser, names: Sequence[str], folder: Path) -> list[str]:
     """Return the Python that shows the same as a browser, by cell. For a damaged file, it shows the intact records."""
+    absolute = repr(str(Path(names[0]).absolute()))
+    names = [os.path.relpath(name, folder) for name in names]  # the notebook is in this folder
     files = ", ".join(map(repr, names))
     if "*" in files:  # browse() would take the name for a pattern
         files = ", ".join(f"snapkit.open({name!r})" for name in names)
@@ -142,7 +150,6 @@ def _code(browser: Browser, names: Sequence[str]) -> list[str]:
         case ChangesBrowser():
             return [f"browser = snapkit.browse({files})\nbrowser.view.value = {browser.view.value!r}\nbrowser"]
         case SnapshotBrowser() if browser.at and (mark := browser.mark()) is not None:
-            absolute = repr(str(Path(names[0]).absolute()))
             code = mark.code.replace(absolute, repr(names[0]))  # the notebook may move with its folder
             return [f"snapkit.browse({files}, at={browser.at!r})", code]
     return [f"snapkit.browse({files})"]

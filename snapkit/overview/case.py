@@ -32,7 +32,7 @@ from snapkit.snapshot import Snapshot
 
 DEFAULT = "case.jsonl"
 TIMEOUT = 5.0  # seconds to wait for another process that writes
-MAX_TEXT = 2_000  # characters of a fact or a note
+MAX_TEXT = 2_000  # characters of a fact. A note is kept whole
 TASK_FIELDS = ("Driver", "User", "Config", "Env", "Artifacts")  # they say what a task runs
 
 
@@ -144,7 +144,7 @@ class Case:
                 time=f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}",
                 who=whoami(),
                 title=brief(mark.title),
-                note=brief(note.strip(), MAX_TEXT),
+                note=note.strip(),
                 facts=[(name, brief(value, MAX_TEXT)) for name, value in mark.facts.items()],
                 snapshots=files,
                 code=mark.code,

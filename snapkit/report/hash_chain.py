@@ -29,6 +29,7 @@ from snapkit.formats import Format
 
 GENESIS = "0" * 64  # `previous` of the first line
 BOM = codecs.BOM_UTF8  # Windows editors write it at the beginning
+UTF16_BOMS = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)  # Windows PowerShell saves text as UTF-16
 LINE_ENDS = (b"\n", b"\r")
 SHA256 = re.compile(r"[0-9a-f]{64}", re.ASCII)
 
@@ -79,7 +80,10 @@ class Chain:
 def read_chain(path: Path, form: Format) -> Chain:
     """Read a log, or a part of one: earlier lines may be in another file."""
     with read_errors(path), open_regular(path, follow_links=True) as file:
-        return parse_chain(file.read(), form, str(path))
+        data = file.read()
+    if data.startswith(UTF16_BOMS):  # then `Chain.ends` are not those of the file, and a writer refuses it
+        data = data.decode("utf-16", "replace").encode()
+    return parse_chain(data, form, str(path))
 
 
 def parse_chain(data: bytes, form: Format, place: str) -> Chain:
@@ -186,6 +190,9 @@ class ChainWriter:
         try:
             if not lock(self._handle, timeout):
                 raise ChainError("Another process writes to this file.", str(path), "Wait until it ends.")
+            if os.pread(self._handle, 2, 0) in UTF16_BOMS:
+                advice = "Save it as UTF-8, or name a new file."
+                raise ChainError("The file was saved as UTF-16, and snapkit can only read it.", str(path), advice)
             self.last, self.head, self._size = self._newest_of_copy() or self._newest_of_log(ends_run)
         except BaseException:
             self.close()

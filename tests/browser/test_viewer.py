@@ -235,3 +235,16 @@ def test_the_launcher_leads_to_what_snapkit_does(lab: Lab, browser, week: Path) 
         page.keyboard.press("Enter")
         expect(page.get_by_role("heading", name="Start here")).to_be_visible()
         wait_until_idle(page)  # Jupyter takes long to stop while a kernel starts
+
+
+def test_a_double_click_runs_and_writes_nothing_around_the_snapshot(lab: Lab, browser) -> None:
+    evidence = lab.folder / "evidence"
+    (evidence / "backups").mkdir(parents=True)
+    shutil.copyfile(lab.folder / "data" / "v2.0.5" / "thursday.snap", evidence / "backups" / "THURSDAY.SNAP")
+    for module in ("ipywidgets", "ipykernel_launcher", "snapkit", "pandas"):
+        (evidence / f"{module}.py").write_text(f"open('RAN-{module}.txt', 'w').close()")
+    before = sorted(evidence.rglob("*"))
+    with lab.page(browser, "evidence/backups") as page:
+        open_file(page, "THURSDAY.SNAP")
+        expect(row(page.locator(VIEWER), "payments/payments")).to_be_visible()
+    assert sorted(evidence.rglob("*")) == before

@@ -123,7 +123,7 @@ def test_the_web_ui_has_no_rights_in_the_jupyter_session(server: Server, ui_file
             assert "; sandbox allow-scripts " in answer.headers["Content-Security-Policy"]
             assert "allow-same-origin" not in answer.headers["Content-Security-Policy"]
         assert "%22locationType%22%3A%22hash" in page.text, "such a page can't change its path"
-        assert everything[-1].text == "Permission denied"
+        assert everything[-1].text.startswith("Permission denied")
         jobs = requests.get(f"{address}/v1/jobs", headers={"X-Nomad-Token": cluster.token}, timeout=60)
         assert jobs.json()
         assert jobs.headers["Access-Control-Allow-Origin"] == "*"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import re
 from concurrent.futures import ThreadPoolExecutor
@@ -150,7 +151,7 @@ def test_an_encrypted_snapshot_is_opened_with_its_identity() -> None:
     browser.identity.value = "key.txt"
     browser.open_button.click()
     assert "taken" in browser.object.children[0].children[0].value
-    run(write_notebook(), KEYFILE="key.txt")
+    run(write_notebook(), KEYFILE="../key.txt")
 
 
 def test_what_happened_begins_with_what_deserves_a_look(folder: Path) -> None:
@@ -226,7 +227,8 @@ def run(written: Any, **texts: str) -> str:
             source = cell["source"]
             for old, new in texts.items():
                 source = source.replace(old, new)
-            exec(source, names)
+            with contextlib.chdir(Path(name).parent):
+                exec(source, names)
     return name
 
 
@@ -255,7 +257,7 @@ def test_any_file_name_works_in_a_notebook(name: str) -> None:
     Path(name).write_bytes(FRIDAY.read_bytes())
     show(name)
     made = run(write_notebook())
-    assert made == f"{re.sub('[.](snap|SNAP)$', '', name)}.ipynb"
+    assert made == f"case/{re.sub('[.](snap|SNAP)$', '', name)}.ipynb"
     about = json.loads(Path(made).read_text())["cells"][0]["source"]
     assert about.splitlines()[1] == ""
     assert "<b>" not in about
@@ -267,3 +269,28 @@ def test_the_notebook_of_a_damaged_snapshot_shows_what_is_intact(name: str) -> N
     Path(name).write_bytes(whole[: len(whole) // 2])
     show(name)
     assert "salvage=True" in Path(run(write_notebook())).read_text()
+
+
+def test_an_export_replaces_only_the_previous_export(folder: Path) -> None:
+    copy(folder, "friday")
+    Path("case.html").write_text("mine")
+    browser = show("week/friday.snap")
+    browser.case.note("first")
+    browser.export_button.click()
+    browser.case.note("second")
+    browser.export_button.click()
+    assert (Path("case.html").read_text(), "second" in Path("case-2.html").read_text()) == ("mine", True)
+    Path("case-2.html").write_text("edited")
+    browser.export_button.click()
+    assert (Path("case-2.html").read_text(), Path("case-3.html").exists()) == ("edited", True)
+
+
+def test_reading_again_stops_the_server_of_the_web_ui(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    copy(folder, "friday")
+    Path("index.html").write_text("nomad-ui/config/environment")
+    monkeypatch.setenv("SNAPKIT_WEB_UI", ".")
+    browser = show("week/friday.snap")
+    browser._serve("week/friday.snap")
+    assert not browser._served.ending
+    show("week/friday.snap")
+    assert browser._served.ending

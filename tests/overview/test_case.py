@@ -136,3 +136,9 @@ def test_a_device_is_never_read(tmp_path: Path) -> None:
     file = {"source": "s", "id": "", "taken": "", "path": "/dev/zero", "sha256": "0" * 64}
     case.path.write_bytes(canonical(case.entries[0] | {"snapshots": [file]}))
     assert case.altered() == ["/dev/zero"]
+
+
+def test_a_long_note_is_kept_whole(tmp_path) -> None:
+    case = snapkit.Case(tmp_path / "long.jsonl")
+    case.note("word " * 1000 + "end")
+    assert case.entries[0]["note"] == "word " * 1000 + "end"

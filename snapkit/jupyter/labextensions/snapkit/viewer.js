@@ -56,8 +56,10 @@
         // The kernel works in the folder above, because the folder of a snapshot may be evidence.
         this._folder = PathExt.dirname(PathExt.dirname(paths[0]));
         const path = PathExt.join(this._folder, crypto.randomUUID()); // a page has its own kernel
+        // By the end of this name, snapkit/jupyter/server.py knows that the kernel needs PYTHONSAFEPATH.
+        const name = `${PathExt.basename(paths[0])} (snapkit viewer)`;
         this._session = new SessionContext({
-          ...{ sessionManager, specsManager, path, name: PathExt.basename(paths[0]), type: "snapkit" },
+          ...{ sessionManager, specsManager, path, name, type: "snapkit" },
           kernelPreference: { shouldStart: true, canStart: true, autoStartDefault: true, shutdownOnDispose: true },
         });
         const urlResolver = new rendering.RenderMimeRegistry.UrlResolver({ path, contents });
@@ -88,7 +90,10 @@
       /** Read the files, and show their browser. */
       async read() {
         const names = this.paths.map((path) => PathExt.relative(this._folder, path));
+        // Python files in the kernel's folder may be evidence too, and must not be imported.
         const code = `
+          import sys
+          sys.path[:] = [folder for folder in sys.path if folder not in ("", ".")]
           try:
               from snapkit.jupyter.viewer import show, write_notebook
           except ImportError as error:
@@ -233,7 +238,7 @@
       defaultDrive.contentProviderRegistry.register("snapkit", provider(defaultDrive));
       // The server creates a folder for checkpoints when it lists them. The folder of a snapshot may be evidence.
       const list = defaultDrive.listCheckpoints.bind(defaultDrive);
-      defaultDrive.listCheckpoints = async (path) => (/\.snap(\.age)?$/.test(path) ? [] : list(path));
+      defaultDrive.listCheckpoints = async (path) => (SNAPSHOT.test(path) ? [] : list(path));
       docRegistry.addModelFactory(new ModelFactory());
       const factory = new ViewerFactory(makePage, {
         name: NAME,
