@@ -16,16 +16,17 @@ import pandas as pd
 from snapkit.analysis.access.who import subjects
 from snapkit.analysis.health.workload import Workload
 from snapkit.errors import RecordError, SnapshotError
+from snapkit.jupyter.grid_code import selection_code
 from snapkit.jupyter.tree import Record
 from snapkit.overview.case import source_code
 from snapkit.overview.health import add_health, placements
+from snapkit.report.frames import KEY_TEXT
 from snapkit.schema.types import fields, table_type
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.keyring import note_on_unread
 
 PLACEMENTS, RIGHTS = "Jobs by node", "Rights"  # the computed tables
-#: A computed table -> the module and the function that return it.
-COMPUTED = {PLACEMENTS: ("snapkit.overview.health", "placements"), RIGHTS: ("snapkit.analysis.access.who", "subjects")}
+COMPUTED = {PLACEMENTS: "placements", RIGHTS: "permissions"}  # with the function that returns each
 JUDGED = ("jobs", "nodes")  # tables with the columns Health and Why
 FIRST = ("Name", "Status", "ClientStatus")  # the first columns, which are in view even beside an open record
 MAX_NODES = 50  # columns of `Jobs by node`
@@ -71,7 +72,7 @@ class RowReader:
     def _read(self, place: Place) -> ShownRows:
         if place.query:
             hits = self._snapshot.search(place.query, ignore_case=True, reveal=self._reveal)
-            return ShownRows(hits, note_on_unread(self._snapshot))
+            return ShownRows(hits.drop(columns=KEY_TEXT), note_on_unread(self._snapshot))
         if place.table == PLACEMENTS:
             return self._placements()
         if place.table == RIGHTS:
@@ -104,6 +105,8 @@ class RowReader:
         if place.table in JUDGED:
             with suppress(SnapshotError):  # the overview says what is damaged
                 frame = add_health(frame, getattr(self._workload, place.table))
+            if place.table == "nodes" and "Name" in frame:  # an open record leaves room for three columns
+                frame.insert(0, "Name", frame.pop("Name"))
         if columns is not None and len(frame):  # leave out columns that this release of Nomad did not have yet
             frame = frame.loc[:, [name in place.more or bool(frame[name].notna().any()) for name in frame.columns]]
         return ShownRows(frame, note)
@@ -127,16 +130,17 @@ class RowReader:
         if not place.table:
             rows = f"snap.search({place.query!r}, ignore_case=True{reveal})"
         elif place.table in COMPUTED:
-            module, function = COMPUTED[place.table]
-            imports.append(f"from {module} import {function}")
-            rows = f"{function}(snap)"
+            rows = f"snapkit.{COMPUTED[place.table]}(snap)"
         else:
-            names = [name for name in columns if name not in ("Health", "Why")]
+            names = [name for name in columns if place.table not in JUDGED or name not in ("Health", "Why")]
             rows = f"snap.table({place.table!r}, {names!r}{reveal})"
         if place.table in JUDGED:
             imports.append("from snapkit.overview.health import Workload, add_health")
             rows = f"add_health({rows}, Workload(snap).{place.table})"
-        if place.filter:
-            imports.append("from snapkit.jupyter.grid import filter_rows")
-            rows = f"filter_rows({rows}, {place.filter!r})"
-        return "\n".join([*imports, f"snap = snapkit.open({source_code(self._snapshot)})", rows, ""])
+        lines = [rows]
+        if place.filter.strip():
+            selection = selection_code(self.read(place.unfiltered).frame, place.filter)
+            if selection is None:
+                imports.append("from snapkit.jupyter.grid import filter_rows")
+            lines = [f"rows = {rows}", selection or f"filter_rows(rows, {place.filter!r})"]
+        return "\n".join([*imports, f"snap = snapkit.open({source_code(self._snapshot)})", *lines, ""])

@@ -56,10 +56,10 @@ class Column:
     def __init__(self, name: str, values: Any) -> None:
         self.name = name
         self.series: pd.Series[Any] = pd.Series(values).reset_index(drop=True)
-        self._kind = KINDS.get(self.series.dtype.kind, "object")
+        self.kind = KINDS.get(self.series.dtype.kind, "object")
         if isinstance(self.series.dtype, pd.StringDtype):
-            self._kind = "text"
-        self.right = self._kind in ("number", "duration")  # whether its cells are aligned to the right
+            self.kind = "text"
+        self.right = self.kind in ("number", "duration")  # whether its cells are aligned to the right
 
     def cells(self, positions: Positions) -> list[Cell]:
         """Return the cells at some positions."""
@@ -67,7 +67,7 @@ class Column:
         return ["" if missing else self._cell(value) for value, missing in zip(values, values.isna(), strict=True)]
 
     def _cell(self, value: Any) -> Cell:
-        match self._kind, self.name:
+        match self.kind, self.name:
             case "time", _:
                 full = value.isoformat().replace("+00:00", "Z")
                 if value.tzinfo is None:
@@ -84,15 +84,15 @@ class Column:
     def order(self, descending: bool) -> Positions:
         """Return the positions, sorted by value. The worst state is first, and rows without a value are last."""
         keys = self.series
-        if self._kind == "object":
+        if self.kind == "object":
             keys = keys.map(text_of).astype("str").replace("", None)
-        elif self._kind == "text" and self.name in STATES:
+        elif self.kind == "text" and self.name in STATES:
             keys = keys.map({text: f"{_rank(text)} {text}" for text in keys.dropna().unique()})
         return keys.sort_values(ascending=not descending, kind="stable").index.to_numpy()
 
     def common(self, begun: str) -> list[str]:
         """Return the eight most frequent values that contain a text, in any case. Times, lists and maps have none."""
-        if self._kind in ("time", "object"):
+        if self.kind in ("time", "object"):
             return []
         texts = map(text_of, self.series.dropna().value_counts().index)
         return list(islice((text for text in texts if begun.casefold() in text.casefold()), 8))
@@ -110,28 +110,28 @@ class Column:
                 return ~self._equals(text)
         # The other signs mean the same as in `snapkit show --where`.
         value = "'" + text.replace("'", "\\'") + "'"
-        if self._kind == "number" and re.fullmatch(r"-?\d+(\.\d+)?", self._as_in_texts(text)):
+        if self.kind == "number" and re.fullmatch(r"-?\d+(\.\d+)?", self._as_in_texts(text)):
             value = self._as_in_texts(text)
         return parse_condition(f"{self.name} {sign} {value}").mask(pd.DataFrame({self.name: self.series}))
 
     def _contains(self, word: str) -> Mask:
         """Return for each value whether its text contains a word, in any case."""
-        if self._kind == "object":  # all texts at once can need too much memory
+        if self.kind == "object":  # all texts at once can need too much memory
             return np.array([word.casefold() in text_of(value).casefold() for value in self.series], dtype=bool)
         return np.asarray(self._texts.str.contains(self._as_in_texts(word), case=False, regex=False), dtype=bool)
 
     def _equals(self, word: str) -> Mask:
         """Return for each value whether its text, or one text in a list or map, is this word."""
-        if self._kind == "object":
+        if self.kind == "object":
             return np.array([word in _leaves(value) for value in self.series], dtype=bool)
-        if self._kind == "time":  # `Time=2026-11-23` finds the whole day
+        if self.kind == "time":  # `Time=2026-11-23` finds the whole day
             return self._contains(word)
         return np.asarray(self._texts == self._as_in_texts(word), dtype=bool)
 
     @cached_property
     def _texts(self) -> Any:
         """The values as texts in which a filter searches, such as `web`, `1000` or `2026-11-23 22:08:21`."""
-        match self._kind:
+        match self.kind:
             case "text":
                 return self.series
             case "time":
@@ -142,7 +142,7 @@ class Column:
 
     def _as_in_texts(self, word: str) -> str:
         """Return a word of a filter as `_texts` has it, so that `1,000`, `22:08:21Z` and `true` are found."""
-        match self._kind:
+        match self.kind:
             case "number":
                 return word.replace(",", "")
             case "time":
@@ -196,7 +196,7 @@ def matching(columns: Sequence[Column], count: int, filter: str) -> Mask:
     - `Priority>50 or not Type=batch`: a condition, as in `snapkit show --where`.
     """
     names = [column.name for column in columns]
-    if _is_condition(filter):
+    if is_condition(filter):
         return parse_condition(filter, names).mask(pd.DataFrame({column.name: column.series for column in columns}))
     matches = np.ones(count, dtype=bool)
     for name, sign, text in terms(filter):
@@ -210,7 +210,7 @@ def matching(columns: Sequence[Column], count: int, filter: str) -> Mask:
     return matches
 
 
-def _is_condition(filter: str) -> bool:
+def is_condition(filter: str) -> bool:
     """Whether a filter is a condition. Without a comparison or a parenthesis, `or` is only a word to search for."""
     # `not` is no operator in `do-not-delete`, in quotation marks, or as the value of a comparison.
     words = " ".join(bare for _, sign, _, _, bare in _TERM.findall(filter) if not sign)

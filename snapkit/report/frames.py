@@ -5,10 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
+from snapkit.report.text import key_text
+
 if TYPE_CHECKING:
     import pandas as pd
 
 TIME = "datetime64[ns, UTC]"
+KEY_TEXT = "KeyText"  # the last column of a frame with tuples in Key: the same as text, such as `shop/web`
 
 
 def typed_frame(
@@ -32,7 +35,14 @@ def typed_frame(
 
 
 def own_frame(frame: pd.DataFrame) -> pd.DataFrame:
-    """Return a DataFrame as snapkit returns all of them. See `snapkit.report.dataframe.DataFrame`."""
+    """Return a DataFrame as snapkit returns all of them: easy to export, and with KeyText if it has Key."""
+    import pandas as pd
+
     from snapkit.report.dataframe import DataFrame
 
-    return DataFrame(frame)
+    frame = DataFrame(frame)
+    if "Key" in frame and frame["Key"].dtype == "object":
+        texts = [key_text(key) if isinstance(key, tuple) else None for key in frame["Key"].tolist()]
+        frame = frame.drop(columns=KEY_TEXT, errors="ignore")
+        frame[KEY_TEXT] = pd.Series(texts, frame.index, dtype="str").array
+    return frame

@@ -7,7 +7,7 @@ compares fields with values: there are no function calls.
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeAlias
 
@@ -82,6 +82,16 @@ class Condition:
             known = {item for items in values for item in items if isinstance(item, str)}
             if each.value not in known:
                 yield each.path, each.value, known
+
+    def fold(self, compare: Callable[[str, str, Any], str], join: Callable[[str, Sequence[str]], str]) -> str:
+        """Translate the condition. `compare` gets a path, a sign and a value, and `join` gets `and`, `or` or `not`."""
+
+        def translated(node: _Node) -> str:
+            if isinstance(node, FieldComparison):
+                return compare(node.path, node.sign, node.value)
+            return join(node.word, [translated(part) for part in node.parts])
+
+        return translated(self._node)
 
     def mask(self, frame: pd.DataFrame) -> RowMask:
         """Return True for each row that meets the condition. Index levels count as columns."""

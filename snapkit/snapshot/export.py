@@ -8,7 +8,7 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from importlib import import_module
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypedDict
 
 import pandas as pd
 import pyarrow as pa
@@ -18,6 +18,7 @@ import pyarrow.parquet
 
 from snapkit.errors import SnapshotError, requires
 from snapkit.files import publish, refuse_existing, temporary_folder, temporary_name
+from snapkit.report.frames import KEY_TEXT
 from snapkit.report.spreadsheets import harmless_table
 from snapkit.report.text import printable_json
 from snapkit.snapshot import Snapshot
@@ -26,8 +27,16 @@ from snapkit.snapshot.arrow_frames import json_value
 SALVAGE_FILE = "SALVAGED.txt"  # the account of a salvage in a folder
 SALVAGE_TABLE = "_snapkit_salvage"  # the same in a database
 
+
+class Shown(TypedDict):
+    """What is written unmasked."""
+
+    reveal: bool
+    metadata: bool
+
+
 #: Writes a table of a snapshot to a file, with or without secrets, and returns the number of rows.
-Write = Callable[[Snapshot, str, Path, bool], int]
+Write = Callable[[Snapshot, str, Path, Shown], int]
 
 
 class Exported(NamedTuple):
@@ -41,8 +50,11 @@ class Exported(NamedTuple):
 def records(frame: pd.DataFrame) -> Iterator[dict[str, Any]]:
     """Yield the rows of a DataFrame as dicts that `json` can write.
 
-    Times are RFC 3339, durations nanoseconds, bytes base64, and missing values None.
+    Times are RFC 3339, durations nanoseconds, bytes base64, and missing values None. KeyText is left out,
+    because the lists in Key say the same.
     """
+    if "Key" in frame:
+        frame = frame.drop(columns=KEY_TEXT, errors="ignore")
     if not isinstance(frame.index, pd.RangeIndex):
         frame = frame.reset_index()
     names = [str(name) for name in frame.columns]
@@ -58,6 +70,7 @@ def export(
     format: str | None = None,
     tables: Sequence[str] | None = None,
     reveal: bool = False,
+    metadata: bool = False,
     overwrite: bool = False,
 ) -> list[Exported]:
     """Write tables with all their fields to a file or a folder. Secrets are masked.
@@ -76,8 +89,9 @@ def export(
         target: The file or folder. It appears only when it is complete.
         format: `csv`, `jsonl`, `parquet`, `sqlite` or `duckdb`. Default: the one of the target's suffix, and Parquet
             for a folder.
-        tables: The tables to export. Default: all that have records.
+        tables: The tables to export. Default: all that have records. Flat tables, such as `tasks`, must be named.
         reveal: Write secrets unmasked.
+        metadata: Write metadata, such as `Meta`, unmasked, apart from the credentials in it.
         overwrite: Whether to replace an existing file. A folder is never replaced.
 
     Raises:
@@ -91,11 +105,12 @@ def export(
     for table in chosen:
         snapshot.columns(table)  # raises an error for a wrong name before anything is written
     file_format = _format_of(target, format)
+    shown = Shown(reveal=reveal, metadata=metadata)
     if file_format in _DATABASES:
-        return _to_database(snapshot, chosen, target, file_format, reveal, overwrite)
+        return _to_database(snapshot, chosen, target, file_format, shown, overwrite)
     if target.suffix.lower() in _FORMAT_BY_SUFFIX:
-        return _to_file(snapshot, chosen, target, file_format, reveal, overwrite)
-    return _to_folder(snapshot, chosen, target, file_format, reveal)
+        return _to_file(snapshot, chosen, target, file_format, shown, overwrite)
+    return _to_folder(snapshot, chosen, target, file_format, shown)
 
 
 def _format_of(target: Path, requested: str | None) -> str:
@@ -111,7 +126,7 @@ def _format_of(target: Path, requested: str | None) -> str:
 
 
 def _to_file(
-    snapshot: Snapshot, tables: Sequence[str], target: Path, file_format: str, reveal: bool, overwrite: bool
+    snapshot: Snapshot, tables: Sequence[str], target: Path, file_format: str, shown: Shown, overwrite: bool
 ) -> list[Exported]:
     if len(tables) != 1:
         message = f"A {file_format} file can have one table, and you export {len(tables)}."
@@ -122,13 +137,13 @@ def _to_file(
         raise SnapshotError("The file name must say that the snapshot was salvaged.", str(target), advice)
     refuse_existing(target, overwrite)
     with temporary_name(target) as temporary:
-        rows = _TABLE_FORMATS[file_format](snapshot, tables[0], temporary, reveal)
+        rows = _TABLE_FORMATS[file_format](snapshot, tables[0], temporary, shown)
         publish(temporary, target, overwrite)
     return [Exported(tables[0], rows, target)]
 
 
 def _to_folder(
-    snapshot: Snapshot, tables: Sequence[str], target: Path, file_format: str, reveal: bool
+    snapshot: Snapshot, tables: Sequence[str], target: Path, file_format: str, shown: Shown
 ) -> list[Exported]:
     refuse_existing(target, False)
     exported = []
@@ -137,7 +152,7 @@ def _to_folder(
             name = f"{table}.{file_format}"
             path = temporary / name
             path.touch(0o600)
-            exported.append(Exported(table, _TABLE_FORMATS[file_format](snapshot, table, path, reveal), target / name))
+            exported.append(Exported(table, _TABLE_FORMATS[file_format](snapshot, table, path, shown), target / name))
         if snapshot.salvage is not None:
             note = temporary / SALVAGE_FILE
             note.touch(0o600)
@@ -147,12 +162,12 @@ def _to_folder(
 
 
 def _to_database(
-    snapshot: Snapshot, tables: Sequence[str], target: Path, file_format: str, reveal: bool, overwrite: bool
+    snapshot: Snapshot, tables: Sequence[str], target: Path, file_format: str, shown: Shown, overwrite: bool
 ) -> list[Exported]:
     refuse_existing(target, overwrite)
     with temporary_name(target) as temporary:
         try:
-            rows = _DATABASES[file_format](snapshot, tables, temporary, reveal)
+            rows = _DATABASES[file_format](snapshot, tables, temporary, shown)
         except Exception as error:  # from the database: a table without columns, a duplicate name, a full disk
             if isinstance(error, SnapshotError | OSError):
                 raise
@@ -204,41 +219,41 @@ def _portable(arrow: pa.Table) -> pa.Table:
     return arrow
 
 
-def _csv(snapshot: Snapshot, table: str, path: Path, reveal: bool) -> int:
-    arrow = snapshot.arrow(table, nested=True, reveal=reveal)
+def _csv(snapshot: Snapshot, table: str, path: Path, shown: Shown) -> int:
+    arrow = snapshot.arrow(table, nested=True, **shown)
     pyarrow.csv.write_csv(_portable(harmless_table(arrow)), path)  # in this order: base64 may begin with + and stays
     return int(arrow.num_rows)
 
 
-def _parquet(snapshot: Snapshot, table: str, path: Path, reveal: bool) -> int:
-    arrow = snapshot.arrow(table, nested=True, reveal=reveal)
+def _parquet(snapshot: Snapshot, table: str, path: Path, shown: Shown) -> int:
+    arrow = snapshot.arrow(table, nested=True, **shown)
     if note := _salvage_note(snapshot):
         arrow = arrow.replace_schema_metadata({"snapkit.salvage": json.dumps(note)})
     pyarrow.parquet.write_table(arrow, path)
     return int(arrow.num_rows)
 
 
-def _jsonl(snapshot: Snapshot, table: str, path: Path, reveal: bool) -> int:
-    frame = snapshot.table(table, snapshot.columns(table), reveal=reveal)
+def _jsonl(snapshot: Snapshot, table: str, path: Path, shown: Shown) -> int:
+    frame = snapshot.table(table, snapshot.columns(table), **shown)
     with path.open("w", encoding="utf-8") as file:
         for record in records(frame):
             file.write(printable_json(record) + "\n")
     return len(frame)
 
 
-def _sqlite(snapshot: Snapshot, tables: Sequence[str], path: Path, reveal: bool) -> list[int]:
+def _sqlite(snapshot: Snapshot, tables: Sequence[str], path: Path, shown: Shown) -> list[int]:
     sqlite_utils = _library("sqlite_utils")
     database = sqlite_utils.Database(path)
     try:
         if note := _salvage_note(snapshot):
             database[SALVAGE_TABLE].insert_all({"name": name, "value": value} for name, value in note.items())
-        return [_to_sqlite(database, snapshot, table, reveal) for table in tables]
+        return [_to_sqlite(database, snapshot, table, shown) for table in tables]
     finally:
         database.conn.close()
 
 
-def _to_sqlite(database: Any, snapshot: Snapshot, table: str, reveal: bool) -> int:
-    frame = snapshot.table(table, snapshot.columns(table), reveal=reveal)
+def _to_sqlite(database: Any, snapshot: Snapshot, table: str, shown: Shown) -> int:
+    frame = snapshot.table(table, snapshot.columns(table), **shown)
     if frame.index.names != [None]:
         frame = frame.reset_index()
     database[table].create({name: _sqlite_type(frame[name]) for name in frame.columns})
@@ -263,7 +278,7 @@ def _sqlite_value(value: Any) -> Any:
     return value
 
 
-def _duckdb(snapshot: Snapshot, tables: Sequence[str], path: Path, reveal: bool) -> list[int]:
+def _duckdb(snapshot: Snapshot, tables: Sequence[str], path: Path, shown: Shown) -> list[int]:
     duckdb = _library("duckdb")
     rows: list[int] = []
     # DuckDB creates its files with the mode of the umask. Other users can't read them in a temporary directory.
@@ -274,7 +289,7 @@ def _duckdb(snapshot: Snapshot, tables: Sequence[str], path: Path, reveal: bool)
                 connection.execute(f"CREATE TABLE {SALVAGE_TABLE} (name VARCHAR, value VARCHAR)")
                 connection.executemany(f"INSERT INTO {SALVAGE_TABLE} VALUES (?, ?)", list(map(list, note.items())))
             for table in tables:
-                arrow = _portable(snapshot.arrow(table, nested=True, reveal=reveal))
+                arrow = _portable(snapshot.arrow(table, nested=True, **shown))
                 connection.register("arrow_table", arrow)
                 connection.execute(f'CREATE TABLE "{table}" AS SELECT * FROM arrow_table')
                 connection.unregister("arrow_table")
@@ -290,7 +305,7 @@ def _library(name: str) -> Any:
 
 
 _TABLE_FORMATS: dict[str, Write] = {"csv": _csv, "jsonl": _jsonl, "parquet": _parquet}
-_DATABASES: dict[str, Callable[[Snapshot, Sequence[str], Path, bool], list[int]]] = {
+_DATABASES: dict[str, Callable[[Snapshot, Sequence[str], Path, Shown], list[int]]] = {
     "sqlite": _sqlite,
     "duckdb": _duckdb,
 }

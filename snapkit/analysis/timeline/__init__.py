@@ -28,6 +28,7 @@ from snapkit.archive import Progress, Source
 from snapkit.errors import SnapshotError
 from snapkit.files import publish, refuse_existing, temporary_name
 from snapkit.progress import with_progress
+from snapkit.report.frames import KEY_TEXT, own_frame
 from snapkit.report.spreadsheets import harmless_table
 from snapkit.report.text import printable_json
 from snapkit.snapshot import Snapshot, enter_snapshot
@@ -105,7 +106,7 @@ def _date(events: Sequence[Event], clock: Clock) -> pd.DataFrame:
             "Token": pd.array([event.token for event in events], dtype="str"),
         }
     )
-    return frame.iloc[order].reset_index(drop=True)
+    return own_frame(frame.iloc[order].reset_index(drop=True))
 
 
 def _times_and_indexes(events: Sequence[Event], clock: Clock) -> tuple[NDArray[np.int64], NDArray[np.uint64]]:
@@ -248,7 +249,7 @@ def _for_timesketch(frame: pd.DataFrame) -> pa.Table:
 def _arrow(frame: pd.DataFrame) -> pa.Table:
     """Return a timeline as an Arrow table, with its keys as lists of text."""
     keys = pa.array([[str(part) for part in key] for key in frame["Key"]], pa.list_(pa.string()))
-    plain = pa.Table.from_pandas(frame.drop(columns="Key"), preserve_index=False)
+    plain = pa.Table.from_pandas(frame.drop(columns=["Key", KEY_TEXT], errors="ignore"), preserve_index=False)
     return plain.add_column(list(frame.columns).index("Key"), "Key", keys)
 
 

@@ -1,0 +1,94 @@
+"""Writes the filter of a grid as pandas code."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import Any
+
+import pandas as pd
+
+from snapkit.errors import SnapshotError
+from snapkit.jupyter.grid_columns import Column, Term, columns, is_condition, terms
+from snapkit.snapshot.conditions import parse_condition
+
+_NUMBER = re.compile(r"-?\d+(\.\d+)?")
+_OPERATORS = {"and": " & ", "or": " | "}
+
+
+class _NoPandasError(Exception):
+    """pandas has no short expression for a comparison, such as one with the items of a list."""
+
+
+def selection_code(frame: pd.DataFrame, filter: str) -> str | None:
+    """Return the code that selects the rows in `rows` that match a filter. None if pandas has no short way."""
+    writer = _Writer(frame)
+    try:
+        if is_condition(filter):
+            condition = parse_condition(filter, [column.name for column in writer.columns])
+            return f"rows[{condition.fold(writer.comparison, _joined)}]"
+        return f"rows[{_joined('and', [writer.term(term) for term in terms(filter)])}]"
+    except (_NoPandasError, SnapshotError):  # the filter can have a mistake
+        return None
+
+
+def _joined(word: str, parts: Sequence[str]) -> str:
+    if word == "not":
+        return f"~({parts[0]})"
+    if len(parts) == 1:
+        return parts[0]
+    return _OPERATORS[word].join(f"({part})" for part in parts)
+
+
+class _Writer:
+    """Writes comparisons with the columns of one DataFrame."""
+
+    def __init__(self, frame: pd.DataFrame) -> None:
+        self.columns = columns(frame)
+        self._in_index = set(frame.index.names)
+
+    def term(self, term: Term) -> str:
+        """Return the code of a part of a filter, such as `web` or `Priority>50`."""
+        if not term.sign:
+            found = [column for column in self.columns if column.matches("", term.text).any()]
+            return _joined("or", [self._contains(column, term.text) for column in found or self.columns[:1]])
+        column = self._column(term.column)
+        value: Any = term.text
+        if column.kind == "number" and _NUMBER.fullmatch(number := term.text.replace(",", "")):
+            value = float(number) if "." in number else int(number)
+        elif column.kind == "boolean":
+            value = {"true": True, "false": False}.get(term.text.lower())
+        sign = {"==": "=", "!=": "=", "!~": "~"}.get(term.sign, term.sign)
+        code = self.comparison(column.name, sign, value)
+        return _joined("not", [code]) if term.sign.startswith("!") else code
+
+    def comparison(self, name: str, sign: str, value: Any) -> str:
+        """Return the code that compares a column with a value. It gives False where a value is missing."""
+        column = self._column(name)
+        values = self._values(column)
+        kind = {str: "text", int: "number", float: "number", bool: "boolean"}.get(type(value))
+        if kind != column.kind or (sign == "~" and kind != "text"):
+            raise _NoPandasError
+        if sign == "~":
+            return f"{values}.str.contains({value!r})"
+        code = f"{values} {'==' if sign == '=' else sign} {value!r}"
+        if kind != "text" and column.series.hasnans:
+            return f"({code}).fillna(False)"
+        return code
+
+    def _contains(self, column: Column, word: str) -> str:
+        if column.kind not in ("text", "number") or (column.kind == "number" and not word.isdigit()):
+            raise _NoPandasError
+        as_text = "" if column.kind == "text" else ".astype(str)"
+        return f"{self._values(column)}{as_text}.str.contains({word!r}, case=False, regex=False)"
+
+    def _column(self, name: str) -> Column:
+        for column in self.columns:
+            if column.name.casefold() == name.casefold():
+                return column
+        raise _NoPandasError
+
+    def _values(self, column: Column) -> str:
+        if column.name in self._in_index:
+            return f"rows.index.get_level_values({column.name!r})"
+        return f"rows[{column.name!r}]"
