@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import json
 from collections.abc import Hashable
+from operator import itemgetter
 from typing import Any
 
 import numpy as np
@@ -34,7 +35,7 @@ class DataFrame(pd.DataFrame, metaclass=_SameAsPandas):
         return DataFrame
 
     def __reduce_ex__(self, protocol: Any) -> Any:
-        return pd.DataFrame, (pd.DataFrame(self),), {"_attrs": self.attrs}
+        return itemgetter(0), ([pd.DataFrame(self).__finalize__(self)],)
 
     def __getattr__(self, name: str) -> Any:
         try:
