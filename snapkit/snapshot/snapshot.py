@@ -402,6 +402,8 @@ class Snapshot:
         Bytes are base64, times are RFC 3339, and durations are integers in nanoseconds. Fields that Nomad's JSON omits
         are omitted. If several records have the same key, the last one is returned, because a restore keeps it.
 
+        The values are the stored ones. Nomad's API computes or converts a few when it responds: see docs/tables.md.
+
         Args:
             table: The table's name.
             key: The key fields, one by one, as one tuple, or joined by slashes. Leave them out for a table without a

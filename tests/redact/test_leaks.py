@@ -38,7 +38,7 @@ def job(tag: str = "", **env: str) -> dict[str, Any]:
 
 def found(made: dict[str, Any]) -> list[tuple[str, str]]:
     frame = module.leaks(forge.archive(forge.state(forge.record(1, made))))
-    assert list(frame) == ["Table", "Key", "Path", "Detector", "Value"]
+    assert list(frame) == ["Table", "Key", "Path", "Detector", "Value", "KeyText"]
     assert frame["Value"].str.fullmatch("masked:[0-9a-f]{12}").all()
     assert set(frame["Key"]) <= {("shop", "web")}
     wanted = frame[frame["Path"].str.contains(r"Services\[0\]\.Tags|Tasks\[0\]\.Env")]

@@ -407,8 +407,8 @@ def test_each_row_of_the_documentation_is_a_check() -> None:
 def test_a_plan_is_a_table_a_text_and_a_file(friday: ServedCluster, tmp_path: Path) -> None:
     planned = plan(client_of(friday), THURSDAY, now=NOW)
     table = planned.table
-    assert list(table.columns) == ["Table", "Key", "Happens", "Name", "Live", "What"]
-    assert [str(dtype) for dtype in table.dtypes] == ["str", "object", "str", "str", "Int64", "str"]
+    assert list(table.columns) == ["Table", "Key", "Happens", "Name", "Live", "What", "KeyText"]
+    assert [str(dtype) for dtype in table.dtypes] == ["str", "object", "str", "str", "Int64", "str", "str"]
     assert list(zip(table["Table"], table["Key"], table["Happens"], strict=True)) == [
         ("nodes", ("65e4f3e5-0bfa-d8bf-5aa5-5bc503b44072",), "changes"),
         ("jobs", ("shop", "web"), "changes"),

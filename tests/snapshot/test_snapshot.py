@@ -325,6 +325,7 @@ def test_a_search_returns_table_key_path_and_context(open_: Open) -> None:
         "Key": "object",
         "Path": "str",
         "Context": "str",
+        "KeyText": "str",
     }
     assert [*snap.search(b"needle").itertuples()] == [*found.itertuples()]
 
@@ -366,7 +367,7 @@ def test_a_search_is_case_sensitive_and_can_be_empty(open_: Open) -> None:
     for nothing in ("NOMAD-NOWHERE", b"\xde\xad\xbe\xef\x99", "JobModifyIndex"):
         found = snap.search(nothing)
         assert len(found) == 0
-        assert list(found.columns) == ["Table", "Key", "Path", "Context"]
+        assert list(found.columns) == ["Table", "Key", "Path", "Context", "KeyText"]
         assert str(found.Context.dtype) == "str"
 
 

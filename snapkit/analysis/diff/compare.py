@@ -79,7 +79,7 @@ def _tables(a: Snapshot, b: Snapshot, names: Iterable[str] | None) -> list[str]:
         return known + sorted(available - set(known))
     names = list(dict.fromkeys(names))
     for name in names:
-        a.columns(name)  # raises an error if there is no such table
+        a.records(name)  # raises an error if there is no such stored table
     return names
 
 

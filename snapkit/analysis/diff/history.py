@@ -18,10 +18,11 @@ from snapkit.analysis.records.changed_fields import changes_of, programs_of
 from snapkit.archive import Source
 from snapkit.archive.locations import shown
 from snapkit.errors import NotInSnapshotError, SnapshotError, suggest
+from snapkit.report.frames import own_frame
 from snapkit.report.html import escaped, plain, table
 from snapkit.schema.codec import Mask
 from snapkit.schema.types import BY_TABLE, table_name
-from snapkit.snapshot import Snapshot, enter_snapshot
+from snapkit.snapshot import Snapshot, enter_snapshot, refuse_flat_table
 from snapkit.snapshot.ids import job_of_run, resolve_prefix
 from snapkit.snapshot.keyring import VariableReader
 
@@ -107,7 +108,7 @@ class ActionTable:
         places = range(len(self._actions))
         earlier, later = ([shown(self.files(place)[side]) for place in places] for side in (0, 1))
         changes = pd.Series([self.changes(place) for place in places], index=self.frame.index, dtype="object")
-        return self.frame.assign(Earlier=earlier, Later=later, Changes=changes)
+        return own_frame(self.frame.assign(Earlier=earlier, Later=later, Changes=changes))
 
     def to_text(self) -> str:
         """Return each action, and below it the snapshots around it and the fields that it changed."""
@@ -164,6 +165,7 @@ def _select_object(name: str, actions: Sequence[Action]) -> list[Action]:
     """Return the actions on an object, such as `jobs/shop/web`."""
     word, _, key = name.partition("/")
     if (table := table_name(word)) not in BY_TABLE:
+        refuse_flat_table(table)
         known = {"/".join((each.table, *map(str, each.key))) for each in actions if each.key}
         meant = sorted(each for each in known if each.endswith(f"/{name}"))  # `jobs/shop/web` for `shop/web`
         advice = f"Did you mean {', '.join(meant[:5])}?" if meant else suggest(table, list(BY_TABLE))

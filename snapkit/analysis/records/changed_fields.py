@@ -8,12 +8,13 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 from functools import lru_cache
+from os.path import commonprefix
 from typing import Any
 
 from snapkit.analysis.records.field_diff import FieldChange, differences
 from snapkit.analysis.records.packed import json_of
 from snapkit.report.text import listed, shortened
-from snapkit.schema.codec import Mask, decompress_payload, entries, maps, pack, text_field, unpack
+from snapkit.schema.codec import Mask, decompress_payload, entries, go_duration, maps, pack, text_field, unpack
 from snapkit.schema.masking import entry_type, is_shown, shown_text
 from snapkit.schema.types import BY_TABLE, Type, fields
 
@@ -34,6 +35,8 @@ _SET_BY_SERVERS = re.compile(
     r"|Status|StatusDescription|Stable|Hash|NomadTokenID|KeyID|VersionTag|LastDrain|SecretID|PreviousCount"
     r"|RulesJSON.*|Lock(?:\..*)?)"
 )
+#: The part of a path between two dots. A name in quotes can have dots: `Templates["local/app.conf"]`.
+_STEP = re.compile(r'(?:"(?:[^"\\]|\\.)*+"|[^."])++')
 #: What people set for a node.
 _SET_FOR_NODES = ("SchedulingEligibility", "DrainStrategy", "Meta")
 
@@ -67,7 +70,7 @@ def changes_of(table: str, before: bytes, after: bytes) -> Sequence[FieldChange]
             change = change._replace(before=was, after=now, kind=Type("string"))
         is_encrypted = (table, change.path) == ("variables", "Data")
         is_empty = change.before in _EMPTY and change.after in _EMPTY
-        if is_encrypted or is_empty or not is_set_by_people(change.path, table):
+        if is_encrypted or is_empty or change.is_shift or not is_set_by_people(change.path, table):
             continue
         changes.append(change)
     return changes
@@ -125,21 +128,31 @@ def describe_programs(job: bytes) -> str:
 def _describe(change: FieldChange, mask: Mask) -> str:
     """Return a change as `Count 2 → 4`, or as `Count changed` if its values are secret or long."""
     label = _label(change.path)
-    values = change.values(mask)
+    values: Sequence[Any] = change.values(mask)
     if change.change == "moved":
         return f"{label} changed"
     if change.is_hidden(mask) or any(isinstance(value, dict | list) or "\n" in str(value) for value in values):
         return f"{label} {change.change}"
+    if change.kind.kind == "duration":
+        values = tuple(go_duration(value) if type(value) is int else value for value in values)
     was, now = ("none" if value in (None, "") else str(value) for value in values)
     repository = f"{was.rpartition(':')[0]}:"
     if change.path.endswith(".Config.image") and now.startswith(repository):  # only the tag differs
         was, now = was.removeprefix(repository), now.removeprefix(repository)
-    was, now = (text if len(text) <= MOST_TEXT else f"{text[:MOST_TEXT]}…" for text in (was, now))
+    was, now = _where_different(was, now)
     if change.change == "added":
         return f"{label} {now} added"
     if change.change == "removed":
         return f"{label} {was} removed"
     return f"{label} {was} → {now}"
+
+
+def _where_different(was: str, now: str) -> Iterator[str]:
+    """Truncate two texts to a part that includes their first difference."""
+    common = len(commonprefix([was, now]))  # noqa: RUF071
+    start = common - MOST_TEXT // 4 if common > MOST_TEXT * 3 // 4 and max(len(was), len(now)) > MOST_TEXT else 0
+    for text in (was, now):
+        yield f"{'…' if start else ''}{text[start : start + MOST_TEXT]}{'…' if len(text) > start + MOST_TEXT else ''}"
 
 
 def _label(path: str) -> str:
@@ -151,4 +164,6 @@ def _label(path: str) -> str:
     # `Env.LEVEL`, or `image` for `Config.image`. Of all other paths, the last name is enough.
     if match := re.search(r"(?:^|\.)((?:Env|Meta|Config)(?:\.|\[).*)$", path):
         return match[1].removeprefix("Config.")
-    return re.sub(r"\[\d+\]$", "", path).rpartition(".")[2]
+    if match := re.search(r'(?:Reserved|Dynamic)Ports\["([^"]+)"\](?:\.Value|(\.\w+))?$', path):
+        return f"port {match[1]}{(match[2] or '').replace('.', ' ')}"
+    return next(reversed(_STEP.findall(re.sub(r"\[\d+\]$", "", path))), "")

@@ -52,6 +52,15 @@ class FieldChange(NamedTuple):
         """Whether only masks are shown in place of the values."""
         return self.secret and not is_shown(self.kind, mask)
 
+    @property
+    def is_shift(self) -> bool:
+        """Whether the items of a list moved only because others were added or removed, which says nothing new."""
+        if self.change != "moved":
+            return False
+        old, new = unpack(self.before or NIL), unpack(self.after or NIL)
+        both = set(old) & set(new)
+        return [name for name in old if name in both] == [name for name in new if name in both]
+
     def values(self, mask: Mask) -> tuple[Any, Any]:
         """Return the earlier and the later value as in Nomad's JSON; None for a missing one."""
         earlier, later = (

@@ -511,6 +511,7 @@ def test_the_tables_have_the_documented_types() -> None:
     changes = compare(day("monday"), day("tuesday"))
     assert {str(k): str(v) for k, v in changes.objects.dtypes.items()} == {
         **{"Table": "str", "Key": "object", "Change": "str", "Name": "str", "Index": "UInt64", "Fields": "Int64"},
+        "KeyText": "str",
     }
     assert [str(changes.fields[n].dtype) for n in ("Table", "Key", "Path", "Change", "Before", "After", "Diff")] == [
         *("str", "object", "str", "str", "object", "object", "str")

@@ -59,7 +59,7 @@ def test_every_grouping_adds_up_to_nomad_s_total(archive: str, opened: Open) -> 
         assert own(frame) == total
         types = {name: str(kind) for name, kind in frame.dtypes.items()}
         own_ = {"Own": "Int64"} if by == "field" else {}
-        of = {"Table": "str", "Key": "object"} if by == "object" else {}
+        of = {"Table": "str", "Key": "object", "KeyText": "str"} if by == "object" else {}
         assert types == of | {"Count": "Int64", "Bytes": "Int64"} | own_ | {"Share": "Float64"}
         assert list(frame["Bytes"]) == sorted(frame["Bytes"], reverse=True)
         assert frame["Share"].astype(float).tolist() == pytest.approx((frame["Bytes"] / total).astype(float).tolist())

@@ -35,6 +35,7 @@ COLUMNS = {
     "Kind": "str",
     "Table": "str",
     "Key": "object",
+    "KeyText": "str",
     "Namespace": "str",
     "Job": "str",
     "Node": "str",
@@ -794,7 +795,7 @@ def test_parquet_has_the_same_table(tmp_path: Path) -> None:
     write(frame, tmp_path / "week.parquet")
     back = pd.read_parquet(tmp_path / "week.parquet")
     assert [tuple(key) for key in back["Key"]] == [tuple(map(str, key)) for key in frame["Key"]]
-    pd.testing.assert_frame_equal(back.drop(columns="Key"), frame.drop(columns="Key"))
+    pd.testing.assert_frame_equal(back.drop(columns="Key"), frame.drop(columns=["Key", "KeyText"]))
 
 
 def test_events_without_any_time_are_exported(tmp_path: Path) -> None:
