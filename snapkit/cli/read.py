@@ -20,7 +20,19 @@ from snapkit.cli.inputs import (
     require_free,
     source_of,
 )
-from snapkit.cli.options import File, Identity, Json, Limit, Namespace, Overwrite, Reveal, Tables, argument, option
+from snapkit.cli.options import (
+    File,
+    Identity,
+    Json,
+    Limit,
+    Metadata,
+    Namespace,
+    Overwrite,
+    Reveal,
+    Tables,
+    argument,
+    option,
+)
 from snapkit.cli.output import (
     answer,
     cell,
@@ -195,6 +207,7 @@ def export(
     identity: Identity = None,
     json_: Json = False,
     reveal: Reveal = False,
+    metadata: Metadata = False,
 ) -> None:
     """Write tables to CSV, JSON lines, Parquet, SQLite or DuckDB.
 
@@ -211,7 +224,9 @@ def export(
         _export_archive(file, dest, overwrite, identity, json_)
         return
     with opened(file, identity) as snapshot:
-        done = export_tables(snapshot, dest, format=format_, tables=table, reveal=reveal, overwrite=overwrite)
+        done = export_tables(
+            snapshot, dest, format=format_, tables=table, reveal=reveal, metadata=metadata, overwrite=overwrite
+        )
     tables = f"{len(done)} tables"
     if len(done) == 1:
         tables = done[0].table

@@ -184,6 +184,9 @@ def _objects(words: list[str], need_whole_keys: bool) -> list[tuple[str, ...]]:
             continue
         table = table_name(name)
         if table not in BY_TABLE:
+            from snapkit.snapshot import refuse_flat_table
+
+            refuse_flat_table(table)
             advice = "Name a table and a key, such as `jobs shop/web`. `snapkit inspect FILE` lists the tables"
             raise SnapshotError(f"There is no table {printable(table)!r:.60}", "", advice)
         parts = len(BY_TABLE[table].key)

@@ -77,7 +77,7 @@ def timeline(
     wanted = Wanted(kind or (), table or (), job or (), node or (), moment_of(since), end_of(until))
     with opened_all(files, identity) as snapshots, opened_log(log, snapshots) as raft_log:
         for name in wanted.tables:
-            snapshots[0].columns(name)  # raises if there is no such table
+            snapshots[0].records(name)  # raises if there is no such stored table
         if not (all_ or kind or json_ or output is not None):
             from snapkit.analysis.actions import ActionTimes
 

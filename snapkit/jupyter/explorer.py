@@ -38,9 +38,11 @@ from snapkit.report.html import AMBER, RED, brief, escaped, moment, plain
 from snapkit.report.text import counted, listed, size_text
 from snapkit.schema.types import TYPES, format_version_range, table_type
 from snapkit.snapshot import Snapshot, open_snapshot
+from snapkit.snapshot.flat_tables import FLAT_TABLES, KEY_COLUMNS
 
 OVERVIEW = "Overview"  # the first entry in the list of tables
-GROUPS = ("Workloads", "Machines", "Access", "Secrets", "Internals")  # the headings in this list
+GROUPS = ("Workloads", "Machines", "Access", "Secrets", "Internals")  # the headings of the stored tables in this list
+FLAT = "Flat tables"  # the last heading
 #: The kind of a holder of rights -> the table of its record. Requests without a token have the policy `anonymous`.
 HOLDERS = {"anonymous": "acl_policies", "policy": "acl_policies", "token": "acl_tokens", "role": "acl_roles"}
 MAX_STEPS = 200  # steps that the Back button remembers
@@ -82,7 +84,9 @@ class SnapshotBrowser(Browser):
         controls = [self.back_button, self.forward_button, self.search_field]
         if Path(self._snapshot.meta.source).is_file():
             controls += self._controls_of_file()
-        self.tables = Grid(_list_tables(self._counts), on_select=self._choose_table, label="Tables", headings=GROUPS)
+        self.tables = Grid(
+            _list_tables(self._counts), on_select=self._choose_table, label="Tables", headings=(*GROUPS, FLAT)
+        )
         self.title = ipywidgets.HTML()
         self.everything = ipywidgets.ToggleButton(description="All columns", layout={"width": "max-content"})
         self.everything.observe(self._toggle_columns, "value")
@@ -273,6 +277,8 @@ class SnapshotBrowser(Browser):
     def _parse(self, at: str) -> Place:
         """Return the place of a table or an object, such as `jobs/shop/web`."""
         name, _, rest = at.partition("/")
+        if at in FLAT_TABLES:
+            return Place(at)
         if name not in self._counts:
             raise NotInSnapshotError(f"This snapshot has no table {name!r:.60}", "", suggest(name, list(self._counts)))
         if not rest:
@@ -283,7 +289,7 @@ class SnapshotBrowser(Browser):
 
     def _choose_table(self, position: int) -> None:
         name = self.tables.frame.index[position]
-        if name in self._counts or name in (PLACEMENTS, RIGHTS):
+        if name in self._counts or name in (PLACEMENTS, RIGHTS, *FLAT_TABLES):
             self.show(name)
         elif name == OVERVIEW:
             self.go(Place())
@@ -297,6 +303,9 @@ class SnapshotBrowser(Browser):
             holder, id = frame.iloc[position][["Kind", "ID"]]
             if holder in HOLDERS:
                 self.open(HOLDERS[holder], id or holder)
+        elif table in FLAT_TABLES:
+            source = FLAT_TABLES[table].sources[0]
+            self.open(source, *frame.iloc[position][list(KEY_COLUMNS[source])])
         elif table:
             key: tuple[str, ...] = ()
             if getattr(table_type(table), "key", ()):
@@ -386,7 +395,7 @@ class SnapshotBrowser(Browser):
         place = self.place
         if place.record is not None and place.record.key:
             return "/".join([place.record.table, *place.record.key])
-        if place.table in self._counts:
+        if place.table in self._counts or place.table in FLAT_TABLES:
             return place.table
         return ""
 
@@ -418,6 +427,8 @@ class SnapshotBrowser(Browser):
             return f"<b>{PLACEMENTS}</b> running allocations. Choose a number to see them."
         if place.table == RIGHTS:
             return f"<b>{RIGHTS}</b> who may do what"
+        if place.table in FLAT_TABLES:
+            return f"<b>{place.table}</b> each row is {FLAT_TABLES[place.table].row}"
         if place.table not in self._counts:
             return f"<b>{escaped(place.table)}</b> no records"
         count = counted(self._counts[place.table], "record")
@@ -471,6 +482,7 @@ def _list_tables(counts: Mapping[str, int]) -> pd.DataFrame:
     for group, tables in groups.items():
         if tables:
             names += [group, *tables]
+    names += [FLAT, *FLAT_TABLES]
     column = pd.array([counts.get(name) for name in names], dtype="Int64")
     return pd.DataFrame({"Count": column}, index=pd.Index(names, name="Table"))
 

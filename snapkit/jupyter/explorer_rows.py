@@ -23,6 +23,7 @@ from snapkit.overview.health import add_health, placements
 from snapkit.report.frames import KEY_TEXT
 from snapkit.schema.types import fields, table_type
 from snapkit.snapshot import Snapshot
+from snapkit.snapshot.flat_tables import FLAT_TABLES
 from snapkit.snapshot.keyring import note_on_unread
 
 PLACEMENTS, RIGHTS = "Jobs by node", "Rights"  # the computed tables
@@ -77,6 +78,10 @@ class RowReader:
             return self._placements()
         if place.table == RIGHTS:
             return ShownRows(subjects(self._snapshot)[["Kind", "Name", "May", "Through", "Valid", "ID"]])
+        if place.table in FLAT_TABLES:
+            frame = self._snapshot.table(place.table, reveal=self._reveal)
+            ids = [name for name in frame if name in ("AllocID", "NodeID", "EvalID")]  # long, and they say little
+            return ShownRows(frame[[*frame.columns.drop(ids), *ids]])
         if place.table:
             return self._table(place)
         return ShownRows(pd.DataFrame())  # the overview

@@ -18,7 +18,7 @@ from snapkit.analysis.health.tasks import failure
 from snapkit.analysis.health.words import JobHealth
 from snapkit.analysis.health.workload import STATES, NodeHealth, Workload
 from snapkit.errors import SnapshotError
-from snapkit.report.frames import TIME, typed_frame
+from snapkit.report.frames import TIME, own_frame, typed_frame
 from snapkit.schema.credentials import mask_credentials
 from snapkit.snapshot import Snapshot
 
@@ -126,7 +126,7 @@ def placements(snapshot: Snapshot, workload: Workload | None = None) -> pd.DataF
     running = (alloc for alloc in workload.allocs if alloc.ClientStatus == "running")
     rows = [(alloc.Namespace, alloc.JobID, names.get(alloc.NodeID) or alloc.NodeID) for alloc in running]
     frame = typed_frame(("Namespace", "JobID", "Node"), rows)
-    return pd.crosstab([frame["Namespace"], frame["JobID"]], frame["Node"])
+    return own_frame(pd.crosstab([frame["Namespace"], frame["JobID"]], frame["Node"]))
 
 
 def failure_reason(alloc: Mapping[str, Any]) -> str:

@@ -82,6 +82,10 @@ class Recovery:
         ]
         return typed_frame(dtypes, rows)
 
+    def to_frame(self) -> pd.DataFrame:
+        """Return `steps`."""
+        return self.steps
+
     @property
     def fields(self) -> pd.DataFrame:
         """The differences between the live objects and those of the snapshot. Secrets are masked.

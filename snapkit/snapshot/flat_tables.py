@@ -24,6 +24,8 @@ from snapkit.snapshot.template_references import references
 
 KEY, NUMBER, VALUE = Own.KEY, Own.NUMBER, Own.VALUE
 ENDED = ["complete", "failed", "lost"]  # the scheduler counts the resources of all other allocations
+#: The columns with the key of the record that a row comes from, by the first of the `sources` of its table.
+KEY_COLUMNS = {"jobs": ("Namespace", "JobID"), "allocs": ("AllocID",), "nodes": ("NodeID",), "evals": ("EvalID",)}
 
 
 @dataclass(frozen=True, slots=True)

@@ -24,6 +24,7 @@ pytest.importorskip("anywidget")
 from snapkit.jupyter.explorer import SnapshotBrowser
 from snapkit.jupyter.explorer_rows import Place
 from snapkit.jupyter.tree import ALL, LONGEST, MOST, Node, Record, TreeBuilder, link, related
+from snapkit.snapshot.flat_tables import FLAT_TABLES
 
 Open = Callable[..., snapkit.Snapshot]
 HOSTILE = "<script>alert(1)</script><img src=x onerror=alert(2)>"
@@ -127,7 +128,8 @@ def test_it_starts_with_the_overview(opened: Callable[[str], snapkit.Snapshot]) 
 def test_tables_are_grouped_under_headings(friday: SnapshotBrowser) -> None:
     names = list(friday.tables.frame.index)
     headings = [name for name in names if name not in friday._snapshot.tables.index]
-    assert headings == [
+    assert headings[-10:] == ["Flat tables", *FLAT_TABLES]
+    assert headings[:-10] == [
         "Overview",
         "Jobs by node",
         "Rights",
@@ -202,7 +204,7 @@ def test_jobs_have_their_health(opened: Callable[[str], snapkit.Snapshot]) -> No
     browser.filter("Health=degraded")
     assert browser.grid.frame.index[browser.grid.positions].to_list() == [("payments", "payments")]
     browser.show("nodes")
-    assert browser.grid.rows(0, 1)[0][:3:2] == ["ineligible", "it takes no new allocations"]
+    assert browser.grid.rows(0, 1)[0][:4:3] == ["ineligible", "it takes no new allocations"]
 
 
 def test_a_record_can_be_taken_as_code(opened: Callable[[str], snapkit.Snapshot]) -> None:
@@ -258,7 +260,7 @@ def test_rows_can_be_copied_as_csv(friday: SnapshotBrowser) -> None:
     friday.show("nodes")
     friday.filter("client1")
     head, row = friday.grid.text("csv").splitlines()
-    assert head.startswith("Health,ID,Why,Name,Status")
+    assert head.startswith("Health,ID,Name,Why,Status")
     assert ",client1,ready,ineligible," in row
 
 
@@ -408,7 +410,7 @@ def test_all_columns_can_be_shown(friday: SnapshotBrowser) -> None:
     few = list(friday.grid.frame.columns)
     friday.everything.value = True
     every = list(friday.grid.frame.columns)
-    assert every == ["Health", "Why", *friday._snapshot.nodes.columns]
+    assert every == ["Name", "Health", "Why", *friday._snapshot.nodes.columns.drop("Name")]
     assert set(few) < set(every)
     friday.back()
     assert friday.everything.value is False
@@ -699,3 +701,21 @@ def test_links_in_a_real_archive_work(opened: Callable[[str], snapkit.Snapshot])
         *("jobs", "nodes", "evals", "allocs", "deployments", "namespaces", "node_pools", "root_keys"),
         *("acl_policies", "acl_roles", "acl_auth_methods"),
     }
+
+
+@pytest.mark.parametrize(("table", "source"), [("tasks", "jobs"), ("ports", "allocs"), ("node_resources", "nodes")])
+def test_a_row_of_a_flat_table_opens_its_record(table, source, opened):
+    browser = snapkit.browse(opened("v2.0.5/friday"), at=table)
+    assert table in browser.tables.frame.index
+    browser.grid.on_select(0)
+    assert browser.place.record.table == source
+
+
+def test_a_filter_is_copied_as_pandas(opened):
+    browser = snapkit.browse(opened("v2.0.5/friday"))
+    browser.show("task_states", "State=running")
+    *setup, last = browser.mark().code.splitlines()
+    assert last == """rows[rows['State'] == 'running']"""
+    names = {}
+    exec("\n".join(setup), names)
+    assert len(eval(last, names)) == len(browser.grid.positions) > 0

@@ -20,7 +20,7 @@ from snapkit.report.findings import Finding, findings_frame
 from snapkit.report.frames import typed_frame
 from snapkit.report.html import BLUE, COLOURS, GREEN, RED, brief, escaped, label, page, plain, render
 from snapkit.report.text import counted, format_time, key_text
-from snapkit.schema.codec import GoTime, Mask, pick, to_json, unpack
+from snapkit.schema.codec import GoTime, Mask, go_duration, pick, to_json, unpack
 from snapkit.schema.types import RecordType
 from snapkit.snapshot import Meta
 
@@ -111,6 +111,10 @@ class Changes:
             fields that changed).
         """
         return _objects_frame(self._objects, self._mask)
+
+    def to_frame(self) -> pd.DataFrame:
+        """Return `objects`."""
+        return self.objects
 
     @cached_property
     def managed_objects(self) -> list[ChangedObject]:
@@ -344,11 +348,13 @@ def _field_rows(
 ) -> Iterator[dict[str, Any]]:
     """Yield a row for each changed field, a routine one only `with_noise`. With `readable`, all times are texts."""
     for change, reason in zip(item.fields, item.noise, strict=True):
-        if with_noise or not reason:
+        if (with_noise or not reason) and not (readable and change.is_shift):
             before, after = change.values(mask)
             diff = text_diff(before, after)
             if readable:
                 before, after = (_readable_time(value, change.time_unit) for value in (before, after))
+            if readable and change.kind.kind == "duration":
+                before, after = (go_duration(value) if type(value) is int else value for value in (before, after))
             row = {"Path": change.path, "Change": change.change, "Before": before, "After": after}
             yield {"Table": item.kind.table, "Key": item.key} | row | {"Diff": diff, "Noise": reason}
 
