@@ -35,9 +35,9 @@ class DataFrame(pd.DataFrame, metaclass=_SameAsPandas):
         return DataFrame
 
     def __reduce_ex__(self, protocol: Any) -> Any:
-        return itemgetter(0), ([pd.DataFrame(self).__finalize__(self)],)
+        return itemgetter(0), ([pd.DataFrame(self).__finalize__(self)],)  # type: ignore[operator]
 
-    def __getattr__(self, name: str) -> Any:
+    def __getattr__(self, name: str) -> Any:  # type: ignore[misc]
         try:
             return super().__getattr__(name)
         except AttributeError as error:
@@ -67,7 +67,7 @@ class DataFrame(pd.DataFrame, metaclass=_SameAsPandas):
         except (OverflowError, UnicodeError):
             for place, (_, column) in enumerate(frame.items()):
                 if _has_objects(column):
-                    frame.isetitem(place, column.astype("object").map(_without_bytes))
+                    _replace_column(frame, place, column.astype("object").map(_without_bytes))
             return frame.to_json(*args, **options)
 
     def to_parquet(self, *args: Any, **options: Any) -> Any:
@@ -75,18 +75,22 @@ class DataFrame(pd.DataFrame, metaclass=_SameAsPandas):
         frame = pd.DataFrame(self)
         for place, (_, column) in enumerate(frame.items()):
             if column.dtype == "object" and not _fits_parquet(column):
-                frame.isetitem(place, _as_text(column))
+                _replace_column(frame, place, _as_text(column))
         return frame.to_parquet(*args, **options)
 
-    def to_excel(self, *args: Any, **options: Any) -> None:
+    def to_excel(self, *args: Any, **options: Any) -> None:  # type: ignore[misc]
         """Write a sheet as pandas does, with times in UTC. No text becomes a formula."""
         frame = pd.DataFrame(self)
         for place, (_, column) in enumerate(frame.items()):
             if isinstance(column.dtype, pd.DatetimeTZDtype):
-                frame.isetitem(place, _plain_column(column))
+                _replace_column(frame, place, _plain_column(column))
             elif column.dtype.kind == "O":
-                frame.isetitem(place, column.map(_for_sheet))
+                _replace_column(frame, place, column.map(_for_sheet))
         frame.rename(index=_for_sheet, columns=_for_sheet).to_excel(*args, **options)
+
+
+def _replace_column(frame: Any, place: int, column: pd.Series[Any]) -> None:
+    frame.isetitem(place, column)  # by position, because names can repeat
 
 
 def _hint(frame: pd.DataFrame, name: str) -> str:
@@ -138,7 +142,8 @@ def _plain_column(column: pd.Series[Any]) -> pd.Series[Any]:
         return column
     kinds = {type(value) for value in column.dropna()}
     if kinds in ({bool}, {float}, {int, float}) or (kinds == {int} and column.dropna().abs().max() < 2**63):
-        return pd.Series(pd.array(column.tolist()), column.index)
+        numbers: pd.Series[Any] = pd.Series(pd.array(column.tolist()), column.index)
+        return numbers
     return _as_text(column)
 
 
