@@ -116,13 +116,14 @@ class Rows:
         return Field(name, guessed, name, secret=guessed.nested or guessed.kind in ("string", "bytes"))
 
     def all_columns(self) -> list[str]:
-        """Return the fields that occur in the records, and all others of the newest known release."""
-        newest = [field.name for field in fields(self.kind.struct).values() if not field.last]
-        return list(dict.fromkeys([*_ORDER.get(self.kind.struct, "").split(), *self.fields, *newest]))
+        """Return the fields in the records and those of the newest known release. Without records, of any release."""
+        known = [field.name for field in fields(self.kind.struct).values() if not (field.last and self.count)]
+        return list(dict.fromkeys([*_ORDER.get(self.kind.struct, "").split(), *self.fields, *known]))
 
     def default_columns(self) -> list[str]:
-        """Return the columns that are not nested."""
-        return [name for name in self.all_columns() if not self.field(name).type.nested]
+        """Return the columns that are not nested. A field of older releases counts only if records have it."""
+        flat = [field for field in map(self.field, self.all_columns()) if not field.type.nested]
+        return [field.name for field in flat if not field.last or field.name in self.fields]
 
     def arrow(self, names: Sequence[str], mask: Mask) -> pa.Table:
         """Return an Arrow table of some fields. Nested fields are JSON text."""
