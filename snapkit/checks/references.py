@@ -149,7 +149,8 @@ def _unusable_keys(subject: CheckInput, key_ids: Iterable[str]) -> dict[str, str
 def variable_key(subject: CheckInput) -> Iterator[PlaceAndMessage]:
     needed = Counter(name_of(key_id) for key_id in subject.column("variables", "KeyID"))
     for key_id, reason in sorted(_unusable_keys(subject, needed).items()):
-        yield f"table variables, root key {key_id}", f"{needed[key_id]:,} variables need it. {as_sentence(reason)}"
+        users = "1 variable needs" if needed[key_id] == 1 else f"{needed[key_id]:,} variables need"
+        yield f"table variables, root key {key_id}", f"{users} it. {as_sentence(reason)}"
 
 
 @check("refs.identity-key", {"allocs": ("SigningKeyID",), "nodes": ("IdentitySigningKeyID",)})

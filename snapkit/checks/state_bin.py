@@ -151,6 +151,11 @@ def _highest(subject: CheckInput, table: str) -> int:
     return max((value for value in subject.column(table, "ModifyIndex") if value is not None), default=0)
 
 
+#: A table -> another row of the Index table that can have its last write. A client creates the node pool that it joins.
+#: A server from 1.9 on moves the root keys of an older backup to their new table.
+_ALSO_NOTED_AS = {"node_pools": "nodes", "root_keys": "root_key_meta"}
+
+
 @check("state.index-table", _INDEX_TABLE)
 def index_table(subject: CheckInput) -> Iterator[PlaceAndMessage]:
     last = _last_indexes(subject)
@@ -158,8 +163,7 @@ def index_table(subject: CheckInput) -> Iterator[PlaceAndMessage]:
         return
     for row, table in {**STAMPED, **AHEAD}.items():
         highest = _highest(subject, table)
-        # A client that joins a new node pool creates it, and Nomad notes only the write to the nodes.
-        if highest > max(last.get(row, 0), last.get("nodes", 0) if table == "node_pools" else 0):
+        if highest > max(last.get(row, 0), last.get(_ALSO_NOTED_AS.get(table, row), 0)):
             yield (
                 f"table indexes, {row}",
                 f"the last write to {table} is {last.get(row, 'unknown')}, but a record has {highest}",

@@ -61,8 +61,11 @@ def restore(
     skip_safety_save: Annotated[
         bool, option("Don't save the current state. The restore can't be undone then.")
     ] = False,
+    allow_changes: Annotated[
+        bool, option("Restore even if the cluster has changed since the plan. The saved state keeps these writes.")
+    ] = False,
     restart_lost: Annotated[
-        bool, option("Restart service and system jobs that Nomad lists as running although nothing runs.")
+        bool, option("Restart service and system jobs whose processes are gone, and that Nomad does not replace.")
     ] = False,
     restart_job: Annotated[
         list[str] | None, option("Restart this job too, of any type, if it may not run; may be repeated.", "JOB")
@@ -99,11 +102,11 @@ def restore(
     preflight: dict[str, Any] = {  # what a plan needs
         "keystore": keystore,
         "identity": identity,
-        "token_after": os.environ.get("SNAPKIT_TOKEN_AFTER") or None,
     }
     options: dict[str, Any] = {  # what apply() and resume() have in common
         **preflight,
         "who": who,
+        "allow_changes": allow_changes,
         "timeout": timeout,
         "tell": _tell,
         "servers": server or (),

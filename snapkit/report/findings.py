@@ -35,6 +35,7 @@ SHOWN = 20  # findings in a notebook's cell; to_html() has all
 MORE_FINDINGS = "and so on"  # the place of a finding that says how many more findings a check has
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 JOB_LOST = "check.job-lost"  # after a restore: the state is right, but a job does not run
+JOB_FAILED = "check.job-failed"  # the same, and Nomad knows it
 JOB_IDLE = "check.job-idle"  # the same, but nobody has to restart it
 UNREADABLE = "check.unreadable"  # after a restore: nobody knows the state
 
@@ -147,7 +148,7 @@ class Report:
     @property
     def state_ok(self) -> bool:
         """Whether no error is about the state. After a restore, jobs may not run although the state is right."""
-        return all(finding.severity != "error" or finding.check == JOB_LOST for finding in self.finding_list)
+        return all(f.severity != "error" or f.check in (JOB_LOST, JOB_FAILED) for f in self.finding_list)
 
     @property
     def worst(self) -> Severity | None:
@@ -198,7 +199,7 @@ class Report:
             return "The cluster is not in the expected state."
         if self.ok:
             return f"The state is right{warnings}."
-        idle = sum(finding.check in (JOB_LOST, JOB_IDLE) for finding in self.finding_list)
+        idle = sum(finding.check in (JOB_LOST, JOB_FAILED, JOB_IDLE) for finding in self.finding_list)
         if idle == 1:
             return "The state is right, but 1 job does not run."
         return f"The state is right, but {idle:,} jobs do not run."
@@ -260,7 +261,7 @@ class Report:
         return page([self])
 
     def _repr_html_(self) -> str:
-        return _fragment(self, SHOWN)
+        return fragment(self, SHOWN)
 
     def facts(self) -> Iterator[tuple[str, str]]:
         """Yield names and values of facts about the snapshot and the checks."""
@@ -361,12 +362,12 @@ def _outputs(suite: ET.Element, lines: Sequence[str]) -> None:
 
 def page(reports: Iterable[Report], unread: Iterable[UnreadableSource] = ()) -> str:
     """Return one or more reports as an ASCII HTML page."""
-    parts = [_fragment(report, None) for report in reports]
+    parts = [fragment(report, None) for report in reports]
     parts += [render("unread.html", source=each.source, message=each.message) for each in unread]
     return html_page("snapkit verify", parts)
 
 
-def _fragment(report: Report, most: int | None) -> str:
+def fragment(report: Report, most: int | None) -> str:
     """Return a report as HTML with at most this many findings, the worst first. None: all, in their order."""
     known = [*report.facts(), *((m.name, f"{m.size:,} bytes, SHA-256 {m.sha256}") for m in report.members)]
     findings: Sequence[Finding] = report.finding_list

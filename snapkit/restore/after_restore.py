@@ -9,7 +9,8 @@ from __future__ import annotations
 import shlex
 import time
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -24,14 +25,22 @@ from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError, ServerError
 from snapkit.client.result import last_writes
 from snapkit.errors import SnapshotError, as_sentence
-from snapkit.report.findings import JOB_IDLE, JOB_LOST, SEVERITIES, Finding, Report
+from snapkit.report.findings import JOB_FAILED, JOB_IDLE, JOB_LOST, SEVERITIES, Finding, Report
 from snapkit.report.text import counted, format_time
 from snapkit.restore.impact import MANAGED
 from snapkit.restore.options import TIMEOUT
 from snapkit.restore.preflight import tables_that_go_back
 from snapkit.restore.preflight_inputs import AUTOPILOT, autopilot_settings, settings_text
 from snapkit.restore.wording import CHECKS, nomad_command
-from snapkit.restore.workloads import LASTING_TYPES, Allocation, ClientWork, Workloads, find_workloads, restart_command
+from snapkit.restore.workloads import (
+    LASTING_TYPES,
+    REQUESTS,
+    Allocation,
+    ClientWork,
+    Workloads,
+    find_workloads,
+    restart_command,
+)
 from snapkit.snapshot import Snapshot
 
 PAUSE = 0.5  # seconds between two requests
@@ -75,6 +84,9 @@ def check_cluster(
     if autopilot:
         findings += _set_autopilot(client, autopilot)
     _wait_for_clients(client, before, deadline)
+    if before is not None and before.meta.cluster_id != wanted.meta.cluster_id:
+        # New servers have not seen the clients of the backup. Nomad lists them as ready before they connect.
+        wait_for_connections(client, _ready(wanted), deadline)
     drift = workloads = None
     try:
         live = client.snapshot()
@@ -146,6 +158,18 @@ def _wait_for_clients(client: Client, before: Snapshot | None, deadline: float) 
         time.sleep(min(PAUSE, max(deadline - time.monotonic(), 0)))
 
 
+def wait_for_connections(client: Client, nodes: Collection[str], deadline: float) -> set[str]:
+    """Wait until these clients answer, or `time.monotonic()` reaches the deadline. Return those that don't."""
+    missing = set(nodes)
+    while True:
+        with ThreadPoolExecutor(REQUESTS) as pool:
+            answers = pool.map(partial(_is_connected, client), missing)
+            missing = {node for node, is_connected in zip(missing, answers, strict=True) if not is_connected}
+        if not missing or time.monotonic() >= deadline:
+            return missing
+        time.sleep(min(2 * PAUSE, max(deadline - time.monotonic(), 0)))
+
+
 def _ready(snapshot: Snapshot) -> set[str]:
     status = snapshot.table("nodes", ["Status"])["Status"]
     return set(map(str, status.index[status == "ready"]))
@@ -184,10 +208,20 @@ def _objects(changes: Changes, live: Snapshot, wanted: Snapshot, now: datetime) 
                 yield check.finding(place, "The cluster has it, and the backup does not.")
         else:
             rows = fields.get_group(table)
-            paths = [path for path, owner in zip(rows["Path"], rows["Key"], strict=True) if owner == key]
-            if paths != ["Hash"]:  # a server computes the hashes of its own node pools again
-                check = CHECKS["check.drift" if written(table, "ModifyIndex").get(key, inf) > last else "check.changed"]
+            is_rewritten = written(table, "ModifyIndex").get(key, inf) > last
+            paths = [
+                path
+                for path, owner, value in zip(rows["Path"], rows["Key"], rows["Before"], strict=True)
+                if owner == key and path != "Hash" and (is_rewritten or not _is_unset(value))
+            ]
+            if paths:  # a server computes the hashes of its own node pools again
+                check = CHECKS["check.drift" if is_rewritten else "check.changed"]
                 yield check.finding(place, f"These fields differ: {', '.join(paths[:8])}.")
+
+
+def _is_unset(backup_value: Any) -> bool:
+    """Whether the backup has no value in a field, so that a newer server fills in its default."""
+    return backup_value in (None, "", 0, [], {}) and not isinstance(backup_value, bool)
 
 
 def _counts(drift: Changes, live: Snapshot, wanted: Snapshot) -> Iterator[Finding]:
@@ -286,10 +320,13 @@ def _jobs(workloads: Workloads) -> Iterator[Finding]:
         if state == "lost":
             message = f"Nomad lists {listed} as running, but nothing runs."
             yield CHECKS[JOB_LOST].finding(place, message, _how_to_restart(affected))
+        elif state == "failed":
+            message = f"{listed} failed, and Nomad starts no replacement."
+            yield CHECKS[JOB_FAILED].finding(place, message, _how_to_restart(affected))
         elif state == "unknown":
             yield CHECKS["check.job-unknown"].finding(place, f"{listed} may run or not.", _how_to_find_out(affected))
         elif state == "starting":
-            message = "The job has no allocation."
+            message = "The job has no running allocation."
             if affected:
                 message = f"It is starting ({listed})."
             yield CHECKS[JOB_IDLE].finding(place, message)

@@ -14,6 +14,7 @@ from snapkit.client.result import Found, look
 from snapkit.report.findings import SEVERITIES, Finding
 from snapkit.restore.after_restore import Checked, check_cluster
 from snapkit.restore.impact import Effect, effects
+from snapkit.restore.preflight import limited
 from snapkit.restore.preflight_inputs import RegionServer, region_servers
 from snapkit.restore.replacement import Replacement
 from snapkit.restore.safety_save import SafetySave
@@ -68,7 +69,7 @@ def _all_findings(
     findings, saved = list(compare_servers(replacement, states)), replacement.saved
     has_save = bool(saved.about) and "before" in states  # people can refuse the safety save, or delete its file
     if has_save:
-        findings += [*_lost_writes(replacement, states), *_unsaved_entries(saved)]
+        findings += [*limited(_lost_writes(replacement, states), f"{saved.path} has all."), *_unsaved_entries(saved)]
     if all(finding.check != "check.other-restore" for finding in findings):  # else the differences are a consequence
         findings += differences
     return sorted(findings, key=lambda finding: SEVERITIES.index(finding.severity))
@@ -132,15 +133,16 @@ def _compare_named_servers(
 
 
 def _lost_writes(replacement: Replacement, states: Mapping[Found, Snapshot]) -> Iterator[Finding]:
-    """Report the objects that somebody wrote during the upload of a backup. A second save was made to keep them.
+    """Report the objects that somebody wrote between the plan and the end of the upload. The safety save has them.
 
     The plan lists what the restore does to all other objects. There is no such list for a rollback.
     """
     saved = replacement.saved
-    has_second_save = "again" in saved.about
-    if has_second_save and not replacement.is_rollback:
+    may_differ = "again" in saved.about or replacement.run.options.get("allow_changes")
+    if may_differ and not replacement.is_rollback:
+        planned = set(replacement.run.plan.effects)
         for effect in effects(states["before"], states["sent"]):
-            if effect not in replacement.run.plan.effects:
+            if effect not in planned:
                 yield _lost_write(effect, saved.path)
 
 

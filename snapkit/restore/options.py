@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Collection
 from datetime import datetime
-from typing import TypeAlias, TypedDict
+from typing import TypeAlias, TypedDict, TypeVar, cast
 
 from snapkit.archive import Progress
 from snapkit.archive.age import Identity
@@ -32,10 +32,12 @@ class ObjectOptions(TypedDict, total=False):
 class PreflightOptions(TypedDict, total=False):
     """Options of `preflight()`, `plan()` and all functions that restore."""
 
-    identity: Identity | None  #: the age identity that decrypts the backup: the path of an identity file, or its text
+    #: The age identity that decrypts the backup: the path of an identity file, or its text. Default: SNAPKIT_IDENTITY
+    identity: Identity | None
     #: A copy of a server's keystore folder, with root keys that the backup lacks.
     keystore: str | os.PathLike[str] | None
     #: The SecretID of a token in the backup, to use after the restore. You need it if the backup lacks your own token.
+    #: Default: SNAPKIT_TOKEN_AFTER
     token_after: str | None
     folder: str | os.PathLike[str]  #: where the current state will be saved. Default: the current folder
     now: datetime | None  #: the time to judge by. Default: the current time
@@ -46,9 +48,23 @@ class RestoreOptions(PreflightOptions, total=False):
 
     who: str | None  #: The name in the journal, as `user@host`. Default: the user that runs the process
     timeout: float  #: The seconds that the cluster has to work again after the restore. Default: 30
-    #: Whether to restart service and system jobs that Nomad lists as running although nothing runs. Names of jobs
-    #: (`web`, `shop/web`) restart these too, whatever their type
+    #: Whether to restore even if the cluster has changed since the plan, because something keeps writing. The saved
+    #: state has these writes, and `check.lost-write` lists them
+    allow_changes: bool
+    #: Whether to restart service and system jobs that Nomad lists as running although nothing runs, or that have failed
+    #: since the backup. Names of jobs (`web`, `shop/web`) restart these too, whatever their type
     restart_lost: bool | Collection[str]
     tell: Tell  #: Called with a sentence for each job that is restarted
     progress: Progress | None  #: Called with the bytes that were sent, and the total
     servers: Collection[str]  #: The HTTP addresses of servers to compare after the restore: `http://10.0.0.5:4646`
+
+
+Options = TypeVar("Options", bound=PreflightOptions)
+
+
+def with_environment(options: Options) -> Options:
+    """Return a copy of the options in which environment variables provide the missing secrets."""
+    filled = dict(options)
+    for name, variable in (("identity", "SNAPKIT_IDENTITY"), ("token_after", "SNAPKIT_TOKEN_AFTER")):
+        filled[name] = filled.get(name) or os.environ.get(variable) or None
+    return cast("Options", filled)

@@ -19,7 +19,7 @@ from snapkit.client.client import Client
 from snapkit.errors import SnapshotError, SourceError, as_sentence
 from snapkit.files import atomic
 from snapkit.formats import PLAN
-from snapkit.report.findings import Finding, Report
+from snapkit.report.findings import Finding, Report, fragment
 from snapkit.report.frames import typed_frame
 from snapkit.report.hash_chain import canonical, digest
 from snapkit.report.html import page, plain, render
@@ -56,7 +56,8 @@ class ConfirmationError(RestoreError):
 class Plan:
     """The planned effects of a restore."""
 
-    archive: Mapping[str, Any]  #: The backup: `source`, `sha256` (of the file), `id`, `index`, `created`, `cluster_id`
+    #: The backup: `source`, `sha256` (of the file), `id`, `index`, `created`, `cluster_id`, and `keystore` if given
+    archive: Mapping[str, Any]
     #: The cluster: `address`, `region`, `cluster_id`, `index`, `taken`, `servers` (names with releases), `autopilot`
     live: Mapping[str, Any]
     effects: tuple[Effect, ...]  #: The objects of people that come back, go away or change
@@ -173,7 +174,7 @@ class Plan:
 
     def _fragment(self, most: int | None) -> str:
         """Return the plan as a part of a page, with at most this many objects. None: all."""
-        return render("plan.html", plan=self, known=list(self._facts()), most=most)
+        return render("plan.html", plan=self, known=list(self._facts()), most=most, report=fragment(self.report, most))
 
     def to_json(self) -> dict[str, Any]:
         """Return plain data for json. `schema` is `snapkit.plan/1`."""
@@ -305,6 +306,8 @@ def plan_from(inputs: PreflightInputs) -> Plan:
         "created": backup.meta.created.isoformat() if backup.meta.created is not None else None,
         "cluster_id": backup.meta.cluster_id,
     }
+    if keystore := inputs.options.get("keystore"):
+        about_backup["keystore"] = str(Path(keystore).absolute())
     about_live = {
         "address": inputs.client.address,
         "region": inputs.region,

@@ -88,7 +88,8 @@ def _repeat_preflight(run: RestoreRun, backup: RereadableSource) -> dict[str, An
         details["plan_id"] = now.id
         details["autopilot"] = now.live["autopilot"]
         details["errors"] = [str(finding) for finding in now.errors()]
-        if now.id != run.plan.id:
+        is_same_cluster = now.live["cluster_id"] == run.plan.live["cluster_id"]
+        if now.id != run.plan.id and not (is_same_cluster and run.options.get("allow_changes")):
             raise _plan_changed(run, now)
         if errors := now.errors(run.begun.accepted):
             raise _preflight_error(now.report, errors)
@@ -97,6 +98,8 @@ def _repeat_preflight(run: RestoreRun, backup: RereadableSource) -> dict[str, An
 
 def _require_planned_effects(run: RestoreRun, live: Snapshot, backup: RereadableSource) -> dict[str, Any]:
     """Raise PlanChangedError if a restore has other effects on a live state than planned. Return its details."""
+    if run.options.get("allow_changes") and live.meta.cluster_id == run.plan.live["cluster_id"]:
+        return details_of(live, run.journal)
     with open_snapshot(backup.source, identity=run.options.get("identity")) as wanted:
         now = replace(run.plan, effects=tuple(effects(live, wanted)))
     if now.id != run.plan.id:  # it is a hash of the effects
@@ -135,7 +138,8 @@ def _plan_changed(run: RestoreRun, now: Plan) -> PlanChangedError:
     differing = set(run.plan.effects) ^ set(now.effects)
     all_effects = (*run.plan.effects, *now.effects)
     names = [f"{effect.table} {'/'.join(effect.key)}" for effect in all_effects if effect in differing]
-    message, advice = f"The cluster changed since the plan: {listed(list(dict.fromkeys(names)), most=5)}.", NEW_PLAN
+    message = f"The cluster changed since the plan: {listed(list(dict.fromkeys(names)), most=5)}."
+    advice = f"{NEW_PLAN} If something keeps writing, stop it, or add --allow-changes."
     if now.live["cluster_id"] != run.plan.live["cluster_id"]:
         message = f"The plan is for another cluster: {run.plan.live['address']}."
         advice = f"Check NOMAD_ADDR. {NEW_PLAN}"

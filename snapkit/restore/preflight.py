@@ -121,7 +121,8 @@ def _token_after(inputs: PreflightInputs, backup: Snapshot) -> Finding:
     accessor = str(token.get("AccessorID") or "")
     is_in_state = inputs.live is None or accessor in inputs.live.table("acl_tokens", ["Type"]).index
     works, lost = CHECKS["preflight.token-stays"], CHECKS["preflight.token-lost"]
-    if accessor in valid.index and valid["SecretID"][accessor] == token.get("SecretID"):
+    # Nomad finds a token by its secret. `nomad acl bootstrap FILE` gives an old secret a new accessor.
+    if (valid["SecretID"] == token.get("SecretID")).any():
         return works.finding("the token", "Your token is a management token in the backup, too.")
     if given:
         successors = valid.index[valid["SecretID"] == given]
@@ -157,8 +158,9 @@ def _keys(backup: Snapshot, live: Snapshot | None, keystore: str | os.PathLike[s
         known = {*live.table("root_key_meta", ["State"]).index, *live.table("root_keys", ["State"]).index}
     ring = backup.keyring(keystore)
     for key_id, row in ring[ring["Orphaned"] != "unused"].iterrows():
-        uses = [f"{int(row[name]):,} {name.lower()}" for name in ("Variables", "Allocs", "Nodes") if row[name]]
-        need = f"{' and '.join(uses) or 'New variables'} need this key"
+        counts = {name[:-1].lower(): int(row[name]) for name in ("Variables", "Allocs", "Nodes") if row[name]}
+        uses = " and ".join(counted(count, noun) for noun, count in counts.items()) or "New variables"
+        need = f"{uses} {'needs' if sum(counts.values()) == 1 else 'need'} this key"
         if row["Material"] == "external":
             check, message = "key-external", f"{need}, and {row['Providers']} has to unwrap it."
         elif row["Material"] == "here" and "state" in str(row["Places"]):

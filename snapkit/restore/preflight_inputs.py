@@ -16,7 +16,7 @@ from snapkit.client.client import ACLS_DISABLED, Client
 from snapkit.client.cluster_errors import ClusterError, NoLeaderError, PermissionDeniedError, ServerError
 from snapkit.errors import SnapshotError, SourceError, as_sentence
 from snapkit.report.findings import Finding, Report, Severity
-from snapkit.restore.options import PreflightOptions
+from snapkit.restore.options import PreflightOptions, with_environment
 from snapkit.restore.wording import CHECKS
 from snapkit.snapshot import Snapshot, open_snapshot
 from snapkit.snapshot.release import parse
@@ -87,6 +87,7 @@ def release(build: str) -> tuple[int, ...]:
 @contextmanager
 def collect_inputs(client: Client, source: RereadableSource, options: PreflightOptions) -> Iterator[PreflightInputs]:
     """Query the cluster and open the backup. A finding says what the cluster does not return."""
+    options = with_environment(options)
     identity, keystore = options.get("identity"), options.get("keystore")
     with ExitStack() as stack:
         inputs = PreflightInputs(client, source, options, options.get("now") or datetime.now(UTC))

@@ -79,7 +79,7 @@ def apply(
     Raises:
         ConfirmationError: The confirmation is wrong. Nothing was restored. This also holds for the next four errors.
         PreflightError: There are errors that were not accepted.
-        PlanChangedError: The backup or the live state changed since the plan.
+        PlanChangedError: The backup or the live state changed since the plan. See the option `allow_changes`.
         SafetySaveError: The current state can't be saved.
         TargetExistsError: The journal or the file for the save exists already.
         ClusterError: Nomad refused the backup. Its state has not changed.
@@ -111,6 +111,7 @@ def apply(
                     safety=str(before.absolute()) if before is not None else "",
                     refused_safety="yes" if skip_safety_save else "",
                     plan=plan.to_json(),
+                    **({"allow_changes": True} if options.get("allow_changes") else {}),
                 )
                 return restore_as_planned(RestoreRun(client, log, options), source)
             except SnapshotError:

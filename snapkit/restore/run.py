@@ -16,7 +16,7 @@ from snapkit.report.hash_chain import ChainError
 from snapkit.report.html import plain, render
 from snapkit.restore.after_restore import Checked
 from snapkit.restore.journal import Journal, Status
-from snapkit.restore.options import TIMEOUT, RestoreOptions
+from snapkit.restore.options import TIMEOUT, RestoreOptions, with_environment
 from snapkit.restore.plan import Plan
 from snapkit.restore.workloads import Workloads
 
@@ -55,6 +55,7 @@ class BegunRestore:
     safety: str  # where the current state is saved before; empty if it is not saved
     refused_safety: str  # `yes` if somebody refused this save
     plan: Any  # the plan, as `Plan.to_json()` gives it
+    allow_changes: bool = False  # whether the cluster may have changed since the plan
 
 
 class RestoreRun:
@@ -68,8 +69,10 @@ class RestoreRun:
             message = "The file is no journal of a restore."
             raise ChainError(message, str(journal.path), "Name another file.") from error
         self.journal = journal
-        self.options = options
+        self.options = options = with_environment(options)
         self.plan = Plan.from_json(self.begun.plan, str(journal.path))
+        options["keystore"] = options.get("keystore") or self.plan.archive.get("keystore")
+        options["allow_changes"] = options.get("allow_changes") or self.begun.allow_changes
         self.safety = journal.find(self.begun.safety)  # the present path of the saved state
         self.timeout = options.get("timeout", TIMEOUT)
         self.clients = [client]  # with the user's token, and with the one that the backup brings

@@ -9,7 +9,7 @@ from __future__ import annotations
 import copy
 import time
 from collections import Counter
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from typing import Any, Literal, TypeAlias
@@ -17,6 +17,7 @@ from urllib.parse import quote
 
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, ServerError
+from snapkit.client.task_probe import is_task_running
 from snapkit.errors import SnapshotError
 from snapkit.restore.options import Tell
 from snapkit.restore.wording import nomad_command
@@ -30,11 +31,13 @@ REQUESTS = 8  # questions to clients at the same time
 LASTING_TYPES = ("service", "system")
 #: The fields of an allocation, and of a job, that this module reads.
 _ALLOCATION = dict.fromkeys(("ID", "Namespace", "JobID", "NodeID", "ClientStatus", "DesiredStatus", "TaskStates"))
+_ALLOCATION |= dict.fromkeys(("Name", "CreateIndex", "NextAllocation", "FollowupEvalID"))
 _JOB = dict.fromkeys(("ID", "Namespace", "Type", "Stop", "Periodic", "ParameterizedJob"))
 
 #: `lost`: Nomad lists it as running, and nothing runs. `unknown`: no answer of its client proves anything.
-State: TypeAlias = Literal["running", "starting", "unknown", "lost"]
-_WORST_LAST: Sequence[State] = ("running", "starting", "unknown", "lost")
+#: `failed`: it has failed since the backup, and Nomad does not replace it.
+State: TypeAlias = Literal["running", "starting", "unknown", "failed", "lost"]
+_WORST_LAST: Sequence[State] = ("running", "starting", "unknown", "failed", "lost")
 JobKey: TypeAlias = tuple[str, str]
 #: The clients that were connected right before a restore, with the IDs of the allocations that each of them ran.
 ClientWork: TypeAlias = Mapping[str, Collection[str]]
@@ -42,7 +45,7 @@ ClientWork: TypeAlias = Mapping[str, Collection[str]]
 
 @dataclass(frozen=True, slots=True)
 class Allocation:
-    """An allocation that Nomad lists as running."""
+    """An allocation that should run."""
 
     id: str  # its ID
     job: JobKey  # the namespace and ID of its job
@@ -59,7 +62,7 @@ class Allocation:
 class Workloads:
     """The workloads that a cluster really runs after a restore."""
 
-    allocations: tuple[Allocation, ...]  # all that Nomad lists as running
+    allocations: tuple[Allocation, ...]  # all that Nomad lists as running, and those in the state `failed`
     #: Each job that should run, with the worst state of its allocations; `starting` if it has none.
     jobs: Mapping[JobKey, State]
 
@@ -67,19 +70,19 @@ class Workloads:
     def summary(self) -> str:
         """Count the jobs: `Jobs: 5 running, 2 not running, 1 unknown.`"""
         counts = Counter(self.jobs.values())
-        stopped = counts["lost"] + counts["starting"]
+        stopped = counts["lost"] + counts["failed"] + counts["starting"]
         return f"Jobs: {counts['running']:,} running, {stopped:,} not running, {counts['unknown']:,} unknown."
 
     def to_restart(self, jobs: Collection[str] = ()) -> list[Allocation]:
-        """Choose the lost allocations of service and system jobs, and all lost or unknown ones of the named jobs."""
-        broken = [a for a in self.allocations if a.state in ("lost", "unknown")]
+        """Choose the lost and failed allocations of service and system jobs, and unknown ones of the named jobs."""
+        broken = [a for a in self.allocations if a.state in ("lost", "failed", "unknown")]
         for name in jobs:
             if not any(name in a.job_names for a in broken):
                 others = ", ".join(sorted({"/".join(a.job) for a in broken})) or "none"
                 advice = f"Jobs with lost or unknown allocations: {others}"
                 raise SnapshotError(f"The job {name} has no lost or unknown allocation", "", advice)
         return [
-            a for a in broken if set(jobs) & set(a.job_names) or (a.state == "lost" and a.job_type in LASTING_TYPES)
+            a for a in broken if set(jobs) & set(a.job_names) or (a.state != "unknown" and a.job_type in LASTING_TYPES)
         ]
 
 
@@ -98,7 +101,8 @@ def find_workloads(client: Client, live: Snapshot, restored: Snapshot, work: Cli
         has_started_since = _last(allocation, "Started") > restored_starts.get(allocation["ID"], 0)
         return _state(asking, allocation, is_reported=ran_right_before or has_started_since)
 
-    listed = [allocation for allocation in live.objects("allocs", _ALLOCATION) if _should_run(allocation)]
+    records = list(live.objects("allocs", _ALLOCATION))
+    listed = [allocation for allocation in records if _should_run(allocation)]
     with ThreadPoolExecutor(REQUESTS) as pool:
         states = list(pool.map(state_of, listed))
     jobs = {(job["Namespace"], job["ID"]): job for job in live.objects("jobs", _JOB)}
@@ -106,10 +110,39 @@ def find_workloads(client: Client, live: Snapshot, restored: Snapshot, work: Cli
     for record, state in zip(listed, states, strict=True):
         key = (record["Namespace"], record["JobID"])
         allocations.append(Allocation(record["ID"], key, jobs.get(key, {}).get("Type", ""), state))
+    for failed in _not_replaced(records, jobs, restored):
+        key = (failed["Namespace"], failed["JobID"])
+        allocations.append(Allocation(failed["ID"], key, jobs[key]["Type"], "failed"))
     job_states: dict[JobKey, State] = {key: "starting" for key, job in jobs.items() if _needs_allocation(job)}
     for allocation in sorted(allocations, key=lambda allocation: _WORST_LAST.index(allocation.state)):
         job_states[allocation.job] = allocation.state
     return Workloads(tuple(allocations), job_states)
+
+
+def running_jobs(snapshot: Snapshot) -> set[JobKey]:
+    """Return the service and system jobs that a snapshot lists with a running allocation."""
+    lasting = {(job["Namespace"], job["ID"]) for job in snapshot.objects("jobs", _JOB) if _needs_allocation(job)}
+    allocations = filter(_should_run, snapshot.objects("allocs", _ALLOCATION))
+    return lasting & {(each["Namespace"], each["JobID"]) for each in allocations if each["ClientStatus"] == "running"}
+
+
+def _not_replaced(
+    records: Sequence[Mapping[str, Any]], jobs: Mapping[JobKey, Mapping[str, Any]], restored: Snapshot
+) -> Iterator[Mapping[str, Any]]:
+    """Yield the allocations of service and system jobs that have failed since the backup, and have no successor."""
+    ended = {record["ID"] for record in restored.objects("allocs", _ALLOCATION) if not _should_run(record)}
+    newest: dict[tuple[str, ...], Mapping[str, Any]] = {}
+    for record in sorted(records, key=lambda record: record.get("CreateIndex") or 0):
+        key = (record["Namespace"], record["JobID"])
+        if key in jobs and _needs_allocation(jobs[key]):
+            # The allocations of a system job have the same name on every node.
+            slot = record["NodeID"] if jobs[key]["Type"] == "system" else ""
+            newest[(*key, record.get("Name", ""), slot)] = record
+    for record in newest.values():
+        has_failed = record["ClientStatus"] == "failed" and record["DesiredStatus"] == "run"
+        is_rescheduled = record.get("NextAllocation") or record.get("FollowupEvalID")
+        if has_failed and not is_rescheduled and record["ID"] not in ended:
+            yield record
 
 
 def _needs_allocation(job: Mapping[str, Any]) -> bool:
@@ -133,6 +166,8 @@ def _state(client: Client, allocation: Mapping[str, Any], *, is_reported: bool) 
     | Nomad lists it as unknown: the client is disconnected         | unknown  |
     | the client received it again, and then never starts it        | lost     |
     | the client answers without figures, and reported that it runs | running  |
+    | the client answers a probe: one of the tasks is running       | running  |
+    | the client answers a probe: none of the tasks is running      | lost     |
     | anything else                                                 | unknown  |
 
     Since 1.10.2, a client has figures only with the setting `publish_allocation_metrics`. `is_reported`: the client
@@ -160,7 +195,12 @@ def _state(client: Client, allocation: Mapping[str, Any], *, is_reported: bool) 
         return "lost"
     if has_answered and is_reported:
         return "running"
-    return "unknown"
+    answers = set()
+    for task in sorted(tasks) if has_answered else ():
+        answers.add(is_task_running(client, allocation["Namespace"], allocation["ID"], task))
+        if True in answers:
+            return "running"
+    return "lost" if answers == {False} else "unknown"
 
 
 def _last(allocation: Mapping[str, Any], event: str) -> int:
@@ -198,20 +238,25 @@ def client_work(snapshot: Snapshot, seen_idle: Mapping[str, int]) -> ClientWork:
 def restart_command(allocations: Sequence[Allocation]) -> str:
     """Return the shell command that restarts allocations of one job."""
     namespace, job = allocations[0].job
-    commands = [nomad_command("alloc stop", a.id, namespace=namespace) for a in allocations]
+    commands = [nomad_command("alloc stop", a.id, namespace=namespace) for a in allocations if a.state != "failed"]
     if allocations[0].job_type.startswith("sys"):  # Nomad places a system job again only when it is evaluated
         commands.append(nomad_command("job eval", job, namespace=namespace))
+    elif any(a.state == "failed" for a in allocations):
+        commands.append(nomad_command("job eval", job, namespace=namespace, force_reschedule=True))
     return " && ".join(commands)
 
 
 def restart(client: Client, allocations: Sequence[Allocation], tell: Tell = lambda _: None) -> None:
-    """Stop allocations through the API, and wait until Nomad has started their replacements."""
+    """Stop or reschedule allocations through the API, and wait until Nomad has started their replacements."""
     waiting: dict[JobKey, set[str]] = {}
     for allocation in allocations:
-        client.put(f"/v1/allocation/{quote(allocation.id, safe='')}/stop", {}, namespace=allocation.job[0])
-        tell(f"Stopped allocation {allocation.id[:8]} of {'/'.join(allocation.job)}.")
+        if allocation.state != "failed":
+            client.put(f"/v1/allocation/{quote(allocation.id, safe='')}/stop", {}, namespace=allocation.job[0])
+            tell(f"Stopped allocation {allocation.id[:8]} of {'/'.join(allocation.job)}.")
         waiting.setdefault(allocation.job, set()).add(allocation.id)
     system = {a.job for a in allocations if a.job_type.startswith("sys")}
+    for job in {a.job for a in allocations if a.state == "failed"} - system:
+        _evaluate(client, job, force_reschedule=True)
     ends = time.monotonic() + RESTART_TIMEOUT
     while waiting and time.monotonic() < ends:
         time.sleep(POLL)
@@ -225,9 +270,15 @@ def restart(client: Client, allocations: Sequence[Allocation], tell: Tell = lamb
                 tell(f"{'/'.join(job)} runs again.")
                 del waiting[job]
             # As in restart_command(), once and after the last one has stopped.
-            elif job in system and all(a["DesiredStatus"] == "stop" for a in found if a["ID"] in stopped):
-                client.put(f"{path}/evaluate", {"JobID": name, "Namespace": namespace}, namespace=namespace)
+            elif job in system and not any(_should_run(a) for a in found if a["ID"] in stopped):
+                _evaluate(client, job)
                 system.remove(job)
     for job in waiting:
         status = nomad_command("job status", job[1], namespace=job[0])
         tell(f"{'/'.join(job)} does not run yet. Type `{status}` to see why.")
+
+
+def _evaluate(client: Client, job: JobKey, *, force_reschedule: bool = False) -> None:
+    namespace, name = job
+    body = {"JobID": name, "Namespace": namespace, "EvalOptions": {"ForceReschedule": force_reschedule}}
+    client.put(f"/v1/job/{quote(name, safe='')}/evaluate", body, namespace=namespace)

@@ -1,0 +1,90 @@
+"""Restores with a writer that does not stop, with failed jobs, and with secrets from the environment."""
+
+from __future__ import annotations
+
+import io
+from pathlib import Path
+
+import pytest
+
+import snapkit
+from snapkit.client.task_probe import COMMAND, read_answer
+from snapkit.restore.journal import read
+from snapkit.restore.restore import Plan, PlanChangedError, plan, preflight
+from snapkit.restore.workloads import find_workloads, restart_command
+from tests import samples
+from tests.conftest import path_of
+from tests.restore.restoring import THURSDAY, Runs, client_of, errors, found, late, serving
+
+
+def test_allow_changes_restores_while_something_writes(runs: Runs) -> None:
+    def write(path: str) -> None:
+        runs.client.put(f"/v1/var/{path}", {"Path": path, "Items": {"a": "b"}})
+
+    write("first")
+    with pytest.raises(PlanChangedError, match="stop it, or add --allow-changes"):
+        runs.apply()
+    outcome = runs.apply(client=late(runs.client, first=lambda: write("second")), allow_changes=True)
+    assert runs.is_thursday()
+    lost = sorted(text.partition(":")[0] for text in found(outcome.report, "check.lost-write"))
+    assert lost == ["table variables, default/first", "table variables, default/second"]
+    with snapkit.open(runs.safety) as saved:
+        assert {("default", "first"), ("default", "second")} <= saved.records("variables").keys()
+
+
+def test_apply_remembers_the_keystore_of_the_plan(runs: Runs) -> None:
+    backup = path_of("v1.8.4/monday")
+    planned = Plan.from_json(plan(runs.client, backup, keystore=backup.parent / "keystore").to_json())
+    runs.apply(backup, plan=planned)
+    assert [entry.about["errors"] for entry in read(runs.journal) if "errors" in entry.about] == [[]]
+
+
+def test_the_library_reads_the_token_for_afterwards_from_the_environment(monkeypatch: pytest.MonkeyPatch) -> None:
+    def secret(path: Path) -> str:
+        with snapkit.open(path) as snap:
+            return snap.get("acl_tokens", *snap.find("acl_tokens", "Bootstrap Token"), reveal=True)["SecretID"]
+
+    other = path_of("v1.8.4/monday")
+    with serving(other) as cluster:
+        client = client_of(cluster, secret(other))
+        assert "preflight.token-lost" in errors(preflight(client, THURSDAY))
+        monkeypatch.setenv("SNAPKIT_TOKEN_AFTER", secret(THURSDAY))
+        assert "preflight.token-lost" not in errors(preflight(client, THURSDAY))
+
+
+@pytest.mark.parametrize(
+    ("kind", "was", "more", "command"),
+    [
+        ("system", "running", {}, "nomad job eval -namespace=sea buoy"),
+        ("service", "running", {}, "nomad job eval -namespace=sea -force-reschedule buoy"),
+        ("service", "running", {"FollowupEvalID": "e"}, ""),
+        ("system", "failed", {}, ""),
+        ("batch", "running", {}, ""),
+    ],
+)
+def test_an_allocation_that_failed_since_the_backup_is_restarted_unless_nomad_does(
+    runs: Runs, kind: str, was: str, more: dict[str, str], command: str
+) -> None:
+    def state(status: str) -> snapkit.Snapshot:
+        allocation = {"ID": "a", "Namespace": "sea", "JobID": "buoy", "NodeID": "n", "DesiredStatus": "run"}
+        job = {"Namespace": "sea", "ID": "buoy", "Type": kind}
+        return snapkit.open(samples.archive({"jobs": [job], "allocs": [allocation | {"ClientStatus": status} | more]}))
+
+    with state("failed") as live, state(was) as restored:
+        chosen = find_workloads(runs.client, live, restored).to_restart()
+    assert (restart_command(chosen) if chosen else "") == command
+
+
+@pytest.mark.parametrize(
+    ("reason", "is_running"),
+    [
+        (f"rpc error: code = Unknown desc = failed to start command: fork/exec {COMMAND}: not a directory", True),
+        ('task "t" is not running.', False),
+        ('task "t" not started yet.', None),
+        ("Permission denied", None),
+    ],
+)
+def test_only_a_clear_answer_to_a_probe_counts(reason: str, is_running: bool | None) -> None:
+    frame = bytes([0x88, len(reason) + 2, 3, 0xF3]) + reason.encode()
+    assert read_answer(io.BytesIO(frame)) is is_running
+    assert read_answer(io.BytesIO(b"")) is None
