@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import os
 import re
+import shlex
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
 from functools import partial
@@ -19,6 +20,7 @@ from typing import Any
 from snapkit.archive import Source, created_time, describe, open_decrypted, read_meta
 from snapkit.archive.age import Identity
 from snapkit.client.client import Client
+from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError
 from snapkit.compat import with_old_arguments
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.jupyter.browser import Browser
@@ -26,9 +28,10 @@ from snapkit.jupyter.widgets import button, field, hide_static, ipywidgets, pros
 from snapkit.report.html import AMBER, BLUE, GREEN, RED, brief, escaped
 from snapkit.report.text import counted, duration_text
 from snapkit.restore.journal import JournalEntry, read
-from snapkit.restore.options import TIMEOUT
+from snapkit.restore.options import TIMEOUT, PreflightOptions, with_environment
 from snapkit.restore.plan import CONFIRMED
 from snapkit.restore.restore import ConfirmationError, Outcome, Plan, apply, plan, resume
+from snapkit.runbooks.inputs import confirms
 from snapkit.snapshot import Snapshot
 
 STEPS = ("Check", "Confirm", "Restore", "Result")
@@ -75,6 +78,8 @@ class RestoreWizard(Browser):
         identity: Identity | None = None,
         token_after: str | None = None,
         timeout: float = TIMEOUT,
+        servers: Collection[str] = (),
+        allow_changes: bool = False,
     ) -> None:
         """Begin, or continue from the journal.
 
@@ -83,9 +88,12 @@ class RestoreWizard(Browser):
             src: The backup.
             journal: The file for every step. The current state is saved beside it. Default: `restore-<time>.jsonl`.
             keystore: A copy of a server's keystore folder.
-            identity: The age identity that opens an encrypted backup.
+            identity: The age identity that opens an encrypted backup. Default: SNAPKIT_IDENTITY.
             token_after: A management token that the backup has, if the client's token will not exist after the restore.
+                Default: SNAPKIT_TOKEN_AFTER.
             timeout: Seconds to wait until the cluster works again.
+            servers: The HTTP addresses of servers to compare after the restore.
+            allow_changes: Restore even if the cluster has changed since the check.
 
         Raises:
             SnapshotError: ipywidgets is not installed, or the journal was altered.
@@ -94,9 +102,11 @@ class RestoreWizard(Browser):
         self.outcome: Outcome | None = None
         self._client, self._src = client, src
         self._journal = Path(journal or f"restore-{datetime.now(UTC):%Y%m%dT%H%M%SZ}.jsonl")
-        self._options: dict[str, Any] = {"keystore": keystore, "identity": identity, "token_after": token_after}
+        given = PreflightOptions(keystore=keystore, identity=identity, token_after=token_after)
+        self._options: dict[str, Any] = dict(with_environment(given))
         self._run_options: dict[str, Any] = {"progress": self._show_bytes, "timeout": timeout}  # not for the check
-        self._about = _read_about(src, identity)
+        self._run_options |= {"servers": servers, "allow_changes": allow_changes}
+        self._about = _read_about(src, self._options["identity"])
         self.head = prose()
         self.message = prose()
         self.token = field("Token that the backup has:", widget="Password")
@@ -120,6 +130,22 @@ class RestoreWizard(Browser):
             with suppress(SnapshotError):
                 self._resume()  # this writes nothing to the cluster if the restore has ended
         self._update()
+
+    @property
+    def client(self) -> Client:
+        """A client with the token that the cluster accepts now. A restore can invalidate the original one."""
+        if token := self._options["token_after"]:
+            try:
+                self._client.self_token()
+            except PermissionDeniedError:
+                return self._client.with_token(token)
+            except ClusterError:  # this says nothing about the token
+                pass
+        return self._client
+
+    def restart(self, *jobs: str) -> None:
+        """Restart these jobs after a restore, even if it is unknown whether they run: `wizard.restart("shop/web")`."""
+        self._do(partial(self._resume, restart_lost=jobs))
 
     def _button(self, text: str, step: Callable[[], None], style: str) -> Any:
         return button(text, lambda: self._do(step), button_style=style)
@@ -207,7 +233,11 @@ class RestoreWizard(Browser):
                 lost = "Your token will not exist after this restore."
                 if self._options["token_after"]:
                     lost = "The pasted token is not in the backup, or is no management token."
-                reason = f"{lost} Paste a management token that the backup has."
+                show = shlex.join(["snapkit", "show", describe(self._src), "acl_tokens", "--reveal"])
+                reason = (
+                    f"{lost} Paste a management token that the backup has. To see them, type `{show} --columns "
+                    "Name,Type,SecretID` in a terminal. The runbook restore-cluster finds one by itself."
+                )
             more = f"{counted(len(others), 'more error')} below." if others else ""
             return _line(f"{reason} {more}", RED)
         if stage == "interrupted":
@@ -239,7 +269,8 @@ class RestoreWizard(Browser):
     def _details(self, title: str, shown: Plan | Outcome | None, is_open: bool) -> str:
         if shown is None:
             return ""
-        content = _name_buttons(shown._repr_html_(), self.go_on_button.description)
+        html = shown._fragment(None) if isinstance(shown, Plan) else shown._repr_html_()
+        content = _name_buttons(html, self.go_on_button.description)
         return f"<details{' open' if is_open else ''}><summary>{title}</summary>{content}</details>"
 
     # -- the buttons
@@ -327,6 +358,13 @@ GO_ON = "“Continue”"  # after the end of a restore, the button has another n
 #: Advice for the command line -> the button or argument of the wizard that does the same. The order matters, because a
 #: shorter text, such as `--restart-lost`, can be a part of a longer one.
 SAME_IN_WIZARD = {
+    r"add `--restart-job (?:&#39;)?(.+?)(?:&#39;)?` to `snapkit restore --resume JOURNAL`": (
+        "call the wizard's method restart() with the name \\1"
+    ),
+    "Name each address with --server, and check again with --resume": "Create the wizard again with servers=[…]",
+    "add --allow-changes": "create the wizard with allow_changes=True",
+    "Set SNAPKIT_TOKEN_AFTER to the secret": "Paste the secret",
+    "Name a file on another disk with --safety": "Put the journal on another disk",
     r"type `snapkit restore --resume \S+`": f"click {GO_ON}",
     "With --rollback in place of --resume, it": "“Roll back”",
     "--restart-lost, now or after the restore": "“Restart jobs that do not run” after the restore",
@@ -365,7 +403,7 @@ def _result(outcome: Outcome) -> str:
     if "running" not in jobs and jobs - {"unknown"}:
         return _line(f"{text} {runs}", RED)
     if jobs - {"running"}:
-        return _line(text, GREEN, runs)
+        return _line(text, AMBER if "failed" in jobs else GREEN, runs)
     return _line(f"{text} {runs}", GREEN)
 
 
@@ -394,17 +432,17 @@ def _age(taken: datetime) -> str:
 # -- without the wizard
 
 
-def require_confirmation(action: str, live: Snapshot, confirm: str = "") -> None:
+def require_confirmation(action: str, live: Snapshot, confirm: str | float = "") -> None:
     """Ask for a confirmation before a write to a live cluster: the first eight characters of its ClusterID."""
     cluster_id = live.meta.cluster_id or ""
     expected = cluster_id[:CONFIRMED]
-    if not confirm:
+    if confirm == "":
         print(f"{action} To confirm, type {expected}, the beginning of the ClusterID. To stop, press Enter.")
         try:
             confirm = input("ClusterID: ")
         except (NotImplementedError, EOFError) as error:  # a notebook that runs without a person
             advice = f'Run the notebook by hand, or set the parameter confirm = "{expected}"'
             raise ConfirmationError("Nobody can confirm this write. Nothing was written", "", advice) from error
-    if not expected or confirm.strip() != expected:
+    if not expected or not confirms(confirm, cluster_id):
         message = f"The confirmation does not match the ClusterID {cluster_id}. Nothing was written"
         raise ConfirmationError(message, "", "Run the cell again and type its first eight characters")

@@ -68,11 +68,26 @@ def test_without_confirmation_it_writes_nothing_to_a_real_cluster(
 def test_with_confirmation_it_runs_unattended(papermill: Any, cluster: ServedCluster, tmp_path: Path) -> None:
     printed = run(papermill, tmp_path, address=cluster.address, confirm=CONFIRM)
     assert "Restore complete. The cluster matches the backup.\nJobs: 3 running, 0 not running, 0 unknown." in printed
-    assert "The cluster is as before the restore." in printed
+    assert "Rollback" not in printed
     assert cluster.token not in (tmp_path / "out.ipynb").read_text()
-    assert has_payments(cluster), "recovered, and there again after the rollback"
-    assert read(tmp_path / "restore.journal")[-1].step == "end"
+    assert has_payments(cluster), "the state stays restored"
+    assert read(tmp_path / "restore.journal")[-1].about["status"] == "restored"
     assert (tmp_path / "restore-before.snap").exists()
+
+
+@pytest.mark.slow
+def test_it_never_uses_the_demo_backup_on_a_real_cluster(
+    papermill: Any, cluster: ServedCluster, tmp_path: Path
+) -> None:
+    with pytest.raises(papermill.PapermillExecutionError, match="archive is empty"):
+        run(papermill, tmp_path, address=cluster.address, confirm=CONFIRM, archive="")
+    assert cluster.changes == 0
+
+
+@pytest.mark.slow
+def test_with_objects_it_restores_nothing_else(papermill: Any, cluster: ServedCluster, tmp_path: Path) -> None:
+    run(papermill, tmp_path, address=cluster.address, confirm=CONFIRM, objects=["jobs/payments/*"])
+    assert (has_payments(cluster), cluster.changes) == (True, 1)
 
 
 @pytest.mark.slow
