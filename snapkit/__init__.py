@@ -60,7 +60,13 @@ if TYPE_CHECKING:  # the names in _LAZY, for type checkers and editors
     from snapkit.restore.restore import preflight as preflight
     from snapkit.restore.restore import resume as resume_restore  # noqa: F401
     from snapkit.restore.restore import rollback as rollback_restore  # noqa: F401
+    from snapkit.runbooks.lost_quorum import LostQuorum as LostQuorum
+    from snapkit.runbooks.lost_token import LostToken as LostToken
+    from snapkit.runbooks.recover_objects import RecoverObjects as RecoverObjects
+    from snapkit.runbooks.restore_cluster import RestoreCluster as RestoreCluster
+    from snapkit.runbooks.restore_drill import RestoreDrill as RestoreDrill
     from snapkit.runbooks.runbook import Runbook as Runbook
+    from snapkit.runbooks.undo_restore import UndoRestore as UndoRestore
     from snapkit.server.server import serve as serve
     from snapkit.snapshot import Snapshot as Snapshot
     from snapkit.snapshot import open_snapshot as open
@@ -74,9 +80,15 @@ _LAZY = {
     "Chart": ("snapkit.charts.chart", "Chart"),
     "Client": ("snapkit.client.client", "Client"),
     "Limits": ("snapkit.archive", "Limits"),
+    "LostQuorum": ("snapkit.runbooks.lost_quorum", "LostQuorum"),
+    "LostToken": ("snapkit.runbooks.lost_token", "LostToken"),
+    "RecoverObjects": ("snapkit.runbooks.recover_objects", "RecoverObjects"),
+    "RestoreCluster": ("snapkit.runbooks.restore_cluster", "RestoreCluster"),
+    "RestoreDrill": ("snapkit.runbooks.restore_drill", "RestoreDrill"),
     "RestoreWizard": ("snapkit.jupyter.wizard", "RestoreWizard"),
     "Runbook": ("snapkit.runbooks.runbook", "Runbook"),
     "Snapshot": ("snapkit.snapshot", "Snapshot"),
+    "UndoRestore": ("snapkit.runbooks.undo_restore", "UndoRestore"),
     "actions": ("snapkit.analysis.actions", "actions"),
     "allocation_chart": ("snapkit.charts.allocations", "allocation_chart"),
     "apply_restore": ("snapkit.restore.restore", "apply"),

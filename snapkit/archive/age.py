@@ -176,6 +176,14 @@ def _identities(identity: Identity) -> list[Any]:
     return keys
 
 
+def recipients_of(identity: Identity) -> list[str]:
+    """Return the public recipients of an age identity. Raise RecipientError for an SSH key."""
+    keys = _identities(identity)
+    if not all(hasattr(key, "to_public") for key in keys):
+        raise RecipientError("The identity is an SSH key.", "", "Set `encrypt_to` to its public key.")
+    return [str(key.to_public()) for key in keys]
+
+
 def parse_recipients(recipients: Iterable[Recipient] | Recipient) -> list[Any]:
     """Return recipients as pyrage takes them."""
     keys = []

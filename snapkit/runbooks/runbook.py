@@ -7,12 +7,14 @@ from __future__ import annotations
 
 import os
 import re
+import time
 import weakref
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import ExitStack
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import cached_property, wraps
+from math import inf
 from pathlib import Path
 from typing import TYPE_CHECKING, Concatenate, NoReturn, ParamSpec, TypeVar
 
@@ -49,6 +51,7 @@ TLS_VARIABLES = {
 }
 
 R = TypeVar("R", bound="Runbook")
+T = TypeVar("T")
 P = ParamSpec("P")
 
 
@@ -145,7 +148,7 @@ class Runbook:
         self._replacements: dict[str, str] = {}  # for texts that differ between two practice runs
         self._stack = ExitStack()
         weakref.finalize(self, self._stack.close)
-        if practice in (None, ""):
+        if practice is None:
             self.practice = not getattr(self, self.target_parameter)
             if self.practice and (self._confirm != "" or self.address):
                 advice = f"Set `{self.target_parameter}` for a real run, or set `practice = True`."
@@ -384,6 +387,13 @@ class Runbook:
         """Return a sentence with the name and the age of a backup."""
         age = "" if self.practice else f", {duration_text(self.now - backup.time)} ago"
         return f"`{backup.name}` was taken at {format_time(backup.time)} UTC{age}."
+
+    def wait_until_empty(self, pending: Callable[[], list[T]], seconds: float = inf) -> list[T]:
+        """Call a function until it returns an empty list or `timeout` is over, and return its last result."""
+        deadline = time.monotonic() + min(seconds, self.timeout)
+        while (left := pending()) and time.monotonic() < deadline:
+            time.sleep(1)
+        return left
 
     def new_file(self, name: str) -> Path:
         """Return an unused path in the work folder."""

@@ -9,12 +9,11 @@ from typing import Literal, TypeAlias
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.report.findings import SEVERITIES, Finding, by_kind
 from snapkit.report.html import AMBER, BLUE, GREEN, RED, plain, render
-from snapkit.report.text import listed
 
 Status: TypeAlias = Literal["ok", "warning", "not tried", "failed"]
 _COLOURS = {"ok": GREEN, "warning": AMBER, "not tried": BLUE, "failed": RED}
 OPEN_ROWS = 25  # A longer table starts collapsed.
-PLACES = 8  # that one row of findings names
+PLACES = 5  # that one row of findings names
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,6 +97,6 @@ def findings_table(title: str, findings: Iterable[Finding], *, collapsed: bool =
         for finding in kind:
             by_advice.setdefault(finding.advice, []).append(as_sentence(finding.located, capital=False))
         for advice, texts in by_advice.items():
-            what = listed([text.removesuffix(".") for text in texts], PLACES) if len(texts) > 1 else texts[0]
+            what = " ".join(texts[:PLACES]) + (f" And {len(texts) - PLACES:,} more." if texts[PLACES:] else "")
             rows.append((kind[0].severity, kind[0].check, what, as_sentence(advice)))
     return Table(title, ("Severity", "Check", "What", "What to do"), rows, collapsed)

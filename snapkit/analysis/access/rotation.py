@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import ExitStack
+from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 from snapkit.analysis.access.acl import Acl
@@ -41,6 +42,7 @@ def secrets_to_rotate(
     token: str | None = None,
     *,
     rights_from: Snapshot | None = None,
+    now: datetime | None = None,
     identity: Identity | None = None,
 ) -> pd.DataFrame:
     """List everything that a leaked token could read. No secret is shown.
@@ -52,6 +54,7 @@ def secrets_to_rotate(
         src: The state of the cluster, as recent as possible.
         token: The leaked token's accessor ID, its beginning, or its name. Default: a management token or a backup.
         rights_from: An earlier snapshot that has the token and its policies, if `src` no longer does.
+        now: Tokens that have expired at this time are left out. Default: the time of `src`.
         identity: The age identity that decrypts `src`.
 
     Returns:
@@ -63,7 +66,7 @@ def secrets_to_rotate(
     """
     with ExitStack() as stack:
         snapshot = enter_snapshot(stack, src, identity=identity)
-        access = Access(snapshot, None, strict=False)
+        access = Access(snapshot, now, strict=False)
         rows = _everything(access, "a management token can read it")
         if token is not None:
             rights = access if rights_from is None else Access(rights_from, None, strict=False)

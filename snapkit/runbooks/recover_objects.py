@@ -1,0 +1,205 @@
+"""The steps of the runbook recover-objects."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from urllib.parse import quote
+
+import pandas as pd
+
+from snapkit.errors import NotInSnapshotError, SnapshotError
+from snapkit.report.html import brief
+from snapkit.report.text import counted, key_text, listed
+from snapkit.restore.impact import effects
+from snapkit.restore.recover import RecoverError, Recovery, recover
+from snapkit.restore.selection import TABLES, TableAndKey, finished_jobs, is_pattern, matching, parse
+from snapkit.restore.workloads import running_jobs
+from snapkit.runbooks.inputs import as_flag, as_list
+from snapkit.runbooks.practice import delete, victims
+from snapkit.runbooks.runbook import Runbook, step
+from snapkit.runbooks.verdict import Table, Verdict
+from snapkit.snapshot import Snapshot
+
+_NEW_IDS = ("acl_tokens", "acl_binding_rules")  # Nomad gives these a new ID when they are created
+_ACTIONS = {
+    "create": "comes back",
+    "update": "changes",
+    "same": "unchanged",
+    "skip": "differs, and is left alone",
+    "keep": "conflict",
+    "blocked": "error",
+}
+
+
+class RecoverObjects(Runbook):
+    """Bring back single objects from a backup, and change nothing else. See `Runbook` for the parameters."""
+
+    recovery: Recovery  #: The dry run of the plan
+    _objects: Sequence[str] = ()
+    _overwrite = False
+    _renamed: Collection[tuple[str, ...]] = ()  # written objects that got new IDs, so they still look missing
+    _staged: Sequence[tuple[str, ...]] | None = None  # what a practice run has deleted
+
+    @step("What is missing?", after="Choose the backup")
+    def list_missing(self, objects: str | Sequence[str] = ()) -> Verdict:
+        """List the objects of the backup that were deleted or changed since.
+
+        Args:
+            objects: What a practice run deletes first. Default: a job and a variable.
+        """
+        with self.open_backup() as backup:
+            if self.practice and self._staged is None:
+                self._staged = delete(self.served, _selected(backup, as_list(objects)) or victims(backup))
+            finished = finished_jobs(backup)
+            with self.client.snapshot() as live:
+                found = [e for e in effects(live, backup) if e.table in TABLES and (e.table, *e.key) not in finished]
+                is_other = live.meta.cluster_id != backup.meta.cluster_id
+        words = {"comes back": "deleted", "changes": "changed"}
+        rows = sorted(
+            (words[e.happens], key_text((e.table, *e.key)), e.name, e.text) for e in found if e.happens in words
+        )
+        rows.sort(key=lambda row: row[0] != "deleted")
+        counts = Counter(row[0] for row in rows)
+        text = (
+            f"Since the backup, {counted(counts['deleted'], 'object')} got deleted, and {counts['changed']:,} changed."
+        )
+        notes = ["The backup is of another cluster." if is_other else ""]
+        if not counts["deleted"]:
+            notes.append("If something is missing, it was deleted before this backup. Set `backup` to an older file.")
+        table = Table("Objects", ("Since the backup", "Object", "Name", "Fields"), rows)
+        return self.ok(text, *notes, table, warn=is_other)
+
+    def _recover(self, objects: Sequence[TableAndKey], *, dry_run: bool) -> Recovery:
+        with self.open_backup() as backup:
+            try:
+                overwrite = self._overwrite
+                return recover(
+                    self.client, backup, objects, dry_run=dry_run, overwrite=overwrite, keystore=self.keystore
+                )
+            except NotInSnapshotError as error:
+                self.fail(error.message, "Check `objects`, or set `backup` to a file from before the deletion.")
+
+    @step("Plan", after="What is missing?")
+    def plan(self, objects: str | Sequence[str] = (), overwrite: bool = False) -> Verdict:
+        """Show what will be written, and write nothing.
+
+        Args:
+            objects: Names and patterns, such as `jobs/billing/api` or `*/billing/*`.
+            overwrite: Whether to replace objects that exist and differ from the backup.
+        """
+        self._overwrite = as_flag("overwrite", overwrite)
+        self._objects = as_list(objects) or [key_text(each) for each in self._staged or ()]
+        if not self._objects:
+            advice = 'Set it to names from the table above, or to `["*/NAMESPACE/*"]`. Then run all cells again.'
+            self.fail("The parameter `objects` is empty.", advice)
+        self.recovery = self._recover(self._objects, dry_run=True)
+        steps = self.recovery.steps
+        details = [_steps_table(self.recovery), _fields_table(self.recovery)]
+        if (steps["Action"] == "keep").any():
+            self.fail(self.recovery.summary, "To replace the live objects, set `overwrite = True`.", *details)
+        if (steps["Action"] == "blocked").any():
+            self.fail(self.recovery.summary, "See the notes. Add what is needed to `objects`, or narrow it.", *details)
+        return self.ok(self.recovery.summary, *details, warn=(steps["Action"] == "skip").any())
+
+    @step("Recover", after="Plan")
+    def recover(self) -> Verdict:
+        """Write the objects of the plan that the cluster still lacks."""
+        planned, writes = self._writes(self.recovery), self._writes(self._recover(self._objects, dry_run=True))
+        if not writes:
+            return self.ok("Nothing was written, because the cluster has all selected objects.")
+        if not set(writes) <= set(planned):
+            self.fail("The cluster has changed since the plan. Nothing was written.", "Run the previous cell again.")
+        self.require_confirmation(
+            f"This writes {counted(len(writes), 'object')}: {listed(list(map(key_text, writes)), 10)}."
+        )
+        try:
+            done = self._recover(writes, dry_run=False)
+        except RecoverError as error:
+            details = [self._note_writes(error.recovery)] if error.recovery else []
+            self.fail(f"{error.place}: {error.message}", error.advice, *details)
+        tokens = done.tokens()
+        rows = list(zip(tokens["Name"], tokens["NewAccessorID"], strict=True))
+        new_tokens = Table("New tokens. `nomad acl token info ACCESSOR` shows a secret", ("Name", "Accessor"), rows)
+        if self.practice:  # the IDs are random
+            new_tokens = Table(new_tokens.title, ("Name",), [row[:1] for row in rows])
+        return self.ok(f"{done.summary}.", self._note_writes(done), new_tokens)
+
+    def _note_writes(self, done: Recovery) -> Table:
+        """Remember what must not be created again, and return the table of results."""
+        steps = done.steps
+        renamed = steps[steps["Table"].isin(_NEW_IDS) & (steps["Result"] == "written") & (steps["Action"] == "create")]
+        self._renamed = {*self._renamed, *_keys(renamed)}
+        return _steps_table(done)
+
+    def _writes(self, dry_run: Recovery) -> list[tuple[str, ...]]:
+        keys = _keys(dry_run.steps[dry_run.steps["Action"].isin(("create", "update"))])
+        return [key for key in keys if key not in self._renamed]
+
+    @step("Check", after="Recover")
+    def check(self) -> Verdict:
+        """Read the selected objects again, and compare them with the backup."""
+        again = self._recover(self._objects, dry_run=True)
+        if missing := list(map(key_text, self._writes(again))):
+            self.fail(
+                f"These are missing or differ: {listed(missing, 10)}.", "Run all cells again.", _steps_table(again)
+            )
+        actions = Counter(again.steps["Action"])
+        text = (
+            f"{actions.total() - actions['skip']:,} of {counted(actions.total(), 'selected object')} match the backup."
+        )
+        if actions["skip"]:
+            text += f" {actions['skip']:,} changed since, and stayed as they are."
+        return self.ok(text)
+
+    @step("Wait for the jobs", after="Check")
+    def wait_for_jobs(self) -> Verdict:
+        """Wait until the selected service and system jobs run, unless they did not run at the time of the backup."""
+        if self.practice:
+            return self.not_tried("A served snapshot runs no tasks.")
+        steps = self.recovery.steps
+        jobs = set(steps["Target"][(steps["Table"] == "jobs") & (steps["Action"] != "skip")])
+        with self.open_backup() as backup:
+            expected = sorted(jobs & running_jobs(backup))
+        waiting = self.wait_until_empty(lambda: [job for job in expected if not self._runs(*job)])
+        if waiting:
+            advice = "`nomad job status -namespace=NAMESPACE JOB` shows why. Then run this cell again."
+            self.fail(f"These jobs have no running allocation: {listed(list(map(key_text, waiting)), 10)}.", advice)
+        if not expected:
+            return self.ok("No service or system job was selected that ran at the time of the backup.")
+        return self.ok(f"Running: {listed(list(map(key_text, expected)), 20)}.")
+
+    def _runs(self, namespace: str, job: str) -> bool:
+        allocations = self.client.get(f"/v1/job/{quote(job, safe='')}/allocations", namespace=namespace).value
+        return any((each["ClientStatus"], each["DesiredStatus"]) == ("running", "run") for each in allocations)
+
+
+def _selected(backup: Snapshot, objects: Sequence[str]) -> list[tuple[str, ...]]:
+    """Return the objects of a backup that some names and patterns select."""
+    found: list[tuple[str, ...]] = []
+    for wanted in map(parse, objects):
+        with suppress(SnapshotError):  # the plan reports it
+            found += matching(backup, wanted) if is_pattern(backup, wanted) else [(wanted[0], *backup.find(*wanted))]
+    return list(dict.fromkeys(found))
+
+
+def _keys(steps: pd.DataFrame) -> list[tuple[str, ...]]:
+    return [(table, *key) for table, key in zip(steps["Table"], steps["Key"], strict=True)]
+
+
+def _steps_table(recovery: Recovery) -> Table:
+    columns = recovery.steps[["Result", "Action", "Table", "Target", "Note"]].itertuples(index=False)
+    rows = [(result or _ACTIONS[action], key_text((table, *key)), note) for result, action, table, key, note in columns]
+    return Table("Objects", ("What", "Object", "Note"), rows)
+
+
+def _fields_table(recovery: Recovery) -> Table:
+    steps = recovery.steps
+    existing = set(zip(steps["Table"], steps["Target"], steps["Action"] != "create", strict=True))
+    rows = [
+        (key_text((table, *key)), path, brief(str(live), 100), brief(str(written), 100))
+        for table, key, path, live, written in recovery.fields.itertuples(index=False)
+        if (table, key, True) in existing
+    ]
+    return Table("Fields that differ", ("Object", "Field", "Cluster", "Backup"), rows)

@@ -1,0 +1,113 @@
+"""The steps of the runbook restore-drill."""
+
+from __future__ import annotations
+
+import os
+from datetime import timedelta
+
+from snapkit.checks import verify
+from snapkit.client.isolated_server import find_nomad, read_version
+from snapkit.report.text import counted, duration_text
+from snapkit.restore.preflight_inputs import RegionServer, oldest_release
+from snapkit.restore.rehearse import Rehearsal, run_rehearsal
+from snapkit.runbooks.backups import of_one_cluster
+from snapkit.runbooks.inputs import as_flag, as_number
+from snapkit.runbooks.runbook import Runbook, step
+from snapkit.runbooks.verdict import Table, Verdict
+
+DAILY = timedelta(hours=26)  # An older backup is not last night's.
+
+
+class RestoreDrill(Runbook):
+    """Prove that the newest backup restores, with a throwaway Nomad server. See `Runbook` for the parameters.
+
+    The drill writes to no cluster. `backup` makes a run real, and `address` is optional.
+    """
+
+    target_parameter = "backup"
+    rehearsal: Rehearsal  #: The result of the restore, after `restore()`
+    _binary = ""
+
+    @step("Fetch the backup")
+    def fetch(self, max_age_hours: float | None = None) -> Verdict:
+        """Take the newest backup, even if it is damaged, and report its age.
+
+        Args:
+            max_age_hours: Fail if it is older. Without a limit, more than 26 hours is a warning.
+        """
+        backups = self.list_backups()
+        if self.address and not self.practice:
+            self.connect()
+            backups = of_one_cluster(backups, self.identity, self.cluster_id)
+        self.chosen = backups[0]
+        age, text = self.now - self.chosen.time, self.about(self.chosen)
+        if max_age_hours is not None and age > timedelta(hours=as_number("max_age_hours", max_age_hours)):
+            self.fail(f"{text} The limit is {max_age_hours} hours.", "Check the job that saves the backups.")
+        return self.ok(text, warn=max_age_hours is None and age > DAILY)
+
+    @step("Verify", after="Fetch the backup")
+    def verify(self, nomad: str = "") -> Verdict:
+        """Decrypt the backup in memory, and verify it for the release of a Nomad binary.
+
+        Args:
+            nomad: The binary. Default: the one that NOMAD_BIN or PATH names.
+        """
+        target = ""
+        if not self.practice:
+            self._binary = find_nomad(os.path.expanduser(nomad))  # noqa: PTH111 - it can be a name in PATH
+            build = read_version(self._binary).removeprefix("Nomad ")
+            target = oldest_release([RegionServer("", build, "alive", "")])
+        report = verify(self.chosen.source, target or None, keystore=self.keystore, identity=self.identity)
+        table = self.findings("Findings", report.finding_list)
+        if errors := [finding for finding in report.finding_list if finding.severity == "error"]:
+            self.fail(f"{self.chosen.name}: {errors[0].check}: {errors[0].located}", errors[0].advice, table)
+        text = f"The backup {'decrypts, and ' if self.chosen.encrypted else ''}passes verification"
+        notes = []
+        if self.address and not self.practice:
+            with self.open_backup() as backup:
+                if backup.meta.cluster_id != self.cluster_id:
+                    self.fail(f"The backup is not of the cluster at {self.client.address}.", "Check `backup`.")
+            notes.append(f"It is of the cluster at {self.client.address}, which runs Nomad {self.release}.")
+        return self.ok(f"{text} for Nomad {target}." if target else f"{text}.", *notes, table, warn=table.rows)
+
+    @step("Restore and compare", after="Verify")
+    def restore(self, allow_plaintext: bool = False) -> Verdict:
+        """Restore the backup into a throwaway server on loopback, and compare every record.
+
+        Args:
+            allow_plaintext: Let the server write an encrypted backup's content to disk, if no tmpfs has room for it.
+        """
+        if self.practice:
+            return self.not_tried("A practice run starts no Nomad server.")
+        result = self.rehearsal = run_rehearsal(
+            self.chosen.source,
+            binary=self._binary,
+            keystore=self.keystore,
+            identity=self.identity,
+            allow_plaintext=as_flag("allow_plaintext", allow_plaintext),
+        )
+        table = self.findings("Findings", result.findings)
+        if errors := [finding for finding in result.findings if finding.severity == "error"]:
+            self.fail(f"{errors[0].check}: {errors[0].located}", errors[0].advice, table)
+        text = (
+            f"Nomad {result.release} restored the backup in {result.restore_seconds:.1f} s. "
+            f"{counted(result.records, 'record')} were compared. "
+            f"The backup is {duration_text(self.now - self.chosen.time)} old."
+        )
+        return self.ok(text, table, warn=table.rows)
+
+    @step("Read the variables", after="Restore and compare")
+    def read_variables(self) -> Verdict:
+        """Report whether the restored server could decrypt one variable for each root key."""
+        if self.practice:
+            return self.not_tried("Only a real server proves that it can load the root keys.")
+        read, keys = self.rehearsal.variables_read, self.rehearsal.keys
+        if not keys:
+            return self.ok("The backup has no variables.")
+        table = Table("Variables that the server decrypted", ("Variable",), [(name,) for name in read])
+        text = f"The server decrypted a variable for {len(read):,} of {counted(keys, 'root key')}."
+        if len(read) < keys:
+            return self.not_tried(
+                f"{text} A throwaway server can't reach your KMS: remove this cell from your copy.", table
+            )
+        return self.ok(text, table)

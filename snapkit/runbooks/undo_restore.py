@@ -1,0 +1,103 @@
+"""The steps of the runbook undo-restore."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import Any
+
+from snapkit.arguments import check_arguments
+from snapkit.report.text import counted, key_text, listed
+from snapkit.restore.impact import effects
+from snapkit.restore.journal import CHANGED_NOTHING, read, state_of
+from snapkit.restore.restore import apply, plan, rollback
+from snapkit.runbooks.practice import delete, victims
+from snapkit.runbooks.replacing import REPLACE, Replacing, beginning, effects_table, newest_journal
+from snapkit.runbooks.runbook import INCIDENTS, Runbook, step
+from snapkit.runbooks.verdict import Verdict
+from snapkit.snapshot import Snapshot, open_snapshot
+
+
+class UndoRestore(Replacing):
+    """Bring back the state from before a restore, from its journal."""
+
+    _change = ""  # what the rollback does, for the confirmation
+
+    @check_arguments(Runbook)
+    def __init__(self, *, journal: str | os.PathLike[str] = "", **options: Any) -> None:
+        """Take the parameters.
+
+        Args:
+            journal: The journal of the restore. Default: the newest in `work`, or in this cluster's default folders.
+            options: See `Runbook`.
+        """
+        super().__init__(**options)
+        self._given_journal = Path(journal).expanduser() if journal and not self.practice else None
+
+    def find_journal(self) -> Path | None:
+        """Return the journal that the parameters lead to."""
+        if self._given_journal is not None:
+            return self._given_journal
+        if self.practice or self._given_work is not None:
+            return newest_journal([self.work])
+        return newest_journal(INCIDENTS.expanduser().glob(f"????-??-??-{self.host}"))
+
+    def open_wanted(self) -> Snapshot:
+        """Open the state that was saved before the restore. People move it together with the journal."""
+        assert self.journal is not None
+        saved = Path(beginning(self.journal).about["safety"])
+        return open_snapshot(saved if saved.exists() else self.journal.with_name(saved.name))
+
+    def _stage_restore(self) -> None:
+        """Restore the backup into the practice cluster, so that there is something to undo."""
+        with self.open_backup(self.served_backup) as backup:
+            delete(self.served, victims(backup))
+        source = self.served_backup.source
+        planned = plan(self.client, source, **self.options())
+        accept = [error.check for error in planned.errors()]
+        journal = self.work / "restore.jsonl"
+        apply(
+            self.client, planned, source, journal=journal, confirm=planned.confirmation, accept=accept, **self.options()
+        )
+
+    @step("Plan", after="Connect")
+    def plan(self) -> Verdict:
+        """Find the journal, and list what a rollback will change."""
+        if self.practice and self.find_journal() is None:
+            self._stage_restore()
+        journal = self.journal = self.find_journal()
+        if journal is None:
+            self.fail("There is no journal of a restore.", "Set `work` to the folder of that run, or set `journal`.")
+        begun, state = beginning(journal), state_of(read(journal))
+        self.require_same_cluster(journal)
+        if state in CHANGED_NOTHING:
+            self.fail(f"The restore in {journal} changed nothing, so there is nothing to undo.")
+        if not begun.about["safety"]:
+            self.fail("The state from before the restore was not saved.", "Use the runbook restore-cluster.")
+        who = "For practice, somebody" if self.practice else f"At {begun.time}, {begun.who}"
+        about = f"{who} restored `{begun.about['plan']['archive']['source'].rpartition('/')[2].partition('?')[0]}`."
+        token_note = self.choose_successor()
+        if state == "rolled back":
+            return self.ok(f"{about} It has already been rolled back. The next step only checks the cluster.")
+        with self.client.snapshot() as live, self.open_wanted() as before:
+            changes = effects(live, before)
+        gone = [f"{effect.table} {key_text(effect.key)}" for effect in changes if effect.happens == "goes away"]
+        text = f"A rollback changes {counted(len(changes), 'object')}, and removes {len(gone):,} of them."
+        self._change = f"This replaces its whole state with the one from before the restore. {text}"
+        if gone:
+            self._change += f" It removes {listed(gone, 5)}."
+        return self.ok(f"{about} {text}", f"The journal is `{journal}`.", token_note, effects_table(changes), warn=gone)
+
+    @step(REPLACE, after="Plan")
+    def roll_back(self) -> Verdict:
+        """Save the present state, and upload the one from before the restore. A second call only compares."""
+        assert self.journal is not None
+        if state_of(read(self.journal)) == "rolled back":
+            self.check_again()
+            return self.judge_state("The cluster already has the state from before the restore.")
+        confirmation = beginning(self.journal).about["plan"]["confirmation"]
+        self.require_confirmation(self._change, self.cluster_id, confirmation)
+        self.outcome = rollback(self.client, self.journal, confirm=confirmation, **self.options())
+        if self.outcome.status == "unchanged":
+            self.fail(self.outcome.message)
+        return self.judge_state(self.outcome.message)

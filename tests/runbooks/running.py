@@ -1,0 +1,51 @@
+"""Runs a runbook: with papermill from another folder, or cell by cell in this process."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import sys
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import nbformat
+
+from tests.conftest import ROOT
+
+RUNBOOKS = ROOT / "notebooks" / "runbooks"
+
+
+@dataclass
+class Executed:
+    status: int
+    text: str  # the outputs of all cells
+    file: str  # the whole executed notebook
+
+
+def papermill(name: str, folder: Path, environment: dict[str, str], **parameters: Any) -> Executed:
+    """Copy a runbook to a folder, and run it there as cron would."""
+    shutil.copy(RUNBOOKS / f"{name}.ipynb", folder)
+    command = [sys.executable, "-m", "papermill", f"{name}.ipynb", "out.ipynb", "--no-progress-bar"]
+    for parameter, value in parameters.items():
+        command += ["-p", parameter, str(value)]
+    inherited = {name: value for name, value in os.environ.items() if not name.startswith(("NOMAD_", "SNAPKIT_"))}
+    env = inherited | {"HOME": str(folder)} | environment
+    done = subprocess.run(command, cwd=folder, env=env, capture_output=True, timeout=400, check=False)
+    outputs = [each for cell in nbformat.read(folder / "out.ipynb", 4).cells for each in cell.get("outputs", ())]
+    texts = [each.get("evalue") or each.get("text") or each.get("data", {}).get("text/plain", "") for each in outputs]
+    return Executed(done.returncode, "\n".join(texts), (folder / "out.ipynb").read_text(encoding="utf-8"))
+
+
+def run_cells(name: str, *, times: int = 1, **parameters: Any) -> Any:
+    """Run the cells of a runbook in this process, each step this many times. Return its `run`."""
+    values: dict[str, Any] = {}
+    first, *cells = [cell.source for cell in nbformat.read(RUNBOOKS / f"{name}.ipynb", 4).cells if "outputs" in cell]
+    exec(first, values)
+    assert parameters.keys() <= values.keys()
+    values |= parameters
+    for cell in cells:
+        for _ in range(times):
+            exec(cell, values)
+    return values["run"]
