@@ -149,7 +149,8 @@ def temporary_folder(parent: Path | None = None) -> Iterator[Path]:
         with suppress(OSError):  # a file system without locks
             lock(handle)
         folder = folder.rename(f"{folder}.tmp")  # only with this name it can look abandoned
-        yield folder
+        with full_disk_errors(parent.absolute(), folder):
+            yield folder
     finally:
         shutil.rmtree(folder, ignore_errors=True)
         os.close(handle)

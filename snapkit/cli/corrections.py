@@ -68,9 +68,11 @@ def unknown_command(words: Sequence[str]) -> SnapshotError | None:
 
 
 def with_two_dashes(words: Iterable[str], options: Iterable[str]) -> list[str]:
-    """Return the words with `--json` for `-json`, as the nomad command writes long options."""
-    known = {*options}
-    return [f"-{word}" if len(word) > 2 and f"-{word.partition('=')[0]}" in known else word for word in words]
+    """Return the words with `--json` for `-json`, as the nomad command writes long options. After `--` come names."""
+    known, words = {*options}, list(words)
+    end = words.index("--") if "--" in words else len(words)
+    before = [f"-{word}" if len(word) > 2 and f"-{word.partition('=')[0]}" in known else word for word in words[:end]]
+    return before + words[end:]
 
 
 def put_in_order(arguments: Sequence[TyperArgument], values: dict[str, Any]) -> None:

@@ -15,7 +15,7 @@ def argument(text: str, metavar: str | None = None) -> Any:
 
 def option(text: str, metavar: str | None = None, *names: str, **more: Any) -> Any:
     """Return an option for `Annotated`. By default, it is called like the parameter, and so is its value in help."""
-    return typer.Option(*names, help=text, metavar=metavar, **more)
+    return typer.Option(*names, help=text, metavar=metavar, case_sensitive=False, **more)
 
 
 def as_tables(names: list[str] | None) -> list[str] | None:

@@ -195,7 +195,8 @@ class Endpoint:
         secret = _secret(request)
         if self._served.allow_anonymous or (secret and await run_in_threadpool(cluster.knows, secret)):
             return
-        if secret and await run_in_threadpool(cluster.has_acls):  # Nomad refuses this token, too
+        has_acls = await run_in_threadpool(cluster.has_acls) if secret else False
+        if has_acls:  # Nomad refuses this token, too
             raise ApiError(403, "Permission denied")
         raise ApiError(403, NEEDS_TOKEN)
 

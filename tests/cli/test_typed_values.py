@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 from datetime import UTC, datetime
 
 import pytest
@@ -51,3 +52,17 @@ def test_evidence_that_was_saved_as_utf16_is_checked_and_not_appended_to(tmp_pat
     assert "intact; newest entry 1" in run("verify", "--check-evidence", log).out
     refused = run("verify", MONDAY, "--evidence", log)
     assert (refused.status, "UTF-16" in refused.err, log.read_bytes()) == (2, True, saved)
+
+
+def test_a_choice_in_any_case():
+    assert run("verify", MONDAY, "--fail-on", "NOTE", "--format", "Json").status == 1
+
+
+def test_an_export_to_a_folder_on_a_full_disk_names_the_place(tmp_path, monkeypatch):
+    def full(*arguments, **options):
+        raise OSError(errno.ENOSPC, "Error writing bytes to file")
+
+    monkeypatch.setattr("pyarrow.parquet.write_table", full)
+    ran = run("export", MONDAY, tmp_path / "out", "--table", "jobs")
+    assert (ran.status, list(tmp_path.iterdir())) == (2, [])
+    assert f"{tmp_path}: The file can't be written (No space left on device)" in ran.err

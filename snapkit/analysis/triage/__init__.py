@@ -191,7 +191,7 @@ def _next_step(rule: Rule, action: Action, snapshots: Sequence[Snapshot], log: L
     if len(sources) > MAX_FILES:  # only those around the action
         files = [each.meta.source for each in snapshots if each.meta.index in action.between] or sources[-1:]
     code = python_step(command, values, files, action.key)
-    if action.key and str(action.key[-1]).startswith("-"):
+    if any(str(part).startswith("-") for part in action.key):  # a command would take it for an option
         return "", code
     quoted = {name: shlex.quote(value) for name, value in values.items()}
     quoted["files"] = _files(sources)
