@@ -14,23 +14,16 @@ from snapkit.analysis.records.packed import index_of
 from snapkit.errors import RecordError
 from snapkit.report.text import key_text
 from snapkit.schema.codec import NIL, is_list, is_map, pick, split_map, text_field, unpack
-from snapkit.schema.types import RecordType
+from snapkit.schema.types import RecordType, names_set_by_server, set_by_server
 from snapkit.snapshot.ids import RUN, job_of_run
 
 ObjectChange: TypeAlias = Literal["added", "removed", "changed"]
 #: Tables about other tables. Every write to the cluster changes them.
 BOOKKEEPING = {"indexes", "time_table"}
 #: Fields of any record that say when, or at which index, it was last written. Every routine update changes them.
-_AGE = re.compile(
-    r"(?:^|\.)(?:ModifyIndex|ModifyTime|AllocModifyIndex|JobModifyIndex|LastAllocUpdateIndex|LastMissedHeartbeatIndex"
-    r"|SnapshotIndex|StatusUpdatedAt|UpdateTime)$"
-)
+_AGE = names_set_by_server("age")
 #: Fields that a client updates with every fingerprint of its host.
 _FINGERPRINT = re.compile(r'^Attributes\["unique\.storage\.bytes(?:free|total)"\]$')
-#: What a server sets when somebody writes an object, also with the same content: the table, a space, and the field.
-_WRITTEN_AGAIN = re.compile(
-    r"(?:jobs|job_versions) (?:Version|Stable|SubmitTime|NomadTokenID)|\w+ Create(?:Index|Time)"
-)
 
 
 @dataclass(frozen=True)
@@ -66,7 +59,7 @@ class ChangedObject:
         """
         reasons = tuple(map(self._noise_of, self.fields))
         others = [change.path for change, reason in zip(self.fields, reasons, strict=True) if not reason]
-        if all(_WRITTEN_AGAIN.fullmatch(f"{self.kind.table} {path}") for path in others):
+        if set_by_server(self.kind.struct, "rewrite").issuperset(others):
             return tuple(reason or "rewritten" for reason in reasons)
         return reasons
 
@@ -74,7 +67,7 @@ class ChangedObject:
         table, path = self.kind.table, change.path
         if self.by_no_person and table == "variables" and path in ("Data", "KeyID"):
             return "re-encrypted"
-        if _AGE.search(path):
+        if path.rpartition(".")[2] in _AGE:
             return "age"
         if table == "nodes" and _FINGERPRINT.match(path):
             return "heartbeat"
@@ -111,10 +104,10 @@ class ChangedObject:
         """
         if self.before is None or self.after is None or self.by_no_person or not self.kind.struct:
             return False
-        fields_before = split_map(self.before)
+        fields_before, rewritten = split_map(self.before), set_by_server(self.kind.struct, "rewrite")
         for name, packed in split_map(self.after).items():
             was, now = bytes(fields_before.get(name, NIL)), bytes(packed)
-            may_be_noise = name == "Hash" or _AGE.search(name) or _WRITTEN_AGAIN.fullmatch(f"{self.kind.table} {name}")
+            may_be_noise = name == "Hash" or name in _AGE or name in rewritten
             if was == now or may_be_noise or any(is_map(value[0]) or is_list(value[0]) for value in (was, now)):
                 continue
             if unpack(was) != unpack(now) and (unpack(was) or unpack(now)):

@@ -1,6 +1,6 @@
 """Finds the fields of an object that people changed, and says the changes in a sentence.
 
-All views of changes, such as `diff` and `triage`, ask here which fields count.
+The marks `set by server` in the schema decide which fields count.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from snapkit.analysis.records.packed import json_of
 from snapkit.report.text import listed, shortened
 from snapkit.schema.codec import Mask, decompress_payload, entries, go_duration, maps, pack, text_field, unpack
 from snapkit.schema.masking import entry_type, is_shown, shown_text
-from snapkit.schema.types import BY_TABLE, Type, fields
+from snapkit.schema.types import BY_TABLE, Type, fields, names_set_by_server
 
 #: A missing value, and nil, "", 0, {}, [], False and b"" as they are packed.
 _EMPTY = (None, b"\xc0", b"\xa0", b"\x00", b"\x80", b"\x90", b"\xc2", b"\xc4\x00")
@@ -28,13 +28,11 @@ MOST_PROGRAM = 200  # characters of each of them
 _PROGRAM = ("image", "entrypoint", "command", "args")
 _CONFIG = fields("Task")["Config"].type
 
-#: Fields that a server sets when it applies an entry, or that are not useful in a description. The expression must
-#: match the complete path, because people use the same names in maps such as Env.
-_SET_BY_SERVERS = re.compile(
-    r"(?:TaskGroups\[[^]]*\]\.Scaling\.)?(?:(?:Create|Modify|JobModify)Index|(?:Create|Modify|Submit|Update)Time|Version"
-    r"|Status|StatusDescription|Stable|Hash|NomadTokenID|KeyID|VersionTag|LastDrain|SecretID|PreviousCount"
-    r"|RulesJSON.*|Lock(?:\..*)?)"
-)
+#: Fields that are no change of an object's content. A tag belongs to one version of a job, and goes with it.
+_SET_BY_SERVERS = names_set_by_server("age", "rewrite", "state")
+_VERSION_TAG = "VersionTag"
+#: The path of a scaling policy, which is a record of its own inside a job.
+_SCALING = re.compile(r"^TaskGroups\[[^]]*\]\.Scaling\.")
 #: The part of a path between two dots. A name in quotes can have dots: `Templates["local/app.conf"]`.
 _STEP = re.compile(r'(?:"(?:[^"\\]|\\.)*+"|[^."])++')
 #: What people set for a node.
@@ -46,7 +44,9 @@ def is_set_by_people(path: str, table: str = "") -> bool:
     """Whether people set a field. Only that is a change for `diff`, its exit status, `history` and `triage`."""
     if table == "nodes":
         return path.startswith(_SET_FOR_NODES)
-    return not _SET_BY_SERVERS.fullmatch(path)
+    # Only the outermost name counts, because people use the same names in maps such as Env.
+    name, _, _ = _SCALING.sub("", path).partition(".")
+    return name not in _SET_BY_SERVERS and path != _VERSION_TAG
 
 
 def content_of(record: bytes | None) -> dict[bytes, Any] | None:
