@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from functools import partial
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from snapkit.checks.registry import PlaceAndMessage, check
 from snapkit.checks.state_bin import name_of, place_of
@@ -73,21 +73,37 @@ def alloc_job(subject: CheckInput) -> Iterator[PlaceAndMessage]:
             yield place_of("allocs", key), f"The job {name_of((namespace, job))} is missing{more}"
 
 
-@check("refs.job-namespace")
-def job_namespace(subject: CheckInput) -> Iterator[PlaceAndMessage]:
-    if subject.has("namespaces"):  # without any, the release is older than 1.0, or state.missing-table reports it
-        yield from Reference("jobs", ("Namespace",), "namespaces", ("Name",), "namespace").check(subject)
-
-
 _LAUNCH = ("Stop", "Periodic", "ParameterizedJob", "Dispatched")
+
+
+def _periodic_jobs(subject: CheckInput) -> list[Any]:
+    """Return the keys of the jobs that a new leader launches (nomad/leader.go, restorePeriodicDispatcher)."""
+    return [
+        key
+        for key, stopped, periodic, parameterized, dispatched in subject.keyed("jobs", _LAUNCH)
+        # Of a parameterized job, Nomad launches only dispatched runs.
+        if periodic is not None and periodic.Enabled and not stopped and (parameterized is None or dispatched)
+    ]
+
+
+def _without_namespace(subject: CheckInput, jobs: Iterable[Any]) -> Iterator[PlaceAndMessage]:
+    if subject.has("namespaces"):  # without any, the release is older than 1.0, or state.missing-table reports it
+        namespaces = subject.keys("namespaces")
+        for key in jobs:
+            if key[0] and key[0] not in namespaces:
+                yield place_of("jobs", key), f"The namespace {name_of(key[0])} is missing"
+
+
+@check("refs.job-namespace", {"jobs": _LAUNCH})
+def job_namespace(subject: CheckInput) -> Iterator[PlaceAndMessage]:
+    return _without_namespace(subject, _periodic_jobs(subject))
 
 
 @check("refs.periodic-launch", {"jobs": _LAUNCH})
 def periodic_launch(subject: CheckInput) -> Iterator[PlaceAndMessage]:
     launched = subject.keys("periodic_launches")
-    for key, stopped, periodic, parameterized, dispatched in subject.keyed("jobs", _LAUNCH):
-        is_launched = parameterized is None or dispatched  # of a parameterized job, Nomad launches only dispatched runs
-        if periodic is not None and periodic.Enabled and not stopped and is_launched and key not in launched:
+    for key in _periodic_jobs(subject):
+        if key not in launched:
             yield place_of("jobs", key), "The last launch of the job is missing"
 
 

@@ -31,6 +31,13 @@ def test_services_of_ended_allocations_are_found() -> None:
     assert findings("refs.service-ended", {"allocs": ALLOCS, "services": services}) == ["Its allocation a2 has ended"]
 
 
+def test_only_a_job_that_a_leader_launches_needs_its_namespace() -> None:
+    periodic = {"Namespace": "gone", "ID": "cron", "Periodic": {"Enabled": True}}
+    jobs = [periodic, periodic | {"ID": "stopped", "Stop": True}, {"Namespace": "gone", "ID": "web"}]
+    tables = {"jobs": jobs, "namespaces": [{"Name": "default"}]}
+    assert findings("refs.job-namespace", tables) == ["The namespace gone is missing"]
+
+
 def test_nomad_launches_the_dispatched_runs_of_a_job_but_not_the_job() -> None:
     job = {"Namespace": "default", "ID": "db", "Periodic": {"Enabled": True}, "ParameterizedJob": {}}
     run = job | {"ID": "db/dispatch-1", "ParentID": "db", "Dispatched": True}
