@@ -28,9 +28,10 @@ def submission_of(snapshot: Snapshot, key: tuple[str, ...], job: Mapping[str, An
 
 
 def _are_url_encoded(values: list[str], job: Mapping[str, Any], snapshot: Snapshot) -> bool:
-    """Whether the server encoded the values of `-var`, as Nomad does since 1.9.4. No snapshot says its patch release.
+    """Whether the server encoded the values of `-var`, as Nomad does since 1.9.4.
 
-    So the values decide, then the form in which the job uses them, then whether the snapshot is from 1.9 or later.
+    No snapshot says its patch release, and a server decodes the values in its own state when somebody reads them. So
+    the values decide, then the form in which the job uses them, then whether the snapshot is from 1.9 or later.
     """
     if any(quote_plus(unquote_plus(value)) != value for value in values):
         return False

@@ -44,10 +44,11 @@ from snapkit.client.client import (
     ServerError,
 )
 from snapkit.client.connection import Connection
+from snapkit.client.result import raft_index
 from snapkit.errors import ArchiveError, RecordError, SnapshotError, SourceError, TargetExistsError
 from snapkit.server.server import Faults, ServedCluster
 from tests import forge
-from tests.client.raw import Raw, contents, digest, http, large, reset, silent
+from tests.client.raw import Raw, contents, digest, http, large, listening, reset, silent
 from tests.conftest import DATA, RAFT_DIRECTORIES, ROOT, error_of, path_of
 from tests.ports import closed_address
 
@@ -1485,3 +1486,9 @@ def test_force_sends_it_anyway(raw: Callable[..., Raw]) -> None:
     server = raw(http())
     Client(server.address).restore(forge.archive(STATE + forge.record(0, {"ID": 5})), force=True)
     assert [heard.method for heard in server.heard] == ["GET", "GET", "GET", "PUT"]
+
+
+def test_autopilot_s_health_is_read_although_a_server_is_unhealthy() -> None:
+    unhealthy = http(b'{"Servers": [{"LastIndex": 7}, {"LastIndex": 9}]}', "429 Too Many Requests")
+    with listening(unhealthy, leader=None) as server:
+        assert raft_index(Client(server.address)) == 9

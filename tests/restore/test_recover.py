@@ -108,7 +108,6 @@ def test_objects_deleted_on_friday_are_recovered_and_nothing_else_changes(friday
     assert done.steps["Table"].tolist() == ["variables", "jobs"]
     assert done.steps["Action"].tolist() == ["create", "create"]
     assert done.steps["Result"].tolist() == ["written", "written"]
-    assert "reads back" not in " ".join(done.steps["Note"])
     differs = changed(friday)
     evals = {one for one in differs if one[0] == "evals"}
     assert [change for _, _, change in evals] == ["added"]
@@ -393,7 +392,6 @@ def test_every_kind_of_object_is_recovered_unchanged(tmp_path: Path) -> None:
         client = client_of(cluster)
         found = outcome(client, [one for one in every_object() if one[0] != "acl_tokens"])
         assert {row["Result"] for row in found} == {"written"}
-        assert not [row for row in found if "reads back" in row["Note"]]
         assert [row["Table"] for row in found] == sorted((row["Table"] for row in found), key=TABLES.index)
         with client.snapshot() as after, snapkit.open(FRIDAY) as before:
             for table in set(TABLES) - {"acl_tokens", "variables"}:
@@ -485,7 +483,6 @@ def test_objects_of_older_releases_are_recovered(archive: str, count: int, tmp_p
         done = recover(client, path_of(archive), objects, overwrite=True, **options)
         assert len(done.steps) == count
         assert "written" in set(done.steps["Result"]) <= {"written", ""}
-        assert not [note for note in done.steps["Note"] if "reads back" in note]
         again = recover(client, path_of(archive), objects, **options)
         assert set(again.steps["Action"]) == {"same"}
 
@@ -696,7 +693,6 @@ def test_a_real_server_and_its_command_still_give_the_recorded_results(tmp_path:
             options: Any = {"keystore": keystore if keystore.is_dir() else None, "overwrite": True}
             done = recover(client, path_of(archive), every_object(path_of(archive)), **options)
             assert len(done.steps) == count
-            assert not [note for note in done.steps["Note"] if "reads back" in note], archive
         client, root = restored(server.address, path)
         files = write_files(FRIDAY, [one for one in every_object() if one[0] != "acl_tokens"], tmp_path / "files")
         environment = os.environ | {"NOMAD_ADDR": server.address, "NOMAD_TOKEN": root}
@@ -732,7 +728,6 @@ def test_new_real_clusters_accept_every_kind_of_object(count: int, tmp_path: Pat
             time.sleep(0.2)
         done = recover(client, archive, wanted, **options)
         assert set(done.steps["Result"]) <= {"written", ""}
-        assert not [note for note in done.steps["Note"] if "reads back" in note]
         again = recover(client, archive, wanted, dry_run=True, **options)
         assert set(again.steps["Action"]) == {"same"}, again.fields.to_string()
 

@@ -17,6 +17,7 @@ from snapkit.restore.comparison import differences, unsupported_fields
 from snapkit.restore.job_files import flags_as_hcl, submission_of
 from snapkit.restore.object_files import write_files
 from snapkit.restore.recover import RecoverError, recover
+from snapkit.restore.restore import plan
 from snapkit.restore.selection import TABLES
 from snapkit.schema.types import BY_TABLE, Type, fields, releases
 from snapkit.snapshot.release import parse
@@ -158,3 +159,18 @@ def test_job_files_have_names_that_nomad_does_not_decode_and_no_region(name, ste
     (file,) = write_files(snapshot, [("jobs", "n", name)], tmp_path)
     assert file.path.name == f"{stem}.job.json"
     assert "Region" not in json.loads(file.path.read_text())["Job"]
+
+
+def test_a_plan_refuses_a_region_whose_servers_it_can_not_see(monkeypatch: pytest.MonkeyPatch, tmp_path) -> None:
+    real = Client.get
+
+    def get(client: Client, path: str, **query: Any) -> ApiResponse:
+        if path == "/v1/agent/members":
+            member = {"Name": "a.eu", "Status": "alive", "Tags": {"region": "eu", "build": "2.0.5"}}
+            return ApiResponse({"ServerRegion": "eu", "Members": [member]}, None, None)
+        return real(client, path, **query)
+
+    monkeypatch.setattr(Client, "get", get)
+    with snapkit.serve(THURSDAY) as cluster:
+        planned = plan(Client(cluster.address, token=cluster.token, region="global"), THURSDAY, folder=tmp_path)
+    assert "no live server of region global" in " ".join(finding.message for finding in planned.errors())
