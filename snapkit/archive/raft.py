@@ -8,7 +8,9 @@ from __future__ import annotations
 
 import base64
 import hashlib
+import os
 import re
+import shlex
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import replace
@@ -22,6 +24,7 @@ from snapkit.archive.model import (
     STATE,
     Archive,
     ArchiveWarning,
+    Limits,
     Member,
     ReadOptions,
     check_size,
@@ -31,7 +34,10 @@ from snapkit.archive.pipes import in_background
 from snapkit.archive.source import PeekedStream
 from snapkit.errors import ArchiveError, LimitError, SnapshotError, SourceError
 from snapkit.files import open_regular
-from snapkit.raftlog.entries import find_log, last_index
+from snapkit.raftlog.entries import RAFT_DB, find_log, index_range
+from snapkit.raftlog.other_folders import BRING, describe_folder
+
+PEERS_INFO = "peers.info"  # a server writes it to its raft folder at its first start
 
 
 def read_state(pieces: Iterable[bytes], name: str, kind: str, meta: dict[str, Any], options: ReadOptions) -> Archive:
@@ -61,44 +67,74 @@ def read_state(pieces: Iterable[bytes], name: str, kind: str, meta: dict[str, An
     return Archive(name, kind, meta, (Member(STATE, size, digest.hexdigest()),), tuple(warnings))
 
 
+def read_copy_meta(copy: Path, limits: Limits) -> dict[str, Any]:
+    """Read the meta.json of one of a server's snapshots."""
+    with open_regular(copy / META) as file:
+        document = file.read(limits.document + 1)
+    if len(document) > limits.document:
+        raise LimitError(f"The file has more than the {limits.document:,} bytes allowed.", META)
+    return parse_meta(document)
+
+
+def read_copy(copy: Path, options: ReadOptions) -> Archive:
+    """Read one of a server's snapshots: a folder with meta.json and state.bin."""
+    meta = read_copy_meta(copy, options.limits)
+    with open_regular(copy / STATE) as file:
+        pieces = PeekedStream(file, (copy / STATE).stat().st_size, options.progress).pieces()
+        return read_state(pieces, str(copy), "raft directory", meta, options)
+
+
 def read_raft_directory(folder: Path, options: ReadOptions) -> Archive:
     """Read the newest snapshot in a server's directory. Also warn if the Raft log has newer writes."""
     copy, unfinished = find_raft_snapshot(folder)
     try:
-        with open_regular(copy / META) as file:
-            document = file.read(options.limits.document + 1)
-        if len(document) > (most := options.limits.document):
-            raise LimitError(f"The file has more than the {most:,} bytes allowed.", META)
-        meta = parse_meta(document)
-        with open_regular(copy / STATE) as file:
-            pieces = PeekedStream(file, (copy / STATE).stat().st_size, options.progress).pieces()
-            state = read_state(pieces, str(copy), "raft directory", meta, options)
+        state = read_copy(copy, options)
     except SnapshotError as error:
-        if copy != folder:
-            raise error.at(copy.name) from error.__cause__
-        raise
+        if copy == folder:
+            raise
+        if isinstance(error, ArchiveError) and (older := _older_intact_copy(copy, options.limits)):
+            rebuild = f"`snapkit rebuild {shlex.quote(str(folder))} OUT.snap` adds what the Raft log still has."
+            error.advice = f"An older state is intact: name {older} instead. {rebuild}"
+        raise error.at(copy.name) from error.__cause__
     ignored = "the server never finished this snapshot, and it is ignored"
     warnings = [ArchiveWarning("archive.unfinished-copy", str(path), ignored) for path in unfinished]
-    warnings += _later_entries(copy, meta.get("Index") or 0)
+    warnings += _later_entries(copy, state.meta.get("Index") or 0)
     return replace(state, warnings=(*state.warnings, *warnings))
+
+
+def _older_intact_copy(damaged: Path, limits: Limits) -> Path | None:
+    for _, copy in sorted(copies(damaged.parent).items(), reverse=True):
+        if copy != damaged:
+            with suppress(SnapshotError, OSError):
+                read_copy(copy, ReadOptions(None, limits))
+                return copy
+    return None
 
 
 def _later_entries(copy: Path, index: int) -> Iterator[ArchiveWarning]:
     """Yield a warning if the Raft log in the same data directory has entries that are newer than a snapshot."""
+    raft = copy.absolute().parent.parent  # the log is in raft/, and the snapshot in raft/snapshots/
     try:
-        log = find_log(copy.absolute().parent.parent)  # the log is in raft/, and the snapshot in raft/snapshots/
-        later = last_index(log) - index
+        log = find_log(raft)
+        first, last = index_range(log)
     except SourceError:
-        return  # somebody moved the snapshot out of the data directory, so there is no log
+        # Without peers.info, somebody moved the snapshot out of the data directory.
+        if os.path.lexists(raft / PEERS_INFO) and not os.path.lexists(raft / RAFT_DB):
+            message = f"The Raft log is missing, and with it all writes after index {index:,}"
+            yield ArchiveWarning("archive.raft-log", str(raft), message, "Use the directory of another server.")
+        return
     except SnapshotError as error:
         message = f"Newer writes can't be counted: {error.message}"
         yield ArchiveWarning("archive.raft-log", error.place, message)
         return
+    later = last - max(index, first - 1)
     if later > 0:
         entries = f"{later:,} newer entries are"
         if later == 1:
             entries = "1 newer entry is"
         message = f"{entries} only in this Raft log, after index {index:,}, and not shown"
+        if first > index + 1:
+            message += f". The log lacks the entries {index + 1:,} to {first - 1:,}"
         yield ArchiveWarning("archive.raft-log", str(log), message)
 
 
@@ -125,6 +161,8 @@ def find_raft_snapshot(folder: Path) -> tuple[Path, list[Path]]:
 
 def _no_snapshot(folder: Path, unfinished: list[Path]) -> SourceError:
     """Return the error for a directory without a finished snapshot, with advice that fits what it has."""
+    if what := describe_folder(folder):
+        return SourceError(f"This is {what}.", "", BRING)
     message = "The directory has no snapshot."
     if unfinished:
         names = ", ".join(path.name for path in unfinished)

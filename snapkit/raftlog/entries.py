@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import io
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import pairwise
 from pathlib import Path
@@ -19,7 +20,10 @@ import msgpack
 from snapkit.errors import ArchiveError, RecordError, SnapshotError, SourceError
 from snapkit.files import open_regular, read_errors
 from snapkit.raftlog import wal
-from snapkit.raftlog.boltdb import read_bucket, write_buckets
+from snapkit.raftlog.bolt_log import BoltLog, StoredEntry
+from snapkit.raftlog.boltdb import BoltFile, read_bucket, read_consistently, write_buckets
+from snapkit.raftlog.damage import Damage, Effect, OverwrittenError, check_request
+from snapkit.raftlog.other_folders import describe_folder
 from snapkit.schema.codec import moment_field, pack, unpack
 
 RAFT_DB, WAL = "raft.db", "wal"
@@ -29,6 +33,7 @@ LOG_TYPES = (
     "LogCommand", "LogNoop", "LogAddPeerDeprecated", "LogRemovePeerDeprecated", "LogBarrier", "LogConfiguration",
 )  # fmt: skip
 
+WAL_ATTEMPTS = 10  # to read a WAL that looks damaged while a server writes to it
 MAX_RECOVERED = 8 << 30  # bytes to read for deleted entries, which can overlap. A hostile file could take hours
 #: The first bytes of an entry in BoltDB: a map of six fields, or of five before Nomad 1.3.
 _BEGINNING = re.compile(rb"\x86\xaaAppendedAt|\x85\xa4Data")
@@ -47,7 +52,7 @@ class Entry:
     type: int  # the position in `LOG_TYPES`. 0 is a command of Nomad, the others are Raft's own entries
     data: bytes  # for a command, Nomad's message type (one byte) and the request in msgpack
     appended: bytes | None  # the time by the leader's clock, in Go's encoding; None before Nomad 1.3
-    recovered: bool = False  # whether the entry was deleted from the log, but is still in the file
+    recovered: bool = False  # whether the entry is from free space of the file, so that it may have been deleted
 
     @property
     def log_type(self) -> str:
@@ -69,6 +74,8 @@ class Entries:
     source: Path  # the raft.db, or the folder of the WAL
     entries: tuple[Entry, ...]  # the entries, ordered by index
     damage: tuple[str, ...] = ()  # a sentence for each part that can't be read
+    #: None if the end of the log is intact. Otherwise the highest index that is known to have existed; 0 if none is.
+    lost_end: int | None = None
 
     @property
     def gaps(self) -> list[tuple[int, int]]:
@@ -78,6 +85,79 @@ class Entries:
 
 #: The index of each entry -> the entry.
 _ByIndex: TypeAlias = dict[int, Entry]
+
+
+class LogScan:
+    """One pass over a log that keeps no entries in memory. The attributes are complete when the pass has ended.
+
+    Attributes:
+        damage: What is damaged.
+        lost_end: As in `Entries`.
+    """
+
+    def __init__(self) -> None:
+        self.damage: list[Damage] = []
+        self.lost_end: int | None = None
+
+    def entries(self, log: Path) -> Iterator[Entry]:
+        """Yield the intact entries of a raft.db or a WAL in order. A running server can make a log look damaged."""
+        with read_errors(log, "log"):
+            if log.is_dir():
+                yield from self.of_wal(self.segments_of(log), None)
+                return
+            with open_regular(log) as file:
+                bolt = BoltLog(BoltFile(file), _term_of)
+                yield from self.of_boltdb(bolt, bolt.stored())
+
+    def of_boltdb(self, log: BoltLog, stored: Iterable[StoredEntry]) -> Iterator[Entry]:
+        """Decode the entries that were found in a raft.db, and yield the intact ones."""
+        lost_end, previous = None, 0
+        for index, value, is_copy in stored:
+            try:
+                entry = _checked_boltdb_entry(value)
+                if entry.index != index:
+                    raise RecordError(f"it says that it is entry {entry.index}")
+            except RecordError as error:
+                effect: Effect = "unknown" if isinstance(error, OverwrittenError) else "unreadable"
+                self.damage.append(Damage(f"Entry {index} can't be read: {error.message}.", effect, index))
+                previous += index == previous + 1  # any other key may be damaged itself
+                lost_end = previous
+            else:
+                lost_end, previous = None, index
+                yield replace(entry, recovered=True) if is_copy else entry
+        self.damage[:0] = log.damage
+        self.lost_end = max((each for each in (lost_end, log.lost_end) if each is not None), default=None)
+
+    def segments_of(self, folder: Path) -> list[wal.Segment]:
+        """Return the segments of a WAL. If their list is damaged, return all files."""
+        try:
+            if message := wal.metadata_damage(folder):
+                self.damage.append(Damage(f"{folder / wal.METADATA}: {message}", "unknown"))
+            return wal.segments(folder)
+        except ArchiveError as error:
+            self.damage.append(Damage(f"{error.place}: {error.message}", "fatal"))
+            return wal.unlisted(folder, ())
+
+    def of_wal(self, segments: list[wal.Segment], deleted: _ByIndex | None) -> Iterator[Entry]:
+        """Yield the valid entries of some segments, and add the others to `deleted`."""
+        for place, segment in enumerate(segments):
+            # A new leader replaces entries with those of a later segment.
+            end = min((later.base for later in segments[place + 1 :]), default=1 << 64)
+            if segment.last is not None:
+                end = min(end, segment.last + 1)
+            try:
+                written, message, is_end_lost = wal.read_segment(segment)
+                for entry in map(_decode_wal_entry, written):
+                    if segment.first <= entry.index < end:
+                        yield entry
+                    elif deleted is not None:
+                        deleted[entry.index] = entry
+            except SnapshotError as error:
+                message, is_end_lost = f"{segment.path}: {error.message}", True
+            written = []  # frees the memory before the next segment is read
+            if message:
+                self.damage.append(Damage(message, "unknown"))
+            self.lost_end = 0 if is_end_lost else None
 
 
 def find_log(source: Path) -> Path:
@@ -96,57 +176,79 @@ def find_log(source: Path) -> Path:
                     return log
         if not source.exists():
             raise SourceError("There is no such file or folder.", str(source), "Name a Nomad server's data directory.")
+        if what := describe_folder(source):
+            raise SourceError(f"This is {what}.", str(source), "Name the data directory of a Nomad server.")
     advice = "Name a Nomad server's data directory: it has server/raft/raft.db, or server/raft/wal."
     raise SourceError("There is no Raft log here.", str(source), advice)
 
 
 def read_entries(source: Path, *, recovered: bool = False) -> Entries:
-    """Read the Raft log of a server. The server can be running, because nothing is locked or changed.
+    """Read the intact entries of a server's Raft log. The server can be running, because nothing is locked or changed.
 
     `recovered`: also return deleted entries that are still in the file.
     """
     path = find_log(source)
     read = _read_wal if path.is_dir() else _read_boltdb
     with read_errors(path, "log"):
-        entries, deleted, damage = read(path, recovered)
+        entries, deleted, scan = read(path, recovered)
     if recovered:
         entries = {index: replace(entry, recovered=True) for index, entry in deleted.items()} | entries
+    damage = tuple(each.message for each in scan.damage)
     if damage and not entries:
         raise ArchiveError(damage[0], str(path), "Read the log of another server.")
-    return Entries(path, tuple(entries[index] for index in sorted(entries)), tuple(damage))
+    return Entries(path, tuple(entries[index] for index in sorted(entries)), damage, scan.lost_end)
 
 
-def last_index(log: Path) -> int:
-    """Return the index of the last entry of a raft.db or a WAL without reading all of it; 0 for an empty log."""
+def index_range(log: Path) -> tuple[int, int]:
+    """Return the first and the last index of a raft.db or a WAL without reading all of it; (0, 0) for an empty log."""
     if log.is_dir():
-        for segment in reversed(wal.segments(log)):
-            if entries := wal.read_segment(segment)[0]:
-                return _decode_wal_entry(entries[-1]).index
-        return 0
-    return max((int.from_bytes(key, "big") for key, _ in read_bucket(log, b"logs", only_last_leaf=True)), default=0)
+        segments = wal.segments(log)
+        for segment in reversed(segments):
+            if entries := wal.read_segment(segment).entries:
+                return max(segments[0].base, segments[0].first), _decode_wal_entry(entries[-1]).index
+        return 0, 0
+    indexes = [int.from_bytes(key, "big") for key, _ in read_bucket(log, b"logs", only_ends=True)]
+    return min(indexes, default=0), max(indexes, default=0)
 
 
-def _read_boltdb(path: Path, recovered: bool) -> tuple[_ByIndex, _ByIndex, list[str]]:
-    """Return the entries, the deleted ones if they are requested, and a sentence for each entry that can't be read."""
-    entries: _ByIndex = {}
+def _read_boltdb(path: Path, recovered: bool) -> tuple[_ByIndex, _ByIndex, LogScan]:
+    """Return the entries, the deleted ones if they are requested, and the damage."""
+
+    def read(file: BoltFile) -> tuple[BoltLog, list[StoredEntry]]:
+        log = BoltLog(file, _term_of)
+        return log, list(log.stored())
+
+    scan = LogScan()
+    # Decoding comes afterwards, because a running server leaves little time between two writes.
+    entries = {entry.index: entry for entry in scan.of_boltdb(*read_consistently(path, read))}
     deleted: _ByIndex = {}
-    damage = []
-    for key, value in read_bucket(path, b"logs"):
-        index = int.from_bytes(key, "big")
-        try:
-            entry = _decode_boltdb_entry(unpack(value))
-            if entry.index != index:
-                raise RecordError(f"it says that it is entry {entry.index}")
-            entries[index] = entry
-        except RecordError as error:
-            damage.append(f"Entry {index} can't be read: {error.message}.")
     if recovered:
         with open_regular(path) as file:
             # with the others, which read_entries() takes from `entries`
             deleted, is_complete = _entries_in_all_pages(file.read())
         if not is_complete:
-            damage.append(f"Some deleted entries may be missing: their search ended after {MAX_RECOVERED:,} bytes.")
-    return entries, deleted, damage
+            message = f"Some deleted entries may be missing: their search ended after {MAX_RECOVERED:,} bytes."
+            scan.damage.append(Damage(message, "tolerated"))
+    return entries, deleted, scan
+
+
+def _checked_boltdb_entry(value: memoryview) -> Entry:
+    """Decode an entry, and check its content as far as that is possible without a checksum."""
+    entry = _decode_boltdb_entry(unpack(value))
+    if entry.type >= len(LOG_TYPES):
+        raise RecordError(f"Raft has no entries of type {entry.type}")
+    if entry.type == COMMAND and entry.data:
+        check_request(entry.data[1:])
+    elif entry.type == CONFIGURATION:
+        check_request(entry.data)
+    return entry
+
+
+def _term_of(value: memoryview) -> int | None:
+    try:
+        return _checked_boltdb_entry(value).term
+    except RecordError:
+        return None
 
 
 def _decode_boltdb_entry(value: Any) -> Entry:
@@ -185,37 +287,29 @@ def _entries_in_all_pages(data: bytes) -> tuple[_ByIndex, bool]:
     return entries, True
 
 
-def _read_wal(folder: Path, recovered: bool) -> tuple[_ByIndex, _ByIndex, list[str]]:
+def _read_wal(folder: Path, recovered: bool) -> tuple[_ByIndex, _ByIndex, LogScan]:
     """Return the same as `_read_boltdb()`."""
-    while True:
-        segments = wal.segments(folder)
-        entries, deleted, damage = _read_segments(segments)
-        if not damage or wal.segments(folder) == segments:
-            break  # otherwise the server deleted a segment in the meantime
+    for _ in range(WAL_ATTEMPTS):
+        before, scan = version_of(folder), LogScan()
+        segments = scan.segments_of(folder)
+        deleted: _ByIndex = {}
+        entries = {entry.index: entry for entry in scan.of_wal(segments, deleted)}
+        if not scan.damage or version_of(folder) == before:
+            break  # otherwise the server wrote an entry or deleted a segment in the meantime
     if recovered:
-        unlisted, replaced, _ = _read_segments(wal.unlisted(folder, segments))
+        replaced: _ByIndex = {}
+        unlisted = {entry.index: entry for entry in LogScan().of_wal(wal.unlisted(folder, segments), replaced)}
         deleted = replaced | unlisted | deleted  # of several with one index, the last one counts
-    return entries, deleted, damage
+    return entries, deleted, scan
 
 
-def _read_segments(segments: Iterable[wal.Segment]) -> tuple[_ByIndex, _ByIndex, list[str]]:
-    """Return the valid entries, the deleted ones, and a sentence for each damage."""
-    entries: _ByIndex = {}
-    deleted: _ByIndex = {}
-    damage = []
-    for segment in segments:
-        for index in [index for index in entries if index >= segment.base]:  # a new leader replaced them
-            deleted[index] = entries.pop(index)
-        try:
-            written, message = wal.read_segment(segment)
-            if message:
-                damage.append(message)
-            for entry in map(_decode_wal_entry, written):
-                is_valid = segment.first <= entry.index <= (segment.last or entry.index)
-                (entries if is_valid else deleted)[entry.index] = entry
-        except SnapshotError as error:
-            damage.append(f"{segment.path}: {error.message}")
-    return entries, deleted, damage
+def version_of(log: Path) -> list[tuple[str, int]]:
+    """Return a value that changes when a server writes to a raft.db or a WAL."""
+    times = []
+    for path in sorted(log.glob("*")) if log.is_dir() else [log]:
+        with suppress(OSError):  # the server has just deleted it
+            times.append((path.name, path.stat().st_mtime_ns))
+    return times
 
 
 def _decode_wal_entry(data: bytes) -> Entry:

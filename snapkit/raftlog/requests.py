@@ -1,6 +1,6 @@
 """Lists the types of Nomad's requests in the Raft log, and reads the fields of a request.
 
-A new type in a new release needs one new row here.
+A new type in a new release needs a row in `REQUESTS`, and its number in `_INTRODUCED`.
 
 Source: nomad/structs/structs.go (MessageType and the requests), nomad/fsm.go (the effect of each request).
 """
@@ -107,6 +107,19 @@ REQUESTS: tuple[RequestType, ...] = (
     RequestType(77, "TaskGroupHostVolumeClaimDelete", "deleted a claim of a host volume", sender="people"),
 )
 _BY_BYTE = {request.byte: request for request in REQUESTS}
+#: The release that introduced some types of requests. An older server panics when it applies one.
+_INTRODUCED = {
+    "1.0.0": (41, 42, 43, 64, 65),
+    "1.1.0": (44, 45, 46),
+    "1.3.0": (47, 48, 49),
+    "1.4.0": (50, 51, 52, 53, 54),
+    "1.5.0": (55, 56, 57, 58),
+    "1.6.0": (59, 60),
+    "1.9.0": (61, 62),
+    "1.10.0": (75, 76, 77),
+}
+_SINCE = {byte: release for release, types in _INTRODUCED.items() for byte in types}
+ENTERPRISE_REQUESTS = range(66, 75)
 #: A flag in the byte of the message type: older servers may ignore the request.
 _IGNORE_IF_UNKNOWN = 0x80
 
@@ -120,6 +133,15 @@ def request_type_of(entry: Entry) -> RequestType | None:
         return None
     byte = entry.data[0] & ~_IGNORE_IF_UNKNOWN
     return _BY_BYTE.get(byte) or RequestType(byte, f"Unknown({byte})", "wrote something that snapkit does not know")
+
+
+def first_release(entry: Entry) -> str | None:
+    """Return the oldest release that can apply an entry: "" if all can, and None if snapkit does not know its type."""
+    if entry.type != COMMAND or (entry.data and entry.data[0] & _IGNORE_IF_UNKNOWN):
+        return ""
+    if not entry.data or entry.data[0] not in _BY_BYTE:
+        return None
+    return _SINCE.get(entry.data[0], "")
 
 
 def command_type(request: RequestType) -> str:

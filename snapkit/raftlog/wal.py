@@ -9,6 +9,7 @@ Source: hashicorp/raft-wal: segment/format.go, codec.go, types/segment.go, metad
 from __future__ import annotations
 
 import json
+import os
 import re
 import struct
 from collections.abc import Collection, Mapping
@@ -19,7 +20,7 @@ import fastcrc
 
 from snapkit.errors import ArchiveError
 from snapkit.files import open_regular, read_errors
-from snapkit.raftlog.boltdb import read_bucket
+from snapkit.raftlog.boltdb import BoltFile, read_bucket, read_consistently
 
 METADATA = "wal-meta.db"
 MAGIC, VERSION, CODEC = 0x58EB6B0D, 0, 1
@@ -28,6 +29,8 @@ MAX_FRAME = 64 << 20  # bytes; the limit of raft-wal
 
 _HEADER = struct.Struct("<I3sBQQQ")  # magic, reserved, version, base index, segment ID, codec
 _FRAME = struct.Struct("<B3sI")  # type, reserved, length or checksum
+_COMMIT_MARK = bytes([COMMIT, 0, 0, 0])
+_SEARCHED = 16 << 10  # bytes at a time; a multiple of the frames' alignment
 
 
 class Segment(NamedTuple):
@@ -49,8 +52,19 @@ def segments(folder: Path) -> list[Segment]:
         listed = [_segment(folder, item) for item in json.loads(bytes(pairs[b"m"]))["Segments"] or ()]
     except (KeyError, TypeError, ValueError, OverflowError, RecursionError) as error:
         message = "The list of segments can't be read."
-        raise ArchiveError(message, str(folder / METADATA), "A copy without this file can be read.") from error
+        raise ArchiveError(message, str(folder / METADATA), "`snapkit rebuild` does without it.") from error
     return sorted(listed, key=lambda segment: segment.id)
+
+
+def metadata_damage(folder: Path) -> str:
+    """Say what is wrong with wal-meta.db, apart from the list of segments. Empty if nothing is."""
+
+    def check(file: BoltFile) -> str:
+        return "A meta page or the freelist is damaged." if len(file.metas) == 1 or file.free is None else ""
+
+    if not (folder / METADATA).exists():
+        return "The file is missing. Without it, Nomad deletes all segments."
+    return read_consistently(folder / METADATA, check)
 
 
 def _segment(folder: Path, item: Mapping[str, Any]) -> Segment:
@@ -67,43 +81,71 @@ def unlisted(folder: Path, listed: Collection[Segment]) -> list[Segment]:
     return sorted((each for each in found if each.path.name not in listed_names), key=lambda segment: segment.id)
 
 
-def read_segment(segment: Segment) -> tuple[list[bytes], str]:
-    """Return the committed entries of a segment in the order in which they were written, including deleted ones.
+class SegmentContent(NamedTuple):
+    """The entries of a segment whose checksums are right."""
 
-    The text says what is damaged. It is empty if everything was read.
-    """
+    entries: list[bytes]  # in the order in which they were written, including deleted ones
+    damage: str = ""  # what is damaged; empty if everything was read
+    is_end_lost: bool = False  # whether there is damage after the last of the entries
+
+
+def read_segment(segment: Segment) -> SegmentContent:
+    """Read the committed entries of a segment."""
     with read_errors(segment.path), open_regular(segment.path) as file:
         header = file.read(_HEADER.size)
-        if not any(header):  # a new segment, before its first commit
-            return [], ""
         expected = MAGIC, bytes(3), VERSION, segment.base, segment.id, CODEC
-        if len(header) < _HEADER.size or _HEADER.unpack(header) != expected:
-            advice = "Update snapkit if this server is newer."
-            raise ArchiveError("This is not a segment of a Raft log.", str(segment.path), advice)
-        return _committed_entries(file, fastcrc.crc32.iscsi(header), segment.path)
+        # The header of a new segment is empty until its first commit.
+        is_expected = len(header) == _HEADER.size and (not any(header) or _HEADER.unpack(header) == expected)
+        content = _committed_entries(file, fastcrc.crc32.iscsi(header), segment.path)
+    if not is_expected and not (content.damage and content.entries):  # otherwise only its beginning is damaged
+        advice = "Update snapkit if this server is newer."
+        raise ArchiveError("This is not a segment of a Raft log.", str(segment.path), advice)
+    return content
 
 
-def _committed_entries(file: BinaryIO, checksum: int, path: Path) -> tuple[list[bytes], str]:
-    """Read the frames after the header, whose checksum is part of the first one. Return as `read_segment()` does."""
+def _committed_entries(file: BinaryIO, checksum: int, path: Path) -> SegmentContent:
+    """Read the frames after the header, whose checksum is part of the first one. After damage, go on at a commit."""
     entries: list[bytes] = []
     pending: list[bytes] = []  # the entries since the last commit
-    damage = ""
-    while len(head := file.read(_FRAME.size)) == _FRAME.size and any(head):
-        type_, _, length = _FRAME.unpack(head)
-        if type_ == COMMIT:
-            if length == checksum:  # a commit frame has the checksum in this place
-                entries += pending
-            elif pending:
-                damage = damage or f"{path}: Some entries near byte {file.tell() - _FRAME.size:,} are damaged."
-            pending, checksum = [], 0
-        elif type_ in (ENTRY, INDEX) and length <= MAX_FRAME:
+    damage, is_end_lost = "", False
+    start = file.tell()  # of the frames since the last commit
+    budget = 8 * os.fstat(file.fileno()).st_size  # in a hostile file, each attempt can read to the end
+    while budget > 0:
+        head = file.read(_FRAME.size)
+        type_, _, length = _FRAME.unpack(head) if len(head) == _FRAME.size else (0, b"", 0)
+        if type_ in (ENTRY, INDEX) and length <= MAX_FRAME:
             data = file.read(length + -length % _FRAME.size)  # with its padding
             checksum = fastcrc.crc32.iscsi(data, fastcrc.crc32.iscsi(head, checksum))
             if type_ == ENTRY:
                 pending.append(data[:length])
+            continue
+        budget -= file.tell() - start
+        if type_ == COMMIT and length == checksum:  # a commit frame has the checksum in this place
+            entries += pending
+            is_end_lost = is_end_lost and not pending
         else:
-            damage = damage or f"{path}: The segment can't be read beyond byte {file.tell() - _FRAME.size:,}."
-            break
-    if len(head) < _FRAME.size and (head or pending):  # a server fills the rest of a new segment with zeros
-        damage = damage or f"{path}: The file ends in the middle of an entry."
-    return entries, damage
+            is_cut = len(head) < _FRAME.size and bool(head or pending)
+            is_resumed = _seek_after_commit(file, start)
+            if is_resumed or pending or any(head):  # otherwise these are the zeros that fill a new segment
+                problem = f"Some entries near byte {start:,} are damaged."
+                if is_cut and not is_resumed:
+                    problem = "The file ends in the middle of an entry."
+                damage, is_end_lost = damage or f"{path}: {problem}", True
+            if not is_resumed:
+                break
+        pending, checksum, start = [], 0, file.tell()
+    return SegmentContent(entries, damage, is_end_lost or budget <= 0)
+
+
+def _seek_after_commit(file: BinaryIO, start: int) -> bool:
+    """Move behind the next bytes that look like a commit frame. Return False if there are none."""
+    file.seek(start)
+    while chunk := file.read(_SEARCHED):
+        at = chunk.find(_COMMIT_MARK)
+        while at >= 0 and at % _FRAME.size:
+            at = chunk.find(_COMMIT_MARK, at + 1)
+        if at >= 0:
+            file.seek(start + at + _FRAME.size)
+            return True
+        start += len(chunk)
+    return False

@@ -208,7 +208,7 @@ def test_a_state_with_a_wrong_checksum_gives_no_altered_record(
             source = raft_directory(tmp_path / str(i), state, spoilt)
         _, account, got = salvaged(source)
         assert set(whole).issuperset(records(got))
-        assert account.bytes_total == len(spoilt) if i % 2 else len(state)
+        assert account.bytes_total == (len(spoilt) if i % 2 else len(state))
         assert account.evidence in ("", "place", "cut")
         assert (account.records > 0) == (account.evidence != "")
         recovered += account.records > 0.7 * len(whole)

@@ -15,7 +15,7 @@ import fastcrc
 
 from snapkit.analysis.log import Log
 from snapkit.errors import SnapshotError
-from snapkit.raftlog.entries import Entries, Entry, last_index, read_entries, write_entries
+from snapkit.raftlog.entries import Entries, Entry, index_range, read_entries, write_entries
 from tests.raftlog.servers import data_directory
 
 FOLDER = Path(tempfile.mkdtemp(prefix="snapkit-fuzz-", dir="/dev/shm" if Path("/dev/shm").is_dir() else None))
@@ -33,7 +33,7 @@ def one(data: bytes) -> None:
         with suppress(SnapshotError):
             _look_at(read_entries(path, recovered=recovered))
     with suppress(SnapshotError):
-        last_index(path if kind == b"b" else FOLDER)
+        index_range(path if kind == b"b" else FOLDER)
     path.unlink()
 
 

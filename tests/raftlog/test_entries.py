@@ -73,7 +73,7 @@ def test_the_older_meta_page_is_used_if_the_newer_one_is_damaged(raft: Path) -> 
     assert read_entries(path).entries[-1].index in (206, 207)
 
 
-def test_circular_page_references_are_an_error(raft: Path) -> None:
+def test_a_page_that_is_named_twice_is_damage(raft: Path) -> None:
     path = raft / "raft.db"
     data = bytearray(path.read_bytes())
     for start in range(0, len(data), 4096):
@@ -81,8 +81,9 @@ def test_circular_page_references_are_an_error(raft: Path) -> None:
             child = data[start + 16 + 8 : start + 16 + 16]
             data[start + 32 + 8 : start + 32 + 16] = child  # The second child points to the first.
     path.write_bytes(data)
-    with pytest.raises(ArchiveError, match=r"circle|damaged"):
-        read_entries(path)
+    found = read_entries(path)
+    assert found.entries == read_entries(data_directory("v2.0.5")).entries
+    assert "is damaged" in found.damage[0]
 
 
 @pytest.mark.parametrize("flag", [boltdb.LEAF, boltdb.BRANCH])
@@ -122,10 +123,10 @@ def test_another_file_is_not_a_raft_log(wal: Path) -> None:
         read_entries(wal / "raft.db")
 
 
-def test_a_truncated_boltdb_file_is_an_error(raft: Path) -> None:
+def test_a_boltdb_file_that_is_cut_before_its_entries_is_an_error(raft: Path) -> None:
     path = raft / "raft.db"
     data = path.read_bytes()
-    for size in (0, 1, 4096, 8192, len(data) // 4):
+    for size in (0, 1, 4096, 8192):
         path.write_bytes(data[:size])
         with pytest.raises(SnapshotError):
             read_entries(path)
@@ -144,15 +145,15 @@ def test_a_damaged_entry_in_the_wal_is_a_gap_with_a_note(wal: Path) -> None:
     assert "Some entries near byte" in note
 
 
-def test_a_wrong_length_in_the_wal_ends_the_log_with_a_note(wal: Path) -> None:
+def test_a_wrong_length_in_the_wal_is_a_gap_with_a_note(wal: Path) -> None:
     (segment,) = wal.glob("*.wal")
     with segment.open("r+b") as file:
         place = file.read(1_000_000).index(b"svc-backup")
         file.seek(place - place % 8)
         file.write(b"\xff" * 4096)
     found = read_entries(wal)
-    assert found.entries[-1].index < 192
-    assert "can't be read beyond byte" in found.damage[0]
+    assert (found.entries[-1].index, len(found.gaps), found.lost_end) == (192, 1, None)
+    assert "Some entries near byte" in found.damage[0]
 
 
 def test_a_segment_that_is_cut_off_is_noted(wal: Path) -> None:
@@ -172,12 +173,13 @@ def test_a_missing_segment_is_a_gap_or_an_error(wal: Path) -> None:
 
 
 @pytest.mark.parametrize("value", [b"1e999", b"[]", b'"x"', b"null"])
-def test_a_list_of_segments_with_a_wrong_number_is_an_error(wal: Path, value: bytes) -> None:
+def test_a_list_of_segments_with_a_wrong_number_is_ignored_with_a_note(wal: Path, value: bytes) -> None:
     content = b'{"Segments": [{"BaseIndex": 1, "ID": 1, "MinIndex": %s, "MaxIndex": 0}]}' % value
     (wal / "wal-meta.db").unlink()
     write_buckets(wal / "wal-meta.db", {b"wal-meta": [(b"m", content)]})
-    with pytest.raises(ArchiveError, match="list of segments can't be read"):
-        read_entries(wal)
+    found = read_entries(wal)
+    assert found.entries[-1].index == 192
+    assert "list of segments can't be read" in found.damage[0]
 
 
 def test_a_later_segment_replaces_entries_of_an_earlier_one(tmp_path: Path) -> None:

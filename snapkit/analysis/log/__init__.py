@@ -20,6 +20,7 @@ from snapkit.analysis.records.one_cluster import require_one_cluster
 from snapkit.archive import Source, copies
 from snapkit.errors import NotInSnapshotError, SnapshotError, SourceError
 from snapkit.progress import with_progress
+from snapkit.raftlog.continuity import continuity
 from snapkit.raftlog.entries import CONFIGURATION, Entries, Entry, read_entries
 from snapkit.raftlog.requests import RequestType, command_type, field_of, fields_of, request_type_of
 from snapkit.report.frames import TIME, typed_frame
@@ -64,6 +65,8 @@ def open_log(
     """
     entries = read_entries(Path(source), recovered=recovered)
     states, notes, folder = [], list(entries.damage), entries.source.parent
+    if entries.lost_end is not None:
+        notes.append(continuity((), entries.entries[-1].index if entries.entries else 0, entries.lost_end).loss())
     for state in copies(folder / "snapshots").values() or [folder]:  # older ones have the names of deleted tokens
         try:
             states.append(open_snapshot(state, progress=progress))

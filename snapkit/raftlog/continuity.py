@@ -1,0 +1,84 @@
+"""Finds out how far a log continues a state without a gap, and which entries are lost."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import NamedTuple, TypeAlias
+
+Run: TypeAlias = tuple[int, int]  # the first and the last index of consecutive entries
+MAX_LISTED = 5  # gaps in a sentence
+
+
+def add_to_runs(runs: list[Run], index: int) -> None:
+    """Add an index that is higher than all earlier ones."""
+    if runs and runs[-1][1] == index - 1:
+        runs[-1] = runs[-1][0], index
+    else:
+        runs.append((index, index))
+
+
+def runs_of(indexes: Iterable[int]) -> list[Run]:
+    """Return ascending indexes as runs."""
+    runs: list[Run] = []
+    for index in indexes:
+        add_to_runs(runs, index)
+    return runs
+
+
+class Continuity(NamedTuple):
+    """What a state and the log after it contain."""
+
+    reached: int  # the last index up to which no entry is missing
+    lost: tuple[Run, ...]  # the entries after it that are known to be missing
+    stranded: int  # the number of intact entries after a gap
+    last: int  # the highest index that is known to have existed
+    is_open: bool  # whether entries after `last` may be lost too
+
+    @property
+    def is_complete(self) -> bool:
+        return not self.lost and not self.is_open
+
+    def loss(self) -> str:
+        """Say which entries are lost. Empty if none is."""
+        sentences = []
+        if self.lost:
+            spans = [f"{first:,}" if first == last else f"{first:,} to {last:,}" for first, last in self.lost]
+            listed = ", ".join(spans[:MAX_LISTED])
+            if len(spans) > MAX_LISTED:
+                listed += f" and {len(spans) - MAX_LISTED:,} more ranges"
+            is_one = len(spans) == 1 and self.lost[0][0] == self.lost[0][1]
+            sentences.append(f"Entry {listed} is lost." if is_one else f"Entries {listed} are lost.")
+        if self.is_open:
+            sentences.append(f"If there were entries after {self.last:,}, they are lost{' too' if self.lost else ''}.")
+        if self.stranded:
+            entries = "1 intact entry" if self.stranded == 1 else f"{self.stranded:,} intact entries"
+            sentences.append(f"{entries} after the gap can't be replayed.")
+        return " ".join(sentences)
+
+
+def continuity(runs: Iterable[Run], start: int, lost_end: int | None = None, newest_state: int = 0) -> Continuity:
+    """Return how far some entries continue a state.
+
+    Args:
+        runs: The intact entries, in ascending order.
+        start: The index of the state; 0 for an empty cluster.
+        lost_end: As in `Entries`.
+        newest_state: The index of the newest saved state, also if it is damaged. All entries up to it existed.
+    """
+    reached = last = start
+    lost: list[Run] = []
+    stranded = 0
+    for first, end in runs:
+        if end <= start:
+            continue
+        if first > last + 1:
+            lost.append((last + 1, first - 1))
+        if lost:
+            stranded += end - first + 1
+        else:
+            reached = end
+        last = end
+    highest = max(lost_end or 0, newest_state)
+    if highest > last:
+        lost.append((last + 1, highest))
+    return Continuity(reached, tuple(lost), stranded, max(last, highest), lost_end is not None)
