@@ -3,12 +3,20 @@
 from __future__ import annotations
 
 import re
+import zlib
+from contextlib import suppress
+from pathlib import Path
 
-from snapkit.archive.model import GZIP_HEADER
-from snapkit.errors import ArchiveError
+from snapkit.archive.model import BLOCK, GZIP_HEADER, GZIP_MAGIC, GZIP_WBITS
+from snapkit.errors import ArchiveError, SnapshotError
+from snapkit.files import open_regular
+from snapkit.raftlog.boltdb import MAGIC, BoltFile
+from snapkit.raftlog.other_folders import BRING, CLIENT_STATE, DEBUG_BUNDLE, is_client_state
 from snapkit.schema.credentials import mask_credentials
 
 ADVICE = "A snapshot is a gzipped tar archive, as `nomad operator snapshot save` writes it."
+_BUNDLE_MEMBER = re.compile(rb"(?:\./)?nomad-debug-\d{4}-[\w-]+/")
+_BOLT_MAGIC = slice(16, 20)
 _AS_BYTES = "Save it again with `nomad operator snapshot save FILE` or `curl -o FILE`, which keep all bytes."
 
 #: The beginning of a file, what it is, and what to do.
@@ -33,6 +41,11 @@ _FORMATS: tuple[tuple[bytes, str, str], ...] = (
     (rb"(?i:1f8b08)", "an archive in hexadecimal", "Convert it back: `xxd -r -p FILE > backup.snap`."),
     (rb"[0-9a-f]{8}: 1f8b 08", "a hex dump of an archive", "Convert it back: `xxd -r FILE > backup.snap`."),
     (rb"version https://git-lfs", "a pointer of Git LFS, and not the file", "Get the file: `git lfs pull`."),
+    (
+        rb'\s*\{\s*"ACLPolicies"\s*:',
+        "the JSON that `nomad operator snapshot state` prints, which lacks variables and other tables",
+        "Use the snapshot that the command read.",
+    ),
     (rb"%PDF", "a PDF", ADVICE),
     (rb"SQLite format 3", "an SQLite database", ADVICE),
 )
@@ -58,7 +71,10 @@ _LONG_WORD = re.compile(r"[\w+/=-]{24,}")  # a token or a key
 
 def not_a_snapshot(head: bytes) -> ArchiveError:
     """Return the error for a file that is no snapshot."""
-    what, advice = _describe(head)
+    return _refusal(head, *_describe(head))
+
+
+def _refusal(head: bytes, what: str, advice: str) -> ArchiveError:
     go_error = "gzip: invalid header"
     if len(head) < GZIP_HEADER:
         go_error = "unexpected EOF"
@@ -66,6 +82,29 @@ def not_a_snapshot(head: bytes) -> ArchiveError:
         go_error = "EOF"
     nomad = f"failed to decompress snapshot: {go_error}"
     return ArchiveError(f"This is not a Nomad snapshot ({what}).", "byte 0", advice, nomad, "archive.not-a-snapshot")
+
+
+def refuse_other_file_of_nomad(head: bytes, path: Path | None) -> None:
+    """Raise the error for a debug bundle or a BoltDB file. A bundle has gzip files that look like backups."""
+    tar = head
+    if head.startswith(GZIP_MAGIC):
+        with suppress(zlib.error):
+            tar = zlib.decompressobj(GZIP_WBITS).decompress(head, 3 * BLOCK)
+    if any(_BUNDLE_MEMBER.match(tar, start) for start in (0, 2 * BLOCK)):  # a PAX header can come first
+        raise _refusal(head, DEBUG_BUNDLE, BRING)
+    if head[_BOLT_MAGIC] == MAGIC.to_bytes(4, "little"):
+        raise _refusal(head, *_describe_boltdb(path))
+
+
+def _describe_boltdb(path: Path | None) -> tuple[str, str]:
+    if path is not None:
+        with suppress(OSError, SnapshotError), open_regular(path, follow_links=True) as file:
+            buckets = BoltFile(file).buckets
+            if isinstance(buckets, dict) and is_client_state(buckets):
+                return CLIENT_STATE, BRING
+            if isinstance(buckets, dict) and b"logs" in buckets:
+                return "the Raft log of a server", "Name the server's data directory, or read it with `snapkit log`."
+    return "a BoltDB file, such as a server's raft.db or a client's state.db", BRING
 
 
 def _describe(head: bytes) -> tuple[str, str]:

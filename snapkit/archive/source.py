@@ -14,6 +14,7 @@ from typing import IO, Self
 from snapkit.archive import age, wrapping
 from snapkit.archive.age import Identity
 from snapkit.archive.model import BLOCK, CHUNK, DEFAULT_LIMITS, Limits, Progress, Source
+from snapkit.archive.other_files import refuse_other_file_of_nomad
 from snapkit.archive.spool import Spool
 from snapkit.archive.storage import NamedStream, describe, open_remote
 from snapkit.errors import SnapshotError, SourceError
@@ -43,6 +44,7 @@ def open_decrypted(
         on_piece = partial(progress, 0, size) if progress is not None else None
         only_looks_plain = wrapping.is_converted_or_joined(raw, on_piece)  # then `raw` is at its start again
         stream = PeekedStream(raw, size, progress)
+        refuse_other_file_of_nomad(stream.head, Path(source) if isinstance(source, str | os.PathLike) else None)
         if only_looks_plain or not wrapping.is_plain(stream.head):
             copy = Spool(limits.total)
             stream = _unwrapped(stream, copy, limits, stack, on_wrapped)
