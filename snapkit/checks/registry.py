@@ -21,6 +21,7 @@ Run: TypeAlias = "Callable[[CheckInput], Iterator[PlaceAndMessage]]"
 Columns: TypeAlias = Mapping[str, Sequence[str]]
 
 REHEARSAL = "rehearsal"  # the level of checks that need a real server: restore/rehearse.py
+DIRECTORY = "directory"  # the level of the checks of a server's data directory: directory.py
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,7 +30,7 @@ class Check:
 
     id: str  # the ID, such as `state.order`. It never changes, because scripts use it
     severity: Severity  # the severity of the findings
-    level: str  # one of `LEVELS`, or `REHEARSAL`
+    level: str  # one of `LEVELS`, `DIRECTORY` or `REHEARSAL`
     title: str  # the problem, as a sentence
     advice: str  # what to do about it, as a sentence
     run: Run | None = None  # the function that yields the findings. None if the problem is found while the file is read

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from snapkit.cli.app import app
-from snapkit.cli.inputs import expanded, moment_of, opened, progress_bar, require_free, time_taken
+from snapkit.cli.inputs import expanded, moment_of, note_gaps, opened, progress_bar, require_free, time_taken
 from snapkit.cli.options import File, Identity, Json, Keystore, Overwrite, argument, as_tables, option
 from snapkit.cli.output import answer, note, print_json, printable, say
 from snapkit.errors import NotInSnapshotError, SnapshotError
@@ -162,6 +162,8 @@ def _from_log(folder: Path, requested: list[tuple[str, ...]], index: int | None)
         advice = "Name each object, or write a snapshot with `snapkit rebuild` and recover from that"
         raise SnapshotError("Patterns don't work with --from-log", "", advice)
     with open_log(folder) as log:
+        note(*log.notes)  # A newer version of an object may be in an entry that is lost.
+        note_gaps(log.gaps)
         if index is None:
             index = log.last
         with open_from_log(log, requested, index) as snapshot:
@@ -333,14 +335,14 @@ def rebuild(
     base: Annotated[
         str | None, option("A snapshot to begin with, if the log does not go back far enough.", "FILE")
     ] = None,
-    release: Annotated[str | None, option("The release that the servers ran, if all clients are older.")] = None,
+    release: Annotated[str | None, option("The release that the servers last ran. Overrules the guess.")] = None,
     overwrite: Overwrite = False,
     json_: Json = False,
 ) -> None:
     """Write the state at any moment as a snapshot that restores. Default: the newest state that a server's disk has.
 
     Your own Nomad binary (NOMAD_BIN, or on PATH) replays the log in a private server. It must be of the servers'
-    release.
+    release. If entries are lost, it writes the last state before them, and exits with 1.
     """
     from snapkit.restore.rebuild import rebuild as rebuild_state
 
@@ -359,9 +361,13 @@ def rebuild(
     time, text = None, f"{result.path}: the state at entry {result.index:,}"
     if result.time is not None:
         time, text = result.time.isoformat(), f"{text}, {result.time:%Y-%m-%d %H:%M:%S} UTC"
-    answer(json_, {"Path": result.path, "Index": result.index, "Time": time, "Release": result.release}, text)
+    facts = {"Path": result.path, "Index": result.index, "Time": time, "Release": result.release}
+    answer(json_, facts | {"Lost": [list(each) for each in result.lost], "Complete": not result.loss}, text)
     if result.note:
         note(result.note)
     for keystore in (Path(source) / "keystore", Path(source) / "server" / "keystore"):
         if any(keystore.glob("*.json")):
             note(f"Keep a copy of {keystore} with the snapshot: only it has the keys of the variables.")
+    if result.loss:
+        note(result.loss, kind="warning")
+        sys.exit(1)

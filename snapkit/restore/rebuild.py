@@ -4,41 +4,40 @@
 private server. The result differs from the real state in what servers take from their own clock while they apply an
 entry: see `docs/raft-log.md`.
 
-The binary must be of the release that the servers ran. No file names it. So it follows from the fields of the requests
-in the log and from the release of the newest client, or the user names it.
+Of a damaged directory, the result is the newest state that needs no lost entry.
 """
 
 from __future__ import annotations
 
-import base64
 import json
 import os
-import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from contextlib import ExitStack
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime
-from itertools import islice
 from pathlib import Path
 from typing import Any
 
-import fastcrc
 import pandas as pd
 
 from snapkit import archive
 from snapkit.analysis.log import open_log
-from snapkit.archive import META, STATE, Source, copies
-from snapkit.client.isolated_server import IsolatedServer, find_nomad, read_version
-from snapkit.errors import SnapshotError
+from snapkit.archive import Source, copies
+from snapkit.archive.data_directory import find_data_directory
+from snapkit.checks.directory_log import malformed
+from snapkit.client.isolated_server import IsolatedServer, find_nomad
+from snapkit.errors import ArchiveError, RecordError, SnapshotError, SourceError, as_sentence
 from snapkit.files import refuse_existing, temporary_folder
 from snapkit.progress import with_progress
-from snapkit.raftlog.entries import Entries, Entry, OutsideLogError, read_entries, write_entries
-from snapkit.raftlog.requests import REQUEST, request_type_of
+from snapkit.raftlog.boltdb import TOO_BUSY
+from snapkit.raftlog.continuity import Continuity, continuity, runs_of
+from snapkit.raftlog.entries import RAFT_DB, Entries, Entry, OutsideLogError, read_entries, write_entries
 from snapkit.report.text import format_time
-from snapkit.schema.codec import text, unpack
-from snapkit.schema.types import format_version_range
+from snapkit.restore.log_release import check_release, newest_client, possible_releases, require_applicable
+from snapkit.restore.server_files import save_state
 from snapkit.snapshot import Snapshot, open_snapshot
-from snapkit.snapshot.release import allows, parse, version_range
+
+MAX_NOTES = 3  # damaged places that the result names
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,8 +48,12 @@ class RebuiltState:
     index: int  #: The last Raft entry in it
     time: pd.Timestamp | None  #: When that was written; None if unknown
     release: str  #: The release of the Nomad binary; empty if the state was on disk, and nothing was replayed
-    #: Says that another release may give another result, if that of the servers is unknown; otherwise empty
+    #: Says what is damaged, and whether another release may give another result; empty if there is nothing to say
     note: str = field(default="", repr=False)
+    #: Says which entries are lost, so that the state is older than the requested one; empty if none is
+    loss: str = field(default="", repr=False)
+    #: The first and the last index of each range of entries that is known to be lost
+    lost: tuple[tuple[int, int], ...] = field(default=(), repr=False)
 
 
 @with_progress("Reading")
@@ -70,10 +73,11 @@ def rebuild(
     Args:
         source: The server's data directory, its raft folder, a raft.db, or a wal folder.
         target: The file to write.
-        index: The last Raft entry to apply; by default the newest, which gives the complete state of the directory.
+        index: The last Raft entry to apply; by default the newest one before which none is lost. Check the result's
+            `loss`.
         until: The moment (UTC), in place of an index.
         base: A snapshot of the cluster to begin with, if the log does not go back far enough.
-        release: The release that the servers ran, if it is newer than that of all clients.
+        release: The release that the servers last ran. It overrules what the log and the clients suggest.
         overwrite: Whether an existing target may be replaced.
         progress: Called with the bytes read so far and in all, of snapshots.
 
@@ -81,72 +85,133 @@ def rebuild(
         SnapshotError: The log does not cover that moment, or there is no Nomad binary of the right release.
     """
     refuse_existing(target, overwrite)
-    log = read_entries(Path(source))
-    last = _last_entry(log, index, until)
+    log, notes = _read_log(Path(source))
+    if until is not None:
+        index = _entry_at(log, until)
     with ExitStack() as stack:
         folder = stack.enter_context(temporary_folder())
-        state = _state_before(log, last, base, stack, progress)
-        version = note = ""
-        if state is None or state.meta.index != last.index:
-            written = [entry for entry in log.entries if entry.index <= last.index]
-            client = _newest_client(written, state)
+        if base is None:
+            state = _newest_intact_state(log, index, notes, stack, progress)
+        else:
+            state = stack.enter_context(open_snapshot(base, progress=progress))
+            if log.entries:
+                stack.enter_context(open_log(log.source, state))  # refuses a state of another cluster
+        start = (state.meta.index or 0) if state else 0
+        if index is None:  # with an index, the user can still have Nomad try them
+            log = _without_malformed(log, start, notes)
+        runs = runs_of(entry.index for entry in log.entries)
+        found = continuity(runs, start, log.lost_end, max(_saved_states(log), default=0))
+        last = found.reached if index is None else index
+        _require_reachable(log, start, found, last, index is not None)
+        written = [entry for entry in log.entries if entry.index <= last]
+        version = ""
+        if state is None or start != last:
+            client, needed = newest_client(written, state), [entry for entry in written if entry.index > start]
             nomad = _find_binary(log, client)
-            version, note = _check_release(nomad, _possible_releases(written, state), release or "", client)
-            replayed = _replay(nomad, folder, log.source, written, state)
+            version, note = check_release(nomad, possible_releases(written, state), release or "", client)
+            require_applicable(nomad, version, needed)
+            if any(entry.recovered for entry in needed):
+                notes.append("Some entries are from pages that may be obsolete, because the freelist is lost too.")
+            notes.append(note)
+            replayed = _replay(nomad, folder, log.source, needed, state)
             state = stack.enter_context(open_snapshot(replayed, progress=progress))
-        meta = dict(state.archive.meta)
-        meta["ID"] = f"{last.term}-{last.index}-{(last.time or 0) // 1_000_000}"
+        meta, time = dict(state.archive.meta), state.meta.created
+        if written and (entry := written[-1]).index == last:
+            meta["ID"] = f"{entry.term}-{entry.index}-{(entry.time or 0) // 1_000_000}"
+            time = None if entry.time is None else pd.Timestamp(entry.time, tz="UTC")
         archive.write(target, meta, state.chunks(), state.meta.size, overwrite=overwrite)
-    time = None if last.time is None else pd.Timestamp(last.time, tz="UTC")
-    return RebuiltState(os.fspath(target), last.index, time, version, note)
+    result = RebuiltState(os.fspath(target), last, time, version, " ".join(filter(None, notes)))
+    # The entries of a requested moment may be among the lost ones.
+    if last == found.reached and (index is None or until is not None):
+        return replace(result, loss=found.loss(), lost=found.lost)
+    return result
 
 
-def _last_entry(log: Entries, index: int | None, until: str | datetime | None) -> Entry:
-    if until is not None:
-        moment = pd.Timestamp(until)
-        if moment.tz is None:
-            moment = moment.tz_localize("UTC")
-        dated = [(entry.time, entry) for entry in log.entries if entry.time is not None]
-        limit = min(max(moment, pd.Timestamp("1970", tz="UTC")), pd.Timestamp("2262", tz="UTC")).value  # in nanoseconds
-        before = [entry for time, entry in dated if time <= limit]
-        if before:
-            return before[-1]
-        advice = "Give an --index."
-        if dated:
-            covered = (format_time(pd.Timestamp(time)) for time, _ in (dated[0], dated[-1]))
-            advice = f"It covers {' to '.join(covered)}."
-        message = f"The Raft log does not reach back to {format_time(moment)} UTC."
-        raise OutsideLogError(message, str(log.source), advice)
-    if index is None:
-        return log.entries[-1]
-    for entry in log.entries:
-        if entry.index == index:
-            return entry
-    advice = f"It has the entries {log.entries[0].index:,} to {log.entries[-1].index:,}."
-    raise OutsideLogError(f"The Raft log has no entry {index:,}.", str(log.source), advice)
+def _read_log(source: Path) -> tuple[Entries, list[str]]:
+    """Return the intact entries and notes on the damage. A directory without a usable log still has its states."""
+    try:
+        log = read_entries(source)
+    except SnapshotError as error:
+        directory = find_data_directory(source)
+        if directory is None or not copies(directory.raft / "snapshots"):
+            raise
+        if directory.logs and (isinstance(error, SourceError) or error.message == TOO_BUSY):
+            raise  # the log may be intact
+        return Entries(directory.raft / RAFT_DB, (), lost_end=0), [error.message]
+    notes = list(log.damage[:MAX_NOTES])
+    if len(log.damage) > MAX_NOTES:
+        notes.append(f"The log is damaged in {len(log.damage) - MAX_NOTES:,} more places.")
+    return log, notes
 
 
-def _state_before(log: Entries, last: Entry, base: Source | None, stack: ExitStack, progress: Any) -> Snapshot | None:
-    """Open the state to begin with: `base`, or the newest on disk up to the last entry. None: an empty cluster."""
-    is_given = base is not None
-    if not is_given:
-        on_disk = copies(log.source.parent / "snapshots")
-        base = on_disk.get(max((index for index in on_disk if index <= last.index), default=0))
-    state, start = None, 0
-    if base is not None:
-        state = stack.enter_context(open_snapshot(base, progress=progress))
-        if is_given:
-            stack.enter_context(open_log(log.source, state))  # refuses a state of another cluster
-        start = state.meta.index or 0
-    if start > last.index:
-        message = f"The base is of index {start:,}, which is after entry {last.index:,}."
-        raise SnapshotError(message, str(log.source), "Give an older snapshot as --base.")
-    have = {entry.index for entry in log.entries}
-    missing = next((index for index in range(start + 1, last.index + 1) if index not in have), None)
-    if missing is not None:
-        message = f"The state at entry {last.index:,} can't be rebuilt: entry {missing:,} is missing."
-        raise SnapshotError(message, str(log.source), _reachable(log))
-    return state
+def _without_malformed(log: Entries, start: int, notes: list[str]) -> Entries:
+    """Return a log without the requests after `start` on which Nomad would panic, and note the first ones."""
+    reasons = {entry.index: reason for entry in log.entries if entry.index > start and (reason := malformed(entry))}
+    if not reasons:
+        return log
+    notes += list(reasons.values())[:MAX_NOTES]
+    lost_end = log.lost_end
+    if lost_end is None and log.entries[-1].index in reasons:
+        lost_end = log.entries[-1].index
+    return replace(log, entries=tuple(each for each in log.entries if each.index not in reasons), lost_end=lost_end)
+
+
+def _saved_states(log: Entries) -> dict[int, Path]:
+    return copies(log.source.parent / "snapshots")
+
+
+def _entry_at(log: Entries, until: str | datetime) -> int:
+    """Return the index of the last entry up to a moment."""
+    moment = pd.Timestamp(until)
+    if moment.tz is None:
+        moment = moment.tz_localize("UTC")
+    dated = [(entry.time, entry.index) for entry in log.entries if entry.time is not None]
+    limit = min(max(moment, pd.Timestamp("1970", tz="UTC")), pd.Timestamp("2262", tz="UTC")).value  # in nanoseconds
+    before = [index for time, index in dated if time <= limit]
+    if before:
+        return before[-1]
+    advice = "Give an --index."
+    if dated:
+        covered = (format_time(pd.Timestamp(time)) for time, _ in (dated[0], dated[-1]))
+        advice = f"It covers {' to '.join(covered)}."
+    message = f"The Raft log does not reach back to {format_time(moment)} UTC."
+    raise OutsideLogError(message, str(log.source), advice)
+
+
+def _newest_intact_state(
+    log: Entries, last: int | None, notes: list[str], stack: ExitStack, progress: Any
+) -> Snapshot | None:
+    """Open the newest intact state on disk up to an entry, and note the damaged ones. None: an empty cluster."""
+    for index, path in sorted(_saved_states(log).items(), reverse=True):
+        if last is None or index <= last:
+            try:
+                state = stack.enter_context(open_snapshot(path, progress=progress))
+                if state.meta.index == index:
+                    return state
+                reason = "Its meta.json has another index."
+            except (ArchiveError, RecordError) as error:
+                reason = as_sentence(error.message, capital=False)
+            notes.append(f"The saved state {path.name} is damaged and was skipped: {reason}")
+    return None
+
+
+def _require_reachable(log: Entries, start: int, found: Continuity, last: int, is_requested: bool) -> None:
+    """Raise an error unless the log leads from the state at `start` to the entry `last` without a gap."""
+    place = str(log.source)
+    if start > last:
+        message = f"The base is of index {start:,}, which is after entry {last:,}."
+        raise SnapshotError(message, place, "Give an older snapshot as --base.")
+    if 0 < last <= found.reached:
+        return
+    if not log.entries:
+        message = "The Raft log has no intact entries, and no intact saved state fits."
+        raise SnapshotError(message, place, "Use the directory of another server, or a backup.")
+    if is_requested and all(entry.index != last for entry in log.entries):
+        advice = f"It has the entries {log.entries[0].index:,} to {log.entries[-1].index:,}."
+        raise OutsideLogError(f"The Raft log has no entry {last:,}.", place, advice)
+    wanted = last or log.entries[-1].index
+    message = f"The state at entry {wanted:,} can't be rebuilt: entry {found.reached + 1:,} is missing."
+    raise SnapshotError(message, place, _reachable(log))
 
 
 def _reachable(log: Entries) -> str:
@@ -155,109 +220,23 @@ def _reachable(log: Entries) -> str:
     if log.gaps:  # a state has to contain the last entry that is missing
         before = log.gaps[-1][1]
     advice = f"For others add --base with a snapshot of index {before:,} or later."
-    if starts := [index for index in copies(log.source.parent / "snapshots") if before <= index <= last]:
+    if starts := [index for index in _saved_states(log) if before <= index <= last]:
         return f"It reaches index {min(starts):,} to {last:,}. {advice}"
     return advice
 
 
-def _find_binary(log: Entries, newest_client: str) -> str:
+def _find_binary(log: Entries, client: str) -> str:
     """Return the path of the Nomad binary. Without one, the error says which release to install."""
     try:
         return find_nomad()
     except SnapshotError as error:
-        newest, last = max(copies(log.source.parent / "snapshots"), default=0), log.entries[-1].index
+        newest, last = max(_saved_states(log), default=0), log.entries[-1].index
         where = "there is no state on disk"
         if newest:
             where = f"the newest state on disk lacks {last - newest:,} entries"
-        release = newest_client or "of the release that the servers ran"
+        release = client or "of the release that the servers ran"
         advice = f"Install Nomad {release}, and set NOMAD_BIN to its path"
         raise SnapshotError(f"{error.message}. Without it, {where}", "", advice) from error
-
-
-def _check_release(nomad: str, possible: str, named: str, newest_client: str) -> tuple[str, str]:
-    """Return the release of the binary, and a note if that of the servers is unknown.
-
-    `possible` has the releases that can have written the log, such as `>=1.8.0,<1.9.0`.
-
-    - If the user named a possible release, or else if the newest client has one, the binary must be of that release.
-    - If the user named another one, no binary is right.
-    - Otherwise, the servers were upgraded before the clients, or there are none. Any possible release is right.
-    """
-    if named and not re.fullmatch(r"\d+\.\d+\.\d+", named):
-        raise SnapshotError(f"{named!r:.40} is not a Nomad release.", "", "Name one such as 2.0.5.")
-    version, note = _release_of(nomad), ""
-    servers = named or newest_client
-    if servers and allows(possible, servers):
-        expected, is_right = f"Nomad {servers}", version == servers
-    elif named:
-        expected, is_right = f"a Nomad release {format_version_range(possible)}", False
-    else:
-        expected, is_right = f"a Nomad release {format_version_range(possible)}", allows(possible, version)
-        note = f"Nomad {version} rebuilt this state. If the servers ran another release, it may be wrong."
-    if not is_right:
-        newer = "If the servers ran a newer release than the clients, name it with snapkit rebuild --release"
-        advice = f"Use {expected}. {newer}"
-        message = f"This is Nomad {version}, and the log was written by {expected}. The result would be wrong"
-        raise SnapshotError(message, nomad, advice)
-    return version, note
-
-
-def _release_of(nomad: str) -> str:
-    match = re.search(r"v(\d+\.\d+\.\d+)", read_version(nomad))
-    if match is None:
-        raise SnapshotError("This is not a Nomad binary", nomad, "Set NOMAD_BIN to the path of one")
-    return match[1]
-
-
-#: The types of requests whose fields differ between releases, and how many requests are read.
-SAMPLED, SAMPLES = ("JobRegister", "NodeRegister", "ACLTokenUpsert", "EvalUpdate"), 16
-#: A setting of the scheduler that servers write from this release on, even if nobody set it.
-SETTING, SETTING_SINCE = b"NodeLimitForFeasibilityChecks", "2.0.1"
-
-
-def _possible_releases(written: Sequence[Entry], state: Snapshot | None) -> str:
-    """Return the releases that can have written the end of the log, as a version specifier such as `>=1.8.0,<1.9.0`.
-
-    The newest requests show them by their fields. The state before the log, and a setting of the scheduler, only show
-    the oldest possible release, because the servers may have been upgraded since. For example, the requests show
-    `>1.8.4,<1.10.5`. With `>=1.9.0` from the state, the result is `>=1.9.0,<1.10.5`. With `>=2.0.1` it is only that:
-    the servers were upgraded after they had written the requests.
-    """
-    newest = islice(_requests(written, *SAMPLED), SAMPLES)
-    limits = version_range((), ((unpack(memoryview(data)[1:]), REQUEST) for data in newest)).split(",")
-    settings = [*_requests(written, "SchedulerConfig")]
-    if state is not None:
-        limits += [limit for limit in state.meta.version_range.split(",") if limit.startswith(">")]
-        if "scheduler_config" in state.tables.index:
-            settings += map(bytes, state.records("scheduler_config").values())
-    if any(SETTING in record for record in settings):
-        limits.append(f">={SETTING_SINCE}")
-    lower = sorted((limit for limit in limits if limit.startswith(">")), key=lambda limit: parse(limit.strip(">=")))
-    upper = [limit for limit in limits if limit.startswith("<")]  # only the requests can have one
-    if lower and upper and not allows(upper[0], lower[-1].strip(">=")):
-        upper = []  # the servers were upgraded after these requests
-    return ",".join([*lower[-1:], *upper])
-
-
-def _newest_client(written: Sequence[Entry], state: Snapshot | None) -> str:
-    """Return the newest release of the clients, which is most likely that of the servers. Empty without clients."""
-    # There may be many requests, so they are searched without unpacking them. In msgpack, the length of a short text is
-    # in the byte before it: ad is 13, and a0 to bf are 0 to 31.
-    found = re.findall(rb"\xadnomad\.version[\xa0-\xbf](\d+\.\d+\.\d+)", b"".join(_requests(written, "NodeRegister")))
-    releases = {text(version) for version in found}
-    if state is not None:
-        for node in state.objects("nodes", {"Attributes": ["nomad.version"]}):
-            releases.add(str((node.get("Attributes") or {}).get("nomad.version", "")).partition("+")[0])
-    known = [release for release in releases if re.fullmatch(r"\d+\.\d+\.\d+", release)]
-    return max(known, key=parse, default="")
-
-
-def _requests(written: Sequence[Entry], *names: str) -> Iterator[bytes]:
-    """Yield the requests of some types, the newest first. The first byte of each is its type."""
-    for entry in reversed(written):
-        request = request_type_of(entry)
-        if request is not None and request.name in names:
-            yield entry.data
 
 
 def _replay(nomad: str, folder: Path, source: Path, written: Sequence[Entry], state: Snapshot | None) -> Path:
@@ -271,7 +250,7 @@ def _replay(nomad: str, folder: Path, source: Path, written: Sequence[Entry], st
     raft.mkdir(parents=True)
     states = raft / "snapshots"
     if state is not None:
-        _unpack(state, states)
+        save_state(state, states, state.archive.meta)
     write_entries(raft / "raft.db", written)
     (raft / "version").write_text("3")  # of the Raft protocol
     (raft / "peers.info").write_text("Without this file, a server ignores peers.json.\n")
@@ -280,21 +259,9 @@ def _replay(nomad: str, folder: Path, source: Path, written: Sequence[Entry], st
     last = written[-1].index
     with IsolatedServer(nomad, data_dir=folder) as server:
         if not server.wait_for(lambda: last in copies(states), timeout=3600):  # a large log takes minutes
-            words = (server.log.strip().splitlines() or ["it logged nothing"])[-1]
-            message = f"Nomad did not replay the log ({words[-200:]})"
+            lines = server.log.strip().splitlines() or ["it logged nothing"]
+            # After a panic, the last line belongs to a stack trace. The message may end with the request's bytes.
+            panics = [line.partition("[]byte")[0][:200] for line in lines if line.startswith("panic: ")]
+            message = f"Nomad did not replay the log ({[*panics, lines[-1][-200:]][0]})"
             raise SnapshotError(message, str(source), "Check that the data directory is from this Nomad release")
     return copies(states)[last]
-
-
-def _unpack(snapshot: Snapshot, folder: Path) -> None:
-    """Write a snapshot as a server keeps its own copies: with a checksum in its metadata."""
-    meta = dict(snapshot.archive.meta)
-    path = folder / str(meta["ID"])
-    path.mkdir(parents=True)
-    checksum = 0
-    with (path / STATE).open("wb") as file:
-        for chunk in snapshot.chunks():
-            checksum = fastcrc.crc64.xz(bytes(chunk), checksum)
-            file.write(chunk)
-    meta["CRC"] = base64.b64encode(checksum.to_bytes(8, "big")).decode()
-    (path / META).write_text(json.dumps(meta))

@@ -470,7 +470,7 @@ def test_the_columns_of_each_check_exist(check: Check) -> None:
 def test_each_check_is_documented(check: str) -> None:
     declared = CHECKS[check]
     assert declared.id == check
-    assert declared.level in (*LEVELS, REHEARSAL)
+    assert declared.level in (*LEVELS, REHEARSAL, "directory")
     assert declared.severity in ("error", "warning", "note")
     assert declared.title.endswith(".")
     assert declared.advice.endswith((".", "`"))

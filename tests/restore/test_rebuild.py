@@ -17,11 +17,14 @@ import pytest
 
 import snapkit
 from snapkit.errors import SnapshotError
+from snapkit.raftlog.entries import read_entries
+from snapkit.restore.log_release import possible_releases
 from snapkit.restore.rehearse import rehearse
 from snapkit.schema.codec import unpack
-from tests.agents import binary
+from tests.agents import installed, recorded_release
 from tests.cli import failed, fine, run
 from tests.conftest import DATA, ORACLES, path_of
+from tests.raftlog.disks import DAMAGES, damaged_disk, states, unpacked
 from tests.raftlog.servers import data_directory, snapshot_path
 
 RECORDED = ORACLES / "rebuilt"
@@ -36,11 +39,11 @@ CASES = [
 KEPT = [("v2.0.5", "tuesday", None), ("v2.0.5-wal", "wednesday", None), ("v2.0.5-wal-short", "thursday", "monday")]
 
 
-def differences(one: Path, other: Path) -> Iterator[tuple[str, str]]:
+def differences(one: Path, other: Path, but: str = "") -> Iterator[tuple[str, str]]:
     """Yield the table and field of each difference between the records of two snapshots."""
     with snapkit.open(one) as a, snapkit.open(other) as b:
         assert (a.meta.index, a.meta.term) == (b.meta.index, b.meta.term)
-        for table in sorted({*a.tables.index, *b.tables.index}):
+        for table in sorted({*a.tables.index, *b.tables.index} - {but}):
             ours, theirs = ({key: unpack(value) for key, value in s.records(table).items()} for s in (a, b))
             assert ours.keys() == theirs.keys(), table
             for key, record in ours.items():
@@ -49,7 +52,6 @@ def differences(one: Path, other: Path) -> Iterator[tuple[str, str]]:
 
 
 def rebuild_day(server: str, day: str, base: str | None, target: Path) -> None:
-    binary()  # skips without one
     with snapkit.open(snapshot_path(server, day)) as saved:
         index = saved.meta.index
     start = None if base is None else snapshot_path(server, base)
@@ -60,6 +62,7 @@ def rebuild_day(server: str, day: str, base: str | None, target: Path) -> None:
 @pytest.mark.nomad
 @pytest.mark.parametrize(("server", "day", "base"), CASES)
 def test_rebuild_gives_the_saved_state_of_each_day(server: str, day: str, base: str | None, tmp_path: Path) -> None:
+    recorded_release()
     rebuild_day(server, day, base, tmp_path / "rebuilt.snap")
     assert set(differences(tmp_path / "rebuilt.snap", snapshot_path(server, day))) <= FROM_THE_CLOCK
     if os.environ.get("SNAPKIT_VERDICTS") == "record" and (server, day, base) in KEPT:
@@ -69,21 +72,66 @@ def test_rebuild_gives_the_saved_state_of_each_day(server: str, day: str, base: 
 
 @pytest.mark.nomad
 def test_a_real_server_restores_a_rebuilt_snapshot(tmp_path: Path) -> None:
-    binary()
+    recorded_release()
     snapkit.rebuild(data_directory("v2.0.5-wal"), tmp_path / "rebuilt.snap", until="2026-12-17 07:30:12")
     assert rehearse(tmp_path / "rebuilt.snap") == []
+
+
+@pytest.mark.nomad
+@pytest.mark.parametrize("release", ["1.4.9", "1.7.7"])
+def test_a_replay_of_the_whole_log_gives_the_state_that_the_server_saved(
+    release: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("NOMAD_BIN", installed(release))
+    saved = shutil.move(states(unpacked(release, tmp_path / "disk"))[-1], tmp_path / "saved")
+    DAMAGES["states-gone"](tmp_path / "disk")
+    with snapkit.open(saved) as state:
+        snapkit.rebuild(tmp_path / "disk", tmp_path / "rebuilt.snap", index=state.meta.index)
+        assert len(state.records("jobs")) == 10
+    assert set(differences(tmp_path / "rebuilt.snap", saved, but="time_table")) <= FROM_THE_CLOCK
+
+
+@pytest.mark.nomad
+@pytest.mark.parametrize(
+    ("damage", "index", "lost", "jobs", "password"),
+    [
+        ("freelist", 187, (), 44, "three"),
+        ("both-metas", 187, (), 44, "three"),
+        ("newest-leaf", 184, ((185, 187),), 44, "two"),
+        ("middle-leaf", 180, ((181, 182),), 43, "two"),
+    ],
+)
+def test_a_damaged_log_is_replayed_up_to_the_first_lost_entry(
+    damage: str, index: int, lost: tuple, jobs: int, password: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("NOMAD_BIN", installed("1.11.3"))
+    result = snapkit.rebuild(damaged_disk("1.11.3", damage, tmp_path / "disk"), tmp_path / "rebuilt.snap")
+    assert (result.index, result.lost) == (index, lost)
+    with snapkit.open(result.path) as state:
+        assert len(state.records("jobs")) == jobs
+        assert state.unlock().loc[("default", "app/db"), "Items"] == {"password": password}
+    assert rehearse(result.path) == []
+
+
+@pytest.mark.nomad
+def test_a_log_that_spans_an_upgrade_is_replayed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("NOMAD_BIN", installed("1.7.7"))
+    result = snapkit.rebuild(unpacked("1.4.9-then-1.6.3", tmp_path / "disk"), tmp_path / "rebuilt.snap")
+    with snapkit.open(result.path) as state:
+        assert (len(state.records("jobs")), ("gpu",) in state.records("node_pools")) == (4, True)
 
 
 # -- without the binary
 
 
 FAKE = """#!{python}
-import json, pathlib, sys, tarfile, time
+import json, pathlib, shutil, sys, tarfile, time
 if sys.argv[1] == "version":
     sys.exit(print("Nomad v{version}"))
 raft = pathlib.Path(json.load(open(sys.argv[3]))["data_dir"], "server/raft")
 (nobody,) = json.loads((raft / "peers.json").read_text())
 assert nobody["address"] == "127.0.0.1:1" and (raft / "peers.info").exists() and (raft / "raft.db").exists()
+shutil.copytree(raft, sys.argv[0] + ".given", dirs_exist_ok=True)
 with tarfile.open("{recorded}") as archive:
     meta = json.load(archive.extractfile("meta.json"))
     copy = raft / "snapshots" / f"{{meta['Term']}}-{{meta['Index']}}-1"
@@ -95,7 +143,7 @@ time.sleep(60)
 
 @pytest.fixture
 def nomad(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """Return the path of a program that replaces Nomad and prints a recorded result."""
+    """Return the path of a program that replaces Nomad and writes a recorded result. It keeps its input."""
     path = tmp_path / "nomad"
     monkeypatch.setenv("NOMAD_BIN", str(path))
     return path
@@ -107,12 +155,22 @@ def pretend(nomad: Path, recorded: str, version: str = "2.0.5") -> None:
 
 
 @pytest.mark.parametrize(("server", "day", "base"), KEPT)
-def test_the_recorded_results_equal_the_saved_snapshots(
+def test_nomad_gets_the_base_and_exactly_the_entries_after_it(
     server: str, day: str, base: str | None, tmp_path: Path, nomad: Path
 ) -> None:
     pretend(nomad, f"{server}-{day}")
     rebuild_day(server, day, base, tmp_path / "rebuilt.snap")
-    assert set(differences(tmp_path / "rebuilt.snap", snapshot_path(server, day))) <= FROM_THE_CLOCK
+    given, start = nomad.with_suffix(".given"), 0
+    assert len(list(given.glob("snapshots/*"))) == (base is not None)
+    if base is not None:
+        with snapkit.open(given / "snapshots") as unpacked_base, snapkit.open(snapshot_path(server, base)) as saved:
+            assert b"".join(unpacked_base.chunks()) == b"".join(saved.chunks())
+            start = saved.meta.index
+    with snapkit.open(snapshot_path(server, day)) as saved:
+        wanted = range(start + 1, saved.meta.index + 1)
+    originals = [entry for entry in read_entries(data_directory(server)).entries if entry.index in wanted]
+    assert len(originals) == len(wanted)
+    assert list(read_entries(given).entries) == originals
     with snapkit.open(tmp_path / "rebuilt.snap") as rebuilt, snapkit.open(snapshot_path(server, day)) as saved:
         assert rebuilt.meta.created is not None
         assert saved.meta.created is not None
@@ -170,7 +228,7 @@ def test_without_clients_the_settings_of_the_scheduler_tell_the_release(tmp_path
 
 @pytest.mark.nomad
 def test_a_result_that_another_release_may_change_says_so(tmp_path: Path) -> None:
-    binary()
+    recorded_release()
     server = DATA / "who-did-it" / "server"
     said = run("rebuild", server, tmp_path / "x.snap", "--index", 40)
     assert "Nomad 2.0.5 rebuilt this state. If the servers ran another release, it may be wrong." in said.err
@@ -191,3 +249,42 @@ def test_times_outside_the_log_are_refused(tmp_path: Path) -> None:
     assert "does not reach back to 2020-01-01 00:00:00 UTC. It covers 2026-12-17 06:56" in said("--until", "2020-01-01")
     friday = snapshot_path("v2.0.5-wal-short", "friday")
     assert "The base is of index 192, which is after entry 150." in said("--index", 150, "--base", friday)
+
+
+@pytest.mark.parametrize(
+    ("damage", "index", "loss"),
+    [
+        ("state-cut", 89, "Entries 90 to 160 are lost. 27 intact entries after the gap can't be replayed."),
+        ("state-gone", 89, "Entries 90 to 160 are lost. 27 intact entries after the gap can't be replayed."),
+        ("log-gone", 170, "If there were entries after 170, they are lost."),
+        ("log-empty", 170, "If there were entries after 170, they are lost."),
+    ],
+)
+def test_the_newest_intact_state_is_used_if_the_log_does_not_continue_it(
+    damage: str, index: int, loss: str, tmp_path: Path, nomad: Path
+) -> None:
+    del nomad
+    said = run("rebuild", damaged_disk("1.11.3", damage, tmp_path / "disk"), tmp_path / "x.snap")
+    assert (said.status, f"the state at entry {index}," in said.out, loss in said.err) == (1, True, True)
+    with snapkit.open(tmp_path / "x.snap") as state:
+        assert {f"early{number}" for number in range(1, 21)} <= {job for _, job in state.records("jobs")}
+    assert snapkit.verify(tmp_path / "x.snap").ok
+
+
+def test_a_gap_is_never_crossed(tmp_path: Path) -> None:
+    disk = damaged_disk("1.11.3", "middle-leaf", tmp_path / "disk")
+    assert "entry 181 is missing" in failed(run("rebuild", disk, tmp_path / "x.snap", "--index", 185))
+    DAMAGES["both-states-cut"](disk)
+    assert "entry 1 is missing" in failed(run("rebuild", disk, tmp_path / "x.snap"))
+
+
+def test_the_release_is_that_of_the_newest_term_and_can_be_overruled(tmp_path: Path, nomad: Path) -> None:
+    disk = unpacked("1.4.9-then-1.6.3", tmp_path / "disk")
+    assert possible_releases(read_entries(disk).entries, None) == ">=1.6.0,<1.8.4"
+    pretend(nomad, "v2.0.5-tuesday", "1.4.9")
+    assert "The result would be wrong" in failed(run("rebuild", disk, tmp_path / "x.snap"))
+    assert "can't apply entry 24" in failed(run("rebuild", disk, tmp_path / "x.snap", "--release", "1.4.9"))
+    assert "but --release names 1.6.3" in failed(run("rebuild", disk, tmp_path / "x.snap", "--release", "1.6.3"))
+    pretend(nomad, "v2.0.5-tuesday", "1.11.3")
+    said = run("rebuild", data_directory("v2.0.5"), tmp_path / "x.snap", "--index", 155, "--release", "1.11.3")
+    assert (said.status, "the result of Nomad 1.11.3 may be wrong" in said.err) == (0, True)

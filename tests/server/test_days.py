@@ -16,7 +16,7 @@ import requests
 import snapkit
 from snapkit.errors import SnapshotError
 from snapkit.server.server import ServedCluster
-from tests.agents import binary
+from tests.agents import recorded_release
 from tests.conftest import DATA
 from tests.raftlog.servers import data_directory, snapshot_path
 
@@ -193,7 +193,7 @@ def test_a_single_state_has_no_others() -> None:
 
 @pytest.mark.nomad
 def test_any_moment_of_a_raft_log_can_be_asked() -> None:
-    binary()
+    recorded_release()
     with snapkit.serve(SERVER) as cluster:
         writes = ask(cluster, "/v1/at/writes").json()
         registered = next(write["Entry"] for write in writes if "registered default/metrics-agent" in write["What"])
@@ -210,7 +210,7 @@ def test_any_moment_of_a_raft_log_can_be_asked() -> None:
 
 @pytest.mark.nomad
 def test_a_short_raft_log_begins_with_a_backup() -> None:
-    binary()
+    recorded_release()
     monday = snapshot_path("v2.0.5-wal-short", "monday")
     with snapkit.serve([monday, data_directory("v2.0.5-wal-short")]) as cluster:
         assert ask(cluster, "/v1/at/entry-150/jobs").ok

@@ -1,0 +1,126 @@
+"""Reads the log of a data directory once, and keeps what the checks of the directory need."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from snapkit.checks.decoding import decoder
+from snapkit.errors import ArchiveError, RecordError, SourceError, as_sentence
+from snapkit.raftlog.continuity import Run, add_to_runs
+from snapkit.raftlog.damage import Damage
+from snapkit.raftlog.entries import CONFIGURATION, Entry, LogScan, version_of
+from snapkit.raftlog.requests import REQUEST, RequestType, field_of, fields_of, first_release, request_type_of
+from snapkit.schema.codec import MSGSPEC_ERRORS, to_json, unpack
+from snapkit.schema.types import ANY, BY_TABLE
+from snapkit.snapshot.root_keys import AEAD, KeyringError, keys_in_record
+
+#: The requests whose fields have the types that the schema gives them, and whether they must have their object.
+_TYPED = dict.fromkeys(("JobRegister", "NodeRegister", "EvalUpdate", "VarApplyState", "ACLTokenBootstrap"), True)
+_TYPED |= dict.fromkeys(("ACLTokenUpsert", "ACLPolicyUpsert", "RootKeyMetaUpsert", "WrappedRootKeysUpsert"), True)
+_TYPED |= dict.fromkeys(("ApplyPlanResults", "AllocClientUpdate", "SchedulerConfig"), False)
+_KEY_TABLES = ("root_keys", "root_key_meta")
+
+
+@dataclass
+class LogSummary:
+    """A log without its entries. From `first_of_type` on, the fields are about the entries after the saved state."""
+
+    runs: list[Run] = field(default_factory=list)  # the intact entries
+    terms: dict[int, int] = field(default_factory=dict)  # the term of the last entry of each run, by its index
+    damage: list[Damage] = field(default_factory=list)
+    lost_end: int | None = None  # as in `Entries`
+    unread: str = ""  # why the log could not be checked
+    #: The first entry of each type of request: its index, its type, and the oldest release that knows the type.
+    first_of_type: dict[bytes, tuple[int, RequestType | None, str | None]] = field(default_factory=dict)
+    configuration: Any = None  # the newest Raft configuration, as JSON
+    cluster_id: str = ""
+    root_keys: dict[str, bool] = field(default_factory=dict)  # whether each root key needs a file in the keystore
+
+
+def summarize_log(path: Path, start: int) -> LogSummary:
+    """Read a raft.db or a WAL. `start` is the index of the state with which a server starts."""
+    summary, scan, version = LogSummary(), LogScan(), version_of(path)
+    try:
+        for entry in scan.entries(path):
+            if entry.index > start:
+                if reason := malformed(entry):
+                    summary.damage.append(Damage(reason, "unknown", entry.index))
+                    summary.lost_end = entry.index
+                    continue
+                _note(summary, entry)
+            summary.lost_end = None
+            add_to_runs(summary.runs, entry.index)
+            summary.terms.pop(entry.index - 1, None)
+            summary.terms[entry.index] = entry.term
+        summary.damage[:0] = scan.damage
+        if scan.lost_end is not None:
+            summary.lost_end = scan.lost_end
+    except ArchiveError as error:
+        summary.damage, summary.lost_end = [Damage(error.message, "fatal")], 0
+    except SourceError as error:
+        return LogSummary(unread=error.message)
+    if summary.damage and version_of(path) != version:
+        return LogSummary(unread="A running server changed the log while it was read.")
+    return summary
+
+
+def _note(summary: LogSummary, entry: Entry) -> None:
+    if entry.type == CONFIGURATION:
+        with suppress(RecordError):
+            summary.configuration = to_json(unpack(entry.data), ANY)
+    request, release = request_type_of(entry), first_release(entry)
+    if release != "":
+        summary.first_of_type.setdefault(entry.data[:1], (entry.index, request, release))
+    if request is None:
+        return
+    if request.name == "ClusterMetadata":
+        with suppress(RecordError):
+            summary.cluster_id = summary.cluster_id or str(field_of(fields_of(entry), "ClusterID") or "")
+    elif request.table in _KEY_TABLES:
+        key_id, is_in_keystore = _root_key(request, entry)
+        summary.root_keys[key_id] = summary.root_keys.get(key_id, True) and is_in_keystore
+
+
+def malformed(entry: Entry) -> str:
+    """Say why Nomad can't have written a request, which is valid msgpack, like this. Empty if it can have."""
+    request = request_type_of(entry)
+    if request is None:
+        return ""
+    try:
+        if request.name in _TYPED:
+            _check_types(request, memoryview(entry.data)[1:])
+        if request.table in _KEY_TABLES:
+            _root_key(request, entry)
+    except (RecordError, KeyringError) as error:
+        return as_sentence(f"Entry {entry.index} ({request.name}) is malformed: {error.message}")
+    return ""
+
+
+def _check_types(request: RequestType, packed: memoryview) -> None:
+    """Raise RecordError for a value of the wrong type or a missing object, on which a server panics."""
+    try:
+        decoded = decoder(REQUEST.struct, packed).decode(packed)
+    except UnicodeDecodeError:
+        return  # servers accept any bytes as text
+    except MSGSPEC_ERRORS as error:
+        raise RecordError(str(error).replace("`", "'")) from error
+    if _TYPED[request.name] and getattr(decoded, request.field) is None:
+        raise RecordError(f"it has no {request.field}")
+
+
+def _root_key(request: RequestType, entry: Entry) -> tuple[str, bool]:
+    """Return the ID of the root key in a request, and whether it needs a file. Raise KeyringError if it was altered."""
+    value = field_of(fields_of(entry), request.field)
+    if request.action == "deleted":
+        return str(value), False
+    record = to_json(value, BY_TABLE[request.table].type)
+    if not isinstance(record, dict):
+        raise RecordError("it has no root key")
+    copies = keys_in_record(record)
+    for copy in copies:
+        if copy.provider == AEAD and copy.kek:
+            copy.data_key()
+    return str(record.get("KeyID")), not any(copy.kek or copy.provider != AEAD for copy in copies)
