@@ -66,6 +66,7 @@ if TYPE_CHECKING:
     from snapkit.snapshot import Snapshot
 
 SNAPSHOT = "/v1/operator/snapshot"
+_COPY_THE_DIRECTORY = "Without a leader, copy its data directory, and check the copy with `snapkit verify DIR`."
 DEFAULT_ADDRESS = "http://127.0.0.1:4646"
 
 MAX_RESPONSE_BYTES = 1 << 30  # bytes of a JSON response, which is kept in memory
@@ -331,8 +332,16 @@ class Client:
 
     def _download(self, file: IO[bytes], stale: bool, progress: Progress | None, recipients: list[Recipient]) -> Saved:
         query, timeout = self._query({"stale": stale}, namespace=False), self._timeouts(STATE_TIMEOUT)
-        with self._connection.exchange("GET", SNAPSHOT, query, timeout=timeout) as response:
-            return receive(response, file, recipients, progress, self.address)
+        try:
+            with self._connection.exchange("GET", SNAPSHOT, query, timeout=timeout) as response:
+                return receive(response, file, recipients, progress, self.address)
+        except ServerError as error:
+            # A restarted server applies its log only once there is a leader. Until then, it may know no token.
+            if "nothing new to snapshot" in error.body:
+                error.advice = _COPY_THE_DIRECTORY
+            elif stale and isinstance(error, PermissionDeniedError):
+                error.advice += f" A server that restarted without a leader may know no token. {_COPY_THE_DIRECTORY}"
+            raise
 
     @with_progress("Restoring")
     def restore(
