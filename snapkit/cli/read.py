@@ -135,6 +135,7 @@ def search(
     identity: Identity = None,
     json_: Json = False,
     reveal: Reveal = False,
+    metadata: Metadata = False,
 ) -> None:
     """Find a text in all records. Exits 1 if it is nowhere, as grep does."""
     from snapkit.snapshot.keyring import note_on_unread
@@ -142,7 +143,13 @@ def search(
     with opened(file, identity) as snapshot:
         note_namespace(snapshot, namespace)
         hits = snapshot.hits(
-            text, regex=regex, ignore_case=ignore_case, tables=table, namespace=namespace, reveal=reveal
+            text,
+            regex=regex,
+            ignore_case=ignore_case,
+            tables=table,
+            namespace=namespace,
+            reveal=reveal,
+            metadata=metadata,
         )
         rows = [{"Table": hit.table, "Key": hit.key, "Path": hit.path, "Context": hit.context} for hit in hits]
         show_rows(rows, json_, columns="filled")

@@ -109,10 +109,12 @@ def _actions(snapshots: Sequence[Snapshot], log: Log | None, times: ActionTimes,
 
     if wanted.jobs:
         actions = [action for action in actions if action.table == "jobs" and action.key]
+        names_of_jobs = sorted({str(action.key[-1]) for action in actions})
         actions = [action for action in actions if matches_job(wanted.jobs, *map(str, action.key))]
         for job in wanted.jobs:
             if not any(matches_job([job], *map(str, action.key)) for action in actions):
-                note(f"Nobody did anything to a job {job}.")
+                similar = suggest(job.strip("/ "), names_of_jobs) if job not in names_of_jobs else ""
+                note(f"Nobody did anything to a job {job}. {as_sentence(similar)}".rstrip())
     if wanted.nodes:
         names = _names_of_nodes(snapshots)
         ids = _node_ids(wanted.nodes, names)

@@ -197,7 +197,10 @@ def matching(columns: Sequence[Column], count: int, filter: str) -> Mask:
     """
     names = [column.name for column in columns]
     if is_condition(filter):
-        return parse_condition(filter, names).mask(pd.DataFrame({column.name: column.series for column in columns}))
+        condition = parse_condition(filter, names)
+        frame = pd.DataFrame({column.name: column.series for column in columns})
+        condition.require_unmasked(frame)
+        return condition.mask(frame)
     matches = np.ones(count, dtype=bool)
     for name, sign, text in terms(filter):
         searched = [column for column in columns if name.casefold() in ("", column.name.casefold())]

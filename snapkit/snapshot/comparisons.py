@@ -8,14 +8,16 @@ from __future__ import annotations
 
 import operator
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import suppress
 from functools import cache
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any, Self, TypeAlias
 
 from snapkit.errors import SnapshotError, suggest
 from snapkit.schema.codec import parse_time
-from snapkit.schema.types import INTEGER_TIMES, LIST_NAMES
+from snapkit.schema.credentials import MASKED, Mask
+from snapkit.schema.masking import shown_text
+from snapkit.schema.types import ANY, INTEGER_TIMES, LIST_NAMES, Type
 
 if TYPE_CHECKING:
     import numpy as np
@@ -47,6 +49,27 @@ class ConditionError(SnapshotError):
     """A condition has a mistake."""
 
 
+def masked_error(path: str) -> ConditionError:
+    """Return the error for a comparison that needs the real value of a masked field."""
+    advice = "Use =, != or in with the whole value, or ask one snapshot: `snapkit show FILE TABLE --where CONDITION`."
+    return ConditionError(f"{path} is masked, so the result of this comparison is unknown.", "", advice)
+
+
+class MaskedText(str):
+    """A text that is masked as a whole or in parts, and that knows how. A condition can test it for equality."""
+
+    __slots__ = ("shown",)
+    shown: Callable[[str], Collection[str]]  # returns what this text is if it stands for a given value
+
+    def __new__(cls, text: str, mask: Mask, type_: Type, secret: bool) -> Self:
+        self = super().__new__(cls, text)
+        # Earlier releases masked all sensitive text as a whole.
+        self.shown = lambda value: [
+            shown_text(value.encode(errors="replace"), each, mask, secret) for each in (type_, ANY)
+        ]
+        return self
+
+
 class FieldComparison:
     """A field compared with a value."""
 
@@ -74,9 +97,11 @@ class FieldComparison:
 
     def _test(self, item: Any) -> bool:
         """Whether a single value meets the condition."""
+        if isinstance(item, MaskedText) and isinstance(self.value, str) and "masked:" not in self.value:
+            return self._test_masked(item, self.value)
         if self.sign == "~":
             return isinstance(item, str) and _is_found(str(self.value), item)
-        kind = _KINDS.get(type(item), "other")
+        kind = "text" if isinstance(item, str) else _KINDS.get(type(item), "other")
         if self.moment is not None:  # times can be written in several ways
             moment = item * self.unit if self.unit and kind == "number" else parse_time(item)
             if moment is not None:
@@ -86,6 +111,15 @@ class FieldComparison:
         if kind == "constant" and self.sign != "=":  # true, false and null have no order
             return False
         return bool(_ORDER[self.sign](item, self.value))
+
+    def _test_masked(self, item: MaskedText, value: str) -> bool:
+        """Whether the value behind a mask meets the condition. Raise an error if that is unknown."""
+        if self.sign == "=":
+            return item in item.shown(value)
+        is_plain_search = self.sign == "~" and "^" not in value and "$" not in value
+        if is_plain_search and any(_is_found(value, part) for part in MASKED.split(item) if part):
+            return True
+        raise masked_error(self.path)
 
     def mask(self, frame: pd.DataFrame) -> RowMask:
         """Return True for each row that meets the condition."""

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeAlias
 
 from snapkit.errors import suggest
+from snapkit.schema.credentials import MASKED
 from snapkit.schema.types import ANY, Type, fields
 from snapkit.snapshot.comparisons import (
     STEP,
@@ -29,6 +30,7 @@ if TYPE_CHECKING:
     from snapkit.snapshot.comparisons import RowMask
 
 MAX_DEPTH = 50  # of parentheses and `not`
+MASK_SAMPLE = 1_000  # rows that show whether a field is masked: if it is, then in all rows
 ADVICE = "Example: Status = 'failed' and Count >= 3"
 
 _TOKEN = re.compile(
@@ -92,6 +94,19 @@ class Condition:
             return join(node.word, [translated(part) for part in node.parts])
 
         return translated(self._node)
+
+    def require_unmasked(self, frame: pd.DataFrame) -> None:
+        """Raise ConditionError if the condition compares a text with masks, which would give a wrong result."""
+        for each in _comparisons(self._node):
+            if not isinstance(each.value, str) or not each.value or "masked:" in each.value:
+                continue
+            first = (
+                select({each.top_field: value}, each.path)
+                for value in json_values(column_of(frame, each.top_field).dropna().head(MASK_SAMPLE))
+            )
+            if any(isinstance(item, str) and MASKED.match(item) for items in first for item in items):
+                advice = "Reveal the secrets, or use `snapkit show FILE TABLE --where CONDITION`."
+                raise ConditionError(f"{each.path} is masked, so it can't be compared here.", "", advice)
 
     def mask(self, frame: pd.DataFrame) -> RowMask:
         """Return True for each row that meets the condition. Index levels count as columns."""

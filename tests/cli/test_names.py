@@ -3,7 +3,7 @@
 from snapkit.archive.other_files import quoted
 from snapkit.report.html import plain
 from snapkit.report.spreadsheets import harmless_text
-from tests.cli import fine
+from tests.cli import fine, run
 from tests.conftest import path_of
 
 FRIDAY = path_of("v2.0.5/friday")
@@ -30,3 +30,8 @@ def test_csv_has_no_carriage_returns():
 
 def test_text_from_other_files_is_quoted_without_credentials():
     assert quoted("login password=hunter2hunter2 ok") == "“login password=… ok”"
+
+
+def test_timeline_suggests_a_similar_job():
+    for name in ("WEB", "web/"):
+        assert "Did you mean web" in run("timeline", FRIDAY, "--job", name).err
