@@ -140,7 +140,8 @@ SETTINGS = (
 FORMS = (URL, *PASSWORDS, *TOKENS, *SETTINGS, *RANDOM)
 
 #: Text without a match has no credential, other than a guessed one. RE2 understands the pattern too.
-HINT = r"[=:$?{_. ]|eyJ|AKIA|ASIA|AIza|glpat-|xox"
+#: A dot alone is no hint, because the name of every allocation has one.
+HINT = r"[=:$?{_ ]|eyJ|AKIA|ASIA|AIza|glpat-|xox|slack\.com|hv[brs]\.|s\.[A-Za-z0-9]{24}"
 _HINT = re.compile(HINT)
 _HINT_OF_GUESS = re.compile(HINT + r"|[A-Za-z0-9]{20}")
 _SECRET_NAME = re.compile(rf"{_NAME}(?:s|[_.-]?(?i:id|hash|b64|base64|value))?$|(?i:passw|secret|token|webhook|dsn$)")
