@@ -240,6 +240,10 @@ class Plan:
             raise RestoreError("The plan was altered.", place, "Make a new one.")
         return plan
 
+    def to_frame(self) -> pd.DataFrame:
+        """Return `table`."""
+        return self.table
+
 
 def _counted(count: int, happens: str) -> str:
     """Return `1 comes back` or `3 go away`."""

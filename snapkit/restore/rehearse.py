@@ -14,6 +14,8 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
+import pandas as pd
+
 from snapkit import archive
 from snapkit.archive import Source
 from snapkit.archive.age import Identity
@@ -22,7 +24,7 @@ from snapkit.client.cluster_errors import RestoreUnclearError, ServerError
 from snapkit.client.isolated_server import IsolatedServer
 from snapkit.errors import SourceError
 from snapkit.files import memory_folder
-from snapkit.report.findings import Finding
+from snapkit.report.findings import Finding, findings_frame
 from snapkit.report.text import counted, size_text
 from snapkit.restore.preflight import limited
 from snapkit.schema.types import BY_TABLE
@@ -65,6 +67,10 @@ class Rehearsal:
             f"Nomad {self.release} restored the snapshot in {self.restore_seconds:.1f} s. "
             f"Compared {counted(self.records, 'record')} in {counted(self.tables, 'table')}. {variables}"
         )
+
+    def to_frame(self) -> pd.DataFrame:
+        """Return `findings`, with the columns of `Report.findings`."""
+        return findings_frame(self.findings)
 
 
 def rehearse(

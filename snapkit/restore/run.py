@@ -7,11 +7,12 @@ from datetime import UTC, datetime
 from typing import Any
 
 import msgspec
+import pandas as pd
 
 from snapkit.analysis.diff.result import Changes
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError
-from snapkit.report.findings import Report
+from snapkit.report.findings import Report, findings_frame
 from snapkit.report.hash_chain import ChainError
 from snapkit.report.html import plain, render
 from snapkit.restore.after_restore import Checked
@@ -43,6 +44,10 @@ class Outcome:
 
     def _repr_html_(self) -> str:
         return render("outcome.html", outcome=self)
+
+    def to_frame(self) -> pd.DataFrame:
+        """Return the findings of the check after the restore. It has no rows if there was no check now."""
+        return findings_frame(self.report.finding_list if self.report is not None else ())
 
 
 @dataclass(frozen=True, slots=True)

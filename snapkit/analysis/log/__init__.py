@@ -337,6 +337,10 @@ class Log:
                 summary = _describe(write, compared, self._authors, self._mask)
                 yield LogWrite(entry, author, command_type(request), write, before, summary)
 
+    def to_frame(self) -> pd.DataFrame:
+        """Return `writes`."""
+        return self.writes
+
 
 def _frame(writes: Iterator[LogWrite]) -> pd.DataFrame:
     columns = {
