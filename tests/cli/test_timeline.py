@@ -118,7 +118,7 @@ def test_json_equals_the_timeline_of_the_library() -> None:
     rows = told(*two)
     frame = timeline(*two)
     assert len(rows) == len(frame)
-    assert list(rows[0]) == list(frame.columns)
+    assert list(rows[0]) == list(frame.columns.drop("KeyText"))
     made = next(row for row in rows if row["Kind"] == "acl_token.created" and "svc-backup" in row["Message"])
     assert made["Time"] == made["TimeEarliest"] == made["TimeLatest"] == "2026-11-23T22:08:55.373418922Z"
     assert (made["Index"], made["Table"], made["Node"]) == (137, "acl_tokens", None)
