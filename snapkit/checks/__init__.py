@@ -6,18 +6,22 @@ import base64
 import hashlib
 import os
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack
+from dataclasses import replace
 from datetime import datetime
+from functools import partial
 from itertools import islice
 from pathlib import Path
 
 from snapkit import archive
 from snapkit.archive import DEFAULT_LIMITS, Limits, Progress, Source
 from snapkit.archive.age import Identity
+from snapkit.archive.data_directory import find_data_directory
 from snapkit.checks import container, references, state_bin, target_release  # noqa: F401 - they register checks
 from snapkit.checks.decoding import Decoding
-from snapkit.checks.registry import CHECKS, LEVELS, REHEARSAL, Check, columns_of
+from snapkit.checks.directory import CheckedState, DirectoryCheck, TargetRelease, usable_keystore
+from snapkit.checks.registry import CHECKS, DIRECTORY, LEVELS, REHEARSAL, Check, columns_of
 from snapkit.checks.source_pass import read_source
 from snapkit.checks.subject import CheckInput
 from snapkit.compat import with_old_arguments
@@ -51,8 +55,12 @@ def verify(
     identity: Identity | None = None,
     on_input: Callable[[CheckInput], object] | None = None,
     on_records: Callable[[int, Sequence[memoryview]], object] | None = None,
+    state_only: bool = False,
 ) -> Report:
     """Check in one pass whether a snapshot is valid and would restore.
+
+    Of a server's data directory, the last level also checks the Raft log, all saved states, the keystore and the peers.
+    `Report.server` then says whether Nomad will start on it.
 
     Args:
         src: Anything that `snapkit.open()` takes.
@@ -69,6 +77,7 @@ def verify(
         identity: The identity that decrypts the snapshot (age): the path of an identity file, or its text.
         on_input: Called with the input of the checks before it is closed.
         on_records: Called with the type byte and consecutive records of this type while they are read.
+        state_only: Of a data directory, check only the newest saved state.
 
     Raises:
         SourceError: The source can't be read or decrypted.
@@ -85,6 +94,14 @@ def verify(
     path = None
     if isinstance(src, str | os.PathLike) and "://" not in os.fspath(src):
         path = Path(src)
+    if path is not None and level == LEVELS[-1] and not state_only and (directory := find_data_directory(path)):
+        check = DirectoryCheck(
+            directory, archive.describe(src), TargetRelease(target or "", release, enterprise), limits, most
+        )
+        options: dict[str, object] = {"digest": digest, "against": against, "identity": identity, "progress": progress}
+        options |= {"keystore": keystore or usable_keystore(directory), "on_records": on_records}
+        verify_state = partial(verify, target=target, now=now, most=most, limits=limits, state_only=True)
+        return _verify_directory(path, check, verify_state, options, on_input, target or "")
     with ExitStack() as stack:  # a Snapshot in `against` stays open
         content = stack.enter_context(
             read_source(
@@ -123,6 +140,48 @@ def verify(
         )
 
 
+def _verify_directory(
+    path: Path,
+    check: DirectoryCheck,
+    verify_state: Callable[..., Report],
+    options: Mapping[str, object],
+    on_input: Callable[[CheckInput], object] | None,
+    target: str,
+) -> Report:
+    """Return the report on the newest saved state of a data directory, with the findings on the other files.
+
+    `options` and `on_input` apply to the newest state only. If it is damaged, Nomad loads another one.
+    """
+
+    def check_state(source: Path, newest: bool = False) -> CheckedState:
+        facts: list[tuple[str, frozenset[str]]] = []
+
+        def note(subject: CheckInput) -> None:
+            if subject.framed is not None:
+                keys = frozenset(map(str, subject.column("root_key_meta", "KeyID")))
+                facts.append((subject.meta.cluster_id or "", keys))
+            if newest and on_input is not None:
+                on_input(subject)
+
+        report = verify_state(source, on_input=note, **(options if newest else {}))
+        return CheckedState(report, *next(iter(facts), ("", frozenset())))
+
+    checked: dict[Path, CheckedState] = {}
+    report = Report(archive.describe(path), (), target, levels=())
+    if any((state.path / archive.META).exists() and (state.path / archive.STATE).exists() for state in check.states):
+        newest = checked[archive.find_raft_snapshot(path)[0]] = check_state(path, newest=True)
+        report = newest.report
+    findings, status = check.run(lambda state: checked.get(state) or check_state(state))
+    # A count of the newer entries would only distract from a damaged log.
+    is_damaged = any(finding.severity == "error" for finding in findings)
+    findings += [each for each in report.finding_list if not (is_damaged and each.check == "archive.raft-log")]
+    checks = [*report.checks, *(each.id for each in CHECKS.values() if each.level == DIRECTORY)]
+    ordered = tuple(sorted(findings, key=_sort_key))
+    return replace(
+        report, finding_list=ordered, levels=(*report.levels, DIRECTORY), checks=tuple(checks), server=status
+    )
+
+
 def find_damage(report: Report) -> set[str]:
     """Return the checks that found the file damaged, so that records may be missing or cut off.
 
@@ -135,7 +194,7 @@ def find_damage(report: Report) -> set[str]:
 
 def _sort_key(finding: Finding) -> tuple[int, int, bool]:
     """Return the sort key of a finding: by severity, then by level. archive.size comes last, as on a server."""
-    levels = (*LEVELS, REHEARSAL)
+    levels = (*LEVELS, DIRECTORY, REHEARSAL)
     level = levels.index(CHECKS[finding.check].level)
     return SEVERITIES.index(finding.severity), level, finding.check == "archive.size"
 

@@ -1,4 +1,4 @@
-"""The command `verify`: would a snapshot restore?"""
+"""The command `verify`: would a snapshot restore, and would a server start on its data directory?"""
 
 from __future__ import annotations
 
@@ -19,6 +19,7 @@ from snapkit.errors import SnapshotError
 
 if TYPE_CHECKING:
     from snapkit.report.findings import Report, UnreadableSource
+    from snapkit.report.server_status import ServerStatus
     from snapkit.restore.rehearse import Rehearsal
 
 SeverityName = Literal["error", "warning", "note"]
@@ -29,6 +30,7 @@ HINT = "--all lists the notes"
     "verify friday.snap",
     "verify --target 1.10.0 'backups/*.snap'",
     "verify damaged.snap --salvage salvaged.snap",
+    "verify /var/lib/nomad",
     "verify --evidence evidence.jsonl backups/friday.snap",
     "verify --check-evidence evidence.jsonl",
 )
@@ -69,9 +71,15 @@ def verify(
     anchor: Annotated[
         str | None, option("With --check-evidence: the SHA-256 of an entry that you kept elsewhere.", "SHA256")
     ] = None,
+    peers: Annotated[
+        Path | None, option("Write a peers.json for the servers whose data directories are named.", "OUT")
+    ] = None,
+    address: Annotated[
+        list[str] | None, option("With --peers: the new RPC address of a server; may be repeated.", "DIR=HOST:PORT")
+    ] = None,
     identity: Identity = None,
 ) -> None:
-    """Check whether snapshots are valid and would restore.
+    """Check whether snapshots would restore, or whether servers would start on their data directories.
 
     Prints all findings for one file, or one line per file for several. Exits 1 with a finding at or above --fail-on.
     --check-evidence takes no FILE, and exits 1 if the log or a recorded file was changed, or a file is missing.
@@ -88,6 +96,8 @@ def verify(
         raise SnapshotError(
             "--anchor only works with --check-evidence", advice="Example: --check-evidence LOG --anchor SHA256"
         )
+    if address and peers is None:
+        raise SnapshotError("--address only works with --peers", advice="Add --peers peers.json")
     sources, unread = expanded(files)
     if len(sources) + len(unread) > 1 and (digest is not None or salvage is not None):
         name = "--salvage" if digest is None else "--digest"
@@ -96,7 +106,7 @@ def verify(
         name = "--rehearse" if salvage is None else "--salvage"
         raise SnapshotError(f"{name} can't read standard input again.", advice="Save it as a file and verify that.")
     nomad, release = _find_nomad() if rehearse else ("", "")
-    require_free(overwrite, output, salvage, inputs=[*sources, against])
+    require_free(overwrite, output, salvage, peers, inputs=[*sources, against])
     # --evidence records these, and not the identity, which may be secret.
     given = {"target": target, "keystore": keystore, "digest": digest, "against": against, "level": level, "now": now}
     options: dict[str, Any] = given | {"level": level or "references", "now": moment_of(now), "identity": identity}
@@ -107,6 +117,11 @@ def verify(
     unread += failed
     extras: list[Extra] = []
     try:
+        servers = {report.source: report.server for report in reports if report.server is not None}
+        if len(servers) > 1:
+            extras.append(_comparison(servers))
+        if peers is not None and not unread:
+            extras.append(_peers(reports, peers, address or [], overwrite))
         if reports and rehearse:
             extras.append(_rehearsal(rehearsals, len(reports), nomad, release))
         if reports and evidence is not None:
@@ -169,7 +184,7 @@ def _rehearsed(report: Report, rehearsal: Rehearsal) -> Report:
 
 
 class Extra(NamedTuple):
-    """The result of --rehearse, --evidence or --salvage."""
+    """The result of an option such as --salvage, or of comparing servers."""
 
     name: str
     line: str
@@ -188,6 +203,30 @@ def _rehearsal(rehearsals: dict[str, Rehearsal], files: int, nomad: str, release
         results.append({"source": source, "ok": done.ok, **facts})
     about: dict[str, object] = {"binary": nomad, "release": release, "sources": list(rehearsals), "results": results}
     return Extra("rehearsal", "\n".join(lines), about)
+
+
+def _comparison(servers: dict[str, ServerStatus]) -> Extra:
+    """Return which of several data directories is the most advanced."""
+    from snapkit.report.server_status import comparison, most_advanced
+
+    return Extra("servers", comparison(servers), {"most_advanced": most_advanced(servers)})
+
+
+def _peers(reports: list[Report], target: Path, addresses: list[str], overwrite: bool) -> Extra:
+    """Write a peers.json for the servers of some data directories."""
+    from snapkit.restore.peers import write_peers
+    from snapkit.restore.remaining_peers import remaining_peers
+
+    if not all("=" in each for each in addresses):
+        raise SnapshotError("--address needs a directory and an address", advice="Example: --address s1=10.0.0.5:4647")
+    given = {name: address for name, _, address in (each.rpartition("=") for each in addresses)}
+    peers, left_out = remaining_peers(reports, given)
+    write_peers(target, peers, overwrite=overwrite)
+    line = f"{target} lists {', '.join(peers.values())}."
+    if left_out:
+        line += f" It removes {', '.join(left_out)} from the cluster."
+    line += " Check these RPC addresses. Stop all servers, copy it to server/raft/peers.json of each, and start them."
+    return Extra("peers", line, {"path": str(target), "servers": peers, "left_out": left_out})
 
 
 def _record(reports: list[Report], log: Path, arguments: dict[str, object]) -> Extra:
@@ -260,7 +299,7 @@ def _show(
                 say(line)
         elif each.name == "salvage" and form != "json":  # HTML and JUnit don't say what was lost
             note(f"{each.name}: {each.line}")
-    if is_one and form == "text" and all(each.name != "salvage" for each in extras):
+    if is_one and form == "text" and reports[0].server is None and all(each.name != "salvage" for each in extras):
         damage = find_damage(reports[0])
         if damage and damage.isdisjoint(NOTHING_TO_SALVAGE):
             file = reports[0].source.replace("<stdin>", "FILE")  # --salvage reads it again

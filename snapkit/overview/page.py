@@ -144,7 +144,9 @@ def handout(
         for each in (a, *later):
             if each is not None:
                 copy = stack.enter_context(RereadableSource(each, limits))
-                report = verify(copy.source, now=now, limits=limits, progress=progress, identity=identity)
+                report = verify(
+                    copy.source, now=now, limits=limits, progress=progress, identity=identity, state_only=True
+                )
                 snapshot, damage = _opened(copy.source, stack, progress, key=key, limits=limits, identity=identity)
                 checked.append(CheckedSource(report, snapshot, copy.sha256, damage))
         names = [each.report.source for each in checked]

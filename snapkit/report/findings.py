@@ -18,6 +18,7 @@ from snapkit.errors import as_sentence
 from snapkit.report.frames import typed_frame
 from snapkit.report.html import page as html_page
 from snapkit.report.html import plain, render
+from snapkit.report.server_status import ServerStatus
 from snapkit.report.text import counted
 from snapkit.schema.types import format_version_range
 
@@ -129,6 +130,7 @@ class Report:
         levels: The levels that were checked: some of `LEVELS`, with `preflight` for a report before a restore. Only
             `check` for one after a restore.
         checks: The IDs of all checks that ran, including those without findings; empty if unknown.
+        server: For a server's data directory, whether Nomad starts on it and what is lost. Otherwise None.
     """
 
     source: str
@@ -139,6 +141,7 @@ class Report:
     members: tuple[Member, ...] = ()
     levels: tuple[str, ...] = LEVELS
     checks: tuple[str, ...] = ()
+    server: ServerStatus | None = None
 
     @property
     def ok(self) -> bool:
@@ -176,7 +179,9 @@ class Report:
 
     @property
     def verdict(self) -> str:
-        """Whether the snapshot would restore, or whether the cluster is as expected after a restore."""
+        """Whether the snapshot would restore, a server would start, or the cluster is as expected after a restore."""
+        if self.server is not None:
+            return " ".join(self.server.lines())
         warnings = ""
         if self.worst == "warning":
             warnings = ", but read the warnings"
@@ -225,6 +230,7 @@ class Report:
             "checks": [plain(check) for check in self.checks],
             "members": [{"name": plain(m.name), "size": m.size, "sha256": m.sha256} for m in self.members],
             "findings": [{name: plain(getattr(f, name)) for name in FIELDS} for f in self.finding_list],
+            **({"server": self.server.to_json()} if self.server else {}),
         }
 
     @with_old_arguments
@@ -245,12 +251,15 @@ class Report:
             if set(self.levels) < set(LEVELS):
                 lines.append(f"checked only: {', '.join(self.levels)}")
             lines += _first_of_each_kind(f for f in self.finding_list if f.severity != "note")
+        if self.server is not None:
+            lines += self.server.lines()
         return "\n".join(map(plain, lines)) + "\n"
 
     def to_line(self) -> str:
         """Return the verdict and the first error in one line, without the line feed."""
         first = next((f"; {f}" for f in self.finding_list if f.severity == "error"), "")
-        return plain(f"{self.source}: {self.summary}{first}")
+        server = f"; {self.server.verdict}" if self.server else ""
+        return plain(f"{self.source}: {self.summary}{server}{first}")
 
     def to_junit(self, *, fail_on: Severity = "error", now: datetime | None = None) -> str:
         """Return the report as JUnit XML with one suite. See `junit()`."""
@@ -274,6 +283,8 @@ class Report:
         if self.target:
             checked += f"; for a restore into {self.target}"
         yield "checked", checked
+        if self.server is not None and self.server.peers:
+            yield "peers", ", ".join(f"{peer.id} at {peer.address}" for peer in self.server.peers)
 
 
 # -- several reports

@@ -93,7 +93,9 @@ def collect_inputs(client: Client, source: RereadableSource, options: PreflightO
         inputs = PreflightInputs(client, source, options, options.get("now") or datetime.now(UTC))
         _ask_cluster(inputs, stack)
         target = inputs.target or None
-        inputs.verified = verify(source.source, target, keystore=keystore, now=inputs.now, identity=identity)
+        inputs.verified = verify(
+            source.source, target, keystore=keystore, now=inputs.now, identity=identity, state_only=True
+        )
         try:
             inputs.backup = stack.enter_context(open_snapshot(source.source, identity=identity))
         except SourceError:

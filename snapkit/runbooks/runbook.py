@@ -265,7 +265,9 @@ class Runbook:
         rows = []
         for backup in backups:
             try:
-                report = verify(backup.source, target or None, keystore=self.keystore, identity=self.identity)
+                report = verify(
+                    backup.source, target or None, keystore=self.keystore, identity=self.identity, state_only=True
+                )
             except SourceError as error:
                 rows.append((backup.name, as_sentence(error.message)))
                 continue
