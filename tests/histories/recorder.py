@@ -1,0 +1,165 @@
+"""Runs the steps of a history on a real Nomad agent, and records the truth."""
+
+import random
+import shutil
+import time
+from contextlib import contextmanager
+
+from tests import agents
+from tests.histories.operations import ENDPOINTS, Api, path_of, request_for
+from tests.histories.truth import ROOT_TOKEN, Operation, State, Truth
+
+TRAILING_LOGS = 120  # the entries that a compacted log keeps
+SETUP = ("acl_policies/dev", "acl_tokens/alice", "acl_tokens/bob", "acl_tokens/carol")
+
+
+@contextmanager
+def recorded(folder, steps, seed=0):
+    """Run a history. Yield its truth and the API of the agent, which keeps running."""
+    is_compacted = steps[0] == "compact"
+    server = {"enabled": True, "bootstrap_expect": 1, "heartbeat_grace": "10m"}
+    if is_compacted:
+        server["raft_trailing_logs"] = TRAILING_LOGS
+    client = {"enabled": True, "cpu_total_compute": 8000, "memory_total_mb": 8000}
+    client["options"] = {"driver.allowlist": "raw_exec"}
+    with agents.agent(folder, "agent", server=server, client=client) as agent:
+        agents.wait_for_leader(agent.address)
+        recorder = Recorder(Api(agent.address), folder)
+        with recorder.api.session:
+            recorder.set_up()
+            for number, step in enumerate(steps):
+                recorder.run(step, random.Random(f"{seed}/{number}"))
+            yield recorder.finish(agent.data, is_compacted), recorder.api
+
+
+class Recorder:
+    def __init__(self, api, folder):
+        self.api = api
+        self.folder = folder
+        self.operations = []
+        self.states = []
+        self.tokens = {"root": {"SecretID": ROOT_TOKEN, "AccessorID": ""}}
+
+    def set_up(self):
+        rng = random.Random(0)
+        agents.until(lambda: not self.perform("root", "bootstrap", "-", rng).error)
+        agents.until(lambda: [node for node in self.api.get("nodes") if node["Status"] == "ready"])
+        agents.wait_for_key(self.api.address, ROOT_TOKEN)
+        for target in SETUP:
+            self.perform("root", "put", target, rng)
+
+    def run(self, step, rng):
+        match step.split():
+            case ["compact"]:
+                pass
+            case ["snapshot"]:
+                self.save_state()
+            case ["settle"]:
+                self.settle()
+            case ["wait", seconds]:
+                time.sleep(float(seconds))
+            case [sender, verb, target]:
+                self.perform(sender if sender in self.tokens else "bob", verb, target, rng)
+            case _:
+                raise ValueError(f"{step!r} is no step")
+
+    def perform(self, sender, verb, target, rng):
+        """Send a request, and record it."""
+        is_bootstrap = verb == "bootstrap"  # No token works yet.
+        request = request_for(self.api, verb, target, rng)
+        before = self.api.read(request.table, request.key)
+        index_before = 0 if is_bootstrap else self.api.raft()
+        secret = "" if is_bootstrap else self.tokens[sender]["SecretID"]
+        start = time.time()
+        response = self.api.send(request.method, request.path, request.body, token=secret)
+        end = time.time()
+        index_after = 0 if is_bootstrap and not response.ok else self.api.raft()
+        result = (response.json() or {}) if response.ok and response.content else {}
+        key = request.key
+        if response.ok and not key and request.table in ENDPOINTS:
+            key = [result[ENDPOINTS[request.table].id_field]]
+        if "SecretID" in result:
+            self.tokens["root" if is_bootstrap else result["Name"]] = result
+        run = result.get("DispatchedJobID")
+        if verb == "force" and response.ok:
+            run = (self.api.get(f"evaluation/{result['EvalID']}") or {}).get("JobID")
+        operation = Operation(
+            step=f"{sender} {verb} {target}",
+            verb=verb,
+            table=request.table,
+            key=key,
+            accessor=self.tokens[sender]["AccessorID"],
+            index_before=index_before,
+            index_after=index_after,
+            start=start,
+            end=end,
+            error="" if response.ok else f"{response.status_code} {response.text.strip()[:80]}",
+            before=before,
+            after=self.api.read(request.table, key),
+            run=run,
+            job_index=result.get("JobModifyIndex"),
+        )
+        self.operations.append(operation)
+        return operation
+
+    def settle(self):
+        time.sleep(1)
+        deadline = time.monotonic() + 5
+        while time.monotonic() < deadline:
+            descriptions = [each["StatusDescription"] for each in self.api.get("deployments?namespace=*")]
+            if "Deployment is running" not in descriptions:  # One with canaries waits for its promotion instead.
+                return
+            time.sleep(0.25)
+
+    def save_state(self):
+        """Save a snapshot and the API's responses, at a moment when Nomad writes nothing."""
+
+        def attempt():
+            index = self.api.raft()
+            archive = self.api.send("GET", "operator/snapshot")
+            objects, responses = self.read_everything()
+            if not archive.ok or self.api.raft() != index:
+                return None
+            file = f"{len(self.states)}.snap"
+            (self.folder / file).write_bytes(archive.content)
+            return State(file, index, objects, responses)
+
+        self.states.append(agents.until(attempt, 180))
+
+    def read_everything(self):
+        objects = {table: self.api.read(table, []) for table in ("scheduler_config", "root_keys")}
+        lists = ("allocations", "evaluations", "deployments", "scaling/policies")
+        responses = {f"{name}?namespace=*": self.api.get(f"{name}?namespace=*") for name in lists}
+        for table, endpoint in ENDPOINTS.items():
+            responses[endpoint.listing] = self.api.get(endpoint.listing)
+            for stub in responses[endpoint.listing] or []:
+                key = [stub[endpoint.id_field]]
+                if table in ("jobs", "variables"):
+                    key.insert(0, stub["Namespace"])
+                objects["/".join([table, *key])] = responses[path_of(table, key)] = self.api.read(table, key)
+                if table == "jobs" and not stub["ParentID"]:
+                    for part in ("versions", "summary", "deployments", "scale"):
+                        path = f"job/{key[1]}/{part}?namespace={key[0]}"
+                        responses[path] = self.api.get(path)
+        return objects, responses
+
+    def finish(self, data, is_compacted):
+        """Copy the server's directory, and save the truth."""
+        first_entry = 1
+        ignored = ["snapshots"]  # Without them, `rebuild` has to replay the whole log.
+        if is_compacted:
+            first_entry = max(self.api.raft() - TRAILING_LOGS + 1, 1)
+            ignored = []
+
+        def copy():
+            index = self.api.raft()
+            shutil.copytree(
+                data / "server", self.folder / "server", ignore=shutil.ignore_patterns(*ignored), dirs_exist_ok=True
+            )
+            return self.api.raft() == index
+
+        agents.until(copy)
+        release = self.api.get("agent/self")["member"]["Tags"]["build"]
+        truth = Truth(self.folder, release, first_entry, self.operations, self.states)
+        truth.save()
+        return truth
