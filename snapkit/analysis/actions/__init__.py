@@ -96,7 +96,9 @@ def summary(action: Action, tokens: Mapping[str, str]) -> str:
     """Return an action as a sentence without its subject: `created token svc-backup: management`."""
     sentence = f"{action.action} {name_of(action, tokens)}"
     if action.detail:
-        return f"{sentence}: {action.detail}"
+        sentence += f": {action.detail}"
+    if action.doubt:
+        sentence += f" ({action.doubt})"
     return sentence
 
 
@@ -271,12 +273,30 @@ def _rights(action: Action) -> str:
     whom = "its tokens"
     if action.key == ("anonymous",):
         whom = "everybody, even without a token,"
+    elif workload := _workload_of(action.after):
+        whom = f"the tasks of {workload}, and its tokens,"
     allows = f"{whom} may {rights_of(action.after, explain_acl) or 'do nothing'}"
     if action.before is None:
         return allows
     if rights_of(action.before) == rights_of(action.after):
+        if _workload_of(action.before) != _workload_of(action.after):
+            return f"{allows} (before: attached to {_workload_of(action.before) or 'no job'})"
         return "same rights as before"
     return f"{allows} (before: {rights_of(action.before, explain_acl) or 'nothing'})"
+
+
+def _workload_of(policy: bytes | None) -> str:
+    """Return the workloads that a policy is attached to, such as `job shop/web`; empty if there are none."""
+    attached = pick(policy, {"JobACL": None}).get(b"JobACL") if policy else None
+    if not isinstance(attached, dict):
+        return ""
+    namespace, job, group, task = (
+        text_field(attached.get(name)) for name in (b"Namespace", b"JobID", b"Group", b"Task")
+    )
+    if not job:
+        return f"all jobs in namespace {namespace}" if namespace else ""
+    parts = [f"job {namespace}/{job}", group and f"group {group}", task and f"task {task}"]
+    return ", ".join(filter(None, parts))
 
 
 def _rights_of_token(packed: bytes) -> str:

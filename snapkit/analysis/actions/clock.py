@@ -59,6 +59,10 @@ class Pair(NamedTuple):
     Tolerance: int = TOLERANCE  # how far the time may be off, in nanoseconds
 
 
+#: A rollback, blocking an evaluation again and releasing a lock write a new index and keep these times.
+_MAY_KEEP_AN_OLD_TIME = ("job_versions.SubmitTime", "evals.ModifyTime", "variables.ModifyTime")
+
+
 def _positions(indexes: Indexes) -> Integers:
     """Return positions in the log: 20 for the write of index 10. 21 is right after it, and before that of index 11."""
     return 2 * np.minimum(np.asarray(indexes, np.uint64), _MAX_INDEX).astype(np.int64)
@@ -118,9 +122,10 @@ class Clock:
 
     @property
     def note(self) -> str:
-        """A warning if pairs contradict each other, else empty."""
+        """A warning if pairs contradict each other, and Nomad's own writes don't explain it. Otherwise empty."""
         wrong = self.contradictions
-        if wrong.empty:
+        may_be_old = (wrong["Table"] + "." + wrong["Field"]).isin(_MAY_KEEP_AN_OLD_TIME)
+        if (may_be_old & (wrong["Off"].dt.total_seconds() < 0)).all():
             return ""
         first, last, most = wrong["Index"].min(), wrong["Index"].max(), wrong["Off"].abs().max().total_seconds()
         return (

@@ -16,10 +16,11 @@ from typing import Any, NamedTuple
 
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.periods import Deletion, Period
+from snapkit.analysis.actions.releases import is_from_garbage_collection, kept_submit_time
 from snapkit.analysis.health.records import Periodic, decoded
 from snapkit.analysis.health.schedule import next_run
-from snapkit.analysis.records.changed_fields import changes_of
-from snapkit.analysis.records.excerpts import message_of
+from snapkit.analysis.records.changed_fields import changes_of, content_of
+from snapkit.analysis.records.excerpts import Excerpt, message_of
 from snapkit.analysis.records.packed import (
     Key,
     can_end,
@@ -30,6 +31,7 @@ from snapkit.analysis.records.packed import (
     number,
     scaling_events,
     tagged_jobs,
+    version_tag,
 )
 from snapkit.schema.codec import EMPTY_MAP, NIL, Buffer, pack, pick, split_map, text_field, unpack
 from snapkit.snapshot.actors import job_registrations
@@ -37,11 +39,26 @@ from snapkit.snapshot.ids import RUN, job_of_run
 
 #: The detail of a purge that perhaps came too late.
 ALREADY_GONE = "perhaps Nomad had already deleted it, because it had ended"
+#: The end of the detail of a collection that only a Raft log can tell from a purge.
+OR_PURGED = ", or somebody purged it"
+#: The trigger that stands for `job-deregister` in the evaluations that garbage collection created.
+_COLLECTION = "garbage collection"
+KEPT_VERSIONS = 6  # of each job, by default: a revert can't go back further
 #: Fields that always differ between a job and its runs.
 _RUN_FIELDS = (b"ID", b"Name", b"ParentID", b"Periodic", b"Dispatched", b"DispatchIdempotencyToken")
 #: What is read of the allocations, evaluations and deployments of jobs.
 _OF_JOBS = dict.fromkeys(
-    ("Namespace", "JobID", "CreateIndex", "ModifyIndex", "CreateTime", "ModifyTime", "TriggeredBy", "StatusDescription")
+    (
+        "Namespace",
+        "JobID",
+        "CreateIndex",
+        "ModifyIndex",
+        "CreateTime",
+        "ModifyTime",
+        "TriggeredBy",
+        "StatusDescription",
+        "JobModifyIndex",
+    )
 )
 
 
@@ -52,6 +69,7 @@ class _Evaluation(NamedTuple):
     trigger: str  # the reason, such as `job-register`
     at: int  # its Raft index
     time: int | None
+    version_index: int  # the JobModifyIndex of the version that it is for
 
 
 class JobActions:
@@ -63,7 +81,7 @@ class JobActions:
     def find(self) -> Iterator[Action]:
         """Yield the actions, each with the number of evaluations and allocations that followed until the next one."""
         purges = [*self._purges(), *self._deletions_without_evaluation(), *self._registrations_of_purged.values()]
-        actions = [*self._new_versions(), *purges, *self._scalings()]
+        actions = [*self._new_versions(), *purges, *self._scalings(), *self._tags()]
         consequences = self._consequences(actions)
         return (replace(action, consequences=consequences[action]) for action in actions)
 
@@ -87,14 +105,77 @@ class JobActions:
                     yield self._start_of_run((namespace, parent), run, record, index, time)
             elif rollback := self._rollback(job, index, record, before):
                 yield rollback
-            elif fields.get(b"Stop"):
-                time = self._times.get((job, "job-deregister", index))
-                yield self._action("stopped", job, index=index, time=time, before=before, after=record)
+            elif fields.get(b"Stop") and (stop := self._stop(job, index, record, before)):
+                yield stop
             else:
-                accessor, detail = self._tokens.get((job, index), ""), f"version {number(fields, 'Version')}"
-                yield self._action(
-                    "registered", job, detail, index=index, time=time, accessor=accessor, before=before, after=record
-                )
+                yield self._registration(job, index, record, before)
+
+    def _stop(self, job: Key, index: int, record: bytes, before: bytes | None) -> Action | None:
+        """Return the stop that made a stopped version. None if somebody scaled the job or reverted it to this."""
+        triggers = self._triggers.get((job, index), {})
+        stop = self._action("stopped", job, index=index, time=triggers.get("job-deregister"))
+        stop = replace(stop, before=before, after=record)
+        if "job-deregister" in triggers:
+            return stop
+        if "job-register" in triggers or "job-scaling" in triggers:
+            return None
+        # The evaluation was collected, or the job is periodic or parameterized, and has none.
+        if before is not None and index_of(before, "Version") + 1 == index_of(record, "Version"):
+            changed = (change.path for change in changes_of("jobs", before, record))
+            if any(path != "Stop" and not path.endswith("Scaling.Enabled") for path in changed):
+                return None
+        if self._is_scaling(job, index, record):
+            return None
+        if (same := self._same_version(job, index, record)) is not None:
+            return replace(stop, detail=f"perhaps by a revert to version {same}")
+        return stop
+
+    def _is_scaling(self, job: Key, index: int, record: bytes) -> bool:
+        """Whether a scaling event has the time of a version, or follows it at once."""
+        events = [event for _, event in scaling_events(self._period.state("scaling_events").get(job, EMPTY_MAP))]
+        submitted = index_of(record, "SubmitTime")
+        return any(
+            number(event, "Time") == submitted or 0 < number(event, "CreateIndex") - index <= 2 for event in events
+        )
+
+    def _registration(self, job: Key, index: int, record: bytes, before: bytes | None) -> Action:
+        time = self._triggers.get((job, index), {}).get("job-scaling")
+        if time is None and not kept_submit_time(record, before):
+            time = moment(pick(record, {"SubmitTime": None}), "SubmitTime")
+        version = index_of(record, "Version")
+        detail = f"version {version}"
+        if (same := self._same_version(job, index, record)) not in (None, version - 1):
+            detail += f" (back to version {same})"
+        accessor = self._tokens.get((job, index), "")
+        action = self._action("registered", job, detail, index=index, time=time, accessor=accessor)
+        return replace(action, before=before, after=record)
+
+    def _same_version(self, job: Key, index: int, record: bytes) -> int | None:
+        """Return the number of the last earlier version with the same content; None if no snapshot has one."""
+        versions = self._period.job_versions[job]
+        created = index_of(record, "CreateIndex")
+        earlier = [versions[at] for at in sorted(versions, reverse=True) if created <= at < index][:KEPT_VERSIONS]
+        content = content_of(record) if earlier else None
+        return next((index_of(each, "Version") for each in earlier if content_of(each) == content), None)
+
+    def _tags(self) -> Iterator[Action]:
+        """Yield the changes of tags. A later version can have a copy of a tag, which does not count."""
+        changed = sorted(self._period.differing("job_versions"), key=lambda each: index_of(each[2], "JobModifyIndex"))
+        seen = {(key[:2], version_tag(old)) for key, old, _ in changed}
+        for key, old, new in changed:
+            job = key[:2]
+            was, now = version_tag(old), version_tag(new)
+            registered, modified = index_of(new, "JobModifyIndex"), index_of(new)
+            if was == now or modified <= max(registered, self._period.since):
+                continue
+            between = max(registered, self._period.since), modified
+            if now is not None and (job, now) not in seen:
+                seen.add((job, now))
+                name = Excerpt("{}", now.name, public=True)
+                yield Action("tagged a version of", "jobs", job, between, time=now.time, after=new, message=name)
+            elif was is not None and now is None and registered == index_of(old, "JobModifyIndex"):
+                name = Excerpt("{}", was.name, public=True)
+                yield Action("removed the tag of a version of", "jobs", job, between, after=new, message=name)
 
     def _version_before(self, job: Key, index: int) -> bytes | None:
         """Return the last version of a job before an index; None if no snapshot has it."""
@@ -118,22 +199,36 @@ class JobActions:
         """
         version = self._version_before(job, index)
         request = run_as_job(record, version)
-        has_other_values = version is not None and any(changes_of("jobs", version, request))
+        current = version if version is not None and self._was_current(job, version, index) else None
+        has_other_values = current is not None and any(changes_of("jobs", current, request))
         if run.startswith("/dispatch-") or has_other_values:
-            return self._action("dispatched", job, index=index, time=time, before=version, after=request)
+            return self._action("dispatched", job, index=index, time=time, before=current, after=request)
         planned = _planned(run)
-        if version is None or not planned or _next_due(version, planned - 10**9) in (0, planned):
+        if version is None:
+            return self._action("launched", job, "by its schedule, or somebody forced it", index=index, time=time)
+        if not planned or _next_due(version, planned - 10**9) in (0, planned):
             return self._action("launched", job, "by its schedule", index=index, time=time)
-        if _next_due(version, self._last_launch(job, planned)) >= planned:
+        if _next_due(version, self._last_launch(job, planned, version)) >= planned:
             return self._action("forced a run of", job, index=index, time=time)
         detail = "late by a new leader, or somebody forced it"
         return self._action("launched", job, detail, index=index, time=time, is_unclear=True)
 
-    def _last_launch(self, job: Key, until: int) -> int:
-        """Return when the last known run of a periodic job before a time started; 0 if none is known."""
+    def _was_current(self, job: Key, version: bytes, index: int) -> bool:
+        """Whether a version of a job was still the newest at an index. A purge may have deleted those after it."""
+        created = index_of(version, "CreateIndex")
+        later = [each for at, each in self._period.job_versions[job].items() if at > index]
+        numbers = {index_of(each, "Version") for each in later if index_of(each, "CreateIndex") == created}
+        newest = self._period.state("jobs").get(job)
+        is_newest = index_of(newest, "JobModifyIndex") == index_of(version, "JobModifyIndex")
+        return is_newest or index_of(version, "Version") + 1 in numbers
+
+    def _last_launch(self, job: Key, until: int, version: bytes) -> int:
+        """Return when the last known run of a periodic job before a time started, or else when the job was created."""
         launched = self._period.state_before("periodic_launches").get(job, EMPTY_MAP)
         runs = [run.removeprefix(job[1]) for namespace, run in self._period.job_versions if namespace == job[0]]
+        first_version = self._period.job_versions[job].get(index_of(version, "CreateIndex"))
         times = [moment(pick(launched, {"Launch": None}), "Launch") or 0, *map(_planned, runs)]
+        times.append(min(index_of(first_version, "SubmitTime"), until - 1))  # The name of a run has whole seconds.
         return max((time for time in times if time < until), default=0)
 
     def _rollback(self, job: Key, index: int, record: bytes, before: bytes | None) -> Action | None:
@@ -210,8 +305,11 @@ class JobActions:
                 continue
             purge = self._action("purged", job, before=deletion.record)
             purge = replace(purge, between=(self._period.since, deletion.latest))
-            if self._may_be_collected(job, deletion.record):
-                yield replace(purge, action="collected", detail="because it had ended")
+            if collection := self._collections.get(job):
+                detail = "because it had ended"
+                yield replace(purge, action="collected", detail=detail, index=collection.at, time=collection.time)
+            elif self._may_be_collected(job, deletion.record):
+                yield replace(purge, action="collected", detail=f"because it had ended{OR_PURGED}", is_unclear=True)
             else:
                 ending = "only ended" if can_end(deletion.record) else "was only stopped"
                 detail = f"perhaps it {ending}, and Nomad deleted it later"
@@ -232,8 +330,18 @@ class JobActions:
 
     @cached_property
     def _deregistrations(self) -> Mapping[Key, _Evaluation]:
-        """The evaluation that the last stop or purge of each job left."""
-        return {each.job: each for each in self._evaluations if each.trigger == "job-deregister"}
+        """The evaluation of the last stop or purge of each job, apart from stops of the job that exists now."""
+        jobs = self._period.state("jobs")
+        found = {}
+        for each in self._evaluations:
+            if each.trigger == "job-deregister" and not 0 < index_of(jobs.get(each.job), "CreateIndex") <= each.at:
+                found[each.job] = each
+        return found
+
+    @cached_property
+    def _collections(self) -> Mapping[Key, _Evaluation]:
+        """The evaluation that garbage collection left of each job."""
+        return {each.job: each for each in self._evaluations if each.trigger == _COLLECTION}
 
     @cached_property
     def _evaluations_left(self) -> Counter[Key]:
@@ -290,13 +398,25 @@ class JobActions:
         for record in self._new_records("evals"):
             fields = pick(record, _OF_JOBS)
             trigger, at = text_field(fields.get(b"TriggeredBy")), number(fields, "CreateIndex")
-            evaluations.append(_Evaluation(job_of(fields), trigger, at, moment(fields, "CreateTime")))
+            if trigger == "job-deregister" and is_from_garbage_collection(fields):
+                trigger = _COLLECTION
+            time, version_index = moment(fields, "CreateTime"), number(fields, "JobModifyIndex")
+            evaluations.append(_Evaluation(job_of(fields), trigger, at, time, version_index))
         return sorted(evaluations, key=lambda each: each.at)
 
     @cached_property
     def _times(self) -> dict[tuple[Key, str, int], int | None]:
         """The time of each new evaluation by its job, trigger and index."""
         return {(each.job, each.trigger, each.at): each.time for each in self._evaluations}
+
+    @cached_property
+    def _triggers(self) -> Mapping[tuple[Key, int], Mapping[str, int | None]]:
+        """The triggers and times of the evaluations that came with each version, by its job and index."""
+        triggers: dict[tuple[Key, int], dict[str, int | None]] = defaultdict(dict)
+        for each in self._evaluations:
+            index = each.version_index if each.trigger == "job-scaling" else each.at
+            triggers[each.job, index][each.trigger] = each.time
+        return triggers
 
     def _consequences(self, actions: Sequence[Action]) -> Counter[Action]:
         """Count the new evaluations and allocations after each action on a job, up to the next one."""

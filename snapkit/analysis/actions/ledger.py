@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from snapkit.analysis.actions.jobs import JobActions, run_as_job
+from snapkit.analysis.actions.jobs import OR_PURGED, JobActions, run_as_job
 from snapkit.analysis.actions.objects import BY_NOMAD, ROUTINE, Action, node_actions, object_actions
 from snapkit.analysis.actions.periods import Period, periods
 from snapkit.analysis.records.changed_fields import content_of
@@ -46,9 +46,14 @@ def ledger(
     actions = [action for period in periods(ordered) if period.until > since for action in actions_in(period)]
     if log is not None:
         actions = _with_log(actions, log, ordered)
-    actions = [each for each in actions if each.latest_index > since and (routine or each.action not in ROUTINE)]
+    actions = [each for each in actions if each.latest_index > since and (routine or not _is_routine(each))]
     actions.sort(key=lambda action: action.latest_index)
     return _merge_scalings(list(_mark_put_back(actions)))
+
+
+def _is_routine(action: Action) -> bool:
+    """Whether only the history of an object lists an action. A run that was not due may have been forced."""
+    return action.action in ROUTINE and not (action.action == "launched" and action.is_unclear)
 
 
 def actions_in(period: Period) -> Iterator[Action]:
@@ -85,7 +90,11 @@ def _with_log(actions: Sequence[Action], log: Log, snapshots: Sequence[Snapshot]
             combined.append(_with_details(action, same))
     for action in actions:
         in_log = written[action.table, action.key, action.after is None]
-        if _is_better_in_snapshots(action) or not _is_in_log(action, log, in_log):
+        if action.detail.endswith(OR_PURGED) and _is_in_log(action, log, in_log):
+            since, until = action.limits
+            if not any(since < index <= until for index in in_log):  # Otherwise, the log has the purge.
+                combined.append(replace(action, detail=action.detail.removesuffix(OR_PURGED), is_unclear=False))
+        elif _is_better_in_snapshots(action) or not _is_in_log(action, log, in_log):
             combined.append(action)
     return combined
 
@@ -116,7 +125,9 @@ def _with_details(action: Action, same: Action) -> Action:
     """Return an action of the log with what the same action in snapshots has."""
     return replace(
         action,
-        detail=action.detail if same.is_unclear else same.detail or action.detail,  # the log is certain
+        detail=action.detail if same.is_unclear or same.action != action.action else same.detail or action.detail,
+        is_unclear=False,  # A snapshot has this very write.
+        doubt="",
         message=same.message or action.message,
         before=action.before or same.before,
         after=action.after or same.after,
@@ -159,6 +170,8 @@ def _from_log(row: LogWrite, period: tuple[int, int], jobs: Mapping[Key, bytes])
         after = run_as_job(after, before)
     accessor = row.author.id if row.author.kind == "token" else ""
     action = Action(done, write.table, key, period, write.detail, entry.index, entry.time, accessor, before, after)
+    if write.verdict.outcome == "undecidable":
+        action = replace(action, doubt=write.verdict.reason, is_unclear=True)
     return replace(action, message=write.message)
 
 
@@ -196,7 +209,7 @@ def _merge_scalings(actions: Sequence[Action]) -> list[Action]:
         elif action.action == "scaled" and action.key in newest:
             place_of_version = newest.pop(action.key)
             version = actions[place_of_version]
-            if abs((action.time or 0) - (version.time or 0)) <= SAME_TIME:
+            if version.time is None or abs((action.time or 0) - version.time) <= SAME_TIME:
                 merged[place_of_version] = None
                 merged[place] = replace(
                     action,

@@ -1,7 +1,7 @@
 """Finds what people did to objects in a period, and what Nomad did that looks like it.
 
 `Action` is one such write. `node_actions()` finds those of nodes, and `object_actions()` those of policies, tokens,
-variables, volumes and so on. The module `job_actions` finds those of jobs. docs/own-writes.md has the writes that Nomad
+variables, volumes and so on. The module `jobs` finds those of jobs. docs/own-writes.md has the writes that Nomad
 makes by itself, and how to tell them.
 """
 
@@ -15,11 +15,12 @@ from snapkit.analysis.access.acl import Acl
 from snapkit.analysis.access.rules import parse_rules
 from snapkit.analysis.access.scopes import summarize_acl
 from snapkit.analysis.actions.periods import Period
+from snapkit.analysis.actions.root_keys import RootKeys
 from snapkit.analysis.log.authors import REPLICATED
 from snapkit.analysis.records.excerpts import Excerpt
 from snapkit.analysis.records.packed import Key, copies_rights, index_of, moment, number
 from snapkit.errors import SnapshotError
-from snapkit.schema.codec import maps, pick, text, text_field, unpack
+from snapkit.schema.codec import EMPTY_MAP, maps, pick, text, text_field, unpack
 from snapkit.schema.types import TYPES
 from snapkit.snapshot.actors import node_drains
 from snapkit.snapshot.keyring import VariableReader
@@ -42,6 +43,7 @@ _NODE_EVENTS = {
     "marked as ineligible": "made ineligible",
     "marked as eligible": "made eligible",
     "drain strategy set": "drained",
+    "drain disabled": "ended the drain of",
 }
 
 
@@ -67,8 +69,9 @@ class Action:
     after: bytes | None = None
     put_back: bool = False  # whether the action restored an earlier content of the object
     consequences: int = 0  # the number of evaluations and allocations that followed from the action
-    is_unclear: bool = False  # whether Nomad itself may have done it
+    is_unclear: bool = False  # whether Nomad itself may have done it, or it may have had no effect
     is_at_most: bool = False  # whether the write can also have a lower index than `index`, as a deletion without a log
+    doubt: str = ""  # why a write in the Raft log may have had no effect
     message: Excerpt | None = None  # what its author wrote about it. `find_actions()` adds it to `detail`
 
     @property
@@ -109,8 +112,14 @@ def rights_of(policy: bytes | None, describe: Callable[[Acl], Iterable[str]] = s
 
 def object_actions(period: Period) -> Iterator[Action]:
     """Yield the actions of a period on all objects except jobs and nodes, in no order."""
+    root_keys = RootKeys(period)
+    for rotation in root_keys.rotations():
+        action = Action("created", rotation.table, (rotation.key_id,), period.indexes, "a rotation", rotation.at)
+        if rotation.may_be_automatic:
+            action = replace(action, detail="a rotation, perhaps by Nomad itself", is_unclear=True)
+        yield replace(action, time=rotation.time)
     for table in (*USER_TABLES, *USER_CREATED_TABLES):
-        actions = [*_writes(period, table), *_deletions(period, table)]
+        actions = [*_writes(period, table, root_keys), *_deletions(period, table)]
         if table in REPLICATED and copies_rights(period.after):
             actions = list(map(_as_copy, actions))
         yield from actions
@@ -123,7 +132,7 @@ def _as_copy(action: Action) -> Action:
     return replace(action, action="copied", detail=f"{what}from the authoritative region", time=None)
 
 
-def _writes(period: Period, table: str) -> Iterator[Action]:
+def _writes(period: Period, table: str, root_keys: RootKeys) -> Iterator[Action]:
     """Yield what created or changed the objects of a table. An object can have both actions in one period.
 
     Example: the period begins at index 100. A policy that was created at 90 and last written at 120 was changed. One
@@ -145,7 +154,28 @@ def _writes(period: Period, table: str) -> Iterator[Action]:
         if modified > max(created, period.since) and table not in USER_CREATED_TABLES:
             done = routine_of(table, before, new, period.variables, period.after.meta.taken) or "changed"
             time = None if done == "unlocked" else moment(fields, "ModifyTime")  # unlocking keeps the time
-            yield Action(done, table, key, period.indexes, index=modified, time=time, before=before, after=new)
+            action = Action(done, table, key, period.indexes, index=modified, time=time, before=before, after=new)
+            if table == "variables":
+                action = _with_rekeying(action, period.variables, root_keys.may_have_reencrypted(new))
+            yield action
+
+
+def _with_rekeying(action: Action, variables: VariableReader, may_be_reencrypted: bool) -> Action:
+    """Return the last write to a variable, given whether it can be a server's after a full key rotation."""
+    if action.action == "re-encrypted" and not may_be_reencrypted:
+        return replace(action, action="touched")
+    if action.action != "changed" or not may_be_reencrypted:
+        return action
+    was, now = (pick(each or EMPTY_MAP, {"KeyID": None, "Data": None}) for each in (action.before, action.after))
+    if was.get(b"KeyID") == now.get(b"KeyID"):
+        return action  # It already had the new key.
+    # The index and the time may be those of the server's write. A user's write came at or before it.
+    action = replace(action, time=None, is_at_most=True)
+    is_readable = action.before is not None and None not in map(variables.items, (action.before, action.after))
+    has_other_size = action.before is not None and len(was.get(b"Data") or b"") != len(now.get(b"Data") or b"")
+    if is_readable or has_other_size:
+        return action
+    return replace(action, detail="perhaps Nomad only encrypted it again with a new root key", is_unclear=True)
 
 
 def _deletions(period: Period, table: str) -> Iterator[Action]:
@@ -160,6 +190,8 @@ def _deletions(period: Period, table: str) -> Iterator[Action]:
         )  # fmt: skip
         if table == "acl_tokens" and each.record is None:
             action = replace(action, detail="perhaps Nomad itself, because it had expired", is_unclear=True)
+        elif table == "acl_policies" and each.record is None:  # Nomad also accepts the name of no policy
+            action = replace(action, detail="perhaps it did not exist", is_unclear=True)
         elif routine_of(table, each.record, None, period.variables, period.after.meta.taken):
             action = replace(action, action="collected", detail="because it had expired")
         yield action
@@ -208,14 +240,25 @@ def node_actions(period: Period) -> Iterator[Action]:
             yield Action("added", "nodes", key, period.indexes, index=number(fields, "CreateIndex"), after=new)
         elif old is not None and pick(old, {"Meta": None}).get(b"Meta") != fields.get(b"Meta"):
             yield Action("changed", "nodes", key, period.indexes, before=old, after=new)
+        was_eligible = old is None or _is_eligible(old)
+        last_change = period.since
         for event in maps(fields, b"Events"):
             index, message = number(event, "CreateIndex"), text_field(event.get(b"Message")).lower()
             action = next((done for words, done in _NODE_EVENTS.items() if words in message), "")
             if action and index > period.since:
                 accessor, time = drains.get((key, index), ""), moment(event, "Timestamp")
                 yield Action(action, "nodes", key, period.indexes, "", index, time, accessor, after=new)
+                last_change = index
+                was_eligible = action == "made eligible" or (action == "ended the drain of" and _is_eligible(new))
+        # `node drain -disable` leaves no event if the drain has already ended.
+        if not was_eligible and _is_eligible(new) and not period.restored:
+            yield Action("made eligible", "nodes", key, (last_change, period.until), after=new)
     for deletion in period.deletions("nodes"):
         removed = Action("removed", "nodes", deletion.key, period.indexes, before=deletion.record)
         if deletion.record is not None and pick(deletion.record, {"Status": None}).get(b"Status") == b"down":
             removed = replace(removed, detail="perhaps Nomad itself, because it was down", is_unclear=True)
         yield removed
+
+
+def _is_eligible(node: bytes) -> bool:
+    return pick(node, {"SchedulingEligibility": None}).get(b"SchedulingEligibility") != b"ineligible"

@@ -152,7 +152,7 @@ def _find_problems(a: Snapshot, b: Snapshot, objects: Sequence[ChangedObject]) -
         message = f"The snapshots are of different clusters ({old.cluster_id} and {new.cluster_id})."
         yield Finding("compare.other-cluster", "warning", "", message, "Compare two snapshots of one cluster.")
         return
-    if old.taken is not None and new.taken is not None and new.taken < old.taken:
+    if old.taken is not None and new.taken is not None and new.taken < old.taken and new.index != old.index:
         times = f"{format_time(new.taken)} and {format_time(old.taken)}"
         message = f"The second snapshot was taken before the first ({times} UTC)."
         advice = "Additions shown here were removals. Give the earlier snapshot first."

@@ -192,7 +192,7 @@ def _condense(actions: Sequence[Action]) -> Iterator[Action]:
     """Yield actions without details that the list of changes repeats. Consecutive runs by a schedule become one."""
     for action, group in groupby(actions, key=lambda each: each.action):
         alike = list(group)
-        if action == "launched" and len(alike) > 1:
+        if action == "launched" and len(alike) > 1 and all(each.detail == "by its schedule" for each in alike):
             yield replace(alike[-1], detail=f"{len(alike):,} runs by its schedule, the last one at this time")
         elif action == "dispatched":
             yield from (replace(each, detail="") for each in alike)

@@ -1,6 +1,6 @@
 """Lists the writes in a server's Raft log: who changed which object, and when.
 
-The log has only accepted writes. It never has reads, rejected requests, `alloc exec` or the addresses of clients.
+The log has only authorized writes. It never has reads, forbidden requests, `alloc exec` or the addresses of clients.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from typing import Any, NamedTuple, Self
 import pandas as pd
 
 from snapkit.analysis.log.authors import SERVER, UNKNOWN, Author, Authors
+from snapkit.analysis.log.outcomes import Evidence
 from snapkit.analysis.log.versions import GONE, REFUSED, ObjectVersions, ObjectWrite, objects_of, request_json
 from snapkit.analysis.records.changed_fields import describe_changes, noun
 from snapkit.analysis.records.one_cluster import require_one_cluster
@@ -39,6 +40,14 @@ LIMITS = (
 )
 NOTHING = ObjectWrite("", (), "")  # of an entry that changes no object, or can't be read
 MOST_TEXT = 61  # characters of the message of a scaling event
+#: The words for a rejected write, by the action that it requested.
+_ATTEMPTS = {
+    "deleted": "tried to delete",
+    "locked": "tried to lock",
+    "unlocked": "tried to unlock",
+    "tagged a version of": "tried to tag a version of",
+    "removed the tag of a version of": "tried to remove a tag of",
+}
 EVAL_GC_THRESHOLD = 3600 * 10**9  # nanoseconds that Nomad keeps an evaluation, unless eval_gc_threshold is set
 ONE_COLLECTION = 60 * 10**9  # nanoseconds in which all deletions belong to one garbage collection
 
@@ -164,6 +173,10 @@ class Log:
         return Authors(tuple(self._entries.values()), self.snapshots, self._mask)
 
     @cached_property
+    def _evidence(self) -> Evidence:
+        return Evidence.of(self._entries.values(), self.snapshots)
+
+    @cached_property
     def writes(self) -> pd.DataFrame:
         """The writes of people, one row for each object.
 
@@ -175,7 +188,7 @@ class Log:
 
             - Time (datetime64[ns, UTC]): the time by the leader's clock.
             - Token, Accessor (str): the name and the AccessorID of the token; empty if unknown.
-            - Action (str): what was done, such as `registered`.
+            - Action (str): what was done, such as `registered`; `tried to write` if the write had no effect.
             - Table (str), Key (object; a tuple): the object.
             - Summary (str): a sentence without its subject.
             - Recovered (boolean): whether the entry was deleted from the log.
@@ -305,10 +318,12 @@ class Log:
             table: Only writes to this table.
         """
         first = self.gaps[-1][1] + 1 if self.gaps else self.first
-        versions = ObjectVersions(self.snapshots, first)
+        versions = ObjectVersions(self.snapshots, range(first, self.last + 1), self._evidence)
         written_by = {table}
         if table == "jobs":
             written_by.add("deployments")  # a deployment that fails can roll back its job
+        elif table == "namespaces":
+            written_by.add("variables")  # they keep a namespace from being deleted
         for entry in self._entries.values():
             request = request_type_of(entry)
             if request is None:
@@ -328,13 +343,15 @@ class Log:
         fields = fields_of(entry)
         author = self._authors.of(request, fields)
         by_people = author.kind in ("token", "unknown")
-        if people and not by_people and request.sender == "nomad" and request.table != "deployments":
+        if people and not by_people and request.sender == "nomad" and request.table not in ("deployments", "jobs"):
             return  # people do not write these objects, so nobody asks for their previous versions
         for write in objects_of(request, fields):
             write, before = versions.add(entry.index, write)
             if by_people or not people:
                 compared = before if by_people else None  # other summaries do not say what changed
                 summary = _describe(write, compared, self._authors, self._mask)
+                if entry.index in self._authors.scaled_versions:
+                    summary += " (part of the scaling that follows)"
                 yield LogWrite(entry, author, command_type(request), write, before, summary)
 
     def to_frame(self) -> pd.DataFrame:
@@ -361,13 +378,16 @@ def _describe(write: ObjectWrite, before: bytes | None, authors: Authors, mask: 
     """Return a sentence without its subject, such as `registered shop/web, version 4: image 1.4.2 → 1.5.0`."""
     if not write.table:
         return write.action
-    sentence = mask_credentials(f"{write.action} {_name(write, before, authors)}", mask)
+    verb = _ATTEMPTS.get(write.attempt, write.action)
+    sentence = mask_credentials(f"{verb} {_name(write, before, authors)}", mask)
     if detail := write.detail + (write.message.shown(mask, MOST_TEXT) if write.message else ""):
         sentence += f", {detail}"
-    if write.record is None or before is None:
-        return sentence
-    if changes := describe_changes(write.table, before, write.record, mask):
-        return f"{sentence}: {changes}"
+    if write.verdict.outcome == "rejected":
+        return f"{sentence}, {write.verdict.reason}"
+    if write.record and before and (changes := describe_changes(write.table, before, write.record, mask)):
+        sentence += f": {changes}"
+    if write.verdict.outcome == "undecidable":
+        sentence += f" ({write.verdict.reason})"
     return sentence
 
 

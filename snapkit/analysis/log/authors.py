@@ -12,6 +12,7 @@ import base64
 import json
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
+from functools import cached_property
 from typing import Any, Literal, NamedTuple, TypeAlias
 
 from snapkit.analysis.records.packed import number
@@ -32,6 +33,7 @@ _TRIGGERS_BY_PEOPLE = ("alloc-stop", "job-register")
 _DESCRIPTIONS_BY_PEOPLE = ("Deployment is paused", "Deployment is running", "Deployment marked as failed")
 #: Nomad's own requests that people can send with their token.
 _ALSO_WITH_TOKENS = ("EvalDelete", "ServiceRegistrationDeleteByID")
+_REKEYING_STARTS = 60 * 10**9  # nanoseconds after a full rotation in which an ownerless secret is the leader's
 #: Tables that servers copy from the authoritative region. Only the log of that region has the authors.
 REPLICATED = ("acl_policies", "acl_tokens", "acl_roles", "acl_auth_methods", "acl_binding_rules", "namespaces",
               "node_pools")  # fmt: skip
@@ -59,6 +61,7 @@ class Authors:
         self._secrets: dict[str, Author] = {}
         self._entries = {entry.index: entry for entry in entries}
         self._registrations: dict[str, int] = {}  # ID of an evaluation -> index of the job's registration before it
+        self._scalings: set[str] = set()  # the IDs of the evaluations of scaling events
         for entry in entries:
             if (request := request_type_of(entry)) is not None:
                 with suppress(SnapshotError):  # the entry is reported as damaged when it is read
@@ -67,6 +70,28 @@ class Authors:
             for table, (_, key) in _OWNERS.items():
                 for record in snapshot.objects(table, dict.fromkeys((key, "Name", "SecretID")), reveal=True):
                     self._add(table, record)
+        self._add_rekeying_leaders()
+
+    def _add_rekeying_leaders(self) -> None:
+        """Add the secrets with which leaders encrypted variables again, right after `keyring rotate -full`."""
+        rekeying_until = 0
+        for entry in self._entries.values():
+            request = request_type_of(entry)
+            if request is None or request.table not in ("root_keys", "root_key_meta", "variables") or not entry.time:
+                continue
+            with suppress(SnapshotError):
+                fields = fields_of(entry)
+                secret = str(field_of(fields, "AuthToken") or "")
+                is_rekeying_step = request.table != "variables" or field_of(fields, "Op") == "cas"
+                if field_of(fields, "Rekey"):
+                    rekeying_until = entry.time + _REKEYING_STARTS
+                elif entry.time <= rekeying_until and is_rekeying_step and secret and "." not in secret:
+                    self._secrets.setdefault(secret, SERVER)
+
+    @cached_property
+    def scaled_versions(self) -> set[int]:
+        """The indexes of the job registrations that are the first half of a scaling."""
+        return {self._registrations[evaluation] for evaluation in self._scalings & self._registrations.keys()}
 
     def _add_from_request(self, request: RequestType, fields: Mapping[str, Buffer]) -> None:
         value = fields.get(request.field, NIL)
@@ -75,6 +100,9 @@ class Authors:
                 record = split_map(item)
                 names = _OWNERS[request.table][1], "Name", "SecretID"
                 self._add(request.table, {name: field_of(record, name) for name in names})
+        elif request.name == "ScalingEventRegister":
+            event = pick(fields.get("ScalingEvent", EMPTY_MAP), {"EvalID": None})
+            self._scalings.add(text_field(event.get(b"EvalID")))
         elif request.name == "EvalUpdate":
             for item in split_list(value):
                 evaluation = pick(item, {"ID": None, "JobModifyIndex": None})
@@ -119,6 +147,8 @@ class Authors:
 def _is_from_server(request: RequestType, fields: Mapping[str, Buffer]) -> bool:
     """Whether a server sent a request without a token by itself."""
     if request.name == "AllocUpdateDesiredTransition":
+        if not field_of(fields, "Allocs"):
+            return True  # It only creates an evaluation, as `job eval` does.
         evals = (pick(item, {"TriggeredBy": None}) for item in split_list(fields.get("Evals", EMPTY_LIST)))
         return not any(text_field(each.get(b"TriggeredBy")) in _TRIGGERS_BY_PEOPLE for each in evals)
     if request.name == "DeploymentStatusUpdate":

@@ -10,12 +10,28 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cache, cached_property
 from itertools import chain
+from types import MappingProxyType
 from typing import Any, NamedTuple
 
 import msgpack
 
+from snapkit.analysis.log.outcomes import (
+    ACCEPTED,
+    MISSING,
+    PERHAPS_MISSING,
+    UNCHECKED_DELETIONS,
+    Evidence,
+    VariableState,
+    Verdict,
+    later_verdict,
+    lock_of,
+    promotion_verdict,
+    tag_verdict,
+    text_of,
+    variable_verdict,
+)
 from snapkit.analysis.records.excerpts import Excerpt, message_of
-from snapkit.analysis.records.packed import Key, index_of
+from snapkit.analysis.records.packed import Key, index_of, version_tag
 from snapkit.errors import RecordError
 from snapkit.raftlog.requests import REQUEST, RequestType, field_of, plain
 from snapkit.report.text import key_text
@@ -26,13 +42,14 @@ from snapkit.snapshot.keys import keys
 
 #: Actions after which an object does not exist.
 GONE = ("deleted", "purged")
-#: What a write was if the servers refused it.
+#: The action of a write that the servers rejected.
 REFUSED = "tried to write"
 #: The tables whose objects are never complete in a request: clients send only the state of their allocations, servers
 #: plan allocations without their job, and they fill in the scheduler configuration.
 _ALWAYS_PARTIAL = ("allocs", "scheduler_config")
 #: The actions whose requests have only some fields of the object.
-_PARTIAL_ACTIONS = ("deleted", "locked", "unlocked")
+_PARTIAL_ACTIONS = ("deleted", "unlocked")
+_TAGGING = ("tagged a version of", "removed the tag of a version of")
 
 
 class ObjectWrite(NamedTuple):
@@ -45,6 +62,9 @@ class ObjectWrite(NamedTuple):
     detail: str = ""  # an addition to the action, such as `group cache to 5`
     expected: int | None = None  # the ModifyIndex that the object must have; 0 if it must not exist. None: any
     message: Excerpt | None = None  # what the author wrote about it
+    request: Mapping[str, Buffer] = MappingProxyType({})  # the packed fields of the whole request
+    verdict: Verdict = ACCEPTED  # whether it took effect. `ObjectVersions` decides this
+    attempt: str = ""  # for a rejected write, the action that was requested
 
 
 # -- the objects in a request
@@ -62,8 +82,11 @@ def objects_of(request: RequestType, values: Mapping[str, Buffer]) -> Iterator[O
     for key, record in _keys_and_records(request, values):
         names_any = True
         expected = index_of(record) if is_conditional else None
-        yield ObjectWrite(request.table, key, action, record if is_complete else None, detail, expected, message)
-    if not names_any:
+        complete = record if is_complete else None
+        yield ObjectWrite(request.table, key, action, complete, detail, expected, message, values)
+    if not names_any and request.name == "AllocUpdateDesiredTransition":  # `job eval`, or a deployment's progress
+        yield ObjectWrite("", (), "requested an evaluation")
+    elif not names_any:
         yield ObjectWrite(request.table, (), action)
     job = values.get("Job", NIL)
     if request.table == "deployments" and is_map(memoryview(job)[0]):
@@ -80,6 +103,10 @@ def _action(request: RequestType, values: Mapping[str, Buffer]) -> str:
             return "ended the drain of"
         case "NodeUpdateEligibility":
             return f"made {field_of(values, 'Eligibility')}"
+        case "JobRegister" if "/dispatch-" in text_of(values.get("Job", EMPTY_MAP), "ID"):
+            return "dispatched" if not index_of(values["Job"]) else request.action
+        case "AllocUpdateDesiredTransition":
+            return _transition(values)
         case "JobVersionTag" if not field_of(values, "Tag"):
             return "removed the tag of a version of"
         case "VarApplyState":
@@ -89,6 +116,16 @@ def _action(request: RequestType, values: Mapping[str, Buffer]) -> str:
             status = field_of(split_map(values.get("DeploymentUpdate", EMPTY_MAP)), "Status")
             return {"paused": "paused", "failed": "failed", "running": "resumed"}.get(str(status), request.action)
     return request.action
+
+
+def _transition(values: Mapping[str, Buffer]) -> str:
+    """Return what a request asks the scheduler to do with allocations."""
+    transitions = field_of(values, "Allocs")
+    if isinstance(transitions, dict) and any(
+        isinstance(each, dict) and each.get(b"Migrate") for each in transitions.values()
+    ):
+        return "stopped"
+    return "rescheduled"
 
 
 def _detail(request: RequestType, values: Mapping[str, Buffer]) -> str:
@@ -182,36 +219,44 @@ class ObjectVersions:
     It begins with the newest snapshot before a write, and adds the writes since then.
     """
 
-    def __init__(self, snapshots: Sequence[Snapshot], first: int) -> None:
-        """Begin. The log lacks no entry from the index `first` on. If that is 1, what it lacks never existed."""
+    def __init__(self, snapshots: Sequence[Snapshot], complete: range, evidence: Evidence) -> None:
+        """Begin. The log has every entry in the range `complete`. If that begins at 1, what it lacks never existed."""
         self._snapshots = snapshots  # the newest last
-        self._first = first
+        self._complete = complete
+        self._evidence = evidence
         self._reached: Snapshot | None = None  # the last snapshot before the current entry
         self._ahead = [snapshot for snapshot in snapshots if snapshot.meta.index]  # those after it
         self._written: dict[tuple[str, Key], bytes | None] = {}  # since then, by table and key. None: deleted
-        self._indexes: dict[Key, int | None] = {}  # since then, of variables. 0: deleted. None: unknown
+        self._variables: dict[Key, VariableState] = {}  # those that were written since then
+        self._tags: dict[Key, dict[str, int]] = {}  # since then: key of a job -> the version of each tag
         self._newest_version: dict[Key, int] = {}  # key of a job -> its newest version
         self._records = cache(Snapshot.records)
 
     def add(self, index: int, write: ObjectWrite) -> tuple[ObjectWrite, bytes | None]:
-        """Add a write. Return it with its action in words, and the object's last complete version before it."""
+        """Add a write. Return it with its action and verdict, and the object's last complete version before it."""
         if not write.table or not write.key:
             return write._replace(action=write.action or "changed"), None
         while self._ahead and (self._ahead[0].meta.index or 0) < index:
             self._reached = self._ahead.pop(0)
             self._written.clear()  # the snapshot has all of it
-            self._indexes.clear()
+            self._variables.clear()
+            self._tags.clear()
         before = self._last_version(write.table, write.key)
-        if write.table == "variables" and not self._is_accepted(index, write):
-            detail = "refused because its ModifyIndex was another"
-            return write._replace(action=REFUSED, record=None, detail=detail), before
+        write = write._replace(verdict=self._verdict(index, write, before))
+        if write.verdict.outcome == "rejected":
+            return write._replace(action=REFUSED, attempt=write.action, record=None), before
         done = "changed" if before is not None else self._first_write(index, write.table, write.key)
         # Some writes have only a part of the object, such as a node's new status. Then the last complete version stays.
         if write.action in GONE or write.record is not None:
             self._written[write.table, write.key] = write.record
-        if write.table == "jobs" and (write.action == "stopped" or write.record is not None):
+        if write.table == "variables":
+            self._variables[write.key] = self._variable_after(index, write)
+        elif write.table == "jobs" and write.action in GONE:
+            self._tags[write.key] = {}
+            self._newest_version.pop(write.key, None)
+        elif write.table == "jobs" and (write.action == "stopped" or write.record is not None):
             number = self._number_version(index, write.key, is_new=done == "created")
-            if number is not None and write.record is not None:
+            if number is not None and write.record is not None and write.action != "dispatched":
                 write = write._replace(detail=f"version {number}")
         return write._replace(action=write.action or done), before
 
@@ -219,30 +264,88 @@ class ObjectVersions:
     def _has_all_writes(self) -> bool:
         """Whether the log has all writes since the reached snapshot, or since the beginning if there is none."""
         if self._reached is None:
-            return self._first == 1
-        return self._reached.salvage is None and (self._reached.meta.index or 0) >= self._first - 1
+            return self._complete.start == 1
+        return self._reached.salvage is None and (self._reached.meta.index or 0) >= self._complete.start - 1
 
-    def _is_accepted(self, index: int, write: ObjectWrite) -> bool:
-        """Whether a variable had the expected ModifyIndex before a write, as far as that is known.
+    # -- whether a write took effect
 
-        It is unknown from the first lock on, because servers also refuse to write a locked variable.
-        """
-        current = None
-        if write.key in self._indexes:
-            current = self._indexes[write.key]
-        elif self._has_all_writes:
-            variable = None
-            if self._reached is not None:
-                variable = self._records(self._reached, "variables").get(write.key)
-            is_locked = split_map(variable or EMPTY_MAP).get("Lock", NIL) != NIL
-            current = None if is_locked else index_of(variable)
-        if None not in (write.expected, current) and write.expected != current:
-            return False
-        if current is None or write.action in ("locked", "unlocked"):
-            self._indexes[write.key] = None
-        else:
-            self._indexes[write.key] = 0 if write.action in GONE else index
-        return True
+    def _verdict(self, index: int, write: ObjectWrite, before: bytes | None) -> Verdict:
+        is_known = before is not None or (write.table, write.key) in self._written or self._has_all_writes
+        verdict = ACCEPTED
+        if write.table == "variables":
+            lock = lock_of(write.request.get("Var"))
+            verdict = variable_verdict(self._variable(write.key), write.action, write.expected, lock)
+        elif write.action == "deleted" and write.table in UNCHECKED_DELETIONS:
+            verdict = self._deletion_verdict(write, exists=before is not None if is_known else None)
+        elif write.action == "promoted":
+            evaluation = text_of(write.request.get("Eval", EMPTY_MAP), "ID")
+            return promotion_verdict(evaluation, self._evidence.evaluations)
+        elif write.action in _TAGGING:
+            return MISSING if is_known and before is None else self._tag_verdict(write, exists=before is not None)
+        is_open = verdict.outcome == "undecidable" or (write.table, write.action) == ("namespaces", "deleted")
+        # Across a gap, somebody may have restored the cluster.
+        if is_open and self._ahead and index in self._complete and self._ahead[0].meta.index in self._complete:
+            later = self._records(self._ahead[0], write.table).get(write.key)
+            return later_verdict(later, index, is_deletion=write.action == "deleted") or verdict
+        return verdict
+
+    def _deletion_verdict(self, write: ObjectWrite, exists: bool | None) -> Verdict:
+        if exists is None:
+            return PERHAPS_MISSING
+        if not exists and write.table == "node_pools" and write.key in self._evidence.pools_of_nodes:
+            return PERHAPS_MISSING
+        if not exists:
+            return MISSING
+        if write.table == "namespaces" and self._has_variables(write.key[0]):
+            return Verdict("rejected", "rejected because it still had variables")
+        return ACCEPTED
+
+    def _has_variables(self, namespace: str) -> bool:
+        """Whether a namespace is known to have a variable."""
+        keys = {*self._variables, *(self._records(self._reached, "variables") if self._reached else ())}
+        return any(self._variable(key).modify_index for key in keys if key[0] == namespace)
+
+    def _variable(self, key: Key) -> VariableState:
+        """Return the state of a variable. One that no record and no request shows with a lock counts as unlocked."""
+        if key in self._variables:
+            return self._variables[key]
+        if self._has_all_writes:
+            return VariableState.of(self._last_version("variables", key))
+        return VariableState(None, None if key in self._evidence.ever_locked else "")
+
+    def _variable_after(self, index: int, write: ObjectWrite) -> VariableState:
+        """Return the state of a variable after a write that was not rejected."""
+        if write.verdict == PERHAPS_MISSING or (write.verdict == ACCEPTED and write.action == "deleted"):
+            return VariableState(0, "")
+        if write.verdict == ACCEPTED:
+            return VariableState(index, lock_of(write.record))
+        return VariableState(None, None if write.key in self._evidence.ever_locked else "")
+
+    def _tag_verdict(self, write: ObjectWrite, exists: bool) -> Verdict:
+        """Return the outcome of a change of a job's tags, and remember the tags."""
+        name = str(field_of(write.request, "Name"))
+        newest = self._newest_version.get(write.key)
+        version = None
+        if write.action == "tagged a version of":
+            version = field_of(write.request, "Version") or 0
+            if not version and field_of(write.request, "Latest"):
+                version = newest or 0
+        if write.key not in self._tags:
+            self._tags[write.key] = self._tags_in_snapshot(write.key)
+        tags = self._tags[write.key]
+        verdict = tag_verdict(tags if self._has_all_writes or name in tags else None, name, version, newest)
+        if verdict == ACCEPTED:  # A version has at most one tag.
+            self._tags[write.key] = {tag: tagged for tag, tagged in tags.items() if tag != name and tagged != version}
+            if version is not None:
+                self._tags[write.key][name] = version
+        return PERHAPS_MISSING if verdict == ACCEPTED and not exists else verdict
+
+    def _tags_in_snapshot(self, job: Key) -> dict[str, int]:
+        versions = self._records(self._reached, "job_versions") if self._reached else {}
+        tags = {key[2]: version_tag(record) for key, record in versions.items() if key[:2] == job}
+        return {tag.name: version for version, tag in tags.items() if tag is not None}
+
+    # -- earlier versions
 
     def _last_version(self, table: str, key: Key) -> bytes | None:
         """Return the last complete version of an object; None if it is unknown or does not exist."""

@@ -7,12 +7,13 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from functools import lru_cache
 from itertools import chain
-from typing import Any, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 import msgspec
 
 from snapkit.errors import SnapshotError
 from snapkit.schema.codec import (
+    EMPTY_MAP,
     NIL,
     Buffer,
     entries,
@@ -74,9 +75,22 @@ def is_dead(job: bytes) -> bool:
     return bool(fields.get(b"Stop")) or (fields.get(b"Status") == b"dead" and can_end(job))
 
 
+class VersionTag(NamedTuple):
+    """The tag of a version of a job."""
+
+    name: str
+    time: int | None
+
+
+def version_tag(version: Buffer | None) -> VersionTag | None:
+    """Return the tag of a packed version of a job, or None."""
+    tag = pick(version or EMPTY_MAP, {"VersionTag": None}).get(b"VersionTag")
+    return VersionTag(text_field(tag.get(b"Name")), moment(tag, "TaggedTime")) if isinstance(tag, dict) else None
+
+
 def tagged_jobs(versions: Records) -> set[Key]:
     """Return the jobs with a tagged version, given all versions. Servers keep them also after they have ended."""
-    return {key[:2] for key, version in versions.items() if pick(version, {"VersionTag": None}).get(b"VersionTag")}
+    return {key[:2] for key, version in versions.items() if version_tag(version)}
 
 
 def can_end(job: bytes) -> bool:

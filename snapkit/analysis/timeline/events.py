@@ -106,6 +106,12 @@ def _explained(event: Event, actions: Mapping[tuple[Any, ...], Action]) -> Event
         return event
     if action.action == "rolled back" and event.kind == "job.version":
         return replace(event, predicate=f"was rolled back {action.detail}", time=action.time)
+    if action.action == "registered" and event.table == "job_versions" and event.kind != "job_version.changed":
+        predicate = f"was changed to version {event.key[2]}" if event.kind == "job.stopped" else event.predicate
+        kind = "job.version" if event.kind == "job.stopped" else event.kind
+        return replace(event, kind=kind, predicate=predicate, time=action.time, token=action.accessor or None)
+    if action.table == "variables" and action.action == "changed" and action.is_at_most:
+        return replace(event, predicate="was changed, or encrypted again")
     if action.action in _BY_NOMAD and event.kind.endswith((".created", ".changed")):
         return replace(event, predicate=_BY_NOMAD[action.action], time=action.time)
     return replace(event, token=action.accessor or None)

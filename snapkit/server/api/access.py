@@ -9,6 +9,7 @@ from dataclasses import replace
 from typing import Any
 
 from snapkit.errors import SnapshotError
+from snapkit.schema.codec import go_duration
 from snapkit.server.api.core import Answer, Api, ApiError, Object, Request, authorize, route, without
 from snapkit.server.go import zero_struct
 from snapkit.snapshot.keyring import Keyring
@@ -49,7 +50,10 @@ def variables(api: Api, request: Request) -> Answer:
 
 def variable_stub(variable_: Object) -> Object:
     """Return a variable without its items."""
-    return {name: variable_.get(name, default) for name, default in _VARIABLE_STUB.items()}
+    stub = {name: variable_.get(name, default) for name, default in _VARIABLE_STUB.items()}
+    if lock := stub["Lock"]:  # Nomad's API writes these durations as strings, such as "10m0s".
+        stub["Lock"] = lock | {name: go_duration(lock.get(name) or 0) for name in ("TTL", "LockDelay")}
+    return stub
 
 
 @route("/var/{path:path}")

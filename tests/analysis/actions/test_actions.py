@@ -251,3 +251,10 @@ def test_deletions_have_the_order_of_the_snapshot() -> None:
     before, after = forge.archive(forge.state(*records)), forge.archive(forge.state())
     found = snapkit.actions(before, after)
     assert [key[1] for key in found[found["Action"] == "deleted"]["Key"]] == names
+
+
+def test_a_policy_that_is_attached_to_a_job_names_the_job():
+    attached = {"Namespace": "team-a", "JobID": "app"}
+    policy = {"Name": "p1", "Rules": 'namespace "team-b" { policy = "read" }', "JobACL": attached, "CreateIndex": 5}
+    (summary,) = snapkit.actions(samples.archive({"acl_policies": [policy]}))["Summary"]
+    assert summary.startswith("created policy p1: the tasks of job team-a/app, and its tokens, may ")

@@ -138,7 +138,7 @@ def test_what_another_region_copied_is_no_work_of_a_person():
 
 def test_a_run_that_does_not_fit_the_schedule_was_forced():
     assert summaries(LOCKED, MARKED)["forced a run of job default/tick"] == ("forced a run of", "")
-    assert not any("forced" in text for text in summaries(ENDED, MISSED)), "the new leader made up for a run"
+    assert not any(text.startswith("forced") for text in summaries(ENDED, MISSED)), "the new leader made up for a run"
 
 
 def test_a_leader_makes_up_for_a_run_also_after_a_restore(tmp_path):
@@ -146,7 +146,7 @@ def test_a_leader_makes_up_for_a_run_also_after_a_restore(tmp_path):
     with snapkit.open(ENDED) as ended, snapkit.open(MISSED) as missed:
         state, path = list(edited(missed, edits=Edits())), tmp_path / "restored.snap"
         archive.write(path, missed.archive.meta | {"Term": ended.meta.term}, state, sum(map(len, state)))
-    assert not any("forced" in text for text in summaries(ENDED, path))
+    assert not any(text.startswith("forced") for text in summaries(ENDED, path))
 
 
 @pytest.mark.parametrize(
@@ -195,7 +195,15 @@ def test_each_act_of_a_person_is_listed():
         "acl_binding_rules": {"created": 1},
         "acl_policies": {"created": 3},
         "acl_tokens": {"bootstrapped": 1, "created": 6},  # one by a login
-        "jobs": {"registered": 14, "dispatched": 4, "scaled": 1, "forced a run of": 1, "purged": 3},
+        "jobs": {
+            "registered": 14,
+            "dispatched": 4,
+            "scaled": 1,
+            "forced a run of": 1,
+            "purged": 3,
+            "tagged a version of": 1,
+        },
+        "root_keys": {"created": 2},
         "nodes": {"added": 1, "drained": 1, "made eligible": 1, "removed": 1},
         "scheduler_config": {"changed": 1},
         "variables": {"created": 3, "deleted": 1},

@@ -14,7 +14,7 @@ import pytest
 import snapkit
 from snapkit.analysis.actions.ledger import ledger
 from snapkit.analysis.log import Log
-from snapkit.analysis.log.versions import ObjectWrite, objects_of, request_json
+from snapkit.analysis.log.versions import objects_of, request_json
 from snapkit.errors import NotInSnapshotError, RecordError, SnapshotError
 from snapkit.raftlog.entries import Entries, Entry, read_entries, write_entries
 from snapkit.raftlog.requests import REQUESTS
@@ -221,7 +221,7 @@ def test_jobs_that_are_deleted_together_are_listed() -> None:
     """The keys of their map are maps themselves."""
     jobs = b"\x81" + pack({"ID": "web", "Namespace": "shop"}) + pack({"Purge": True})
     request = next(request for request in REQUESTS if request.name == "JobBatchDeregister")
-    assert list(objects_of(request, {"Jobs": jobs})) == [ObjectWrite("jobs", ("shop", "web"), "deleted")]
+    assert [write[:3] for write in objects_of(request, {"Jobs": jobs})] == [("jobs", ("shop", "web"), "deleted")]
     assert request_json({"Jobs": jobs}, None) == {"Jobs": {"shop/web": {"Purge": True}}}
     with pytest.raises(RecordError, match="no map of jobs"):
         list(objects_of(request, {"Jobs": pack(["web"])}))
@@ -286,18 +286,27 @@ def test_a_conditional_write_that_servers_refused_changes_nothing() -> None:
     assert list(later.writes["Action"]) == ["wrote", "deleted"]
 
 
-def test_a_write_of_a_locked_variable_says_nothing_about_the_next_one() -> None:
-    """Nomad refuses it, so the holder of the lock can still expect the old index."""
+def test_only_the_holder_of_a_lock_can_write_a_variable() -> None:
     variable = {"Namespace": "shop", "Path": "k/v", "CreateIndex": 5, "ModifyIndex": 5, "Lock": {"ID": "1"}}
     entries = [
-        Entry(index, 1, 0, b"\x32" + pack({"Op": op, "Var": variable | {"ModifyIndex": expected}}), None)
-        for index, op, expected in ((11, "set", 0), (12, "cas", 5))
+        Entry(index, 1, 0, b"\x32" + pack({"Op": op, "Var": variable | {"ModifyIndex": expected, "Lock": lock}}), None)
+        for index, op, expected, lock in ((11, "set", 0, None), (12, "cas", 5, {"ID": "1"}), (13, "delete", 0, None))
     ]
     state = forge.state(forge.record(BY_TABLE["variables"].byte, variable))
     meta = forge.meta_json(len(state), Index=10)
     with snapkit.open(forge.archive(state, meta)) as before:
         log = Log(Entries(Path("raft.db"), tuple(entries)), [before])
-        assert list(log.writes["Action"]) == ["changed", "changed"]
+        assert list(log.writes["Action"]) == ["tried to write", "changed", "tried to write"]
+        assert log.writes.loc[13, "Summary"] == "tried to delete variable shop/k/v, rejected because it was locked"
+
+
+def test_every_view_has_the_doubt_about_an_undecidable_write() -> None:
+    entry = Entry(50, 1, 0, b"\x14" + pack({"Names": ["dev"]}), None)  # ACLPolicyDelete
+    log = Log(Entries(Path("raft.db"), (entry,)), [])
+    expected = ["deleted policy dev (perhaps it did not exist)"]
+    assert list(log.writes["Summary"]) == expected
+    assert list(snapkit.actions(log=log)["Summary"]) == expected
+    assert list(snapkit.history("acl_policies/dev", log=log).frame["Summary"]) == expected
 
 
 def test_a_log_that_begins_long_after_the_snapshot_does_not_say_what_was_created() -> None:

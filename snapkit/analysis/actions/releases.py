@@ -1,0 +1,40 @@
+"""Recognises the writes that differ between Nomad's releases. docs/own-writes.md has the same list.
+
+A snapshot does not name its release, and can span an upgrade. So each function looks at the record itself.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from snapkit.analysis.records.packed import index_of, number
+
+DAY = 24 * 3600 * 10**9
+#: By default, servers replace a root key after 30 days. Since 1.9, they create the new key after half of that time.
+EARLIEST_AUTOMATIC_ROTATION = 15 * DAY
+
+
+def is_from_garbage_collection(evaluation: Mapping[bytes, Any]) -> bool:
+    """Whether a `job-deregister` evaluation comes from garbage collection, which created them before 1.8.
+
+    Only a stop or a purge sets its JobModifyIndex (fsm.go, applyDeregisterJob).
+    """
+    return not evaluation.get(b"JobModifyIndex")
+
+
+def kept_submit_time(version: bytes, previous: bytes | None) -> bool:
+    """Whether a version of a job has the time of the previous one. Before 1.7, scaling did not set a new time."""
+    return index_of(version, "SubmitTime") == index_of(previous, "SubmitTime")
+
+
+def is_automatic_rotation(key: Mapping[bytes, Any], previous: Mapping[bytes, Any]) -> bool:
+    """Whether a server created a root key by itself.
+
+    Since 1.9, it publishes the key a whole number of seconds after the previous key was created. Older servers check
+    every 10 minutes whether the key is 30 days old.
+    """
+    previous_time = number(previous, "CreateTime")
+    if publish_time := number(key, "PublishTime"):
+        return (publish_time - previous_time) % 10**9 == 0
+    return 30 * DAY <= number(key, "CreateTime") - previous_time <= 30 * DAY + DAY // 24
