@@ -11,6 +11,7 @@ import requests
 
 import snapkit
 from tests.histories.claims import Claims
+from tests.histories.gaps import KNOWN_GAPS, is_forced_run_that_looks_scheduled
 from tests.histories.operations import ENDPOINTS
 from tests.histories.steps import VERBS
 from tests.histories.truth import ROOT_TOKEN, content, differing_paths
@@ -21,10 +22,6 @@ DELETIONS = ("deleted", "purged", "collected")
 HEDGE = re.compile(r"perhaps|or somebody")
 #: The verbs that the log has no row for, as docs/raft-log.md says.
 NOT_IN_THE_LOG = ("gc", "force", "evaluate")
-#: What snapshots can't show -> whether an operation is such a write. docs/own-writes.md lists them by these names.
-KNOWN_GAPS = {
-    "releasing a lock": lambda operation, truth: operation.verb == "unlock",
-}
 
 
 class Row(NamedTuple):
@@ -85,7 +82,7 @@ def every_action_happened(claims, truth, view, frame):
     """Return the operations that the rows describe."""
     described = set()
     for row in rows_of(frame):
-        is_upper_limit = row.action == "forced" or (row.action in DELETIONS and not row.is_dated)
+        is_upper_limit = row.action == "forced" or (row.action in (*DELETIONS, "changed") and not row.is_dated)
         near = candidates(truth, row, is_upper_limit)
         steps = touching(truth, row)
         is_hedged = HEDGE.search(row.text)
@@ -95,6 +92,7 @@ def every_action_happened(claims, truth, view, frame):
             claims.check(f"{view}: it had no effect", had_no_effect, str(row), steps)
         elif row.action in BY_NOMAD:
             by_users = [each for each in near if is_mistaken_for(each, row)]
+            by_users = [each for each in by_users if not is_forced_run_that_looks_scheduled(each, truth)]
             claims.check(f"{view}: Nomad did it", is_hedged or not by_users, str(row), steps)
             described.update(by_users if is_hedged else ())
         else:

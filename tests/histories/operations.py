@@ -10,6 +10,7 @@ from tests.histories.truth import ROOT_TOKEN
 UNKNOWN_ID = "5eed0000-0000-4000-8000-0000000000ff"
 PUBLIC_KEY = f"-----BEGIN PUBLIC KEY-----\nMCowBQYDK2VwAyEA{'A' * 43}=\n-----END PUBLIC KEY-----"
 MILLISECOND = 10**6
+CRON_SECONDS = 20
 
 
 class Endpoint(NamedTuple):
@@ -202,7 +203,7 @@ def job_specification(namespace, name, mark, fails):
         case "canary":
             group["Update"]["Canary"] = 1
         case "cron":
-            job["Periodic"] = {"Enabled": True, "SpecType": "cron", "Spec": "*/20 * * * * * *"}
+            job["Periodic"] = {"Enabled": True, "SpecType": "cron", "Spec": f"*/{CRON_SECONDS} * * * * * *"}
         case "param":
             job["ParameterizedJob"] = {"MetaOptional": ["x"]}
     return job

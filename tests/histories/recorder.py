@@ -60,6 +60,8 @@ class Recorder:
                 time.sleep(float(seconds))
             case [sender, verb, target]:
                 self.perform(sender if sender in self.tokens else "bob", verb, target, rng)
+                if verb in ("gc", "rotate_full"):  # The server does this work after it has responded.
+                    self.wait_until_quiet()
             case _:
                 raise ValueError(f"{step!r} is no step")
 
@@ -101,6 +103,13 @@ class Recorder:
         )
         self.operations.append(operation)
         return operation
+
+    def wait_until_quiet(self):
+        for _ in range(10):
+            index = self.api.raft()
+            time.sleep(0.7)
+            if self.api.raft() == index:
+                return
 
     def settle(self):
         time.sleep(1)
