@@ -41,7 +41,10 @@ def test_every_grouping_of_the_library_works(by: Any, opened: Open) -> None:
     frame = measured.sizes(opened("v2.0.5/friday"), by)
     found = rows(FRIDAY, "--by", by)
     assert [row["Bytes"] for row in found] == frame.Bytes.tolist()
-    assert list(found[0]) == [*(name for name in frame.index.names if name), *frame.columns]
+    assert list(found[0]) == [
+        *(name for name in frame.index.names if name),
+        *frame.columns.drop("KeyText", errors="ignore"),
+    ]
     assert len(rows(FRIDAY, "--by", by, "--limit", 3)) == 3
     text = fine("sizes", FRIDAY, "--by", by, "--limit", 3)
     assert text.splitlines()[-1].startswith(f"{len(frame):,} rows")

@@ -40,7 +40,7 @@ def test_json_equals_the_result_of_the_library() -> None:
             (rows(TUESDAY, "--did"), who_did(later)),
         ):
             assert len(found) == len(frame) > 0
-            assert list(found[0]) == list(frame.columns)
+            assert list(found[0]) == list(frame.columns.drop("KeyText", errors="ignore"))
             assert [row[frame.columns[1]] for row in found] == [
                 value if value == value else None for value in frame[frame.columns[1]]
             ]

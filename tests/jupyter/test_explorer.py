@@ -261,7 +261,7 @@ def test_rows_can_be_copied_as_csv(friday: SnapshotBrowser) -> None:
     friday.filter("client1")
     head, row = friday.grid.text("csv").splitlines()
     assert head.startswith("Health,ID,Name,Why,Status")
-    assert ",client1,ready,ineligible," in row
+    assert ",client1,it takes no new allocations,ready,ineligible," in row
 
 
 def test_the_at_option_opens_a_table(friday: SnapshotBrowser) -> None:

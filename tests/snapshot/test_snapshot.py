@@ -315,7 +315,7 @@ def test_a_search_returns_table_key_path_and_context(open_: Open) -> None:
     jobs = [{"Namespace": "shop", "ID": "web", "TaskGroups": [group]}, {"Namespace": "shop", "ID": "needle"}]
     snap = open_(samples.archive({"jobs": jobs, "acl_policies": [{"Name": "p", "Rules": 'a = "needle"'}]}))
     found = snap.search("needle")
-    assert [*found.itertuples(index=False, name=None)] == [
+    assert [*found.drop(columns="KeyText").itertuples(index=False, name=None)] == [
         ("jobs", ("shop", "web"), "TaskGroups[0].Tasks[1].KillSignal", "…" + "x" * 40 + "needle" + "y" * 40 + "…"),
         ("jobs", ("shop", "needle"), "ID", "needle"),
         ("acl_policies", ("p",), "Rules", 'a = "needle"'),
@@ -340,7 +340,7 @@ def test_the_context_has_40_characters_on_each_side(length: int, ellipsis: str, 
 
 def test_a_search_finds_keys_of_maps(open_: Open) -> None:
     snap = open_(samples.archive({"nodes": [{"ID": "n", "Attributes": {"the needle": "x", "b": "y"}}]}))
-    assert [*snap.search("needle").itertuples(index=False, name=None)] == [
+    assert [*snap.search("needle").drop(columns="KeyText").itertuples(index=False, name=None)] == [
         ("nodes", ("n",), "Attributes.the needle", "the needle")
     ]
 
