@@ -286,6 +286,10 @@ class Report:
         if self.server is not None and self.server.peers:
             yield "peers", ", ".join(f"{peer.id} at {peer.address}" for peer in self.server.peers)
 
+    def to_frame(self) -> pd.DataFrame:
+        """Return `findings`."""
+        return self.findings
+
 
 # -- several reports
 
