@@ -199,7 +199,7 @@ def _fields_table(recovery: Recovery) -> Table:
     existing = set(zip(steps["Table"], steps["Target"], steps["Action"] != "create", strict=True))
     rows = [
         (key_text((table, *key)), path, brief(str(live), 100), brief(str(written), 100))
-        for table, key, path, live, written, _ in recovery.fields.itertuples(index=False)
+        for table, key, path, live, written in recovery.fields.itertuples(index=False)
         if (table, key, True) in existing
     ]
     return Table("Fields that differ", ("Object", "Field", "Cluster", "Backup"), rows)
