@@ -1011,7 +1011,9 @@ REFERENCES = [
     Damage("node in a missing pool", FRIDAY, put("nodes", {"NodePool": "ghost"}, Name="client2"), "refs.node-pool"),
     Damage("job in a missing pool", FRIDAY, put("jobs", {"NodePool": "ghost"}, ID="web"), "refs.job-pool"),
     Damage("namespace of a periodic job missing", FRIDAY, without("namespaces", Name="batch"), "refs.job-namespace"),
-    Damage("namespace of a service job missing", FRIDAY, without("namespaces", Name="shop"), ""),
+    Damage(
+        "namespace of a service job missing", FRIDAY, without("namespaces", Name="shop"), "refs.running-job-namespace"
+    ),
     Damage("no root keys", FRIDAY, without("root_keys"), "state.missing-root-key"),
     Damage("root key without material", FRIDAY, edited("root_keys", sealed_elsewhere), "refs.variable-key"),
     Damage("variable of a missing root key", FRIDAY, put("variables", {"KeyID": GHOST}), "refs.variable-key"),

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import json
+import re
 from functools import cache
 
 import pytest
 
 from snapkit.checks import verify
+from snapkit.checks.registry import CHECKS
 from snapkit.report.findings import Finding
 from tests.conftest import ORACLES, path_of
 from tests.damage import BY_NAME, DAMAGES, VERDICTS, damaged, verdict_of
@@ -45,6 +47,14 @@ def test_verify_reports_an_error_where_a_real_server_refuses(name: str) -> None:
         assert report.ok != accepted, "and no reason is needed where they agree"
     else:
         assert report.ok == accepted
+
+
+def test_no_finding_says_that_servers_refuse_what_a_real_server_restored() -> None:
+    claim = re.compile(r"Servers (refuse|crash)|restore ends with an error|do not become ready")
+    for damage in DAMAGES:
+        if VERDICTS.get(damage.name, {}).get("verdict") == "accepts":
+            checks = FOLLOWING.get(damage.name, [damage.expects])
+            assert not [check for check in checks if claim.search(CHECKS[check].title)], damage.name
 
 
 def test_the_catalogue_has_every_kind_of_verdict() -> None:

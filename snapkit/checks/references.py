@@ -99,6 +99,14 @@ def job_namespace(subject: CheckInput) -> Iterator[PlaceAndMessage]:
     return _without_namespace(subject, _periodic_jobs(subject))
 
 
+@check("refs.running-job-namespace", {"jobs": (*_LAUNCH, "Status")})
+def running_job_namespace(subject: CheckInput) -> Iterator[PlaceAndMessage]:
+    """Nomad lets people delete a namespace whose jobs have all ended, so these jobs are no finding."""
+    periodic = set(_periodic_jobs(subject))
+    jobs = subject.keyed("jobs", ("Status",))
+    return _without_namespace(subject, (key for key, status in jobs if status != "dead" and key not in periodic))
+
+
 @check("refs.periodic-launch", {"jobs": _LAUNCH})
 def periodic_launch(subject: CheckInput) -> Iterator[PlaceAndMessage]:
     launched = subject.keys("periodic_launches")

@@ -33,9 +33,10 @@ def test_services_of_ended_allocations_are_found() -> None:
 
 def test_only_a_job_that_a_leader_launches_needs_its_namespace() -> None:
     periodic = {"Namespace": "gone", "ID": "cron", "Periodic": {"Enabled": True}}
-    jobs = [periodic, periodic | {"ID": "stopped", "Stop": True}, {"Namespace": "gone", "ID": "web"}]
+    jobs = [periodic, periodic | {"ID": "stopped", "Stop": True, "Status": "dead"}, {"Namespace": "gone", "ID": "web"}]
     tables = {"jobs": jobs, "namespaces": [{"Name": "default"}]}
     assert findings("refs.job-namespace", tables) == ["The namespace gone is missing"]
+    assert findings("refs.running-job-namespace", tables) == ["The namespace gone is missing"]
 
 
 def test_nomad_launches_the_dispatched_runs_of_a_job_but_not_the_job() -> None:
