@@ -13,6 +13,7 @@ import typer
 from snapkit.cli.app import app
 from snapkit.cli.inputs import (
     advise_salvage,
+    moment_of,
     note_namespace,
     opened,
     opened_pair,
@@ -27,6 +28,7 @@ from snapkit.cli.options import (
     Limit,
     Metadata,
     Namespace,
+    Now,
     Overwrite,
     Reveal,
     Tables,
@@ -46,10 +48,11 @@ from snapkit.cli.output import (
 )
 from snapkit.cli.tables import draw, show_frame, show_rows
 from snapkit.errors import SnapshotError
-from snapkit.report.text import format_time
+from snapkit.report.text import counted, format_time, size_text
 
 if TYPE_CHECKING:
     from snapkit.archive import Archive
+    from snapkit.snapshot import Snapshot
 
 CHART_BARS = 20  # the largest groups, which --output draws without --limit
 
@@ -159,7 +162,7 @@ def search(
             raise typer.Exit(1)
 
 
-@app.subcommand("sizes friday.snap --by job", "sizes friday.snap --by job -o sizes.svg")
+@app.subcommand("sizes friday.snap --by job", "sizes friday.snap --gc", "sizes friday.snap --by job -o sizes.svg")
 def sizes(
     file: File,
     by: Annotated[
@@ -168,6 +171,8 @@ def sizes(
     ] = "table",
     against: Annotated[str | None, option("Show the growth since this earlier snapshot.", "EARLIER")] = None,
     duplication: Annotated[bool, option("Count the copies of each job version. Every allocation has one.")] = False,
+    gc: Annotated[bool, option("Show what garbage collection would free. With --by object, each record.")] = False,
+    now: Now = None,
     limit: Limit = None,
     output: Annotated[Path | None, option("Draw the largest in a .svg or .png file.", "FILE", "-o", "--output")] = None,
     overwrite: Overwrite = False,
@@ -177,12 +182,20 @@ def sizes(
     """Show what takes the most space in a snapshot."""
     if duplication and (against is not None or by != "table"):
         raise SnapshotError("--duplication can't be combined with --against or --by", advice="Leave out one of them")
-    if output is not None and (by == "object" or duplication or against is not None or json_):
+    if gc and (duplication or against is not None or by not in ("table", "object")):
+        message = "--gc can't be combined with --duplication, --against or this --by."
+        raise SnapshotError(message, advice="Give it alone, or with --by object.")
+    if now is not None and not gc:
+        raise SnapshotError("--now only works with --gc.", advice="Example: --gc --now now")
+    if output is not None and (by == "object" or gc or duplication or against is not None or json_):
         raise SnapshotError("--output draws only sizes by group.", advice="Leave out all other options except --by.")
     require_free(overwrite, output, inputs=[file, against])
     from snapkit.analysis import sizes as measured
 
     with opened_pair(file, against, identity) as (snapshot, earlier):
+        if gc:
+            _show_garbage(snapshot, moment_of(now), by == "object", limit, json_)
+            return
         if duplication:
             frame = measured.duplication(snapshot)
         elif earlier is not None:
@@ -197,6 +210,18 @@ def sizes(
     largest = frame["Bytes"].head(limit or CHART_BARS)
     bar_chart(largest, f"Bytes of state by {by}").save(output, overwrite=overwrite)
     say(f"{output}: the {len(largest)} largest")
+
+
+def _show_garbage(snapshot: Snapshot, now: datetime | None, each: bool, limit: int | None, json_: bool) -> None:
+    from snapkit.analysis.sizes.garbage import by_table, collectable
+
+    garbage = collectable(snapshot, now)
+    show_frame(garbage if each else by_table(garbage), json_, limit, columns="filled")
+    if not json_:
+        total, due = int(garbage["Bytes"].sum()), int(garbage.loc[garbage["Now"], "Bytes"].sum())
+        share = f"{total / snapshot.meta.size:.0%} of the state"
+        say(f"`nomad system gc` would remove {counted(len(garbage), 'record')}: {size_text(total)}, {share}.")
+        say(f"With Nomad's default thresholds, {size_text(due)} of that is due, and the rest later.")
 
 
 @app.subcommand("export friday.snap friday.sqlite", "export friday.snap allocs.csv --table allocs")

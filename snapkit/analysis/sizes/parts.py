@@ -158,7 +158,7 @@ def _by_label(snapshot: Snapshot, by: str) -> pd.DataFrame:
             if by == "group" and kind.struct == "Job":
                 parts.append(_parts_of_jobs(records))
             else:
-                parts.append(_frame(_labels(kind, records, by), [len(record) + 1 for record in records]))  # type byte
+                parts.append(_frame(labels_of(kind, records, by), [len(record) + 1 for record in records]))  # type byte
     frame = pd.concat(parts, ignore_index=True)
     frame.loc[:0, "Bytes"] += len(snapshot.header)  # counts for the first record
     if by == "parent":
@@ -168,7 +168,7 @@ def _by_label(snapshot: Snapshot, by: str) -> pd.DataFrame:
     return frame.groupby(_LABELS[by], dropna=False)[["Count", "Bytes"]].sum()
 
 
-def _labels(kind: RecordType, records: Sequence[Buffer], by: str) -> dict[str, list[Any]]:
+def labels_of(kind: RecordType, records: Sequence[Buffer], by: str) -> dict[str, list[Any]]:
     """Return the columns that a grouping needs, as far as the type has them."""
     if kind.struct == "ScalingPolicy":
         return unpacked(packed(records, ["Target"])["Target"], ["Namespace", "Job", "Group"])

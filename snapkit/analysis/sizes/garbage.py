@@ -1,0 +1,62 @@
+"""Lists what Nomad's garbage collection would remove from a state, and when."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import TYPE_CHECKING
+
+import pandas as pd
+
+from snapkit.analysis.sizes.garbage_rules import Thresholds, find_garbage
+from snapkit.errors import SnapshotError
+from snapkit.report.frames import TIME, typed_frame
+
+if TYPE_CHECKING:
+    from snapkit.snapshot import Snapshot
+
+__all__ = ["Thresholds", "by_table", "collectable"]
+
+
+def collectable(snapshot: Snapshot, now: datetime | None = None, thresholds: Thresholds | None = None) -> pd.DataFrame:
+    """Return the records that garbage collection will remove if nothing changes, the earliest first.
+
+    These are dead jobs with all their records, terminal evaluations with their allocations, finished deployments, and
+    nodes that are down. Expired tokens, CSI volumes and plugins, and root keys are not listed. `nomad system gc`
+    ignores the thresholds, so it also removes the records that are not due yet.
+
+    Args:
+        snapshot: The open snapshot.
+        now: The time to judge by. Default: when the snapshot was taken.
+        thresholds: The servers' settings, which a snapshot does not contain. Default: Nomad's defaults.
+
+    Returns:
+        Table (str), Key (object; tuples), Namespace, Job (str; NA for nodes), Collector (str; `job`, `eval`,
+        `deployment` or `node`), Due (datetime64[ns, UTC]; from when it can be removed), Now (boolean; whether it is
+        due), Bytes (Int64).
+
+    Raises:
+        SnapshotError: The time of the snapshot is unknown, and `now` is not given.
+        RecordError: A record can't be read.
+    """
+    moment = snapshot.meta.created if now is None else pd.Timestamp(now)
+    if moment is None:
+        raise SnapshotError("The time of the snapshot is unknown.", snapshot.meta.source, "Add --now TIME, or now=.")
+    if moment.tzinfo is None:
+        moment = moment.tz_localize("UTC")
+    garbage = sorted(find_garbage(snapshot, thresholds or Thresholds()), key=lambda each: each.due)
+    columns = {"Table": "str", "Key": "object", "Namespace": "str", "Job": "str", "Collector": "str"}
+    frame = typed_frame(columns | {"Due": TIME, "Bytes": "Int64"}, garbage)
+    frame.insert(len(frame.columns) - 1, "Now", (frame["Due"] <= moment).astype("boolean"))
+    return frame
+
+
+def by_table(taken: pd.DataFrame) -> pd.DataFrame:
+    """Return the totals of a result of `collectable()`, the largest first.
+
+    Returns:
+        The index Collector and Table; Count and Bytes of what is due, CountLater and BytesLater of the rest (Int64).
+    """
+    now, later = (taken[rows].groupby(["Collector", "Table"])["Bytes"] for rows in (taken["Now"], ~taken["Now"]))
+    columns = {"Count": now.size(), "Bytes": now.sum(), "CountLater": later.size(), "BytesLater": later.sum()}
+    frame = pd.DataFrame(columns).fillna(0).astype("Int64")
+    return frame.sort_values(["Bytes", "BytesLater"], ascending=False, kind="stable")

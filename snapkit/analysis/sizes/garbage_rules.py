@@ -1,0 +1,271 @@
+"""Applies the rules of Nomad's garbage collection to the records of a snapshot.
+
+A server repeatedly asks whether an object is old enough. Here each object gets the time from which it can be removed,
+in Unix nanoseconds. If it waits for others, as a job waits for its evaluations, that is the latest of their times.
+
+Source: nomad/core_sched.go, nomad/state/schema.go (jobIsGCable) and state_store.go (DeleteJobTxn, DeleteEval) of Nomad
+2.0.5. Before 1.9.2, Nomad measured age by Raft indexes and the time table.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import accumulate
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
+
+from snapkit.analysis.sizes.fields import errors_name, records_by_type, unpacked
+from snapkit.analysis.sizes.parts import labels_of
+from snapkit.schema.codec import Buffer, as_list, number_field, text, text_field
+from snapkit.schema.types import BY_TABLE
+
+if TYPE_CHECKING:
+    from snapkit.snapshot import Snapshot
+
+SECOND = 10**9  # nanoseconds
+HOUR = 3_600 * SECOND
+NEVER = 2**63 - 1
+#: The tables whose records are removed with their job.
+JOB_TABLES = (
+    "jobs", "job_versions", "job_summaries", "job_submissions", "periodic_launches", "scaling_policies",
+    "scaling_events", "deployments", "evals", "allocs",
+)  # fmt: skip
+#: The fields that the rules read, besides the key.
+FIELDS = {
+    "jobs": (
+        "Status", "Stop", "Type", "VersionTag", "Periodic", "ParameterizedJob", "Dispatched", "SubmitTime",
+        "CreateIndex", "JobModifyIndex",
+    ),
+    "job_versions": ("VersionTag",),
+    "allocs": (
+        "EvalID", "NodeID", "DeploymentID", "ClientStatus", "DesiredStatus", "TaskGroup", "NextAllocation",
+        "RescheduleTracker", "ModifyTime", "ModifyIndex", "CreateIndex",
+    ),
+    "evals": ("Namespace", "JobID", "Status", "Type", "ModifyTime", "ModifyIndex"),
+    "deployments": ("Status", "ModifyTime", "ModifyIndex"),
+    "nodes": ("Status", "StatusUpdatedAt", "ModifyIndex"),
+    "services": ("AllocID",),
+}  # fmt: skip
+ACTIVE_DEPLOYMENT = (b"running", b"paused", b"blocked", b"unblocking", b"initializing", b"pending")
+
+JobKey: TypeAlias = tuple[str, str]
+Row: TypeAlias = dict[str, Any]  # the unpacked `FIELDS` of a record
+
+
+@dataclass(frozen=True, slots=True)
+class Thresholds:
+    """The server settings of the same names, with Nomad's defaults: how old objects must be, in nanoseconds."""
+
+    job_gc_threshold: int = 4 * HOUR
+    eval_gc_threshold: int = HOUR
+    batch_eval_gc_threshold: int = 24 * HOUR
+    deployment_gc_threshold: int = HOUR
+    node_gc_threshold: int = 24 * HOUR
+
+
+class Garbage(NamedTuple):
+    """A record that will be removed."""
+
+    table: str
+    key: tuple[Any, ...]
+    namespace: str | None
+    job: str | None
+    collector: str  # job, eval, deployment or node
+    due: int
+    size: int  # in bytes
+
+
+def find_garbage(snapshot: Snapshot, thresholds: Thresholds) -> Iterator[Garbage]:
+    """Yield all records that will be removed at some time."""
+    return _Collector(snapshot, thresholds).garbage()
+
+
+class _Collector:
+    """Finds the time from which each record can be removed. Lists of times are in the order of the records."""
+
+    def __init__(self, snapshot: Snapshot, thresholds: Thresholds) -> None:
+        self._thresholds = thresholds
+        by_type = records_by_type(snapshot)
+        self._records = {table: by_type.get(BY_TABLE[table].byte, []) for table in (*JOB_TABLES, *FIELDS)}
+        self._rows = {table: _read(table, records) for table, records in self._records.items()}
+        self._time_of_index = _time_table(snapshot)
+        self._jobs = {_job_of(job, "ID"): job for job in self._rows["jobs"]}
+        self._allocs_of_eval: dict[str, list[Row]] = defaultdict(list)
+        for alloc in self._rows["allocs"]:
+            self._allocs_of_eval[text_field(alloc["EvalID"])].append(alloc)
+
+    def garbage(self) -> Iterator[Garbage]:
+        evals_due = []
+        by_eval: dict[str, int] = {}  # by the ID of an allocation. Without an evaluation, it only goes with its job
+        for evaluation in self._rows["evals"]:
+            is_batch = evaluation["Type"] == b"batch"
+            threshold = self._thresholds.batch_eval_gc_threshold if is_batch else self._thresholds.eval_gc_threshold
+            due, allocs_due = self._eval_due(evaluation, threshold, with_job=False)
+            evals_due.append(due)
+            by_eval |= allocs_due
+        jobs_due = self._jobs_due(evals_due)
+        own = [by_eval.get(text_field(alloc["ID"]), NEVER) for alloc in self._rows["allocs"]]
+        allocs = self._dated("allocs", "eval", own, jobs_due)
+        by_alloc = {text_field(alloc["ID"]): each.due for alloc, each in zip(self._rows["allocs"], allocs, strict=True)}
+        services_due = [by_alloc.get(text_field(service["AllocID"]), NEVER) for service in self._rows["services"]]
+        found = {
+            "allocs": allocs,
+            "evals": self._dated("evals", "eval", evals_due, jobs_due),
+            "deployments": self._dated("deployments", "deployment", self._deployments_due(by_alloc), jobs_due),
+            "nodes": self._dated("nodes", "node", self._nodes_due(by_alloc), {}),
+            "services": self._dated("services", "eval", services_due, {}),
+        }
+        for table, rows in self._rows.items():
+            dated = found.get(table) or self._dated(table, "job", [NEVER] * len(rows), jobs_due)
+            yield from (each for each in dated if each.due < NEVER)
+
+    def _dated(self, table: str, collector: str, own: Sequence[int], jobs_due: Mapping[JobKey, int]) -> list[Garbage]:
+        """Return all records of a table. Each is due at its own time, or with its job if that is earlier."""
+        kind, records = BY_TABLE[table], self._records[table]
+        with errors_name(kind):
+            labels = labels_of(kind, records, "job")
+        namespaces, jobs = (map(text_field, labels.get(name, [""] * len(records))) for name in ("Namespace", "Job"))
+        dated = []
+        for record, row, due, namespace, job in zip(records, self._rows[table], own, namespaces, jobs, strict=True):
+            key = tuple(text(row[name]) if isinstance(row[name], bytes) else row[name] for name in kind.key)
+            with_job = jobs_due.get((namespace, job), NEVER)
+            removed = (collector, due) if due <= with_job else ("job", with_job)
+            dated.append(Garbage(table, key, namespace or None, job or None, *removed, len(record) + 1))  # type byte
+        return dated
+
+    def _since(self, time: Any, index: Any) -> int:
+        """Return the time from which Nomad measures the age of an object."""
+        if self._time_of_index is not None:
+            return self._time_of_index(number_field(index) or 0)
+        return number_field(time) or 0
+
+    def _modified(self, row: Row) -> int:
+        return self._since(row["ModifyTime"], row["ModifyIndex"])
+
+    def _eval_due(self, evaluation: Row, threshold: int, *, with_job: bool) -> tuple[int, dict[str, int]]:
+        """Return when an evaluation is due, and each of its allocations by ID (Nomad's gcEval)."""
+        if evaluation["Status"] not in (b"complete", b"failed", b"canceled"):
+            return NEVER, {}
+        old_enough = self._modified(evaluation) + threshold
+        job = self._jobs.get(_job_of(evaluation, "JobID"))
+        allocs_due = {}
+        for alloc in self._allocs_of_eval.get(text_field(evaluation["ID"]), ()):
+            if (
+                evaluation["Type"] != b"batch"
+                or job is None
+                or (job["Status"] == b"dead" and (job["Stop"] or with_job))
+            ):
+                due = self._alloc_due(alloc, job, threshold)
+            else:  # without its allocations, a batch job would run again. So only those of older versions go
+                is_older = (number_field(alloc["CreateIndex"]) or 0) < (number_field(job["JobModifyIndex"]) or 0)
+                due = self._modified(alloc) + threshold + 1 if is_older and _is_terminal(alloc) else NEVER
+            allocs_due[text_field(alloc["ID"])] = max(old_enough, due)
+        return max([old_enough, *allocs_due.values()]), allocs_due
+
+    def _alloc_due(self, alloc: Row, job: Row | None, threshold: int) -> int:
+        """Return when an allocation is due, apart from its evaluation (Nomad's allocGCEligible)."""
+        if not _is_terminal(alloc) or alloc["ClientStatus"] == b"running":
+            return NEVER
+        due = self._modified(alloc) + threshold
+        if job is None or job["Stop"] or job["Status"] == b"dead":
+            return due
+        if alloc["DesiredStatus"] == b"stop" or alloc["ClientStatus"] != b"failed" or alloc["NextAllocation"]:
+            return due
+        # It has failed, and has no replacement. Nomad keeps it while it may still reschedule it.
+        groups = map(_map, as_list(unpacked([job["record"]], ["TaskGroups"])["TaskGroups"][0]))
+        policy = next((_map(g.get(b"ReschedulePolicy")) for g in groups if g.get(b"Name") == alloc["TaskGroup"]), {})
+        if not (policy.get(b"Unlimited") or policy.get(b"Attempts")):
+            return due
+        attempts = as_list(_map(alloc["RescheduleTracker"]).get(b"Events"))
+        if policy.get(b"Unlimited") or not attempts:
+            return NEVER
+        last_attempt = number_field(_map(attempts[-1]).get(b"RescheduleTime")) or 0
+        return max(due, last_attempt + (number_field(policy.get(b"Interval")) or 0) + 1)
+
+    def _jobs_due(self, evals_due: Sequence[int]) -> dict[JobKey, int]:
+        """Return when the jobs are due that have ended. They wait for all their evaluations (Nomad's jobGC)."""
+        threshold = self._thresholds.job_gc_threshold
+        versions = (*self._rows["jobs"], *self._rows["job_versions"])
+        tagged = {_job_of(version, "ID") for version in versions if version["VersionTag"] is not None}
+        due = {
+            key: self._since(job["SubmitTime"], job["CreateIndex"]) + threshold
+            for key, job in self._jobs.items()
+            if _has_ended(job) and key not in tagged
+        }
+        for evaluation, own in zip(self._rows["evals"], evals_due, strict=True):
+            if (key := _job_of(evaluation, "JobID")) in due:
+                with_job, _ = self._eval_due(evaluation, threshold, with_job=True)
+                due[key] = max(due[key], min(own, with_job))
+        return due
+
+    def _deployments_due(self, allocs_due: Mapping[str, int]) -> list[int]:
+        """Return when each deployment is due (Nomad's deploymentGC)."""
+        blocked, threshold = self._blocked_until("DeploymentID", allocs_due), self._thresholds.deployment_gc_threshold
+        return [
+            max(self._modified(deployment) + threshold, blocked[text_field(deployment["ID"])])
+            if deployment["Status"] not in ACTIVE_DEPLOYMENT
+            else NEVER
+            for deployment in self._rows["deployments"]
+        ]
+
+    def _nodes_due(self, allocs_due: Mapping[str, int]) -> list[int]:
+        """Return when each node is due (Nomad's nodeGC)."""
+        blocked, due = self._blocked_until("NodeID", allocs_due), []
+        for node in self._rows["nodes"]:
+            since = self._since((number_field(node["StatusUpdatedAt"]) or 0) * SECOND, node["ModifyIndex"])
+            old_enough = since + self._thresholds.node_gc_threshold if node["Status"] == b"down" else NEVER
+            due.append(max(old_enough, blocked[text_field(node["ID"])]))
+        return due
+
+    def _blocked_until(self, field: str, allocs_due: Mapping[str, int]) -> dict[str, int]:
+        """Return, by the ID in a field of allocations, until when one that is not terminal refers to that object."""
+        blocked: dict[str, int] = defaultdict(int)
+        for alloc in (alloc for alloc in self._rows["allocs"] if not _is_terminal(alloc)):
+            owner = text_field(alloc[field])
+            blocked[owner] = max(blocked[owner], allocs_due[text_field(alloc["ID"])])
+        return blocked
+
+
+def _read(table: str, records: Sequence[Buffer]) -> list[Row]:
+    """Return the key and the `FIELDS` of each record, and as `record` the packed record."""
+    kind = BY_TABLE[table]
+    with errors_name(kind):
+        columns = unpacked(records, list(dict.fromkeys((*kind.key, *FIELDS.get(table, ())))))
+    names = ["record", *columns]
+    return [dict(zip(names, values, strict=True)) for values in zip(records, *columns.values(), strict=True)]
+
+
+def _job_of(row: Row, field: str) -> JobKey:
+    return text_field(row["Namespace"]), text_field(row[field])
+
+
+def _has_ended(job: Row) -> bool:
+    """Whether a job can be collected (Nomad's jobIsGCable). One that starts other jobs must be stopped."""
+    if _map(job["Periodic"]).get(b"Enabled") or (job["ParameterizedJob"] is not None and not job["Dispatched"]):
+        return bool(job["Stop"])
+    return job["Status"] == b"dead" and bool(job["Stop"] or job["Type"] in (b"batch", b"sysbatch"))
+
+
+def _is_terminal(alloc: Row) -> bool:
+    return alloc["DesiredStatus"] in (b"stop", b"evict") or alloc["ClientStatus"] in (b"complete", b"failed", b"lost")
+
+
+def _time_table(snapshot: Snapshot) -> Callable[[int], int] | None:
+    """Return a function from a Raft index to the time of the first entry that covers it. None without a time table.
+
+    An index that no entry covers yet gets the time of the snapshot.
+    """
+    table = snapshot.table("time_table", ["Index", "Time"]).dropna().sort_values("Time")
+    if table.empty:
+        return None
+    times: list[int] = table["Time"].astype("int64").tolist()
+    indexes = list(accumulate(table["Index"].tolist(), max))
+    created = snapshot.meta.created
+    times.append(times[-1] if created is None else max(times[-1], created.value))
+    return lambda index: times[bisect_left(indexes, index)]
+
+
+def _map(value: Any) -> dict[bytes, Any]:
+    return value if isinstance(value, dict) else {}
