@@ -10,12 +10,13 @@ from typing import Any
 from snapkit.errors import SourceError
 
 IN_LAB = Path("notebooks", "training")  # the folder of the course
+INSTALLED = Path(__file__).resolve().parent / "_share"  # where a wheel has the notebooks and the samples
 
 
 def shared(name: str) -> Path:
     """Return the folder `notebooks` or `data` of snapkit, from a checkout or an installed wheel."""
     package = Path(__file__).parent
-    for folder in (package / "_share" / name, package.parent / name):
+    for folder in (INSTALLED / name, package.parent / name):
         if folder.is_dir():
             return folder
     raise SourceError(f"{name}/ is missing", str(package.parent), "Install snapkit again.")

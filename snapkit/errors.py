@@ -133,11 +133,30 @@ class TargetExistsError(SnapshotError):
     """The file to write already exists."""
 
 
+#: An optional package -> the extra of snapkit that installs it.
+EXTRAS = {
+    **dict.fromkeys(("anywidget", "ipywidgets", "jupyterlab", "matplotlib", "papermill"), "lab"),
+    **dict.fromkeys(("google-re2", "starlette", "uvicorn"), "serve"),
+    **dict.fromkeys(("distributed", "duckdb", "prometheus-client"), "fleet"),
+    **{"adlfs": "abfs", "gcsfs": "gcs", "pyrage": "age", "s3fs": "s3", "sqlite-utils": "export"},
+}
+
+
+def how_to_install(*packages: str, extra: str = "") -> str:
+    """Return the advice for missing packages. The extra comes first, because a `uv tool` environment has no pip."""
+    command = f"`pip install {' '.join(packages)}`"
+    if extra := extra or EXTRAS.get(packages[0], ""):
+        return f"Reinstall snapkit with the extra [{extra}], or type {command}"
+    return f"Install it: {command}"
+
+
 @contextmanager
-def requires(purpose: str, *packages: str, error: type[SnapshotError] = SnapshotError) -> Iterator[None]:
-    """Turn a failed import into an error that names the packages to install."""
+def requires(
+    purpose: str, *packages: str, extra: str = "", error: type[SnapshotError] = SnapshotError
+) -> Iterator[None]:
+    """Turn a failed import into an error that names the packages to install, and the extra that has them."""
     try:
         yield
     except ImportError as missing:
-        needed = " and ".join(packages)
-        raise error(f"{purpose} needs {needed}", advice=f"Install it: `pip install {' '.join(packages)}`") from missing
+        message = f"{purpose} needs {' and '.join(packages)}"
+        raise error(message, advice=how_to_install(*packages, extra=extra)) from missing

@@ -8,12 +8,12 @@ import os
 import re
 import shutil
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import IO, Any, cast
 
 from snapkit.archive.model import Source
-from snapkit.errors import SnapshotError, SourceError
+from snapkit.errors import SnapshotError, SourceError, requires
 
 REQUEST_BYTES = 8 << 20  # bytes per request to object storage
 #: The names of environment variables that may have secrets.
@@ -23,6 +23,16 @@ _PUBLIC_OPTIONS = ("endpoint_url", "region_name")
 AZURE_CONTAINER = re.compile(r"(?:abfss?|az)://([a-z0-9$-]+)@[\w.-]+\.core\.[\w.]+(?=/|$)")
 #: How S3 and Azure refuse to read an object in an archive storage class.
 _ARCHIVED = re.compile(r"InvalidObjectState|object's (storage class|access tier)|BlobArchived|archived blob")
+#: The scheme of a URL -> the optional package that opens it.
+PACKAGES = {
+    "s3": "s3fs",
+    "s3a": "s3fs",
+    "gs": "gcsfs",
+    "gcs": "gcsfs",
+    "abfs": "adlfs",
+    "abfss": "adlfs",
+    "az": "adlfs",
+}
 _NO_OPTIONS: Mapping[str, Any] = {}
 
 
@@ -61,7 +71,13 @@ def file_system(address: str, options: Mapping[str, Any] = _NO_OPTIONS) -> tuple
     """Return the fsspec file system of a URL, and the path in it."""
     import fsspec  # the import takes 0.1 s, which local files do not need
 
-    system, path = fsspec.url_to_fs(address, **options)
+    scheme = address.partition("://")[0]
+    with (
+        requires(f"A URL with {scheme}://", PACKAGES[scheme], error=StorageError)
+        if scheme in PACKAGES
+        else nullcontext()
+    ):
+        system, path = fsspec.url_to_fs(address, **options)
     return system, path
 
 

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from snapkit.archive import created_milliseconds
+from snapkit.bundled import INSTALLED
 from snapkit.checks.registry import PlaceAndMessage, check
 from snapkit.checks.subject import CheckInput
 
@@ -54,7 +55,8 @@ def mode(subject: CheckInput) -> Iterator[PlaceAndMessage]:
     is_snapshot = all(warning.check != "archive.not-a-snapshot" for warning in subject.archive.warnings)
     if isinstance(subject.path, Path) and subject.path.is_file() and is_snapshot and not subject.archive.encrypted:
         bits = subject.path.stat().st_mode & 0o777
-        if bits & 0o077:
+        # The secrets in the installed samples protect nothing.
+        if bits & 0o077 and not subject.path.resolve().is_relative_to(INSTALLED):
             yield "", f"Other users can read {subject.path}, and with it every token of the cluster (mode {bits:03o})"
 
 

@@ -300,7 +300,7 @@ def _duckdb(snapshot: Snapshot, tables: Sequence[str], path: Path, shown: Shown)
 
 
 def _library(name: str) -> Any:
-    with requires("This format", name.replace("_", "-")):
+    with requires("This format", name.replace("_", "-"), extra="export"):
         return import_module(name)
 
 
