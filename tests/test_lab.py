@@ -132,7 +132,7 @@ def test_as_root_the_error_names_the_option_that_is_missing(tmp_path: Path, monk
 
 def test_without_jupyterlab_the_error_says_how_to_install_it(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setattr(importlib.util, "find_spec", lambda name: None)
-    with pytest.raises(SnapshotError, match="Install it: `pip install jupyterlab"):
+    with pytest.raises(SnapshotError, match=r"with the extra \[lab\], or type `pip install jupyterlab"):
         lab_command(tmp_path, [])
     assert "pip install jupyterlab" in failed(run("lab", "--folder", tmp_path / "lab"))
 

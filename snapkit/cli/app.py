@@ -7,7 +7,7 @@ import signal
 import sys
 import traceback
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from typing import Annotated, Any, TypeVar
 
 import typer
@@ -15,7 +15,7 @@ from typer.core import TyperArgument, TyperCommand, TyperGroup, TyperOption
 
 from snapkit.cli import corrections
 from snapkit.cli.output import note, say
-from snapkit.compat.old_names import NAMES, current_name, with_new_options
+from snapkit.compat.options import old_command, with_new_options
 from snapkit.errors import SnapshotError
 from snapkit.version import __version__
 
@@ -126,9 +126,12 @@ class Command(TyperCommand):
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         options = [option for param in self.get_params(ctx) for option in param.opts]
-        args, notes = with_new_options(ctx.command_path, corrections.with_two_dashes(args, options))
-        note(*notes)
-        return super().parse_args(ctx, args)
+        with ExitStack() as stack:
+            args, notes = with_new_options(ctx.command_path, corrections.with_two_dashes(args, options), stack)
+            note(*notes)
+            rest = super().parse_args(ctx, args)
+            ctx.with_resource(stack.pop_all())
+        return rest
 
     def invoke(self, ctx: Any) -> Any:
         arguments = [param for param in self.params if isinstance(param, TyperArgument)]
@@ -151,8 +154,10 @@ class Group(TyperGroup):
     """A group of subcommands."""
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
-        if (old := f"{ctx.command_path} {args[0]}") in NAMES:
-            current_name(old, SnapshotError)  # raises the advice for a command that is gone
+        if deprecated := old_command(ctx.command_path, args):
+            command, warning = deprecated
+            note(warning)
+            return args[0], command, args[1:]
         return super().resolve_command(ctx, args)
 
     def format_commands(self, ctx: Any, formatter: Any) -> None:
@@ -161,7 +166,7 @@ class Group(TyperGroup):
             formatter.write_dl([(name, each.get_short_help_str(200)) for name, each in self.commands.items()])
 
 
-class _Commands(TyperGroup):
+class _Commands(Group):
     """The group of all subcommands."""
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:

@@ -16,7 +16,7 @@ from snapkit.cli.inputs import moment_of, progress_bar, require_free
 from snapkit.cli.options import Identity, Json, Limit, Overwrite, Target, argument, option
 from snapkit.cli.output import deliver, note, print_json, print_prose, say
 from snapkit.cli.tables import show_frame
-from snapkit.errors import SnapshotError
+from snapkit.errors import SnapshotError, requires
 from snapkit.report.text import counted, format_time
 
 if TYPE_CHECKING:
@@ -115,8 +115,10 @@ def check(
     if prune and keep is None:
         raise SnapshotError("--prune needs a rule", "", "Add --keep daily=14,monthly=12, say")
     rule = parse_rule(keep) if keep is not None else None
-    oldest = _duration(max_age) if max_age is not None else None
+    oldest = duration_of(max_age, "--max-age") if max_age is not None else None
     require_free(overwrite, metrics, junit, inputs=backups)
+    with requires("A fleet command", "duckdb"):  # or the check would report this as a problem of the backups
+        import duckdb  # noqa: F401
     with catalog_of(backups, store, workers, name, identity, target) as catalog:
         if forget is not None:
             catalog.forget(forget)
@@ -150,7 +152,8 @@ def _show(result: Any, json_: bool) -> None:
         print_prose(result.to_text())
 
 
-def _duration(text: str) -> timedelta:
+def duration_of(text: str, name: str) -> timedelta:
+    """Parse the value of the option `name`, such as `26h`."""
     import pandas as pd
 
     try:
@@ -159,7 +162,7 @@ def _duration(text: str) -> timedelta:
         length = pd.Timedelta(0)
     # pandas takes "1,5h" for 15 hours, and "5" for 5 nanoseconds.
     if "," in text or text.strip().isdigit() or not length > pd.Timedelta(0):
-        raise SnapshotError(f"--max-age {text!r:.40} is no duration", "", "Example: --max-age 26h, or 3.5d")
+        raise SnapshotError(f"{name} {text!r:.40} is no duration", "", f"Example: {name} 26h, or 3.5d")
     return length.to_pytimedelta()
 
 
@@ -174,16 +177,14 @@ def list_(
     json_: Json = False,
 ) -> None:
     """List the backups: which cluster, when, how large, and why one is damaged."""
-    from snapkit.fleet.backup import FORMER  # the verdicts as the first release called them
+    from snapkit.compat.adapters.backups import with_old_columns
 
     with catalog_of(backups, store, workers, name, identity) as catalog:
         frame = catalog.backups
     errors = frame["Error"]
     unread = errors[frame["Verdict"] == "unread"]
     if json_:
-        former: dict[str, Any] = {"Source": frame.index, "Name": [Path(file).name for file in frame.index]}
-        former["FormerVerdict"] = frame["Verdict"].replace(FORMER)
-        frame = frame.assign(Schema="snapkit.backup/2", **former)
+        frame = with_old_columns(catalog, frame).assign(Schema="snapkit.backup/2")
     else:
         frame = frame[["Cluster", "Created", "Verdict", "Size", "Index", "Version"]]
         frame = frame.assign(Created=frame["Created"].dt.floor("s"))
@@ -262,7 +263,10 @@ def _time(moment: pd.Timestamp | None) -> str:
 @fleet.subcommand("fleet growth 'backups/*/*.snap' --by job --store fleet", "fleet growth backups -o growth.svg")
 def growth(
     backups: Backups,
-    by: Annotated[Literal["table", "job"], option("job: all records of a job.")] = "table",
+    by: Annotated[
+        Literal["table", "job", "run"],
+        option("job: all records of a job, with its dispatched and periodic runs. run: each run separately."),
+    ] = "table",
     measure: Annotated[Literal["bytes", "count"], option("Bytes of state, or records.")] = "bytes",
     cluster: Annotated[str, option("Only this cluster.", "NAME")] = "",
     output: Annotated[Path | None, option("Draw a chart: .svg or .png.", "FILE", "-o", "--output")] = None,
@@ -281,6 +285,8 @@ def growth(
     require_free(overwrite, output, inputs=backups)
     with catalog_of(backups, store, workers, name, identity) as catalog:
         sizes = catalog.sizes(by, measure=measure, cluster=cluster)
+        if by == "job" and len(catalog.sql("SELECT 1 FROM jobs WHERE ParentID != '' LIMIT 1")):
+            note("Dispatched and periodic runs count towards their parent job. --by run lists them separately.")
     if output is not None:
         from snapkit.charts.frames import growth_chart
 

@@ -43,8 +43,8 @@ STEPS = (
     ),
 )
 END = (
-    "You saw how to check a backup, find an intruder, and get back a deleted job. To try it yourself, read "
-    "docs/tutorial.md. `snapkit lab` opens the same snapshots in JupyterLab."
+    "You saw how to check a backup, find an intruder, and get back a deleted job. To try it yourself, type "
+    "`snapkit lab`, which opens the same snapshots in JupyterLab."
 )
 
 
@@ -86,9 +86,12 @@ def lab(
     Other options go to JupyterLab, such as --no-browser or --port 8889.
     """
     from snapkit.jupyter import lab_command, lab_environment, prepare_lab
+    from snapkit.jupyter.lab import require_lab
 
     if reset is not None and not training:
         raise SnapshotError("--reset only works with --training.", advice="Example: snapkit lab --training --reset 2")
+    if reset is None:
+        require_lab(context.args)  # before any file is copied
     if training:
         from snapkit.bundled import IN_LAB
         from snapkit.training import is_copy, prepare_training

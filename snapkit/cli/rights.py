@@ -16,6 +16,7 @@ from snapkit.report.text import told_apart
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
+    from datetime import datetime
 
     import pandas as pd
 
@@ -78,7 +79,7 @@ def who(
     moment = moment_of(now)
     with opened_pair(file, against, identity) as (snapshot, earlier):
         if earlier is not None:
-            earlier, snapshot = _in_order(earlier, snapshot)
+            earlier, snapshot = in_order(earlier, snapshot)
         if can is not None:
             namespace, path = _variable(snapshot, namespace, path)
             note_namespace(snapshot, namespace)
@@ -87,17 +88,15 @@ def who(
         elif did:
             _show_did(library.who_did(snapshot), names_of_tokens([snapshot]), json_)
         elif earlier is not None:
-            _show_changes(earlier, snapshot, subjects, json_)
+            show_changes(earlier, snapshot, subjects, json_)
         elif subjects:
-            rights = library.rights(snapshot, *subjects[0], now=moment)
-            short = library.folded(rights)
-            _show(rights, short.assign(May=[*map(_in_words, short["Scope"], short["Capability"])]), json_)
+            show_rights(snapshot, subjects[0], moment, json_)
         else:
             every = library.subjects(snapshot, now=moment)
             _show(every, every.drop(columns="Rights"), json_)  # the same as the column May
 
 
-def _in_order(a: Snapshot, b: Snapshot) -> tuple[Snapshot, Snapshot]:
+def in_order(a: Snapshot, b: Snapshot) -> tuple[Snapshot, Snapshot]:
     """Return two snapshots of a cluster with the older one first. If that swaps them, print a note."""
     first, second = a.meta.index, b.meta.index
     if a.meta.cluster_id == b.meta.cluster_id and first is not None and second is not None and first > second:
@@ -106,13 +105,22 @@ def _in_order(a: Snapshot, b: Snapshot) -> tuple[Snapshot, Snapshot]:
     return a, b
 
 
+def show_rights(snapshot: Snapshot, subject: tuple[str, str], now: datetime | None, json_: bool) -> None:
+    """Print the rights of a subject, which is a kind such as `token`, and an ID."""
+    from snapkit.analysis.access.who import folded, rights
+
+    granted = rights(snapshot, *subject, now=now)
+    short = folded(granted)
+    _show(granted, short.assign(May=[*map(_in_words, short["Scope"], short["Capability"])]), json_)
+
+
 def _in_words(scope: str, capabilities: str) -> str:
     from snapkit.analysis.access.scopes import explain
 
     return ", ".join(dict.fromkeys(explain(scope, capability) for capability in capabilities.split(", ")))
 
 
-def _show_changes(earlier: Snapshot, later: Snapshot, subjects: list[tuple[str, str]], json_: bool) -> None:
+def show_changes(earlier: Snapshot, later: Snapshot, subjects: list[tuple[str, str]], json_: bool) -> None:
     """Print how rights changed. If they did, exit with 1."""
     from snapkit.analysis.access.who import rights_changes
     from snapkit.analysis.actions import names_of_tokens

@@ -15,6 +15,7 @@ from snapkit.cli.inputs import note_unmatched, opened
 from snapkit.cli.options import File, Identity, Json, Keystore, Limit, Metadata, Namespace, Reveal, argument, option
 from snapkit.cli.output import note, print_json, say, width
 from snapkit.cli.tables import show_frame
+from snapkit.compat import with_old_arguments
 from snapkit.errors import SnapshotError
 from snapkit.report.text import counted
 from snapkit.schema.types import BY_TABLE, table_name, table_type
@@ -133,6 +134,7 @@ def _variables(snapshot: Snapshot, names: list[str] | None, items: pd.Series[Any
     return frame[[name for name in names if name in frame]]
 
 
+@with_old_arguments
 def _matching(snapshot: Snapshot, table: str, frame: pd.DataFrame, where: str, reveal: bool) -> pd.DataFrame:
     """Return the rows that meet a condition. It may use columns that the frame lacks."""
     from snapkit.snapshot.conditions import parse_condition

@@ -1,25 +1,17 @@
-"""Leads the names of earlier releases to today's. An old name works and warns.
-
-`NAMES` has modules, attributes, arguments, commands and options. Each of these kinds has a part of this file.
-"""
+"""Lists what programs for earlier releases use under another name, or in another form. All of it works, and warns."""
 
 from __future__ import annotations
 
-import sys
-import warnings
-from collections.abc import Callable, Sequence
-from functools import wraps
-from importlib.machinery import ModuleSpec
-from itertools import pairwise
-from types import ModuleType
-from typing import Any, TypeVar, cast
+IGNORED = ""  # the new name of an argument, or of an option with a value, that has no effect today
+_ARGUMENTS = "snapkit.compat.adapters.arguments"
+_BACKUPS = "snapkit.compat.adapters.backups"
+_EVIDENCE = "snapkit.compat.adapters.evidence"
+_RECORDS = "snapkit.compat.adapters.records"
+_BUNDLED = ("IN_LAB", "notebook_for_this_python", "notebook_metadata", "shared")
+_COURSE = ("answers", "drill_timer", "exercises", "learner", "live", "results", "setup", "story")
+_FLEET = ("anomalies", "check", "extract", "growth", "history", "list", "sql", "when")
 
-from snapkit.errors import SnapshotError
-
-F = TypeVar("F", bound=Callable[..., Any])
-C = TypeVar("C", bound=type)
-
-#: What each old name is called today. A text with spaces is advice instead: nothing does quite the same today.
+#: Each old name -> today's name, or its adapter.
 NAMES = {
     # modules, and names in them that are different
     "snapkit.analysis.action_texts": "snapkit.analysis.triage.action_texts",
@@ -63,7 +55,10 @@ NAMES = {
     "snapkit.format.salvage:Gap": "snapkit.archive.salvage:LostRange",
     "snapkit.format.schema": "snapkit.schema.types",
     "snapkit.format.values": "snapkit.schema.codec",
+    **{f"snapkit.jupyter.lab:{name}": f"snapkit.bundled:{name}" for name in _BUNDLED},
     "snapkit.jupyter.training": "snapkit.training",
+    **{f"snapkit.jupyter.training.{name}": f"snapkit.training.{name}" for name in _COURSE},
+    "snapkit.old_names": "snapkit.compat.old_names",
     "snapkit.state.access.who": "snapkit.analysis.access.who",
     "snapkit.state.changes.changes": "snapkit.analysis.diff.result",
     "snapkit.state.changes.compare": "snapkit.analysis.diff.compare",
@@ -72,7 +67,7 @@ NAMES = {
     "snapkit.state.findings.evidence:Head": "snapkit.report.evidence:EvidenceEntry",
     "snapkit.state.findings.evidence:Problem": "snapkit.report.evidence:EvidenceProblem",
     "snapkit.state.findings.evidence:check": "snapkit.report.evidence:find_problems",
-    "snapkit.state.findings.evidence:newest": "`snapkit.report.evidence.check()` returns the newest entry too.",
+    "snapkit.state.findings.evidence:newest": f"{_EVIDENCE}:newest",
     "snapkit.state.findings.report": "snapkit.report.findings",
     "snapkit.state.output.edit": "snapkit.snapshot.edit",
     "snapkit.state.output.export": "snapkit.snapshot.export",
@@ -83,219 +78,107 @@ NAMES = {
     "snapkit.state.redact.leaks": "snapkit.redact.leaks",
     "snapkit.state.redact.whole": "snapkit.redact.redactor",
     "snapkit.state.sizes": "snapkit.analysis.sizes",
-    "snapkit.state.sizes.garbage": "Nomad decides what it collects: `nomad system gc`.",
+    "snapkit.state.sizes.garbage": "snapkit.analysis.sizes.garbage",
     "snapkit.state.snapshot": "snapkit.snapshot",
     "snapkit.state.verify": "snapkit.checks",
     # attributes
     "Archive.oddities": "warnings",
-    "Catalog.anomalies": "Use `Catalog.growth()` and `snapkit.triage()`.",
-    "Catalog.archives": "backups",
-    "Catalog.clusters": "Use `catalog.backups.groupby('Cluster')`.",
-    "Catalog.extract": "Leave it out: `history()`, `when()` and `sql()` read the records that they need.",
-    "Catalog.gaps": "`snapkit fleet check` reports missing backups.",
-    "Catalog.mixed": "`snapkit fleet check` reports backups in a wrong folder.",
+    "Catalog.anomalies": "snapkit.compat.adapters.anomalies:anomalies",
+    "Catalog.archives": f"{_BACKUPS}:archives",
+    "Catalog.clusters": f"{_BACKUPS}:clusters",
+    "Catalog.entries": f"{_RECORDS}:entries",
+    "Catalog.extract": f"{_RECORDS}:extract",
+    "Catalog.find": f"{_RECORDS}:find",
+    "Catalog.gaps": f"{_BACKUPS}:gaps",
+    "Catalog.level": f"{_RECORDS}:level",
+    "Catalog.mixed": f"{_BACKUPS}:mixed",
     "Catalog.new": "read_now",
-    "Catalog.newest_good": "Use `catalog.backups.query(\"Verdict == 'ok'\").groupby('Cluster').tail(1)`.",
-    "Catalog.prune": "Use `snapkit fleet check --keep RULE --prune`.",
-    "Catalog.retention": "Use `snapkit fleet check --keep RULE`, which removes nothing without `--prune`.",
-    "Catalog.run": "Use `snapkit.open(file)` for each file in `catalog.backups.index`.",
-    "Catalog.table": "Use `Catalog.sql('SELECT * FROM jobs')`.",
-    "Catalog.tables": "Use `Catalog.sizes()`.",
-    "Catalog.went_back": "`snapkit fleet check` reports clusters whose index went back.",
+    "Catalog.newest_good": f"{_BACKUPS}:newest_good",
+    "Catalog.places": f"{_RECORDS}:places",
+    "Catalog.prune": f"{_BACKUPS}:prune",
+    "Catalog.retention": f"{_BACKUPS}:retention",
+    "Catalog.run": f"{_RECORDS}:run",
+    "Catalog.store": f"{_RECORDS}:store",
+    "Catalog.table": f"{_RECORDS}:table",
+    "Catalog.tables": f"{_BACKUPS}:tables",
+    "Catalog.target": f"{_RECORDS}:target",
+    "Catalog.went_back": f"{_BACKUPS}:went_back",
     "Changes.found": "finding_list",
     "Changes.told": "readable",
     "Redaction.left": "kept_fields",
     "Redaction.may_tell": "kept",
     "Report.found": "finding_list",
     "Salvage.vouched": "intact",
+    "ServedCluster.about_state": "state_headers",
+    "ServedCluster.identify": f"{_ARGUMENTS}:identify",
     "SnapshotError.what": "message",
     "SnapshotError.where": "place",
     "Step.piece": "obj",
     # arguments. A star: it is one of several now
-    "Catalog(client)": "Use `workers=`, which also takes the address of a Dask cluster.",
-    "Catalog(level)": "Leave it out: a catalog verifies each backup once.",
-    "Catalog.growth(top)": "Use `.head(…)` of the result.",
+    "Catalog(client)": f"{_ARGUMENTS}:client",
+    "Catalog(level)": IGNORED,
+    "Catalog.growth(top)": f"{_RECORDS}:growth",
+    "Changes(found)": "findings",
+    "Meta(created)": "taken",
+    "Redaction(left)": "kept_fields",
+    "Report(found)": "finding_list",
     "RestoreWizard(patience)": "timeout",
-    "Report.to_text(most)": "Use `details=False` for a short text.",
+    "Report.to_text(most)": IGNORED,
+    "Salvage(vouched)": "intact",
+    "Snapshot(found)": "container",
     "Snapshot.search(wanted)": "pattern",
-    "apply(no_safety_save)": "Use `skip_safety_save=True`.",
+    "Step(piece)": "obj",
+    "apply(no_safety_save)": f"{_ARGUMENTS}:no_safety_save",
     "SnapshotError(what)": "message",
     "SnapshotError(where)": "place",
     "apply(patience)": "timeout",
     "browse(to)": "*others",
     "check(folder)": "path",
     "find_problems(folder)": "path",
-    "find_problems(public_key)": "Leave it out: the result says how to check a signature.",
-    "check(public_key)": "Leave it out: the result says how to check a signature.",
+    "find_problems(public_key)": f"{_EVIDENCE}:find_signed_problems",
+    "check(public_key)": f"{_EVIDENCE}:check_signed",
     "handout(b)": "*later",
     "record(folder)": "path",
-    "record(sign_key)": "Sign the file with the evidence: `openssl pkeyutl -sign -rawin`.",
+    "record(sign_key)": f"{_EVIDENCE}:record_signed",
     "resume(patience)": "timeout",
     "rollback(patience)": "timeout",
     "verify(look)": "on_input",
-    # commands and options. Two options: the first has another name, and the second is left out
-    "snapkit fleet anomalies": "Use `snapkit fleet growth` and `snapkit triage`.",
-    **{f"snapkit fleet {name} --dask": "--workers" for name in ("check", "growth", "history", "list", "sql", "when")},
-    "snapkit fleet extract": "Leave it out: `history`, `when` and `sql` read the records that they need.",
+    # options. Two options: the first has another name, and the second is left out
+    **{f"snapkit fleet {name} --dask": "--workers" for name in _FLEET},
     "snapkit fleet growth --top": "--limit",
-    "snapkit fleet list --expected": "Use `snapkit fleet check --max-age`.",
-    "snapkit fleet list --level": "Leave it out: each backup is verified once.",
-    "snapkit fleet list --show": "Use `snapkit fleet check`, which reports missing, misplaced and damaged backups.",
-    "snapkit redact --key": "Write the key to a file, and use `--key-file FILE --algorithm 1`.",
+    "snapkit fleet list --level": IGNORED,
+    "snapkit redact --key": f"{_ARGUMENTS}:redact_key",
     "snapkit redact --token": "--add-token",
     "snapkit report --rows": "--limit",
-    "snapkit restore --no-safety-save": "Use `--skip-safety-save`.",
+    "snapkit restore --no-safety-save": f"{_ARGUMENTS}:restore_no_safety_save",
     "snapkit restore --patience": "--timeout",
     "snapkit restore --resume --rollback": "--rollback",
-    "snapkit serve --heartbeat": "Use `snapkit.serve(FILE, heartbeat=…)` in Python.",
+    "snapkit serve --heartbeat": f"{_ARGUMENTS}:serve_heartbeat",
     "snapkit serve --i-know": "--allow-remote",
-    "snapkit serve --version": "Use `snapkit.serve(FILE, version=…)` in Python.",
-    "snapkit sizes --gc": "Nomad decides what it collects: `nomad system gc`.",
-    "snapkit sizes --now": "Leave it out.",
+    "snapkit serve --version": f"{_ARGUMENTS}:serve_version",
     "snapkit verify --evidence --check": "--check-evidence",
-    "snapkit verify --public-key": "`snapkit verify --check-evidence` says how to check a signature.",
-    "snapkit verify --sign-key": "Sign the file with the evidence: `openssl pkeyutl -sign -rawin`.",
-    "snapkit who --name": "`snapkit who --can` lists the names in the column Where.",
+    "snapkit verify --public-key": f"{_ARGUMENTS}:verify_public_key",
+    "snapkit verify --sign-key": f"{_ARGUMENTS}:verify_sign_key",
+    "snapkit who --name": f"{_ARGUMENTS}:who_name",
     "snapkit who --since": "--against",
-    "snapkit who --workload": "Use `snapkit.analysis.access.who.rights(snapshot, 'workload', …)` in Python.",
 }
 
+#: Functions that took other values, or whose results had more columns or keys -> the adapter of each call.
+WRAPPERS = {
+    "Catalog.growth": f"{_RECORDS}:growth",
+    "Catalog.history": f"{_RECORDS}:history",
+    "Catalog.sizes": f"{_RECORDS}:sizes",
+    "Catalog.when": f"{_RECORDS}:when",
+    "FleetCheck.to_json": "snapkit.compat.adapters.fleet_check:to_json",
+    "FleetCheck.to_prometheus": "snapkit.compat.adapters.fleet_check:to_prometheus",
+    "_matching": "snapkit.compat.adapters.pandas_conditions:matching",  # of `show --where`
+}
 
-def current_name(old: str, error_type: type[Exception]) -> str:
-    """Return today's name. If there is only advice, raise it as an error of this type."""
-    new = NAMES[old]
-    if " " in new:
-        raise error_type(f"{old.replace(':', '.')} is gone. {new}")
-    return new
-
-
-def _warn(old: str, new: str) -> None:
-    """Warn the caller of the function that calls this."""
-    old, new = old.replace(":", "."), new.replace(":", ".")
-    warnings.warn(f"{old} has another name now: {new}", DeprecationWarning, stacklevel=3)
-
-
-# -- modules
-
-
-class OldModules:
-    """Imports modules by their old names. Python asks it only for modules that do not exist.
-
-    `importlib.abc` has the classes for this, but takes as long to import as the rest of `snapkit`.
-    """
-
-    def find_spec(self, name: str, path: object, target: object = None) -> ModuleSpec | None:
-        """Return how to import an old module; None if the name is unknown."""
-        if not name.startswith("snapkit."):
-            return None
-        if name in NAMES:
-            current_name(name, ModuleNotFoundError)  # raises this error if there is only advice
-        # Python first imports the packages above a module: `snapkit.cluster` for `snapkit.cluster.client`.
-        if name in NAMES or any(old.startswith((f"{name}.", f"{name}:")) for old in NAMES):
-            return ModuleSpec(name, cast("Any", self), is_package=True)
-        return None
-
-    def create_module(self, spec: ModuleSpec) -> ModuleType:
-        return _OldModule(spec.name)
-
-    def exec_module(self, module: ModuleType) -> None:
-        """Do nothing: a name is looked up when it is used."""
-
-
-class _OldModule(ModuleType):
-    def __getattr__(self, name: str) -> Any:
-        from pkgutil import resolve_name
-
-        old = f"{self.__name__}:{name}"
-        if old in NAMES:
-            new = current_name(old, ImportError)
-        elif self.__name__ in NAMES and not name.startswith("__"):
-            new = f"{NAMES[self.__name__]}:{name}"
-        else:
-            raise AttributeError(f"module {self.__name__!r} has no attribute {name!r}")
-        found = resolve_name(new)
-        _warn(old, new)
-        return found
-
-
-def install() -> None:
-    """Let programs import old modules."""
-    sys.meta_path.append(OldModules())
-
-
-# -- attributes
-
-
-class _OldAttribute:
-    def __init__(self, old: str) -> None:
-        self._old = old
-
-    def __get__(self, instance: object, owner: type) -> Any:
-        new = current_name(self._old, AttributeError)
-        if instance is None:
-            return getattr(owner, new)
-        _warn(self._old, new)
-        return getattr(instance, new)
-
-
-def with_old_attributes(owner: C) -> C:
-    """Let a class have its old attributes too."""
-    for old in NAMES:
-        if old.startswith(f"{owner.__name__}."):
-            setattr(owner, old.rpartition(".")[2], _OldAttribute(old))
-    return owner
-
-
-with_old_attributes(SnapshotError)  # errors.py can't import this module
-
-
-# -- arguments
-
-
-def with_old_arguments(function: F) -> F:
-    """Let a function take its old arguments too, by name."""
-    name = function.__qualname__.removesuffix(".__init__")
-    # The old argument -> its key in `NAMES`, such as "patience" -> "apply(patience)".
-    known = {old[len(name) + 1 : -1]: old for old in NAMES if old.startswith(f"{name}(")}
-
-    @wraps(function)
-    def call(*args: Any, **kwargs: Any) -> Any:
-        for argument in known.keys() & kwargs.keys():
-            new = current_name(known[argument], TypeError)
-            _warn(known[argument], new)
-            value = kwargs.pop(argument)
-            if not new.startswith("*"):
-                kwargs[new] = value
-            elif value is not None:  # None was the default, and meant that there is none
-                args = (*args, value)
-        return function(*args, **kwargs)
-
-    return cast("F", call)
-
-
-# -- options
-
-
-def with_new_options(command: str, arguments: Sequence[str]) -> tuple[list[str], list[str]]:
-    """Return the words after a command with today's options, and a note for each old one.
-
-    For example, `--evidence FILE --check` after `snapkit verify` becomes `--check-evidence FILE`.
-    """
-    words = list(arguments)
-    notes = []
-    for old in NAMES:
-        if not old.startswith(f"{command} --"):
-            continue
-        option, *flags = old.removeprefix(f"{command} ").split()
-        # A flag is only an old one if it has no value: today it can mean something else.
-        # The "-" makes the last word one without a value.
-        without_value = {word for word, after in pairwise([*words, "-"]) if after.startswith("-")}
-        if option not in {word.partition("=")[0] for word in words} or not without_value.issuperset(flags):
-            continue
-        new = current_name(old, SnapshotError)
-        notes.append(f"{' '.join([option, *flags])} has another name now: {new}")
-        words = [word for word in words if word not in flags]
-        for place, word in enumerate(words):
-            if word.partition("=")[0] == option:
-                words[place] = new + word.removeprefix(option)
-    return words, notes
+#: Commands, and options that make a command another one -> their function in `adapters/commands.py`.
+COMMANDS = {
+    "snapkit fleet anomalies": "anomalies",
+    "snapkit fleet extract": "extract",
+    "snapkit fleet list --expected": "show",
+    "snapkit fleet list --show": "show",
+    "snapkit who --workload": "workload",
+}

@@ -15,7 +15,6 @@ from snapkit.version import __version__
 #: `ok`: verified, and it can be restored; `damaged`: it can't; `unread`: the file could not be read.
 Verdict: TypeAlias = Literal["ok", "damaged", "unread"]
 VERDICTS: tuple[Verdict, ...] = ("ok", "damaged", "unread")
-FORMER = {"damaged": "error"}  # a verdict -> its name in the first release, which JSON and metrics still have, too
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +51,8 @@ class Backup:
     skipped: str = ""  # why its records could not be extracted; "" if they could
     #: whether the file is gone. Of a cluster without any other backup, the store keeps the last one so
     gone: bool = False
+    region: str = ""  # the region of its jobs
+    term: int | None = None  # Raft's term
 
     @property
     def name(self) -> str:

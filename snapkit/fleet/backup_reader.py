@@ -17,6 +17,7 @@ from snapkit.errors import SnapshotError
 from snapkit.fleet.backup import Backup, TableSize
 from snapkit.report.findings import Finding
 from snapkit.report.html import plain
+from snapkit.schema.codec import text_field
 from snapkit.schema.types import record_type, type_name
 from snapkit.snapshot.extract import Extractor, Ids
 
@@ -141,6 +142,7 @@ def _described(subject: CheckInput) -> dict[str, Any]:
     content: dict[str, Any] = {
         "created": created_milliseconds(str(meta.get("ID", ""))) or None,
         "index": meta.get("Index"),
+        "term": meta.get("Term"),
         "state_bytes": next((m.size for m in subject.archive.members if m.name == STATE), meta.get("Size")),
     }
     if subject.framed is None:
@@ -151,6 +153,8 @@ def _described(subject: CheckInput) -> dict[str, Any]:
     )
     with suppress(SnapshotError):  # a finding says that the record can't be decoded
         content |= {"cluster_id": subject.meta.cluster_id or "", "version": subject.meta.version_range}
+        job = next(subject.state.first_records.objects("jobs", {"Region": None}), {})
+        content["region"] = plain(text_field(job.get("Region")))
     return content
 
 

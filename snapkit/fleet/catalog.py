@@ -24,7 +24,7 @@ from snapkit.archive import DEFAULT_LIMITS, Limits, Progress
 from snapkit.archive.age import Identity
 from snapkit.archive.locations import BackupAccess, Location, linked_files
 from snapkit.checks import parse_target
-from snapkit.compat import with_old_arguments, with_old_attributes
+from snapkit.compat import with_old_attributes
 from snapkit.errors import SnapshotError
 from snapkit.fleet.backup import Backup, from_future
 from snapkit.fleet.clusters import cluster_names, clusters_of
@@ -63,7 +63,6 @@ class LeftOutWarning(UserWarning):
 class Catalog:
     """Many backups of one or more clusters."""
 
-    @with_old_arguments
     def __init__(
         self,
         sources: str | Sequence[str],
@@ -378,7 +377,8 @@ class Catalog:
         """Return the sizes of jobs or tables in each snapshot: Cluster, Created, Name, Size.
 
         Args:
-            by: `table`, or `job`: all records of a job, such as its allocations and evaluations.
+            by: `table`; `job`: all records of a job, such as its allocations and evaluations, including those of its
+                dispatched and periodic runs; or `run`: the same, but each run separately.
             measure: `bytes` of state, or the `count` of records.
             cluster: The name of one cluster.
 
@@ -387,14 +387,14 @@ class Catalog:
         """
         from snapkit.fleet.growth import JOB_TABLES, job_sizes, table_sizes
 
-        if by not in ("table", "job") or measure not in ("bytes", "count"):
-            advice = "Use job or table, bytes or count"
+        if by not in ("table", "job", "run") or measure not in ("bytes", "count"):
+            advice = "Use table, job or run, and bytes or count"
             raise SnapshotError(f"Sizes by {by!r:.20} in {measure!r:.20} are unknown", "", advice)
         if by == "table":
             sizes = table_sizes(self._select(), measure)  # a backup's facts have these, so no records are needed
         else:
             with self._ask(*JOB_TABLES) as connection:
-                sizes = job_sizes(connection, measure)
+                sizes = job_sizes(connection, measure, with_runs=by == "job")
         if not cluster:
             return sizes
         if cluster not in set(sizes["Cluster"]):
@@ -402,7 +402,6 @@ class Catalog:
             raise SnapshotError(f"There is no cluster {cluster!r:.60}", "", f"Choose one of: {choices}")
         return sizes[sizes["Cluster"] == cluster]
 
-    @with_old_arguments
     def growth(self, by: By = "table", *, measure: Measure = "bytes", cluster: str = "") -> pd.DataFrame:
         """Return why the state grows: a row for each job or table, the largest growth first.
 

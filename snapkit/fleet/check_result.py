@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import textwrap
-from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
@@ -14,9 +13,10 @@ from pathlib import Path
 from typing import Any
 
 from snapkit import formats
+from snapkit.compat import with_old_attributes
 from snapkit.errors import as_sentence, requires
 from snapkit.files import atomic
-from snapkit.fleet.backup import FORMER, VERDICTS, Backup, moment
+from snapkit.fleet.backup import VERDICTS, moment
 from snapkit.fleet.protection import Cluster, Decision
 from snapkit.report.findings import Finding, Report, junit
 from snapkit.report.html import plain
@@ -24,14 +24,6 @@ from snapkit.report.text import aligned, counted, duration_text, listed, shorten
 
 WIDTH = 100  # columns of the mail
 LISTED = 5  # problems of one kind of one cluster that the mail lists
-#: Lists in the JSON of the first release, by which programs notice problems -> the kinds of problems that each has.
-FORMER_LISTS = {
-    "bad": ("damaged", "finding", "keys"),
-    "gaps": ("missing",),
-    "mixed": ("wrong-folder",),
-    "stale": ("gone", "too-old"),
-    "went_back": ("index",),
-}
 REPORTED = "reported.json"  # in the store: the problems that earlier checks reported
 
 
@@ -58,6 +50,7 @@ class Problem:
         return f"{self.kind} {self.cluster} {self.file or about}"
 
 
+@with_old_attributes
 @dataclass(frozen=True)
 class FleetCheck:
     """The result of a check."""
@@ -140,7 +133,7 @@ class FleetCheck:
         """Return plain data for json."""
         names = ("kind", "cluster", "file", "message", "advice")
         problems = [{name: plain(getattr(problem, name)) for name in names} for problem in self.problems]
-        about = {
+        return {
             "schema": "snapkit.fleet-check/2",
             "status": self.status,
             "now": self.now.isoformat(),
@@ -153,22 +146,6 @@ class FleetCheck:
                 {"file": plain(backup.file), "keep": keep, "reason": reason, "removed": backup.path in self.pruned}
                 for backup, keep, reason in self.decisions
             ],
-        }
-        return about | self._former_json(problems)
-
-    def _former_json(self, problems: Sequence[dict[str, str]]) -> dict[str, Any]:
-        """Return what programs for `snapkit.fleet-check/1` look at, so that they do not miss a problem."""
-        counts = Counter(backup.verdict for cluster in self.clusters for backup in cluster.listed)
-        lists = {
-            name: [problem for problem in problems if problem["kind"] in kinds] for name, kinds in FORMER_LISTS.items()
-        }
-        return {
-            "archives": counts.total(),
-            "read": self.read,
-            "newest_good": [_former_row(good) for cluster in self.clusters if (good := cluster.newest_good)],
-            "verdicts": {FORMER.get(verdict, verdict): counts[verdict] for verdict in VERDICTS},
-            "failures": list(map(plain, self.errors)),
-            **lists,
         }
 
     def to_junit(self) -> str:
@@ -198,14 +175,9 @@ class FleetCheck:
         gauge("check_status", "2 if not all was done, 1 if there is something to act on, else 0.").set(status)
         newest = gauge("newest_good_timestamp_seconds", "When the newest good backup was taken.", "cluster")
         counts = gauge("backups", "Backups by verdict.", "cluster", "verdict")
-        archives = gauge("archives", "Backups by verdict, as snapkit called both before.", "cluster_id", "verdict")
         missing = gauge("missing_backups", "Backups that are missing in the series.", "cluster")
         size = gauge("backup_bytes", "Bytes of all backups.", "cluster")
         tables = gauge("table_bytes", "Bytes of state by table in the newest good backup.", "cluster", "table")
-        by_id = Counter((backup.cluster_id, backup.verdict) for cluster in self.clusters for backup in cluster.listed)
-        for cluster_id in sorted({cluster_id for cluster_id, _ in by_id}):
-            for verdict in VERDICTS:
-                archives.labels(cluster_id, FORMER.get(verdict, verdict)).set(by_id[cluster_id, verdict])
         for cluster in self.clusters:
             for verdict in VERDICTS:
                 counts.labels(cluster.name, verdict).set(sum(backup.verdict == verdict for backup in cluster.listed))
@@ -223,20 +195,6 @@ class FleetCheck:
         with atomic(path, overwrite) as file:
             file.write(data)
             os.fchmod(file.fileno(), 0o644)
-
-
-def _former_row(good: Backup) -> dict[str, Any]:
-    """Return the newest good backup of a cluster as the first release had it."""
-    return {
-        "ClusterID": good.cluster_id,
-        "Source": plain(good.file),
-        "Created": moment(good).isoformat().replace("+00:00", "Z"),
-        "Index": good.index,
-        "Version": good.version,
-        "Size": good.size,
-        "Findings": len(good.findings),
-        "SHA256": good.sha256,
-    }
 
 
 def _summary(cluster: Cluster) -> dict[str, Any]:

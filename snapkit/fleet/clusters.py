@@ -102,6 +102,9 @@ def _concurrent_names(backups: Iterable[Backup], names: Mapping[str, str]) -> se
 
 def _folder_name(folders: Sequence[str]) -> str:
     """Return the name of the folder that all these are in: `prod` for `prod/2026/11` and `prod/2026/12`."""
+    [name, *others] = {folder.rpartition("/")[2] for folder in folders}
+    if not others and any(map(str.isalpha, name)):  # also if the folder was moved, and the store has both paths
+        return name
     try:
         common = os.path.commonpath(folders)
     except ValueError:  # some are URLs, and some are not

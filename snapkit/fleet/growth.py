@@ -16,7 +16,7 @@ from snapkit.snapshot.ids import RUN
 if TYPE_CHECKING:
     from duckdb import DuckDBPyConnection as Connection
 
-By: TypeAlias = Literal["job", "table"]
+By: TypeAlias = Literal["job", "run", "table"]
 Measure: TypeAlias = Literal["bytes", "count"]
 
 #: The tables whose records belong to a job, and the field with its ID.
@@ -33,16 +33,17 @@ def table_sizes(backups: Iterable[tuple[Backup, str]], measure: Measure) -> pd.D
     return pd.DataFrame(rows, columns=["Cluster", "Created", "Name", "Size"])
 
 
-def job_sizes(connection: Connection, measure: Measure) -> pd.DataFrame:
+def job_sizes(connection: Connection, measure: Measure, *, with_runs: bool = True) -> pd.DataFrame:
     """Return the sizes of all records of each job in the selected snapshots: Cluster, Created, Name, Size.
 
-    Dispatched and periodic runs count for their job: they come and go, and each one is small.
+    `with_runs`: dispatched and periodic runs count for their job. They come and go, and each one is small.
     """
     size = {"bytes": "sum(r.record_bytes)", "count": "count(*)"}[measure]
     # `first` and `until` number the snapshots of a cluster that have the records: see the table `spans` of the store.
     connection.execute("CREATE TEMP TABLE sizes (series INT, first INT, until INT, job VARCHAR, size BIGINT)")
     for table, id_ in JOB_TABLES.items():  # one after the other, which takes less memory than a UNION
-        job = f"""r."Namespace" || '/' || regexp_replace(r."{id_}", '{RUN.pattern}.*', '')"""
+        name = f"""regexp_replace(r."{id_}", '{RUN.pattern}.*', '')""" if with_runs else f'r."{id_}"'
+        job = f"""r."Namespace" || '/' || {name}"""
         connection.execute(
             f"INSERT INTO sizes SELECT p.series, p.first, p.until, {job} AS job, {size} "
             f'FROM spans p JOIN records."{table}" r USING (record_id) WHERE p."table" = \'{table}\' GROUP BY ALL'

@@ -37,7 +37,6 @@ if TYPE_CHECKING:
 #: How a state began. `existed`: the first snapshot already had the object, so its beginning is unknown. `deleted`: the
 #: object is missing from this snapshot on.
 ChangeKind: TypeAlias = Literal["existed", "added", "changed", "deleted"]
-FORMER = {"existed": "there", "deleted": "gone"}  # a kind -> what `snapkit.history/1` called it
 
 Record: TypeAlias = Mapping[str, Any]
 #: An object in each snapshot of a cluster, in order of time. None if the snapshot does not have it.
@@ -173,9 +172,7 @@ class History:
         return {
             "schema": "snapkit.history/2",
             "object": plain(self.name),
-            "states": [
-                row | {"FormerChange": FORMER.get(row["Change"], row["Change"])} for row in records(self.states)
-            ],
+            "states": list(records(self.states)),
             "changes": list(records(self.changes)),
         }
 
@@ -246,13 +243,14 @@ def _find(connection: Connection, kind: RecordType, key: Sequence[Any]) -> tuple
     records = {row["record_id"]: _object(kind, row) for row in table.to_pylist()}
     # A row for each snapshot that the question is about, with the ID of its record of the object, if it has one. A span
     # says that the snapshots from the number `first` up to, not including, `until` have a record.
-    snapshots = connection.execute(
+    answer = connection.sql(
         'SELECT s.series, s.number, s."File", s."Cluster", s."Created", max(p.record_id) FROM selected s '
         'LEFT JOIN spans p ON p.series = s.series AND s.number >= p.first AND s.number < p.until AND p."table" = $t '
         "AND p.record_id IN (SELECT unnest($ids::UBIGINT[])) WHERE list_contains(s.tables, $t) "
         "GROUP BY ALL ORDER BY ALL",
-        {"t": kind.table, "ids": list(records)},
-    ).fetchall()
+        params={"t": kind.table, "ids": list(records)},
+    ).to_arrow_table()  # before DuckDB 2, fetchall() needs pytz for times
+    snapshots = zip(*(column.to_pylist() for column in answer.columns), strict=True)
     found: list[Versions] = []
     for _, rows in groupby(snapshots, key=itemgetter(0)):
         versions = [(Point(*about), records.get(record_id)) for _, _, *about, record_id in rows]

@@ -10,13 +10,15 @@ import pandas as pd
 import pyarrow as pa
 
 from snapkit.errors import SnapshotError, suggest
-from snapkit.fleet.schema import require_table, view
+from snapkit.fleet.schema import OF_SNAPSHOT, require_table, view
 from snapkit.schema.types import TYPES
 from snapkit.snapshot.arrow_frames import to_frame, with_usual_types
 from snapkit.snapshot.extract import EXTRACTED
 
 if TYPE_CHECKING:
     from duckdb import DuckDBPyConnection as Connection
+
+MORE = ("ClusterID", "Snapshot")  # the last columns of each view. Snapshot is a deprecated name of File
 
 
 def tables_in(query: str) -> list[str]:
@@ -33,8 +35,9 @@ def run_query(connection: Connection, query: str, tables: Sequence[str]) -> pd.D
     import duckdb
 
     for table in tables:
-        connection.execute(f'CREATE TEMP VIEW "{table}" AS {view(require_table(table), "selected")}')
-    connection.execute('CREATE TEMP VIEW snapshots AS SELECT "File", "Cluster", "Created", "Index" FROM selected')
+        connection.execute(f'CREATE TEMP VIEW "{table}" AS {view(require_table(table), "selected", MORE)}')
+    columns = ", ".join(f'"{name}"' for name in (*OF_SNAPSHOT, *MORE))
+    connection.execute(f"CREATE TEMP VIEW snapshots AS SELECT {columns} FROM selected")
     connection.execute("SET search_path = 'main'; SET enable_external_access = false; SET lock_configuration = true")
     try:
         query.encode()  # DuckDB raises a TypeError for half characters

@@ -42,6 +42,7 @@ _TYPES: Mapping[str, pa.DataType] = {
     "modified": pa.int64(),
     "created": pa.int64(),
     "index": pa.uint64(),
+    "term": pa.uint64(),
     "state_bytes": pa.uint64(),
     "gone": pa.bool_(),
     "tables": pa.list_(
@@ -70,12 +71,9 @@ def connect() -> Connection:
     """Open a DuckDB database in memory, which others can be attached to."""
     import duckdb
 
-    options: dict[str, Any] = {
-        "autoinstall_known_extensions": False,
-        "python_enable_replacements": False,
-        "TimeZone": "UTC",
-    }
+    options: dict[str, Any] = {"autoinstall_known_extensions": False, "python_enable_replacements": False}
     connection = duckdb.connect(":memory:", config=options)
+    connection.execute("SET GLOBAL TimeZone = 'UTC'")  # before DuckDB 2, `config` can't have it
     connection.execute("SET enable_progress_bar = false")  # it would be in the output of slow queries
     return connection
 
@@ -110,9 +108,10 @@ def require_ours(connection: Connection, path: Path, key_check: str) -> None:
 
 def load(connection: Connection) -> Known:
     """Return what an open store knows of backups."""
-    columns = ", ".join(f'"{field.name}"' for field in fields(Backup))
+    names_of_fields = {field.name for field in fields(Backup)}  # an older store lacks some
     backups = {}
-    for row in connection.sql(f"SELECT {columns} FROM backups").to_arrow_table().to_pylist():
+    for stored in connection.sql("FROM backups").to_arrow_table().to_pylist():
+        row = {name: value for name, value in stored.items() if name in names_of_fields and value is not None}
         row["tables"] = tuple(TableSize(**table) for table in row["tables"])
         row["findings"] = tuple(Finding(**finding) for finding in row["findings"])
         backups[row["path"]] = Backup(**row)
@@ -160,6 +159,7 @@ def create(connection: Connection, key_check: str) -> None:
 
 def update(connection: Connection) -> None:
     """Add the tables, columns and views that the snapkit which wrote the store did not know."""
+    _add_columns(connection, "internal.backups", BACKUPS)
     [(written_by,)] = connection.execute("SELECT max(snapkit) FROM backups").fetchall()
     has_views = connection.execute("FROM duckdb_views() WHERE view_name = 'listed'").fetchall()
     if written_by != __version__ or not has_views:
@@ -171,13 +171,18 @@ def _create_records(connection: Connection) -> None:
     connection.execute(_VIEWS)
     for kind in (kind for kind in TYPES if kind.table != "time_table"):  # which is never extracted
         table = f'records."{kind.table}"'
-        connection.register("new", record_schema(kind).empty_table())
-        connection.execute(f"CREATE TABLE IF NOT EXISTS {table} AS FROM new")
-        missing = f"FROM (DESCRIBE new) WHERE column_name NOT IN (SELECT column_name FROM (DESCRIBE {table}))"
-        for name, type_, *_ in connection.execute(missing).fetchall():
-            connection.execute(f'ALTER TABLE {table} ADD COLUMN "{name}" {type_}')
-        connection.unregister("new")
+        _add_columns(connection, table, record_schema(kind))
         connection.execute(f'CREATE OR REPLACE VIEW main."{kind.table}" AS {view(kind)}')
+
+
+def _add_columns(connection: Connection, table: str, schema: pa.Schema) -> None:
+    """Create a table, or the columns that it lacks."""
+    connection.register("new", schema.empty_table())
+    connection.execute(f"CREATE TABLE IF NOT EXISTS {table} AS FROM new")
+    missing = f"FROM (DESCRIBE new) WHERE column_name NOT IN (SELECT column_name FROM (DESCRIBE {table}))"
+    for name, type_, *_ in connection.execute(missing).fetchall():
+        connection.execute(f'ALTER TABLE {table} ADD COLUMN "{name}" {type_}')
+    connection.unregister("new")
 
 
 #: The columns of a view that say which snapshot a record is from.
@@ -185,8 +190,11 @@ OF_SNAPSHOT = ("File", "Cluster", "Created", "Index")
 
 
 @cache
-def view(kind: RecordType, listed: str = "internal.listed") -> str:
-    """Return the SELECT of a view with a row for each record of each snapshot: the key first, times as times."""
+def view(kind: RecordType, listed: str = "internal.listed", more: tuple[str, ...] = ()) -> str:
+    """Return the SELECT of a view with a row for each record of each snapshot: the key first, times as times.
+
+    `more` are further columns of `listed`, which come last.
+    """
     known = schema_fields(kind.struct)
     columns = [f'l."{name}"' for name in OF_SNAPSHOT if name not in known]
     for name in dict.fromkeys([*kind.key, *known, "Other", "record_id", "record_bytes"]):
@@ -197,6 +205,7 @@ def view(kind: RecordType, listed: str = "internal.listed") -> str:
         elif field is not None and field.type.kind == "duration":
             column = f"to_microseconds({column} // 1000)"
         columns.append(f'{column} AS "{name}"')
+    columns += [f'l."{name}"' for name in more if name not in known]
     return (
         f'SELECT {", ".join(columns)} FROM records."{kind.table}" r '
         f"JOIN internal.spans s ON s.record_id = r.record_id AND s.\"table\" = '{kind.table}' "
@@ -221,5 +230,6 @@ def select_snapshots(connection: Connection, backups: Iterable[tuple[Backup, str
     rows = [{"sha256": backup.sha256, "File": backup.file, "Cluster": cluster} for backup, cluster in backups]
     schema = pa.schema([(name, pa.string()) for name in ("sha256", "File", "Cluster")])
     columns = f'series, number, "File", "Cluster", {_CREATED}, "index" AS "Index", tables'
+    columns += ', cluster_id AS "ClusterID", "File" AS "Snapshot"'
     create = f"CREATE TEMP TABLE selected AS SELECT {columns} FROM snapshots JOIN new USING (sha256)"
     run_with(connection, pa.Table.from_pylist(rows, schema), create)

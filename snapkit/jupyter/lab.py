@@ -9,10 +9,13 @@ import sys
 from pathlib import Path
 
 from snapkit.bundled import IN_LAB, notebook_for_this_python, shared
-from snapkit.errors import SnapshotError
+from snapkit.compat import with_moved_names
+from snapkit.errors import SnapshotError, how_to_install
 
 SHARED = ("notebooks", "data")
 START = "00-start-here.ipynb"
+
+__getattr__ = with_moved_names(__name__)
 
 
 def prepare_lab(folder: str | os.PathLike[str]) -> Path:
@@ -38,14 +41,19 @@ def prepare_lab(folder: str | os.PathLike[str]) -> Path:
     return folder / "notebooks"
 
 
+def require_lab(arguments: list[str]) -> None:
+    """Raise an error if JupyterLab would not start with these arguments."""
+    if importlib.util.find_spec("jupyterlab") is None:
+        advice = how_to_install("jupyterlab", "ipywidgets", "anywidget", "matplotlib")
+        raise SnapshotError("JupyterLab is not installed", advice=advice)
+    if os.geteuid() == 0 and "allow_root" not in map(_option, arguments):
+        raise SnapshotError("JupyterLab does not start as root", advice="Add --allow-root, or use another account.")
+
+
 def lab_command(notebooks: Path, arguments: list[str]) -> list[str]:
     """Return the command that starts JupyterLab with a folder of notebooks."""
-    if importlib.util.find_spec("jupyterlab") is None:
-        packages = "jupyterlab ipywidgets anywidget matplotlib"
-        raise SnapshotError("JupyterLab is not installed", advice=f"Install it: `pip install {packages}`")
+    require_lab(arguments)
     given = {_option(argument) for argument in arguments if argument.startswith("--")}
-    if os.geteuid() == 0 and "allow_root" not in given:
-        raise SnapshotError("JupyterLab does not start as root", advice="Add --allow-root, or use another account.")
     start = f"/{START}" if (notebooks / START).exists() else ""
     root = notebooks.parent.absolute()
     options = [

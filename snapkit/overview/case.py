@@ -135,7 +135,7 @@ class Case:
         """
         for snapshot in mark.snapshots:
             refuse_folder_of(Path(snapshot.source), self.path)
-        if not mark.snapshots:  # a note names none, but there may be some in the folder
+        if not mark.snapshots and not self.path.exists():  # a first note names none, but the folder may have some
             for evidence in backups_in(self.path.absolute().parent):
                 refuse_folder_of(evidence, self.path)
         files = [_describe(snapshot) for snapshot in mark.snapshots]

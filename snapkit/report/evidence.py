@@ -40,7 +40,7 @@ from snapkit.version import __version__
 
 TIMEOUT = 60.0  # seconds to wait for another process that writes
 LOG = "evidence.jsonl"  # the log in a folder
-SIGNATURES = "*.json.sig"  # files of the first release
+SIGNATURES = "*.json.sig"  # of `verify --sign-key`, which is deprecated
 
 #: The libraries that read and check archives. Their versions are recorded.
 LIBRARIES = ("cramjam", "fastcrc", "fsspec", "isal", "msgpack", "msgspec", "numpy", "pandas", "pyarrow")
@@ -284,10 +284,7 @@ def check(
         message = f"No entry has the SHA-256 {anchor.lower()}."
         problems.append(EvidenceProblem("anchor-missing", "error", str(place), message))
     if any(log.parent.glob(SIGNATURES)):
-        message = (
-            "The hashes of the entries were checked, and not their signatures. To check a signature, type "
-            "`openssl pkeyutl -verify -rawin -pubin -inkey PUBLIC.pem -sigfile ENTRY.json.sig -in ENTRY.json`."
-        )
+        message = "The hashes of the entries were checked, and not their signatures. Add `--public-key PUBLIC.pem`."
         problems.append(EvidenceProblem("signature-unchecked", "warning", str(log.parent), message))
     problems += _check_files(chain, str(place), _folder(log))
     return problems, EvidenceEntry(chain.lines[-1]["number"], chain.hashes[-1])

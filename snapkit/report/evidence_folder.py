@@ -23,10 +23,10 @@ ENTRIES = "[0-9]*-[0-9]*T[0-9]*Z.json"  # such as 000001-20261223T222250Z.json
 
 
 def read_entries(folder: Path) -> Chain:
-    return parse_chain(_lines(folder), EVIDENCE, str(folder))
+    return parse_chain(as_log(folder), EVIDENCE, str(folder))
 
 
-def _lines(folder: Path) -> bytes:
+def as_log(folder: Path) -> bytes:
     """Return the entries as the lines of a log."""
     data = b""
     paths = [path for path in folder.glob(ENTRIES) if path.name.partition("-")[0].isdecimal()]
@@ -48,7 +48,7 @@ def newest_entry(folder: Path) -> tuple[int, str] | None:
 
 def copy_entries(folder: Path, log: Path) -> None:
     """Begin a log with the entries in a folder. Their files stay as they are."""
-    data = _lines(folder)
+    data = as_log(folder)
     if not data:
         return
     chain = parse_chain(data, EVIDENCE, str(folder))

@@ -23,6 +23,7 @@ from typing import Any, Self
 
 from snapkit.archive import Source, age
 from snapkit.arguments import check_arguments
+from snapkit.compat import with_old_attributes
 from snapkit.errors import SnapshotError, requires
 from snapkit.files import closed_on_error
 from snapkit.report.text import format_time
@@ -31,7 +32,7 @@ from snapkit.server.cluster import NO_FAULTS, Faults, SimulatedCluster
 from snapkit.server.days import Days, list_sources, log_of
 from snapkit.server.web_ui import WebUI, WebUILink
 
-with requires("A served snapshot", "starlette", "uvicorn"):
+with requires("A served snapshot", "starlette", "uvicorn", "google-re2"):
     import uvicorn
 
     from snapkit.server.endpoint import Endpoint, Site, is_loopback
@@ -48,6 +49,7 @@ ANONYMOUS_WARNING = (
 log = logging.getLogger(__name__)
 
 
+@with_old_attributes
 class ServedCluster(Site):
     """A cluster that answers on an address. Call `close()` or leave the `with` block to stop it.
 

@@ -16,7 +16,7 @@ from snapkit.archive import Source
 from snapkit.archive.records import RecordOffsets
 from snapkit.archive.salvage import Salvage
 from snapkit.archive.spool import Spool
-from snapkit.compat import with_old_arguments
+from snapkit.compat import with_old_arguments, with_old_attributes
 from snapkit.errors import AmbiguousError, NotInSnapshotError, RecordError, suggest
 from snapkit.report.frames import typed_frame
 from snapkit.report.html import render
@@ -53,6 +53,7 @@ MAX_CACHED_RECORDS = 20_000  # larger tables are read again by each call of reco
 SAMPLES = 8  # records of each type from which the release is guessed
 
 
+@with_old_attributes
 @dataclass(frozen=True, slots=True)
 class Meta:
     """The metadata of a snapshot.
@@ -93,6 +94,7 @@ class Meta:
         return pd.Timestamp(self.taken).as_unit("ns")
 
 
+@with_old_attributes
 class Snapshot:
     """The state of a Nomad cluster at one moment.
 
@@ -540,6 +542,8 @@ class Snapshot:
         message = f"Table {kind.table} is empty"
         if keys:
             message = f"Table {kind.table} has no record {'/'.join(parts)!r}"
+        if "/".join(parts) in choices:  # it is a name
+            return NotInSnapshotError(message, advice=f"find({kind.table!r}, {parts[0]!r}) returns its ID.")
         return NotInSnapshotError(message, advice=suggest("/".join(parts), choices))
 
     def _keys_of(self, kind: RecordType) -> dict[tuple[str, ...], int]:

@@ -129,7 +129,9 @@ def test_history_when_and_sql_answer_questions(store: Path, tmp_path: Path) -> N
     never = fine(*when, "Rules ~ 'nonsense'", "--store", store)
     assert never.startswith("Never in 5 backups, from 2026-11-23 22:08:36 to 2026-11-23 22:09:20 (UTC).\n")
     chart = tmp_path / "growth.svg"
-    growth = fine("fleet", "growth", PATTERN, "--by", "job", "-o", chart, "--store", store)
+    status, growth, note = run("fleet", "growth", PATTERN, "--by", "job", "-o", chart, "--store", store)
+    assert (status, "--by run lists them separately" in note) == (0, True)
+    assert "encode/dispatch-" in fine("fleet", "growth", PATTERN, "--by", "run", "--store", store)
     assert next(line for line in growth.splitlines() if "v2.0.5" in line).split()[:2] == ["v2.0.5", "shop/web"]
     assert "batch/encode " in growth
     assert "/dispatch-" not in growth, "runs count for their job"

@@ -194,7 +194,7 @@ def test_signed_evidence_says_how_to_check_the_signatures(stored: Path) -> None:
     os.chdir("../stored-53659a2")
     [problem] = evidence.check("signed")[0]
     assert (problem.kind, problem.severity) == ("signature-unchecked", "warning")
-    assert "openssl pkeyutl -verify" in problem.message
+    assert "--public-key" in problem.message
     evidence.record([], "signed", arguments={}, now=datetime.now(UTC))
     assert (kinds("signed"), evidence.check("signed")[1].number) == (["signature-unchecked"], 2)
 

@@ -22,6 +22,7 @@ from snapkit.analysis.access.holders import Holder, Subject
 from snapkit.analysis.access.possible_actors import PossibleActor, possible_actors, possible_actors_between, token_uses
 from snapkit.analysis.access.scopes import listed, required_right, short
 from snapkit.archive import Source
+from snapkit.compat import with_old_arguments
 from snapkit.errors import NotInSnapshotError, SnapshotError
 from snapkit.report.frames import TIME, typed_frame
 from snapkit.schema.types import BY_TABLE
@@ -195,6 +196,7 @@ def folded(frame: pd.DataFrame) -> pd.DataFrame:
 # -- who could have
 
 
+@with_old_arguments
 def who_could(
     snapshot: Source | Snapshot,
     capability: str,

@@ -1,0 +1,254 @@
+"""Small user programs, and a recorder for the output that a release gives.
+
+To record a release, run this file with that release's package, which is all that it imports from this project:
+
+    git archive COMMIT snapkit | tar -x -C /tmp/release
+    PYTHONPATH=/tmp/release python tests/released/programs.py > tests/released/outputs-COMMIT.json
+
+Programs that the release can't run are left out. `test_outputs.py` runs the recorded ones, so never change or remove a
+helper that they use.
+"""
+
+from __future__ import annotations
+
+import gzip
+import hashlib
+import io
+import json
+import os
+import re
+import shlex
+import shutil
+import sqlite3
+import sys
+import tarfile
+import warnings
+from collections.abc import Callable, Iterator
+from contextlib import chdir, closing, contextmanager, redirect_stderr, redirect_stdout
+from datetime import UTC, datetime
+from functools import cache
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+
+import duckdb
+import pandas as pd
+from prometheus_client.parser import text_string_to_metric_families
+
+import snapkit
+from snapkit import cli
+
+DATA = Path(__file__).parents[2] / "data"
+NOW = "--now 2026-11-10T08:00:00Z"  # the morning after the last of `nightly/`
+#: Python expressions. `cli()` returns the exit status and the JSON of a command; `status()` only the status.
+#: `week/` is data/v2.0.5. `nightly/` is a series with a gap, a restore and a truncated file.
+PROGRAMS = f"""
+cli("inspect week/friday.snap --json")
+cli("show week/friday.snap --json")
+cli("show week/friday.snap acl_policies anonymous --json")
+cli("show week/friday.snap jobs --columns Status,Type,Version,Stop --json")
+cli("show week/friday.snap allocs --where \\"ClientStatus == 'failed'\\" --columns JobID,ClientStatus --json")
+cli("show week/friday.snap jobs --where \\"ID.str.startswith('enc') & (Type == 'batch')\\" --columns Status --json")
+cli("search week/wednesday.snap metrics-agent --table jobs --json")
+cli("sizes week/friday.snap --by job --json")
+cli("sizes week/friday.snap --by namespace --against week/monday.snap --json")
+cli("sizes week/friday.snap --gc --json")
+cli("sizes week/friday.snap --gc --now 2026-11-24T00:00:00Z --json")
+cli("who week/wednesday.snap --can management --json")
+cli("who week/wednesday.snap --can write --scope node_pool --name default --json")
+cli("who nightly/01.snap --did --json")
+distinct(cli("who week/wednesday.snap --against week/tuesday.snap --anonymous --json")["json"], "Change")
+distinct(cli("who week/tuesday.snap --against week/wednesday.snap --anonymous --json")["json"], "Change")
+cli("verify nightly/09.snap --json")["json"]["ok"]
+cli("history acl_policies/anonymous week/tuesday.snap week/wednesday.snap --json")
+cli("recover week/thursday.snap jobs payments payments --to recovered --json")
+cli("fleet list 'nightly/0[189].snap' --json")
+cli("fleet list 'nightly/*.snap' --show clusters --level verify --json")
+cli("fleet list 'nightly/*.snap' --show gaps --expected 12h --json")
+cli("fleet list 'nightly/*.snap' --show newest-good --json")
+cli("fleet list 'nightly/*.snap' --show went-back --json")
+cli("fleet extract 'nightly/0[139].snap' --store extracted --table acl_policies --table acl_tokens --json")
+cli("fleet extract 'nightly/0[139].snap' --store extracted --table acl_policies --table acl_tokens --json ")
+cli("fleet check 'nightly/*.snap' --store nightly-store {NOW} --json")
+cli("fleet check 'nightly/0[1-3].snap' --max-age 26h {NOW} --json")
+cli("fleet history 'week/*.snap' jobs shop web --store week-store --json")["json"]["states"]
+cli("fleet when 'week/*.snap' acl_policies anonymous \\"Rules ~ 'write'\\" --store week-store --json")
+cli("fleet growth 'week/*.snap' --by job --store week-store --json")
+cli("fleet growth 'week/*.snap' --measure count --store week-store --json")
+cli("fleet anomalies 'week/*.snap' --store week-store --json")
+cli("fleet sql 'week/*.snap' 'SELECT Created, count(*) n FROM allocs GROUP BY 1 ORDER BY 1' --store week-store --json")
+metrics("fleet check 'nightly/*.snap' --store nightly-store {NOW}")
+status("verify week/friday.snap")
+status("verify week/friday.snap --fail-on note")
+status("verify nightly/09.snap")
+status("verify missing.snap")
+status("diff week/monday.snap week/monday.snap")
+status("diff week/tuesday.snap week/wednesday.snap")
+status("triage week/tuesday.snap week/wednesday.snap")
+status("search week/friday.snap no-such-text")
+status("redact --check week/friday.snap")
+snapkit.open("week/friday.snap").tables
+snapkit.open("week/friday.snap").nodes[["Name", "Status", "Datacenter", "SchedulingEligibility", "ModifyIndex"]]
+snapkit.open("week/friday.snap").allocs.groupby(["JobID", "ClientStatus"]).size().to_frame("n")
+snapkit.open("week/friday.snap").get("jobs", "shop", "web")["TaskGroups"][0]["Tasks"][0]["Resources"]
+snapkit.open("week/monday.snap").unlock().index.tolist()
+snapkit.compare("week/tuesday.snap", "week/wednesday.snap", tables=["jobs", "acl_policies", "acl_tokens"]).objects
+snapkit.verify("nightly/09.snap").findings.query("Severity == 'error'")
+week().archives[["ClusterID", "Created", "Index", "Verdict", "Size", "StateBytes"]].reset_index(drop=True)
+week().history("acl_policies", "anonymous").changes.drop(columns="Diff")
+week().history("jobs", "default", "metrics-agent").states
+week().when("jobs", "payments", "payments", "Status == 'running'")
+week().growth("job", top=4)
+week().growth(measure="Count", cluster=week().archives["ClusterID"].iloc[0][:8]).iloc[:, :4]
+week().sql("SELECT Snapshot, ClusterID, Version FROM jobs WHERE ID = 'web' ORDER BY Created")
+week().sql("SELECT File, Cluster, TaskGroups->>'$[0].Count' AS n FROM jobs WHERE ID = 'web' ORDER BY Created")
+week().table("namespaces").sort_values(["Created", "Name"])[["Snapshot", "Name"]].reset_index(drop=True)
+week().find("nodes", "21d5be79")
+week().tables.loc["week/friday.snap"].head(3)
+[(place.source, n) for place, n in week().run(lambda place, table: len(place.open()[table]), "jobs")]
+[(entry.source, entry.verdict) for entry in nightly().entries()]
+nightly().gaps()
+nightly().gaps("1d", now=datetime(2026, 11, 20), keep="daily=2,weekly=3")
+nightly().retention("daily=2", now=datetime(2026, 11, 10))
+nightly().anomalies()
+snapkit.Catalog(["week/*.snap", "week/other.archive"]).mixed()
+pruned(keep={{"last": 2}}, now=datetime(2026, 11, 10))
+exported("sqlite", "SELECT Namespace, ID, Status, Version FROM jobs ORDER BY 1, 2")
+exported("sqlite", "SELECT json_extract(TaskGroups, '$[0].Count'), SubmitTime FROM jobs WHERE ID = 'web'")
+exported("duckdb", "SELECT JobID, count(*), epoch(max(ModifyTime)) FROM allocs GROUP BY 1 ORDER BY 1")
+stored("SELECT File, Cluster, count(*) FROM allocs GROUP BY ALL ORDER BY ALL")
+""".strip().splitlines()
+#: Keys whose values are sentences, or depend on the machine or the version. Only their presence is recorded.
+UNSTABLE = {
+    "advice", "context", "error", "message", "modified", "notes", "reason", "snapkit", "summary", "why", "findings",
+    "checks", "counts", "levels", "members", "worst", "snapshot_id", "command",
+}  # fmt: skip
+ANY = "<any>"
+
+
+def make_files() -> None:
+    """Create the input of the programs in the current folder."""
+    for folder in ("week", "nightly"):
+        Path(folder).mkdir()
+    for file in DATA.glob("v2.0.5/*.snap"):
+        shutil.copyfile(file, Path("week", file.name))
+    shutil.copyfile(DATA / "who-did-it/monday.snap", "week/other.archive")
+    for day in (1, 2, 3, 6, 7, 8, 9):
+        source = DATA / "who-did-it" / ("monday.snap" if day < 3 else "friday.snap")
+        data = backup(source, datetime(2026, 11, day, 2, tzinfo=UTC), index=100 * day if day < 7 else 50 * day)
+        Path(f"nightly/{day:02}.snap").write_bytes(data[:3000] if day == 9 else data)
+    for file in Path().glob("*/*"):
+        file.chmod(0o600)
+
+
+def backup(source: Path, taken: datetime, index: int) -> bytes:
+    """Return a snapshot with another time and index. It is not compressed, so that no library changes its bytes."""
+    with tarfile.open(source) as tar:
+        members = {name: tar.extractfile(name).read() for name in ("meta.json", "state.bin")}
+    changes = {"ID": f"2-{index}-{int(taken.timestamp() * 1000)}", "Index": index}
+    members["meta.json"] = json.dumps(json.loads(members["meta.json"]) | changes).encode()
+    sums = [f"{hashlib.sha256(data).hexdigest()}  {name}\n" for name, data in members.items()]
+    members["SHA256SUMS"] = "".join(sums).encode()
+    archive = b""
+    for name, data in members.items():  # without the padding that `tarfile` adds at the end, which Nomad refuses
+        header = tarfile.TarInfo(name)
+        header.size = len(data)
+        archive += header.tobuf(tarfile.USTAR_FORMAT) + data + bytes(-len(data) % 512)
+    return gzip.compress(archive + bytes(1024), compresslevel=0, mtime=0)
+
+
+def helpers(run: Callable[..., tuple[Any, ...]]) -> dict[str, Any]:
+    """Return the names that programs use. `run` takes the words of a command, and returns its status and output."""
+
+    def status(line: str) -> int:
+        exit_status, *_ = run(*shlex.split(line))
+        assert exit_status != 2 or "missing.snap" in line, "no such command or option"
+        return exit_status
+
+    def command(line: str) -> dict[str, Any]:
+        exit_status, output, *_ = run(*shlex.split(line))
+        return {"status": exit_status, "json": json.loads(output)}
+
+    def metrics(line: str) -> dict[str, Any]:
+        """Return the value of each sample by each of its labels, as a query that selects by this label would."""
+        status(f"{line} --metrics metrics.prom --overwrite")
+        values = {}
+        for family in text_string_to_metric_families(Path("metrics.prom").read_text()):
+            for sample in (sample for sample in family.samples if sample.labels.get("table") in (None, "acl_tokens")):
+                clusters = [f"{name}={value}" for name, value in sample.labels.items() if name.startswith("cluster")]
+                others = [value for name, value in sample.labels.items() if not name.startswith("cluster")]
+                is_stable = sample.labels.get("severity") in (None, "error")  # later releases have more checks
+                for cluster in clusters or [""]:
+                    values[" ".join([sample.name, cluster, *others])] = sample.value if is_stable else ANY
+        return values
+
+    def exported(suffix: str, query: str) -> Any:
+        if not Path(f"export.{suffix}").exists():
+            status(f"export week/friday.snap export.{suffix} --table jobs --table allocs")
+        with closing({"sqlite": sqlite3, "duckdb": duckdb}[suffix].connect(f"export.{suffix}")) as connection:
+            return connection.execute(query).fetchall()
+
+    def stored(query: str) -> Any:
+        week().refresh()
+        with duckdb.connect("week-store/fleet.duckdb", read_only=True) as connection:
+            return connection.execute(query).fetchall()
+
+    def pruned(**options: Any) -> Any:
+        catalog = snapkit.Catalog(f"{shutil.copytree('nightly', 'pruned')}/*.snap")
+        return {"result": catalog.prune(**options), "left": sorted(os.listdir("pruned"))}  # noqa: PTH208
+
+    def distinct(rows: list[dict[str, Any]], key: str) -> list[str]:
+        return sorted({row[key] for row in rows})
+
+    week = cache(lambda: snapkit.Catalog("week/*.snap", store="week-store"))
+    nightly = cache(lambda: snapkit.Catalog("nightly/*.snap", store="nightly-store"))
+    functions = {each.__name__: each for each in (status, metrics, exported, stored, pruned, distinct)}
+    return functions | {"cli": command, "week": week, "nightly": nightly, "snapkit": snapkit, "datetime": datetime}
+
+
+def plain(value: Any) -> Any:
+    """Return the result of a program as JSON. Masks depend on a random key, so they are all made equal."""
+    if isinstance(value, pd.DataFrame):
+        frame = value.reset_index(drop=not any(value.index.names))
+        value = json.loads(frame.to_json(orient="records", date_format="iso", date_unit="ms"))
+    if isinstance(value, dict):
+        return {key: ANY if key.lower() in UNSTABLE else plain(item) for key, item in value.items()}
+    if isinstance(value, list | tuple):
+        return [plain(item) for item in value]
+    return re.sub(r"masked:\w+", "masked", value) if isinstance(value, str) else value
+
+
+@contextmanager
+def workspace() -> Iterator[None]:
+    """Change to a temporary folder with the input of the programs."""
+    with TemporaryDirectory() as folder, chdir(folder), warnings.catch_warnings():
+        warnings.simplefilter("ignore")  # deprecated names, and the truncated backup
+        make_files()
+        yield
+
+
+def run_command(*words: str) -> tuple[int, str]:
+    sys.argv, status = ["snapkit", *words], 0
+    with redirect_stdout(io.StringIO()) as output, redirect_stderr(io.StringIO()):
+        try:
+            cli.main()
+        except SystemExit as end:
+            status = int(end.code or 0)
+    return status, output.getvalue()
+
+
+def main() -> None:
+    """Print the output of each program, one in a line."""
+    lines = []
+    with workspace():
+        names = helpers(run_command)
+        for program in PROGRAMS:
+            try:
+                lines.append(f"{json.dumps(program)}: {json.dumps(plain(eval(program, names)))}")
+            except Exception as error:
+                print(f"left out: {program}: {error!r:.100}", file=sys.stderr)
+    print("{", ",\n".join(lines), "}", sep="\n")
+
+
+if __name__ == "__main__":
+    main()

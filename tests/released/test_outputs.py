@@ -1,0 +1,69 @@
+"""Today's output of small user programs contains the output that each release gave. `programs.py` has the programs."""
+
+from __future__ import annotations
+
+import json
+import re
+import tomllib
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from ..cli import run
+from .programs import ANY, helpers, plain, workspace
+
+HERE = Path(__file__).parent
+RELEASED = {file.stem.removeprefix("outputs-"): json.loads(file.read_bytes()) for file in HERE.glob("outputs-*.json")}
+CORRECTED = tomllib.loads((HERE / "corrected.toml").read_text(encoding="utf-8"))["change"]
+
+
+def differences(old: Any, new: Any, path: str = "") -> Iterator[str]:
+    """Yield `PATH: what` for everything that a program may miss. Objects may have more keys, lists no more items."""
+    if isinstance(old, dict) and isinstance(new, dict):
+        for key, value in old.items():
+            if key in new:
+                yield from differences(value, new[key], f"{path}.{key}")
+            else:
+                yield f"{path}.{key}: is missing"
+    elif isinstance(old, list) and isinstance(new, list) and len(old) == len(new):
+        for before, now in zip(old, new, strict=True):
+            yield from differences(before, now, f"{path}[]")
+    elif old != ANY and (old != new or isinstance(old, bool) != isinstance(new, bool)):
+        yield f"{path}: was {old!r:.200}, and is {new!r:.200}"
+
+
+@pytest.fixture(scope="module")
+def today():
+    """Run each recorded program once, in the order of the recording, because some use a store that others wrote."""
+    outputs = {}
+    with workspace():
+        names = helpers(run)
+        for program in dict.fromkeys(program for release in sorted(RELEASED) for program in RELEASED[release]):
+            try:
+                outputs[program] = json.loads(json.dumps(plain(eval(program, names))))
+            except Exception as error:
+                outputs[program] = repr(error)
+    return outputs
+
+
+@pytest.mark.parametrize("release", sorted(RELEASED))
+def test_the_output_contains_that_of_a_release(release, today):
+    assert len(RELEASED[release]) > 40
+    changes = [change for change in CORRECTED if release in change["releases"]]
+    unexplained, used = [], []
+    for program, old in RELEASED[release].items():
+        for difference in dict.fromkeys(differences(old, today[program])):
+            reasons = [c for c in changes if re.search(c["program"], program) and re.match(c["path"], difference)]
+            used += reasons
+            if not reasons:
+                unexplained.append(f"{program}\n    {difference}")
+    assert not unexplained, "\n".join(unexplained)
+    assert [change["reason"] for change in changes if change not in used] == [], "remove these from corrected.toml"
+
+
+def test_additions_are_no_difference():
+    assert list(differences({"a": [{"b": 1}], "c": ANY}, {"a": [{"b": 1, "new": 2}], "c": "x", "d": 3})) == []
+    assert list(differences({"a": [{"b": 1}]}, {"a": [{"b": 2}]})) == [".a[].b: was 1, and is 2"]
+    assert list(differences({"a": [1], "c": ANY}, {"a": [1, 2]})) == [".a: was [1], and is [1, 2]", ".c: is missing"]
