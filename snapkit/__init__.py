@@ -66,6 +66,7 @@ if TYPE_CHECKING:  # the names in _LAZY, for type checkers and editors
     from snapkit.runbooks.restore_cluster import RestoreCluster as RestoreCluster
     from snapkit.runbooks.restore_drill import RestoreDrill as RestoreDrill
     from snapkit.runbooks.runbook import Runbook as Runbook
+    from snapkit.runbooks.server_will_not_start import ServerWillNotStart as ServerWillNotStart
     from snapkit.runbooks.undo_restore import UndoRestore as UndoRestore
     from snapkit.server.server import serve as serve
     from snapkit.snapshot import Snapshot as Snapshot
@@ -86,6 +87,7 @@ _LAZY = {
     "RestoreCluster": ("snapkit.runbooks.restore_cluster", "RestoreCluster"),
     "RestoreDrill": ("snapkit.runbooks.restore_drill", "RestoreDrill"),
     "RestoreWizard": ("snapkit.jupyter.wizard", "RestoreWizard"),
+    "ServerWillNotStart": ("snapkit.runbooks.server_will_not_start", "ServerWillNotStart"),
     "Runbook": ("snapkit.runbooks.runbook", "Runbook"),
     "Snapshot": ("snapkit.snapshot", "Snapshot"),
     "UndoRestore": ("snapkit.runbooks.undo_restore", "UndoRestore"),

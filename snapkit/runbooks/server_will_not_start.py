@@ -1,0 +1,292 @@
+"""The steps of the runbook server-will-not-start."""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+import shutil
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import cached_property
+from pathlib import Path
+from typing import Any
+
+from snapkit.archive.data_directory import DataDirectory, find_data_directory
+from snapkit.bundled import shared
+from snapkit.checks import verify
+from snapkit.client.cluster_errors import ClusterError, TLSError
+from snapkit.client.isolated_server import find_nomad, read_version
+from snapkit.client.result import grew_from
+from snapkit.errors import SnapshotError
+from snapkit.files import read_errors
+from snapkit.raftlog.boltdb import BoltFile
+from snapkit.report.server_status import RaftPeer, ServerStatus
+from snapkit.report.text import counted
+from snapkit.restore.rebuild import rebuild
+from snapkit.restore.server_files import write_server_folder
+from snapkit.runbooks.inputs import as_list
+from snapkit.runbooks.runbook import Runbook, step
+from snapkit.runbooks.verdict import Code, Table, Verdict
+from snapkit.snapshot import open_snapshot
+from snapkit.snapshot.keyring import keyring_of
+from snapkit.snapshot.release import KNOWN, parse
+
+#: A pattern in Nomad's output -> what it means.
+CAUSES = {
+    "invalid freelist page": "The freelist of raft.db is damaged. That alone loses no data.",
+    "Page expected to be|invalid page type|page \\d+ already freed": "A page of raft.db is damaged.",
+    "invalid database|checksum error|file size too small": "The meta pages of raft.db are damaged.",
+    "failed to decode request|failed to get last log": "An entry of the Raft log is damaged.",
+    "log not found": "Entries are missing between the saved state and the Raft log.",
+    "failed to load any existing snapshots": "Nomad can load none of its saved states.",
+    "failed to apply request": "The log has an entry that this release does not know. A newer release wrote it.",
+    "could not load key file": "A file in the keystore is damaged.",
+    "failed to parse peers.json|node ID failed|downgrading Raft": "peers.json, node-id or raft/version is invalid.",
+    "no space left on device": "The disk is full. `snapkit sizes DIR` shows what fills it.",
+    "permission denied": "Nomad's user can't access a file. Check the owner of the data directory.",
+    "address already in use": "Another process has one of Nomad's ports.",
+}
+#: The checks whose errors a rebuild would not repair.
+NO_RESCUE = ("directory.release", "directory.keystore")
+
+
+class ServerWillNotStart(Runbook):
+    """Get from a data directory on which Nomad fails to a running server. See `Runbook` for the other parameters."""
+
+    target_parameter = "data_dir"
+    status: ServerStatus  #: The verdict on the directory, after `check_directory()`
+    _skipped = ""  # why the directory needs no rescue
+
+    def __init__(self, *, data_dir: str | os.PathLike[str] = "", **parameters: Any) -> None:
+        """`data_dir`: the data directory of the stopped server, or a copy. It is only read."""
+        self.data_dir = str(data_dir or "").strip()
+        super().__init__(**parameters)
+
+    def start(self) -> Verdict:
+        """Say whether this is a practice run or a real one."""
+        if self.practice:
+            text = "PRACTICE RUN on a damaged copy of a sample directory. No real cluster is contacted."
+            return Verdict("ok", text, ("For a real run, set `data_dir` in the first cell.",), True)
+        return Verdict("ok", f"REAL RUN on {self.data_dir}.", (f"The files of this run are in `{self.work}`.",))
+
+    @cached_property
+    def _path(self) -> Path:
+        return Path(self.data_dir).expanduser().absolute()
+
+    @property
+    def _directory(self) -> DataDirectory:
+        path = self._practice_directory() if self.practice else self._path
+        directory = find_data_directory(path)
+        if directory is None:
+            self.fail(
+                f"{path} is not the data directory of a server.", "Set `data_dir` to the folder with server/raft."
+            )
+        return directory
+
+    def _practice_directory(self) -> Path:
+        """Return a copy of the sample server whose freelist is zeroed, as after a power cut."""
+        server = self.work / "data" / "server"
+        if not server.exists():
+            shutil.copytree(shared("data") / "who-did-it" / "server", server, copy_function=shutil.copyfile)
+            status = verify(server).server
+            assert status is not None
+            (server / "node-id").write_text(status.peers[0].id)
+            with (server / "raft" / "raft.db").open("r+b") as file:
+                meta = BoltFile(file).metas[0]
+                os.pwrite(file.fileno(), bytes(meta.page_size), meta.freelist * meta.page_size)
+        return server.parent
+
+    @property
+    def _server_folder(self) -> str:
+        """The folder to replace, for a shell. A copy of only the raft folder does not show where it is."""
+        server = self._directory.server
+        return shlex.quote(str(server)) if server.name == "server" else "DATA_DIR/server"
+
+    @property
+    def _rescued(self) -> Path:
+        return self.work / "rescued.snap"
+
+    @step("Read the error")
+    def read_error(self, message: str = "") -> Verdict:
+        """Explain what Nomad printed. The text is not shown again, because a panic can contain a request's secrets."""
+        if self.practice and not message:
+            message = "panic: invalid freelist page: 0, page type is unknown<00>"
+        if causes := [cause for pattern, cause in CAUSES.items() if re.search(pattern, str(message), re.IGNORECASE)]:
+            return self.ok(" ".join(causes))
+        text = "snapkit does not know this message." if message else "No message was given."
+        return self.ok(f"{text} The next step checks the directory anyway.", warn=message)
+
+    @step("Check the directory")
+    def check_directory(self) -> Verdict:
+        """Check whether the installed release starts on the directory, and what is lost."""
+        report = verify(self._directory.raft, self._installed_release())
+        assert report.server is not None
+        self.status, self._skipped = report.server, ""
+        self.cluster_id = self.status.cluster_id
+        findings = [each for each in report.finding_list if each.check != "archive.raft-log"]
+        table = self.findings("Findings", findings)
+        text = " ".join(replace(self.status, next_step="").lines())
+        for finding in findings:
+            if finding.check in NO_RESCUE and finding.severity == "error":
+                self.fail(f"{self.status.verdict}: {finding.message}", finding.advice, table)
+        if self.status.starts == "yes" and not self.status.loss:
+            self._skipped = "Nomad can start on this directory"
+            advice = "If it does not, check its configuration, the owner of the files, free space and its ports."
+            return self.ok(text, table, self.status.next_step or advice, warn=table.rows)
+        return self.ok(text, table, warn=self.status.loss)
+
+    def _installed_release(self) -> str | None:
+        """Return the release of the Nomad binary, if there is one that snapkit knows."""
+        with suppress(SnapshotError):
+            found = None if self.practice else re.search(r"v(\d+\.\d+\.\d+)(\+ent)?", read_version(find_nomad()))
+            if found and parse(found[1])[:2] in KNOWN:
+                return found[0].removeprefix("v")
+        return None
+
+    @step("Look at the other servers", after="Check the directory")
+    def check_others(self, others: str | Sequence[str] = ()) -> Verdict:
+        """Prefer the state of the other servers to a rescue.
+
+        Args:
+            others: Copies of the data directories of the other servers.
+        """
+        peers = [peer.address for peer in self.status.peers if peer.id != self.status.node_id]
+        if len(self.status.peers) < 2:
+            return self.ok("This is the only server in its Raft configuration.")
+        if self.status.starts == "yes" and not self.status.loss:
+            return self.ok(f"The other servers are {', '.join(peers)}.")
+        if not self.practice and self.address and self._leader():
+            with self.log_in().snapshot() as live:
+                if self.cluster_id not in ("", live.meta.cluster_id):
+                    self.fail("`address` belongs to another cluster.", "Set it to a server of this one.")
+            self._skipped = "the other servers have a leader"
+            server = self._server_folder
+            text = "The other servers have a leader, so nothing is lost. Move this state away, and start Nomad."
+            return self.ok(text, Code(f"mv -T {server} {server}.damaged"), "It then joins, and gets their state.")
+        rows = []
+        for other in [] if self.practice else as_list(others):
+            status = verify(Path(other).expanduser()).server
+            if status is None or len({status.cluster_id, self.cluster_id} - {""}) > 1:
+                self.fail(f"{other} is not the data directory of a server of this cluster.", "Correct `others`.")
+            rows.append((other, status.verdict, status.term, status.index))
+            ours, theirs = (self.status.term, self.status.index), (status.term, status.index)
+            if theirs > ours or (theirs == ours and status.starts == "yes"):
+                advice = "Start it and use the runbook lost-quorum." if status.starts == "yes" else "Rescue that one."
+                self.fail(f"{other} is at least as advanced, with entry {status.index:,}.", advice)
+        text = f"No leader was found. The other servers are {', '.join(peers)}."
+        advice = "If one of them runs, set `address` to it. If one has its disk, add a copy to `others`."
+        table = Table("Other directories", ("Directory", "Verdict", "Term", "Entry"), rows)
+        return self.ok(text, table, advice, warn=len(rows) < len(peers))
+
+    def _leader(self) -> str:
+        """Return the leader's RPC address, or "". The stale read comes first, because the other waits for seconds."""
+        client = self.client_with("")
+        try:
+            return client.leader() if client.get("/v1/status/leader", stale=True).value else ""
+        except ClusterError as error:
+            if isinstance(error, TLSError):  # Something runs there.
+                raise
+            return ""
+
+    @step("Rescue the state", after="Look at the other servers")
+    def rescue(self, release: str = "") -> Verdict:
+        """Rebuild the newest state that needs no lost entry, and verify it.
+
+        Args:
+            release: The release that the server last ran, if snapkit's guess is wrong.
+        """
+        if self._skipped:
+            return self.ok(f"No rescue is needed, because {self._skipped}.")
+        if self._rescued.exists():
+            self._rescued.rename(self.new_file(self._rescued.name))
+        base = None if self.practice else self.backup or None
+        result = rebuild(self._directory.raft, self._rescued, base=base, release=str(release or "") or None)
+        report = verify(self._rescued, keystore=self._keystore)
+        table = self.findings("Findings", report.finding_list, collapsed=report.ok)
+        if not report.ok:
+            self.fail("The rebuilt state has errors.", "Restore a backup with the runbook restore-cluster.", table)
+        with open_snapshot(self._rescued) as state:
+            self.cluster_id = state.meta.cluster_id or ""
+            keyring, variables = keyring_of(state, self._keystore), list(state.objects("variables", {"KeyID": None}))
+            locked = sum(keyring.material(str(each["KeyID"])) in ("missing", "damaged") for each in variables)
+            content = f"{counted(len(state.records('jobs')), 'job')} and {counted(len(variables), 'variable')}"
+        details = [result.note, f"The key of {counted(locked, 'variable')} is missing." if locked else ""]
+        if result.lost and not base:
+            details.append("If a backup is newer than this entry, set `backup` to it and run all cells again.")
+        text = f"`{self._rescued}` has the state at entry {result.index:,}, with {content}. {result.loss}"
+        return self.ok(text.strip(), *filter(None, details), table, warn=result.loss or locked)
+
+    @property
+    def _keystore(self) -> Path | None:
+        return self._directory.keystore if self._directory.keystore.is_dir() else None
+
+    @step("Prepare a new directory", after="Rescue the state")
+    def prepare_directory(self) -> Verdict:
+        """Write a new folder `server` to the work folder, and show the commands that install it."""
+        if self._skipped:
+            return self.ok(f"No directory was written, because {self._skipped}.")
+        own = self._own_peer()
+        removed = [peer.address for peer in self.status.peers if peer.address != own.address]
+        change = f"The new directory has the rescued state, and removes {', '.join(removed) or 'no other server'}."
+        self.require_confirmation(change, self.cluster_id or own.id)
+        folder = self.new_file("server")
+        with open_snapshot(self._rescued) as state, read_errors(folder, "folder"):
+            write_server_folder(state, folder, replace(own, address=own.new_address or own.address), self._directory)
+        old, new = self._server_folder, shlex.quote(str(folder))
+        commands = [f"mv -T {old} {old}.damaged", f"cp -aT {new} {old}", f"chown -R --reference={old}.damaged {old}"]
+        details: list[str | Code] = [
+            "1. While Nomad is stopped, run this on the server (with its paths, if you named a copy):",
+            Code(" &&\n".join(commands)),
+        ]
+        details.append("2. Start Nomad. The next cell waits for that.")
+        if removed:
+            details.append("3. Start the other servers with empty data directories. Never start them on the old ones.")
+        if self.status.loss:
+            details.append("Then restart the clients, which may have seen writes that are lost.")
+        return self.ok(f"Wrote `{folder}`. Now install it:", *details)
+
+    def _own_peer(self) -> RaftPeer:
+        """Return this server's member of the Raft configuration."""
+        peers, node_id = self.status.peers, self.status.node_id
+        own = next((peer for peer in peers if peer.id == node_id), peers[0] if len(peers) == 1 else None)
+        if own is None:
+            advice = f"Restore {self._rescued} into a new server with the runbook restore-cluster."
+            self.fail("The directory does not show this server's ID and address.", advice)
+        return own
+
+    @step("Check the result", after="Prepare a new directory")
+    def check(self) -> Verdict:
+        """Wait for a leader, and check that the cluster has the rescued state."""
+        if self.practice:
+            return self.not_tried("A practice run starts no server.")
+        if not self.address:
+            self.fail("The result can't be checked without `address`.", "Set it to this server's HTTP address.")
+        if self.wait_until_empty(lambda: [] if self._leader() else ["no leader"]):
+            advice = "Do what the previous steps say, and start Nomad. Then run this cell again."
+            self.fail(f"There is no leader after {self.timeout:g} seconds.", advice)
+        self.client = self.log_in()
+        if self._skipped and self.wait_until_empty(self._missing_servers):
+            self.fail("The cluster has a leader, but this server has not joined.", "Start it, and read its log.")
+        with self.client.snapshot() as live:
+            text = f"The cluster has a leader and {counted(len(live.records('jobs')), 'job')}."
+            if self.cluster_id not in ("", live.meta.cluster_id):
+                self.fail(f"{text} But it is another cluster.", "Check `address`, and the server's data_dir.")
+            if not self._rescued.exists():
+                return self.ok(text)
+            with open_snapshot(self._rescued) as rescued:
+                if not grew_from(live, rescued, rescued.meta.index or 0):
+                    advice = f"Restore {self._rescued} with the runbook restore-cluster."
+                    self.fail(f"{text} But it lacks the rescued state.", advice)
+        return self.ok(f"{text} It has the rescued state.", "Save a backup now, and keep the damaged directory.")
+
+    def _missing_servers(self) -> list[str]:
+        """Return this server's address, unless a server with this address is alive and in the Raft configuration."""
+        own = next((peer for peer in self.status.peers if peer.id == self.status.node_id), None)
+        if own is None or len(self.status.peers) < 2:
+            return []
+        members = self.client.get("/v1/agent/members").value["Members"]
+        tags = [member["Tags"] for member in members if member["Status"] == "alive"]
+        alive = {f"{each.get('rpc_addr')}:{each.get('port')}" for each in tags}
+        return [] if alive & {own.address, own.new_address} & set(self.client.peers()) else [own.address]

@@ -1,0 +1,115 @@
+"""The runbook server-will-not-start, on real data directories."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+from pathlib import Path
+
+import pytest
+
+import snapkit
+from snapkit import Client
+from snapkit.runbooks.verdict import Code, StepFailedError
+from tests.agents import agent, installed, servers, until, wait_for_leader
+from tests.ports import closed_address
+from tests.raftlog.disks import DAMAGES, damaged_disk, states, unpacked
+from tests.runbooks.running import papermill, run_cells
+
+NAME = "server-will-not-start"
+
+
+@pytest.fixture(autouse=True)
+def _no_binary(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setenv("NOMAD_BIN", str(tmp_path / "missing"))
+
+
+def cluster_id(disk: Path) -> str:
+    return snapkit.verify(disk).server.cluster_id
+
+
+def files_of(folder: Path) -> dict[Path, bytes]:
+    return {path.relative_to(folder): path.read_bytes() for path in folder.rglob("*") if path.is_file()}
+
+
+def test_practice_rescues_the_sample_and_leaves_no_file(tmp_path: Path) -> None:
+    run = run_cells(NAME, times=2, data_dir=tmp_path / "unread", practice=True, work=tmp_path / "work")
+    assert run.verdicts["Check the directory"].text.startswith("Nomad will not start")
+    assert "the state at entry 48" in run.verdicts["Rescue the state"].text
+    assert run.verdicts["Check the result"].status == "not tried"
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_a_new_directory_needs_a_confirmation_and_is_one_that_starts(tmp_path: Path) -> None:
+    disk, work = damaged_disk("1.11.3", "state-cut", tmp_path / "disk"), tmp_path / "work"
+    before, parameters = files_of(disk), {"data_dir": disk, "work": work, "address": closed_address(), "timeout": 0}
+    with pytest.raises(StepFailedError, match="nothing was written"):
+        run_cells(NAME, **parameters)
+    assert not (work / "server").exists()
+    with pytest.raises(StepFailedError, match="There is no leader"):
+        run_cells(NAME, **parameters, confirm=cluster_id(disk))
+    status = snapkit.verify(work).server
+    assert (status.starts, status.index, status.loss) == ("yes", 89, "")
+    assert files_of(disk) == before
+
+
+def test_the_run_stops_where_a_rescue_is_the_wrong_remedy(tmp_path: Path) -> None:
+    with pytest.raises(StepFailedError, match="Replace the key file"):
+        run_cells(NAME, data_dir=damaged_disk("1.4.9", "key-cut", tmp_path / "key"))
+    three = unpacked("three-moved", tmp_path / "three")
+    DAMAGES["freelist"](three / "data2")
+    with pytest.raises(StepFailedError, match="data0 is at least as advanced"):
+        run_cells(NAME, data_dir=three / "data2", others=str(three / "data0"))
+    with pytest.raises(StepFailedError, match="not the data directory of a server"):
+        run_cells(NAME, data_dir=tmp_path)
+
+
+@pytest.mark.nomad
+@pytest.mark.parametrize(
+    ("release", "damage", "variable", "jobs"),
+    [("1.11.3", "freelist", "three", 44), ("1.7.7", "newest-leaf", "one", 15)],
+)
+def test_the_runbook_leads_from_a_panic_to_a_running_server(
+    release: str, damage: str, variable: str, jobs: int, tmp_path: Path
+) -> None:
+    disk, nomad = damaged_disk(release, damage, tmp_path / "disk"), installed(release)
+    with snapkit.open(states(disk)[-1]) as state:
+        (token,) = (each["SecretID"] for each in state.objects("acl_tokens", reveal=True))
+    before = files_of(disk / "server" / "raft")
+    with agent(tmp_path, "disk", nomad=nomad, server={"enabled": True, "bootstrap_expect": 1}) as server:
+        until(lambda: server.process.poll() is not None)
+        message = re.search(r"^panic: .*", server.config.with_suffix(".log").read_text(), re.MULTILINE)[0]
+        environment = {"NOMAD_BIN": nomad, "NOMAD_TOKEN": token}
+        parameters = {"data_dir": disk, "address": server.address, "work": tmp_path / "work", "message": message}
+        first = papermill(NAME, tmp_path, environment, **parameters, confirm=cluster_id(disk), timeout=0)
+        assert "of raft.db is damaged" in first.text
+        assert "There is no leader after 0 seconds" in first.text, first.text
+        subprocess.run(re.search(r"mv -T .*\n.*\n.*chown .*", first.text)[0], shell=True, check=True)
+        server.start()
+        second = papermill(NAME, tmp_path, environment, **parameters, timeout=90)
+        assert second.status == 0, second.text
+        assert f"The cluster has a leader and {jobs} jobs. It has the rescued state." in second.text
+        client = Client(server.address, token=token)
+        assert len(client.get("/v1/jobs").value) == jobs
+        assert client.get("/v1/var/app/db").value["Items"] == {"password": variable}
+    assert token not in first.file + second.file
+    assert files_of(disk / "server.damaged" / "raft") == before
+
+
+@pytest.mark.nomad
+def test_a_server_rejoins_if_the_others_have_a_leader(tmp_path: Path) -> None:
+    with servers(tmp_path, 3, acls=False, nomad=installed("1.11.3")) as (broken, other, _):
+        until(lambda: len(snapkit.verify(broken.data).server.peers) == 3)
+        broken.stop()
+        DAMAGES["both-metas"](broken.data)
+        run = snapkit.ServerWillNotStart(data_dir=broken.data, address=other.address, work=tmp_path / "work")
+        run.check_directory()
+        until(lambda: "have a leader" in run.check_others().text)
+        (command,) = (each.text for each in run.verdicts["Look at the other servers"].details if isinstance(each, Code))
+        run.rescue(), run.prepare_directory()
+        assert list((tmp_path / "work").glob("*")) == []
+        subprocess.run(command, shell=True, check=True)
+        broken.start()
+        wait_for_leader(broken.address)
+        assert "The cluster has a leader" in run.check().text
