@@ -63,7 +63,7 @@ def recover(
     name: Annotated[str | None, option("Recover one object under this name.", "NAME")] = None,
     namespace: Annotated[str | None, option("Write jobs and variables into this namespace.", "NAMESPACE")] = None,
     stopped: Annotated[
-        bool | None, typer.Option("--stopped/--running", help="The state of recovered jobs. Default: as they were.")
+        bool | None, typer.Option("--stopped/--running", help="Recover jobs stopped; --running starts stopped ones.")
     ] = None,
     same_secrets: Annotated[bool, option("Recover client tokens with their old secrets (needs Nomad 2.0.5).")] = False,
     to: Annotated[
