@@ -57,11 +57,12 @@ CASE = Format("case")  # the notes about an incident
 JOURNAL = Format("journal")  # the steps of a restore
 PLAN = Format("plan")  # the plan of a restore
 #: The backups in the store of `fleet`. Before number 1, the store was a folder of Parquet files: `fleet/upgrade.py`
-#: converts them.
-STORE = Format("store")
+#: converts them. Number 1 has the same tables, but other values are masked: `fleet/old_masks.py` converts these.
+STORE = Format("store", 2, {1: lambda tables: tables})
 #: The problems that `fleet check` reported. Number 1 was only the list.
 REPORTED = Format("reported", 2, {1: lambda problems: {"problems": problems}})
 #: The progress of somebody who takes the course.
 COURSE = Format("course")
-#: How `redact` derives replacements from a key. Number 1 gives other ones for UUIDs, and is still there.
-REPLACEMENTS = Format("replacements", 2)
+#: How `redact` derives replacements from a key. The earlier numbers are still there: 1 gives other ones for UUIDs, and
+#: both 1 and 2 replace keywords that a valid job needs.
+REPLACEMENTS = Format("replacements", 3)

@@ -328,7 +328,7 @@ class Catalog:
 
         tables = tables_in(query)
         with self._ask(*tables) as connection:
-            return run_query(connection, query, tables)
+            return run_query(connection, query, tables, self._store.mask)
 
     def history(self, table: str, *key: Any, noise: bool = False) -> History:
         """Return all states that an object had: when it changed, what changed, and which file to restore it from.
@@ -344,7 +344,7 @@ class Catalog:
         from snapkit.fleet.history import find_history
 
         with self._ask(table) as connection:
-            return find_history(connection, table, key, noise=noise)
+            return find_history(connection, table, key, self._store.mask, noise=noise)
 
     def when(self, table: str, *key_and_condition: Any) -> pd.DataFrame:
         """Return the periods in which an object met a condition.
@@ -371,7 +371,7 @@ class Catalog:
         *key, text = key_and_condition
         condition = parse_condition(str(text), struct=require_table(table).struct)
         with self._ask(table) as connection:
-            return find_periods(connection, table, key, condition)
+            return find_periods(connection, table, key, condition, self._store.mask)
 
     def sizes(self, by: By = "table", *, measure: Measure = "bytes", cluster: str = "") -> pd.DataFrame:
         """Return the sizes of jobs or tables in each snapshot: Cluster, Created, Name, Size.

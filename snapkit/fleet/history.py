@@ -21,11 +21,14 @@ import pandas as pd
 from snapkit.analysis.diff.changed_object import ChangedObject
 from snapkit.analysis.diff.result import field_html, field_lines, text_diff
 from snapkit.errors import NotInSnapshotError, suggest
+from snapkit.fleet.masked_values import comparable
+from snapkit.fleet.old_masks import with_equal_texts
 from snapkit.fleet.schema import require_table
 from snapkit.report.frames import TIME, typed_frame
 from snapkit.report.html import plain, render
 from snapkit.report.text import counted, format_time, key_text
 from snapkit.schema.codec import GoTime, pack
+from snapkit.schema.credentials import Mask
 from snapkit.schema.types import RecordType, fields
 from snapkit.snapshot.conditions import Condition
 from snapkit.snapshot.extract import OTHER
@@ -184,10 +187,10 @@ def _value(packed: bytes | None) -> Any:
     return msgpack.unpackb(packed, strict_map_key=False)
 
 
-def find_history(connection: Connection, name: str, key: Sequence[Any], *, noise: bool = False) -> History:
+def find_history(connection: Connection, name: str, key: Sequence[Any], mask: Mask, *, noise: bool = False) -> History:
     """Return all states that an object had: see `Catalog.history()`."""
     kind = require_table(name)
-    found, series = _find(connection, kind, key)
+    found, series = _find(connection, kind, key, mask)
     states = [state for versions in series for state in _states(kind, versions, noise)]
     return History(f"{name} {'/'.join(found)}".strip(), states, noise)
 
@@ -217,12 +220,18 @@ def _states(kind: RecordType, versions: Versions, noise: bool) -> list[State]:
     return states
 
 
-def find_periods(connection: Connection, name: str, key: Sequence[Any], condition: Condition) -> pd.DataFrame:
+def find_periods(
+    connection: Connection, name: str, key: Sequence[Any], condition: Condition, mask: Mask
+) -> pd.DataFrame:
     """Return the periods in which an object met a condition: see `Catalog.when()`."""
-    _, series = _find(connection, require_table(name), key)
+    kind = require_table(name)
+    _, series = _find(connection, kind, key, mask)
     rows = []
     for versions in series:
-        met = [(point, record is not None and condition.matches(record)) for point, record in versions]
+        met = [
+            (point, record is not None and condition.matches(comparable(kind, record, condition.fields, mask)))
+            for point, record in versions
+        ]
         runs = [(is_met, [point for point, _ in run]) for is_met, run in groupby(met, key=itemgetter(1))]
         for number, (is_met, points) in enumerate(runs):
             if is_met:
@@ -234,13 +243,16 @@ def find_periods(connection: Connection, name: str, key: Sequence[Any], conditio
     return typed_frame(_PERIODS, rows)
 
 
-def _find(connection: Connection, kind: RecordType, key: Sequence[Any]) -> tuple[tuple[str, ...], list[Versions]]:
+def _find(
+    connection: Connection, kind: RecordType, key: Sequence[Any], mask: Mask
+) -> tuple[tuple[str, ...], list[Versions]]:
     """Return the whole key of an object, and its versions in each cluster whose selected snapshots have it."""
     parts = _whole_key(connection, kind, key)
     matching = " AND ".join(f'"{name}"::VARCHAR = ?' for name in kind.key) or "true"
     values = [part.encode("utf-8", "backslashreplace").decode() for part in parts]
     table = connection.sql(f'SELECT * FROM records."{kind.table}" WHERE {matching}', params=values).to_arrow_table()
-    records = {row["record_id"]: _object(kind, row) for row in table.to_pylist()}
+    objects = with_equal_texts(kind, (_object(kind, row) for row in table.to_pylist()), mask)
+    records = dict(zip(table["record_id"].to_pylist(), objects, strict=True))
     # A row for each snapshot that the question is about, with the ID of its record of the object, if it has one. A span
     # says that the snapshots from the number `first` up to, not including, `until` have a record.
     answer = connection.sql(

@@ -10,7 +10,9 @@ import pandas as pd
 import pyarrow as pa
 
 from snapkit.errors import SnapshotError, suggest
+from snapkit.fleet.masked_values import with_masked_literals
 from snapkit.fleet.schema import OF_SNAPSHOT, require_table, view
+from snapkit.schema.credentials import Mask
 from snapkit.schema.types import TYPES
 from snapkit.snapshot.arrow_frames import to_frame, with_usual_types
 from snapkit.snapshot.extract import EXTRACTED
@@ -27,7 +29,7 @@ def tables_in(query: str) -> list[str]:
     return [kind.table for kind in TYPES if kind.table in words and kind.table != "time_table"]
 
 
-def run_query(connection: Connection, query: str, tables: Sequence[str]) -> pd.DataFrame:
+def run_query(connection: Connection, query: str, tables: Sequence[str], mask: Mask) -> pd.DataFrame:
     """Answer one SELECT about the snapshots in the table `selected`: see `select_snapshots()`.
 
     It can read nothing but the store, and write nothing.
@@ -46,6 +48,7 @@ def run_query(connection: Connection, query: str, tables: Sequence[str]) -> pd.D
             raise SnapshotError(
                 "The query is not one SELECT", "", 'Example: "SELECT File, count(*) FROM jobs GROUP BY ALL"'
             )
+        query = with_masked_literals(connection, query, tables, mask)
         return to_frame(with_usual_types(connection.sql(query).to_arrow_table()))
     except UnicodeEncodeError as error:
         raise SnapshotError("The query is not valid text", "", "Write it in UTF-8") from error

@@ -23,6 +23,8 @@ from snapkit.files import atomic, lock, temporary_folder
 from snapkit.fleet import upgrade
 from snapkit.fleet.schema import Known, attach, connect, create, damaged, load, require_ours
 from snapkit.fleet.writer import Writer
+from snapkit.formats import STORE
+from snapkit.snapshot.secrets import masker
 
 if TYPE_CHECKING:
     from duckdb import DuckDBPyConnection as Connection
@@ -58,6 +60,7 @@ class Store:
         except OSError as error:
             raise SourceError(f"The folder can't be created ({error.strerror})", str(folder)) from error
         self.key = key if key is not None else _own_key(folder / KEY)
+        self.mask = masker(self.key)
         # A store keeps this of its key, so that it can refuse another one.
         self._key_check = hmac.new(self.key, b"snapkit.fleet", hashlib.sha256).hexdigest()
 
@@ -66,6 +69,17 @@ class Store:
     @contextmanager
     def reader(self) -> Iterator[Connection]:
         """Connect to the store as it is now; the tables of an empty one exist, too."""
+        with self._connected() as connection:
+            if not _is_outdated(connection):
+                yield connection
+                return
+        self._upgrade(TIMEOUT)
+        with self._connected() as connection:
+            yield connection
+
+    @contextmanager
+    def _connected(self) -> Iterator[Connection]:
+        """Connect to the store, whatever its format."""
         with requires("A fleet command", "duckdb"):
             from duckdb import CatalogException, FatalException, IOException, SerializationException
         with _interruptible(), connect() as connection, ExitStack() as until_read:
@@ -91,8 +105,21 @@ class Store:
         """Return what the store knows of backups."""
         if not self.path.exists():
             return Known({}, {}, {})
-        with self.reader() as connection:
+        with suppress(StoreError), self.reader() as connection:
             return load(connection)
+        with self._connected() as connection:  # it can't be upgraded now. A check needs no records
+            return load(connection)
+
+    def _upgrade(self, timeout: float) -> None:
+        """Replace a store of an earlier format by a copy with today's masks."""
+        with _interruptible(), self._write_errors(), self._locked(timeout), self._work_folder() as folder:
+            with self._connected() as old:
+                if not _is_outdated(old):  # another process was faster
+                    return
+                with closing(Writer(folder / "upgraded.duckdb", folder / FILE, self._key_check)) as writer:
+                    upgrade.copy_masked(old, writer, self.mask)
+                    writer.publish()
+            (folder / "upgraded.duckdb").replace(self.path)
 
     # -- writing
 
@@ -106,7 +133,7 @@ class Store:
             self._work_folder() as folder,
             closing(Writer(self.path, folder / FILE, self._key_check)) as writer,
         ):
-            was_converted = not self.path.exists() and upgrade.convert(self.folder, writer)
+            was_converted = not self.path.exists() and upgrade.convert(self.folder, writer, self.mask)
             try:
                 yield writer
             except BaseException:
@@ -149,6 +176,11 @@ class Store:
             yield
         finally:
             os.close(handle)
+
+
+def _is_outdated(connection: Connection) -> bool:
+    """Whether an open store has an earlier format."""
+    return bool(connection.execute("FROM snapkit WHERE version < ?", [STORE.number]).fetchall())
 
 
 def _own_key(path: Path) -> bytes:

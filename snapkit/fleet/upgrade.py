@@ -1,4 +1,6 @@
-"""Converts the Parquet files of an old store, so that no backup is read again.
+"""Converts the stores of earlier releases, so that their backups need not be read again.
+
+A DuckDB file of number 1 is copied with new masks. The first release had Parquet files:
 
 | file | rows |
 | --- | --- |
@@ -32,15 +34,37 @@ import pyarrow.parquet as pq
 
 from snapkit.fleet.backup import Backup, TableSize
 from snapkit.fleet.backup_reader import Reading
+from snapkit.fleet.old_masks import masked_again
+from snapkit.fleet.schema import load, run_with
 from snapkit.report.findings import Finding
+from snapkit.schema.credentials import Mask
 from snapkit.schema.types import BY_TABLE
 from snapkit.snapshot.extract import Ids, record_schema
 
 if TYPE_CHECKING:
+    from duckdb import DuckDBPyConnection as Connection
+
     from snapkit.fleet.writer import Writer
 
 _SAME = ("size", "modified", "etag", "cluster_id", "created", "index", "version", "state_bytes", "error", "sha256")
+BATCH = 10_000  # records that are masked at once
 CATALOG, RECORDS = "catalog.parquet", "dataset"  # the backups, and the folder with their records
+
+
+def copy_masked(old: Connection, writer: Writer, mask: Mask) -> None:
+    """Copy a store of number 1 into an empty one. Changing it in place would leave unmasked values in the file."""
+    known = load(old)
+    writer.known.backups.update(known.backups)
+    writer.known.names.update(known.names)
+    for table in ("snapshots", "spans"):
+        rows = old.sql(f"FROM internal.{table}").to_arrow_table()
+        run_with(writer.connection, rows, f"INSERT INTO internal.{table} BY NAME FROM new")
+    for (table,) in old.execute("SELECT table_name FROM duckdb_tables() WHERE schema_name = 'records'").fetchall():
+        outdated: set[int] = set()
+        for batch in old.sql(f'FROM records."{table}"').to_arrow_reader(BATCH) if table in BY_TABLE else ():
+            outdated |= _add_masked(writer, table, pa.Table.from_batches([batch]), mask)
+        if outdated:
+            writer.forget_records(table, outdated)
 
 
 def remove(folder: Path) -> None:
@@ -49,7 +73,7 @@ def remove(folder: Path) -> None:
     shutil.rmtree(folder / RECORDS, ignore_errors=True)
 
 
-def convert(folder: Path, writer: Writer) -> bool:
+def convert(folder: Path, writer: Writer, mask: Mask) -> bool:
     """Add what the Parquet files of an old store have. Return False if there are none, or if they can't be read."""
     if not (folder / CATALOG).exists():
         return False
@@ -57,7 +81,7 @@ def convert(folder: Path, writer: Writer) -> bool:
         backups = _backups(pq.read_table(folder / CATALOG))
         writer.known.backups.update({backup.path: backup for backup in backups})
         if (folder / RECORDS / "snapshots.json").exists():
-            _add_snapshots(folder / RECORDS, backups, writer)
+            _add_snapshots(folder / RECORDS, backups, writer, mask)
     except (pa.ArrowException, OSError, KeyError, TypeError, ValueError):  # a file is damaged or missing, say
         return False  # backups whose records are not in the new store are read again
     return True
@@ -82,7 +106,7 @@ def _backups(catalog: pa.Table) -> list[Backup]:
     ]
 
 
-def _add_snapshots(folder: Path, backups: list[Backup], writer: Writer) -> None:
+def _add_snapshots(folder: Path, backups: list[Backup], writer: Writer, mask: Mask) -> None:
     """Add the records, and say which snapshots have them."""
     about = json.loads((folder / "snapshots.json").read_bytes())
     pieces_of_records = [piece for piece in about["pieces"] if piece["table"]]
@@ -93,9 +117,12 @@ def _add_snapshots(folder: Path, backups: list[Backup], writer: Writer) -> None:
         return pq.read_table(path, partitioning=None)
 
     new_ids: dict[str, dict[int, int]] = defaultdict(dict)  # by table and old ID, which no two clusters share
+    outdated: dict[str, set[int]] = defaultdict(set)
     for piece in pieces_of_records:
         table = piece["table"]
-        new_ids[table] |= _add_records(writer, table, rows(f"records/table={table}", piece))
+        records, by_old_id = _with_new_ids(table, rows(f"records/table={table}", piece))
+        new_ids[table] |= by_old_id
+        outdated[table] |= _add_masked(writer, table, records, mask)
     ids: dict[tuple[str, str], list[Ids]] = defaultdict(lambda: [np.zeros(0, "u8")])  # by snapshot and table
     for piece in pieces_of_members:
         for name, table, members in _members(rows("members", piece), piece["snapshots"], new_ids):
@@ -106,16 +133,26 @@ def _add_snapshots(folder: Path, backups: list[Backup], writer: Writer) -> None:
         if backup := by_hash.get(name.rpartition("-")[2]):
             found = {table: np.unique(np.concatenate(ids[name, table])) for table in snapshot["tables"]}
             writer.add(Reading(backup, found))
+    for table, record_ids in outdated.items():
+        if record_ids:
+            writer.forget_records(table, record_ids)
 
 
-def _add_records(writer: Writer, table: str, rows: pa.Table) -> dict[int, int]:
-    """Add the records of a piece, and return the new ID of each by its old one."""
+def _add_masked(writer: Writer, table: str, records: pa.Table, mask: Mask) -> set[int]:
+    """Add records with today's masks. Return the IDs of those that have to be read again."""
+    records, outdated = masked_again(BY_TABLE[table], records, mask)
+    writer.add_records(table, records)
+    return outdated
+
+
+def _with_new_ids(table: str, rows: pa.Table) -> tuple[pa.Table, dict[int, int]]:
+    """Return the records of a piece with today's columns and IDs, and the new ID of each by its old one."""
     halves = np.frombuffer(b"".join(rows["record_hash"].to_pylist()), "<u8")
     new = halves[::2]  # the first 8 of the 16 bytes of each hash: as `Extractor` makes IDs
     schema = pa.schema([field for field in record_schema(BY_TABLE[table]) if field.name in rows.column_names])
     records = rows.set_column(rows.column_names.index("record_id"), "record_id", pa.array(new))
-    writer.add_records(table, records.select(schema.names).cast(schema))
-    return dict(zip(rows["record_id"].to_pylist(), new.tolist(), strict=True))
+    by_old_id = dict(zip(rows["record_id"].to_pylist(), new.tolist(), strict=True))
+    return records.select(schema.names).cast(schema), by_old_id
 
 
 def _members(rows: pa.Table, snapshots: list[str], ids: dict[str, dict[int, int]]) -> Iterator[tuple[str, str, Ids]]:

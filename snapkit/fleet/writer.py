@@ -17,7 +17,7 @@ from __future__ import annotations
 import os
 import shutil
 import time
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
@@ -133,6 +133,21 @@ class Writer:
         self._uncommitted += rows.nbytes
         if self._uncommitted > UNCOMMITTED:
             self._commit()
+
+    def forget_records(self, table: str, ids: Collection[int]) -> None:
+        """Delete some records. The snapshots that had them lack the table then, so their backups are read again."""
+        rows, values = pa.table({"record_id": pa.array(list(ids), pa.uint64())}), {"t": table}
+        theirs = 'p."table" = $t AND p.record_id IN (FROM new)'
+        in_span = "p.series = snapshots.series AND snapshots.number >= p.first AND snapshots.number < p.until"
+        others = "ARRAY(SELECT name FROM unnest(tables) AS each(name) WHERE name != $t)"
+        for statement in (
+            f"UPDATE snapshots SET tables = {others} WHERE EXISTS (FROM spans p WHERE {theirs} AND {in_span})",
+            f"DELETE FROM spans p WHERE {theirs}",
+        ):
+            run_with(self.connection, rows, statement, values)
+        run_with(self.connection, rows, f'DELETE FROM records."{table}" WHERE record_id IN (FROM new)')
+        self._newest_ids.clear()
+        self.known.extracted.update(load(self.connection).extracted)
 
     def add(self, reading: Reading) -> None:
         """Add a snapshot with the tables that were read. If the store has the snapshot, add only the tables."""

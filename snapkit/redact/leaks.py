@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from snapkit.archive import Source
 from snapkit.errors import RecordError
 from snapkit.redact.forms import secrets_by_form
+from snapkit.redact.keywords import CHECKSUM, DEFAULTS
 from snapkit.redact.known_secrets import KnownSecrets, collect_secrets, decode_peers
 from snapkit.redact.letters import LONG, looks_replaced
 from snapkit.redact.values import is_time
@@ -124,10 +125,12 @@ def _secrets_in_text(leaf: Leaf, value: bytes, known: KnownSecrets) -> Iterator[
         value = decompress_payload(value) or value
     for index, _, _ in known.find(value):
         yield COPY, known.values[index]
+    if leaf.field == "TaskArtifact.GetterOptions" and (checksum := CHECKSUM.fullmatch(value)):
+        value = checksum[2] or checksum[4]  # `redact` keeps its type
     if leaf.secret:
         # Short pseudonyms are recognisable only in fields that always contain secrets. Elsewhere they look like text.
         is_recognisable = SENSITIVE.get(leaf.field) == "always" or sum(map(str.isalnum, text(value))) >= LONG
-        if is_recognisable and not looks_replaced(text(value)):
+        if is_recognisable and not looks_replaced(text(value)) and not DEFAULTS.fullmatch(text(value)):
             yield SECRET_FIELD, value
     elif leaf.type.kind != "bytes":  # fields of bytes have hashes and ciphertexts
         yield from secrets_by_form(text(value))

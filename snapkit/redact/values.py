@@ -12,6 +12,7 @@ from typing import Any
 import msgpack
 
 from snapkit.errors import RecordError
+from snapkit.redact.keywords import CHECKSUM, around_keywords
 from snapkit.redact.profiles import FieldAction, Profile, field_rules, nested_action
 from snapkit.redact.pseudonyms import Pseudonyms
 from snapkit.schema.codec import MAX_DEPTH, compress_payload, decompress_payload, go_time, pack
@@ -121,13 +122,16 @@ class ValueRedactor:
         match action:
             case "secret" if place == "Job.Payload":
                 return self._payload(value)
+            case "secret" if place == "TaskArtifact.GetterOptions" and self.names.keeps_keywords:
+                return self._option_of_artifact(value)
             case "secret":
                 return self.names.secret(value, recognisable=SENSITIVE.get(place) == "always")
             case "name" if type_.kind == "bytes":
                 return self.names.secret(value)
             case "name":
                 # name() keeps Nomad's own words, even if one is a password in a URL.
-                return self.names.url(self.names.name(value))
+                name = around_keywords(value, place if self.names.keeps_keywords else "", self.names.name)
+                return self.names.url(name)
             case "url":
                 return self.names.url(value)
             case "free_text":
@@ -135,6 +139,14 @@ class ValueRedactor:
             case "hash":
                 return self.names.derive_bytes("hash", value, len(value))
         return value
+
+    def _option_of_artifact(self, value: bytes) -> bytes:
+        """Redact an option of an artifact. A checksum keeps its type, and its digits stay hexadecimal."""
+        checksum = CHECKSUM.fullmatch(value)
+        if checksum is None:
+            return self.names.secret(value)
+        kind = checksum[1] or checksum[3]
+        return kind + self.names.secret(value.lower() if checksum[1] else value)[len(kind) :]
 
     def _payload(self, value: bytes) -> bytes:
         """Redact the payload of a dispatched job. If it is compressed with Snappy, the result is compressed too."""

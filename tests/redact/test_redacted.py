@@ -36,7 +36,7 @@ pytest.importorskip("cryptography")
 
 def made(profile: Profile, folder: Path) -> Path:
     target = folder / f"{profile}.snap"
-    redact(path_of(ARCHIVE), target, profile=profile, key=KEY, token=TOKEN)
+    redact(path_of(ARCHIVE), target, profile=profile, key=KEY, token=TOKEN, algorithm=2)  # as recorded
     return target
 
 

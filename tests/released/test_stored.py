@@ -304,7 +304,9 @@ def test_an_exported_table_is_the_same_today(stored: Path, name: str) -> None:
 
 def test_an_exported_database_is_the_same_today(stored: Path) -> None:
     def content(table: str, file: sqlite3.Connection) -> pd.DataFrame:
-        return pd.read_sql(f'SELECT * FROM "{table}"', file).replace(r"masked:\w+", "masked", regex=True)
+        rows = pd.read_sql(f'SELECT * FROM "{table}"', file).replace(r"masked:\w+", "masked", regex=True)
+        # That release also masked images, commands and the paths in templates.
+        return rows.replace(r'"(image|command|EmbeddedTmpl)": "(?:[^"\\]|\\.)*"', r"\1", regex=True)
 
     (stored / "old.sqlite").write_bytes(lzma.decompress((stored / "export.sqlite.xz").read_bytes()))
     fine("export", "backups/friday.snap", "new.sqlite")
@@ -402,5 +404,5 @@ def test_a_redacted_copy_has_the_same_replacements_as_an_earlier_one(
 
 
 def test_an_unknown_algorithm_is_refused(tmp_path: Path) -> None:
-    with pytest.raises(SnapshotError, match="no algorithm 3"):
-        redact(HERE / "stored" / "backups" / "monday.snap", tmp_path / "new.snap", algorithm=3)
+    with pytest.raises(SnapshotError, match="no algorithm 4"):
+        redact(HERE / "stored" / "backups" / "monday.snap", tmp_path / "new.snap", algorithm=4)
