@@ -96,6 +96,9 @@ def show(
             where = f"{in_namespace} and ({where})" if where else in_namespace
         if where is not None:
             frame = _matching(snapshot, table, frame, where, reveal)
+        is_flat = table_type(table) is None
+        if is_flat:
+            frame = frame.reset_index(drop=True)  # the numbers of its rows mean nothing
         if names is None and not json_:
             _show_with_health(snapshot, table, frame, limit)
         else:
@@ -156,6 +159,8 @@ def _show_with_health(snapshot: Snapshot, table: str, frame: pd.DataFrame, limit
 
     frame = with_health(snapshot, table, frame)
     kind = table_type(table)
+    long_ids = [name for name in frame if name in ("AllocID", "NodeID", "EvalID") and kind is None]
+    frame = frame[[*frame.columns.drop(long_ids), *long_ids]]  # in a flat table, the other columns say more
     first = ["Health", "Why", "Claims", ITEMS, *(kind.columns if kind else ())]
     show_frame(frame, False, limit, first=first, others="for --columns")
     if table == "jobs" and "Health" in frame and len(frame):

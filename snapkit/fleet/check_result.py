@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from itertools import groupby
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from snapkit import formats
 from snapkit.compat import with_old_attributes
@@ -19,8 +19,12 @@ from snapkit.files import atomic
 from snapkit.fleet.backup import VERDICTS, moment
 from snapkit.fleet.protection import Cluster, Decision
 from snapkit.report.findings import Finding, Report, junit
+from snapkit.report.frames import typed_frame
 from snapkit.report.html import plain
 from snapkit.report.text import aligned, counted, duration_text, listed, shortened, size_text, wrapped
+
+if TYPE_CHECKING:
+    import pandas as pd
 
 WIDTH = 100  # columns of the mail
 LISTED = 5  # problems of one kind of one cluster that the mail lists
@@ -195,6 +199,13 @@ class FleetCheck:
         with atomic(path, overwrite) as file:
             file.write(data)
             os.fchmod(file.fileno(), 0o644)
+
+    def to_frame(self) -> pd.DataFrame:
+        """Return the problems: Cluster, Kind, File, Message and Advice (all str)."""
+        return typed_frame(
+            ("Cluster", "Kind", "File", "Message", "Advice"),
+            [(p.cluster, p.kind, p.file, p.message, p.advice) for p in self.problems],
+        )
 
 
 def _summary(cluster: Cluster) -> dict[str, Any]:

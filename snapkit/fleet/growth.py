@@ -9,7 +9,7 @@ import pandas as pd
 
 from snapkit.analysis.sizes.parts import job_field
 from snapkit.fleet.backup import Backup, moment
-from snapkit.report.frames import typed_frame
+from snapkit.report.frames import own_frame, typed_frame
 from snapkit.schema.types import TYPES
 from snapkit.snapshot.ids import RUN
 
@@ -30,7 +30,7 @@ def table_sizes(backups: Iterable[tuple[Backup, str]], measure: Measure) -> pd.D
         for backup, cluster in backups
         for table in backup.tables
     ]
-    return pd.DataFrame(rows, columns=["Cluster", "Created", "Name", "Size"])
+    return own_frame(pd.DataFrame(rows, columns=["Cluster", "Created", "Name", "Size"]))
 
 
 def job_sizes(connection: Connection, measure: Measure, *, with_runs: bool = True) -> pd.DataFrame:
@@ -48,11 +48,12 @@ def job_sizes(connection: Connection, measure: Measure, *, with_runs: bool = Tru
             f"INSERT INTO sizes SELECT p.series, p.first, p.until, {job} AS job, {size} "
             f'FROM spans p JOIN records."{table}" r USING (record_id) WHERE p."table" = \'{table}\' GROUP BY ALL'
         )
-    return connection.execute(
+    result = connection.execute(
         'SELECT s."Cluster", s."Created", j.job AS "Name", sum(j.size)::BIGINT AS "Size" '
         "FROM sizes j JOIN selected s ON s.series = j.series AND s.number >= j.first AND s.number < j.until "
         "WHERE j.job IS NOT NULL GROUP BY ALL"
-    ).df()
+    )
+    return own_frame(result.df())
 
 
 def growth(sizes: pd.DataFrame) -> pd.DataFrame:

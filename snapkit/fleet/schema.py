@@ -30,6 +30,7 @@ from snapkit.formats import STORE
 from snapkit.report.findings import Finding
 from snapkit.schema.types import BY_TABLE, TYPES, RecordType
 from snapkit.schema.types import fields as schema_fields
+from snapkit.snapshot import refuse_flat_table
 from snapkit.snapshot.extract import EXTRACTED, record_schema
 from snapkit.version import __version__
 
@@ -216,6 +217,7 @@ def view(kind: RecordType, listed: str = "internal.listed", more: tuple[str, ...
 def require_table(table: str) -> RecordType:
     """Return the type of a table that can be extracted."""
     if table not in BY_TABLE or table == "time_table":
+        refuse_flat_table(table)
         is_file = table.endswith(".snap")  # the shell expanded a pattern
         if is_file:
             advice = "Quote the pattern: 'backups/*/*.snap'"

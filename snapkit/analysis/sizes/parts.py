@@ -13,7 +13,7 @@ import pandas as pd
 
 from snapkit.analysis.sizes.fields import by_field, errors_name, items_of_lists, packed, records_by_type, unpacked
 from snapkit.errors import SnapshotError
-from snapkit.report.frames import typed_frame
+from snapkit.report.frames import own_frame, typed_frame
 from snapkit.schema.codec import Buffer, number_field, text
 from snapkit.schema.types import BY_TABLE, RecordType, fields, record_type
 from snapkit.snapshot.ids import job_of_run
@@ -63,7 +63,7 @@ def sizes(snapshot: Snapshot, by: By = "table") -> pd.DataFrame:
     else:
         frame = _by_label(snapshot, by)
     frame["Share"] = frame["Bytes"].astype("Float64") / snapshot.meta.size
-    return frame.sort_values("Bytes", ascending=False, kind="stable", ignore_index=by == "object")
+    return own_frame(frame.sort_values("Bytes", ascending=False, kind="stable", ignore_index=by == "object"))
 
 
 def growth(before: Snapshot, after: Snapshot, by: By = "table") -> pd.DataFrame:
@@ -94,7 +94,7 @@ def growth(before: Snapshot, after: Snapshot, by: By = "table") -> pd.DataFrame:
     frame["Growth"] = frame["BytesAfter"] - frame["BytesBefore"]
     frame = frame[["CountBefore", "CountAfter", "BytesBefore", "BytesAfter", "Growth"]]
     frame = frame.sort_values("Growth", ascending=False, kind="stable")
-    return frame.reset_index() if by == "object" else frame
+    return own_frame(frame.reset_index() if by == "object" else frame)
 
 
 def duplication(snapshot: Snapshot) -> pd.DataFrame:
@@ -215,7 +215,7 @@ def _frame(labels: Mapping[str, Sequence[Any]], sizes: Sequence[int]) -> pd.Data
     frame["Version"] = pd.array(list(map(number_field, labels.get("Version", unknown))), dtype="Int64")
     frame["Count"] = pd.array([1] * len(sizes), dtype="Int64")
     frame["Bytes"] = pd.array(sizes, dtype="Int64")
-    return pd.DataFrame(frame)
+    return own_frame(pd.DataFrame(frame))
 
 
 def _by_object(snapshot: Snapshot) -> pd.DataFrame:

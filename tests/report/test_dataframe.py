@@ -1,0 +1,135 @@
+"""The frame of every public function can be exported."""
+
+import inspect
+import io
+import json
+import pickle
+from contextlib import closing
+from types import SimpleNamespace
+
+import duckdb
+import pandas as pd
+import pytest
+
+import snapkit
+from snapkit.snapshot.flat_tables import FLAT_TABLES
+from tests.conftest import DATA, path_of
+
+#: Expressions. `a` and `b` are snapshots of two days, and `every` has every table.
+FRAMES = [
+    "a.tables",
+    "a.keyring()",
+    "a.search('web')",
+    "a.unlock()",
+    "catalog.findings",
+    "catalog.growth()",
+    "catalog.history('jobs', 'shop', 'web').changes",
+    "catalog.history('jobs', 'shop', 'web').states",
+    "catalog.sizes()",
+    "catalog.sql('SELECT * FROM acl_tokens')",
+    "catalog.backups",
+    "catalog.when('acl_policies', 'anonymous', \"Rules ~ 'write'\")",
+    "changes.fields",
+    "changes.findings",
+    "changes.get('jobs', 'shop', 'web')",
+    "changes.sources",
+    "changes.summary",
+    "changes.to_frame()",
+    "log.entries",
+    "log.to_frame()",
+    "snapkit.actions(a, b)",
+    "snapkit.check_backups(catalog).to_frame()",
+    "snapkit.duplication(b)",
+    "snapkit.failures(b)",
+    "snapkit.growth(a, b, 'object')",
+    "snapkit.health(b)",
+    "snapkit.history('jobs/shop/web', a, b).to_frame()",
+    "snapkit.leaks(a)",
+    "snapkit.permissions(b)",
+    "snapkit.placements(b)",
+    "snapkit.plain(pd.DataFrame({'a': [1, 'x', None]}))",
+    "snapkit.rights(b)",
+    "snapkit.rights_changes(a, b)",
+    "snapkit.secrets_to_rotate(b)",
+    "snapkit.sizes(b, 'field')",
+    "snapkit.sizes(b, 'job')",
+    "snapkit.sizes(b, 'object')",
+    "snapkit.timeline(a, b)",
+    "snapkit.triage(a, b).to_frame()",
+    "snapkit.verify(path_of('v2.0.5/thursday')).to_frame()",
+    "snapkit.who_could(b, 'submit-job')",
+    "snapkit.who_did(b)",
+    *(f"a.{table}" for table in FLAT_TABLES),
+]
+
+
+@pytest.fixture(scope="module")
+def names(opened, tmp_path_factory):
+    days = ("v2.0.5/monday", "v2.0.5/wednesday")
+    a, b = map(opened, days)
+    catalog = snapkit.Catalog([str(path_of(day)) for day in days], store=tmp_path_factory.mktemp("store"), workers=1)
+    with closing(snapkit.open_log(DATA / "who-did-it" / "server")) as log:
+        yield SimpleNamespace(a=a, b=b, catalog=catalog, log=log, changes=snapkit.compare(a, b))
+
+
+def assert_exportable(frame):
+    before = frame.copy()
+    flat = pd.DataFrame(snapkit.plain(frame))  # without the help of snapkit's subclass
+    assert set(filter(None, frame.index.names)) <= set(flat)
+    assert "object" not in set(map(str, flat.dtypes))
+    assert len(duckdb.sql("SELECT * FROM flat").df()) == len(frame)
+    for each in (frame, flat):
+        assert len(pd.read_csv(io.StringIO(each.to_csv()))) == len(frame)
+        assert isinstance(json.loads(each.to_json(date_format="iso")), dict)
+        assert len(json.loads(each.to_json(orient="records", date_format="iso"))) == len(frame)
+        assert len(pd.read_parquet(io.BytesIO(each.to_parquet()))) == len(frame)
+    pickled = pickle.dumps(frame)
+    assert b"snapkit.report" not in pickled
+    pd.testing.assert_frame_equal(pickle.loads(pickled), frame)
+    pd.testing.assert_frame_equal(before, frame)
+
+
+@pytest.mark.parametrize("code", FRAMES)
+def test_a_result_can_be_exported(code, names):
+    frame = eval(code, globals() | vars(names))
+    assert_exportable(frame)
+    assert frame.__class__.__module__.startswith("snapkit")
+    if "Key" in frame:
+        assert frame.KeyText.tolist() == ["/".join(map(str, key)) for key in frame.Key]
+
+
+def test_every_function_that_returns_a_frame_is_tested():
+    functions = {name: getattr(snapkit, name) for name in snapkit.__all__}
+    for name, function in functions.items():
+        if inspect.isfunction(function) and function.__annotations__.get("return") == "pd.DataFrame":
+            assert any(code.startswith(f"snapkit.{name}(") for code in FRAMES), name
+
+
+def test_every_stored_table_can_be_exported(opened):
+    snap = opened("every-table/every-table")
+    for table in snap.tables.index:
+        assert_exportable(snap.table(table, snap.columns(table)).head(3))
+
+
+def test_plain_converts_cells_and_keeps_numbers():
+    columns = {
+        "Key": [("shop", "web", 1)],
+        "Hash": [b"\xff"],
+        "Meta": [{"a": [1]}],
+        "Time": [pd.Timestamp(0, tz="UTC")],
+    }
+    frame = pd.DataFrame(columns | {"Count": pd.array([1], "object")}, index=pd.Index(["x"], name="ID"))
+    assert snapkit.plain(frame).iloc[0].tolist() == ["x", "shop/web/1", "/w==", '{"a": [1]}', pd.Timestamp(0), 1]
+
+
+def test_a_sheet_has_no_formula_and_no_time_zone(monkeypatch):
+    written = []
+    monkeypatch.setattr(pd.DataFrame, "to_excel", lambda frame, *_: written.append(frame))
+    frame = snapkit.plain(pd.DataFrame({"=a": ["=1+1"]})).assign(Time=pd.Timestamp(0, tz="UTC"))
+    frame.to_excel("out.xlsx")
+    assert written[0].to_dict("records") == [{"'=a": "'=1+1", "Time": pd.Timestamp(0)}]
+
+
+def test_no_top_level_name_is_that_of_a_module():
+    modules = {path.stem for path in (DATA.parent / "snapkit").iterdir()} - {"__version__"}
+    assert not modules & set(snapkit.__all__)
