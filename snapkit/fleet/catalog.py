@@ -413,3 +413,7 @@ class Catalog:
         from snapkit.fleet.growth import growth
 
         return growth(self.sizes(by, measure=measure, cluster=cluster))
+
+    def to_frame(self) -> pd.DataFrame:
+        """Return `backups`."""
+        return self.backups

@@ -179,6 +179,10 @@ class History:
             "changes": list(records(self.changes)),
         }
 
+    def to_frame(self) -> pd.DataFrame:
+        """Return `states`."""
+        return self.states
+
 
 def _value(packed: bytes | None) -> Any:
     """Return a packed value of Nomad's JSON."""

@@ -94,6 +94,10 @@ class Redaction:
         """
         return typed_frame(("Table", "Field", "Sensitivity"), self.kept_fields)
 
+    def to_frame(self) -> pd.DataFrame:
+        """Return `replaced`."""
+        return self.replaced
+
 
 def redact(
     src: Source | Snapshot,
