@@ -224,7 +224,7 @@ def parse_target(target: str | None) -> tuple[tuple[int, ...] | None, bool]:
     """Return the version of the target release, and whether it is an Enterprise release. Other text is an error."""
     if target is None:
         return None, False
-    match = re.fullmatch(r"v?(\d{1,4}(?:\.\d{1,4}){1,2})(\+ent)?", target)
+    match = re.fullmatch(r"v?(\d{1,4}(?:\.\d{1,4}){1,2})(\+ent)?", target.strip().lower())
     if match is None:
         raise SnapshotError(
             f"The target {target!r:.40} is not a Nomad release.", "", "Use a release such as 1.6.2 or 2.0.5+ent."

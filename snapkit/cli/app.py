@@ -126,6 +126,8 @@ class Command(TyperCommand):
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         options = [option for param in self.get_params(ctx) for option in param.opts]
+        with_choices = [p for p in self.params if isinstance(p, TyperOption) and p.type_descriptor.is_choice]
+        args = corrections.with_stripped_values(args, [option for param in with_choices for option in param.opts])
         with ExitStack() as stack:
             args, notes = with_new_options(ctx.command_path, corrections.with_two_dashes(args, options), stack)
             note(*notes)

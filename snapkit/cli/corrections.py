@@ -75,6 +75,19 @@ def with_two_dashes(words: Iterable[str], options: Iterable[str]) -> list[str]:
     return before + words[end:]
 
 
+def with_stripped_values(words: Sequence[str], options: Sequence[str]) -> list[str]:
+    """Return the words without spaces around the values of some options."""
+    stripped = []
+    for before, word in zip(["", *words], words, strict=False):
+        name, equals, value = word.partition("=")
+        if before in options:
+            word = word.strip()
+        elif equals and name in options:
+            word = f"{name}={value.strip()}"
+        stripped.append(word)
+    return stripped
+
+
 def put_in_order(arguments: Sequence[TyperArgument], values: dict[str, Any]) -> None:
     """Correct the values of a command's arguments if the files were not typed where FILE is.
 

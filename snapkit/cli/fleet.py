@@ -157,7 +157,9 @@ def duration_of(text: str, name: str) -> timedelta:
     import pandas as pd
 
     try:
-        length = pd.Timedelta(text.replace("d", "D").replace("w", "W"))  # pandas warns about lower-case units
+        length = pd.Timedelta(
+            text.replace("d", "D").replace("w", "W").replace("H", "h")
+        )  # pandas warns about lower-case units
     except ValueError:
         length = pd.Timedelta(0)
     # pandas takes "1,5h" for 15 hours, and "5" for 5 nanoseconds.

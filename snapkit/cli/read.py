@@ -70,6 +70,8 @@ def overview(file: File, identity: Identity = None, json_: Json = False) -> None
     print_prose(result.to_text(datetime.now(UTC)))
     name = shlex.quote(file)
     first = next((row.link for part in result.parts for row in part.rows if row.link), ("jobs",))
+    if any(word.startswith("-") for word in first):  # a job can be called `--reveal`
+        first = ("--", *first)
     say("", f"Look closer: snapkit show {name} {shlex.join(first)}", "All commands: snapkit --help")
 
 

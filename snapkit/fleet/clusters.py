@@ -25,7 +25,8 @@ def clusters_of(
     """
     by_path = cluster_names(backups, names)
     strangers = {backup.path for backup, _ in misplaced(backups, names)}
-    groups, homeless = defaultdict(list), defaultdict(list)
+    groups: dict[str, list[Backup]] = defaultdict(list)
+    homeless: dict[str, list[Backup]] = defaultdict(list)
     for backup in sorted(backups, key=lambda b: (moment(b), b.index or 0, b.path)):
         if backup.path in chosen:
             (homeless if backup.path in strangers else groups)[by_path[backup.path]].append(backup)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import shlex
 from datetime import UTC, datetime
 
 import pytest
@@ -10,6 +11,7 @@ import pytest
 from snapkit.cli.inputs import moment_of
 from snapkit.errors import SnapshotError
 from snapkit.fleet.retention import parse_rule
+from tests import samples
 from tests.cli import run
 from tests.conftest import path_of
 
@@ -55,7 +57,7 @@ def test_evidence_that_was_saved_as_utf16_is_checked_and_not_appended_to(tmp_pat
 
 
 def test_a_choice_in_any_case():
-    assert run("verify", MONDAY, "--fail-on", "NOTE", "--format", "Json").status == 1
+    assert run("verify", MONDAY, "--fail-on", " NOTE ", "--format= Json", "--target", " V2.0.5").status == 1
 
 
 def test_an_export_to_a_folder_on_a_full_disk_names_the_place(tmp_path, monkeypatch):
@@ -66,3 +68,13 @@ def test_an_export_to_a_folder_on_a_full_disk_names_the_place(tmp_path, monkeypa
     ran = run("export", MONDAY, tmp_path / "out", "--table", "jobs")
     assert (ran.status, list(tmp_path.iterdir())) == (2, [])
     assert f"{tmp_path}: The file can't be written (No space left on device)" in ran.err
+
+
+@pytest.mark.parametrize("name", ["--reveal", "-json"])
+def test_the_command_that_the_overview_suggests_takes_a_name_as_a_name(name, tmp_path):
+    job = samples.struct("Job", Namespace="default", ID=name, Type="service", Status="pending", ParentID="", Stop=False)
+    (tmp_path / "b.snap").write_bytes(samples.archive({"jobs": [job]}))
+    command = run("overview", tmp_path / "b.snap").out.partition("Look closer: snapkit ")[2].splitlines()[0]
+    assert command.endswith(f" -- jobs default {name}")
+    shown = run(*shlex.split(command))
+    assert (shown.status, name in shown.out) == (0, True), shown.err
