@@ -203,6 +203,7 @@ def test_the_extra_all_includes_every_other_extra() -> None:
 #: Modules that come with another dependency and are part of its API. Its version limits apply to them.
 WITH_ANOTHER = {
     "IPython": "ipykernel",
+    "PIL": "matplotlib",
     "h11": "uvicorn",
     "numpy": "pandas",
     "tornado": "jupyter-server",

@@ -60,7 +60,12 @@ class Chart:
 
     def _repr_png_(self) -> bytes:
         """Return the chart as PNG. JupyterLab shows no SVG in a notebook that it does not trust, until it is run."""
-        return self._rendered("png", dpi=100)
+        rendered = self._rendered("png", dpi=100)
+        from PIL import Image  # it comes with matplotlib
+
+        file = BytesIO()  # with a palette, it takes a third of the space in a notebook
+        Image.open(BytesIO(rendered)).convert("RGB").quantize(128).save(file, "png")
+        return file.getvalue()
 
     def __repr__(self) -> str:
         return f"<Chart {self._title}>"

@@ -164,7 +164,7 @@ def overview(snapshot: Snapshot, *, now: datetime | None = None, workload: Workl
         _part("Management rights", lambda: _managers(snapshot, now)),
     )
     jobs, nodes, _, managers = parts
-    alerts = list(_open_access(managers))
+    alerts = list(_open_access(managers)) if snapshot.salvage is None else []  # the tokens may only be lost
     if nodes.rows:  # else there are none, or their records are damaged
         away = [node.name or id for id, node in workload.nodes.items() if TONES.get(node.state) == "bad"]
         alerts += _alert(away, "node", "down or disconnected")

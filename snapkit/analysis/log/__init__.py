@@ -78,7 +78,7 @@ def open_log(
         notes.append(continuity((), entries.entries[-1].index if entries.entries else 0, entries.lost_end).loss())
     for state in copies(folder / "snapshots").values() or [folder]:  # older ones have the names of deleted tokens
         try:
-            states.append(open_snapshot(state, progress=progress))
+            states.append(open_snapshot(state, key=key, progress=progress))
         except SnapshotError as error:
             # A new server has no snapshot yet. Its log has every write from the beginning.
             if state != folder or not isinstance(error, SourceError):
@@ -86,7 +86,7 @@ def open_log(
     beside = Log(entries, states, notes, key=key, recovered=recovered)
     # One from before a restore can be of another cluster.
     states = [state for state in states if state.meta.cluster_id == beside.cluster_id]
-    given = [s if isinstance(s, Snapshot) else open_snapshot(s, progress=progress) for s in snapshots]
+    given = [s if isinstance(s, Snapshot) else open_snapshot(s, key=key, progress=progress) for s in snapshots]
     require_one_cluster(given, beside)
     return Log(entries, [*states, *given], notes, key=key, recovered=recovered)
 
