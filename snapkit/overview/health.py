@@ -47,13 +47,13 @@ OLDER: Mapping[str, str] = {
 
 def failed_allocs(workload: Workload) -> list[Alloc]:
     """Return the allocations that failed or were lost, the newest first."""
-    failed = [alloc for alloc in workload.allocs if alloc.ClientStatus in ("failed", "lost")]
+    failed = [alloc for alloc in workload.allocs if alloc.ClientStatus == "failed" or alloc.is_lost]
     return sorted(failed, key=lambda alloc: -alloc.ModifyTime)
 
 
 def why_failed(workload: Workload, alloc: Alloc) -> str:
     """Return why an allocation failed or was lost."""
-    if alloc.ClientStatus == "lost":
+    if alloc.is_lost:
         return "its node was lost"
     reason = failure(alloc.tasks) or alloc.ClientDescription
     return mask_credentials(reason, workload.snapshot.mask, free_text=True) or "unknown"

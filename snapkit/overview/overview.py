@@ -9,6 +9,7 @@ import html
 import json
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import asdict, dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Any, NamedTuple
@@ -157,6 +158,9 @@ def overview(snapshot: Snapshot, *, now: datetime | None = None, workload: Workl
     if snapshot.salvage is not None:
         facts.append(("DAMAGED, and some records are missing", str(snapshot.salvage)))
     workload = workload or Workload(snapshot)
+    with suppress(SnapshotError):  # The part about jobs reports damaged records.
+        if workload.backlog:
+            facts.append(("Pending evaluations", workload.backlog))
     parts = (
         _part("Jobs", lambda: _jobs(workload)),
         _part("Nodes", lambda: _nodes(workload)),

@@ -16,7 +16,7 @@ SETUP = ("acl_policies/dev", "acl_tokens/alice", "acl_tokens/bob", "acl_tokens/c
 @contextmanager
 def recorded(folder, steps, seed=0):
     """Run a history. Yield its truth and the API of the agent, which keeps running."""
-    is_compacted = steps[0] == "compact"
+    is_compacted = steps[0] == "compact" and agents.release() >= (1, 5)  # Older releases lack the setting.
     server = {"enabled": True, "bootstrap_expect": 1, "heartbeat_grace": "10m"}
     if is_compacted:
         server["raft_trailing_logs"] = TRAILING_LOGS

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+import snapkit
 from tests.conftest import ROOT
 from tests.histories.gaps import KNOWN_GAPS
 from tests.histories.invariants import judge
@@ -38,6 +39,12 @@ def test_a_wrong_claim_is_reported_with_its_steps(tmp_path):
     report = judge(truth).report()
     assert "WRONG log: it happened: registered default/web" in report
     assert "alice register web (rejected: 403)" in report
+
+
+def test_the_log_alone_shows_that_a_job_was_collected(tmp_path):
+    truth = unpacked(RECORDED[0], tmp_path)
+    with snapkit.open_log(truth.folder / "server") as log:
+        assert list(snapkit.history("jobs/default/once", log=log).frame["Action"]) == ["registered", "collected"]
 
 
 def test_the_manual_lists_every_known_gap():

@@ -46,6 +46,8 @@ def ledger(
     actions = [action for period in periods(ordered) if period.until > since for action in actions_in(period)]
     if log is not None:
         actions = _with_log(actions, log, ordered)
+        if routine:
+            actions += _collections_only_in_log(actions, log)
     actions = [each for each in actions if each.latest_index > since and (routine or not _is_routine(each))]
     actions.sort(key=lambda action: action.latest_index)
     return _merge_scalings(list(_mark_put_back(actions)))
@@ -97,6 +99,18 @@ def _with_log(actions: Sequence[Action], log: Log, snapshots: Sequence[Snapshot]
         elif _is_better_in_snapshots(action) or not _is_in_log(action, log, in_log):
             combined.append(action)
     return combined
+
+
+def _collections_only_in_log(actions: Sequence[Action], log: Log) -> list[Action]:
+    """Return the garbage collections of jobs that no snapshot shows. Runs are left out."""
+    known = {action.key for action in actions if action.action == "collected"}
+    found = []
+    for row in log.rows(people=False, table="jobs"):
+        key, index = row.write.key, row.entry.index
+        if row.type == "JobBatchDeregisterRequestType" and key and key not in known and not RUN.search(str(key[1])):
+            collection = Action("collected", "jobs", key, (index - 1, index), "because it had ended", index)
+            found.append(replace(collection, time=row.entry.time, before=row.before))
+    return found
 
 
 def _is_better_in_snapshots(action: Action) -> bool:

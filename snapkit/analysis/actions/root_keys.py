@@ -37,7 +37,7 @@ class RootKeys:
     @cached_property
     def _keys(self) -> dict[str, tuple[str, Mapping[bytes, Any]]]:
         """The table and the latest fields of each key by its ID, the oldest first."""
-        keys = {}
+        keys: dict[str, tuple[str, Mapping[bytes, Any]]] = {}
         for state in (self._period.state_before, self._period.state):
             for table in TABLES:
                 keys |= {key[0]: (table, pick(record, _FIELDS)) for key, record in state(table).items()}

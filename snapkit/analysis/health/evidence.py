@@ -8,7 +8,17 @@ from functools import cached_property
 from typing import TypeVar
 
 from snapkit.analysis.health.placement import Placement
-from snapkit.analysis.health.records import Alloc, Deployment, Eval, JobSummary, Node, SchedulerConfig, read
+from snapkit.analysis.health.records import (
+    Alloc,
+    Deployment,
+    Eval,
+    JobSummary,
+    Node,
+    NodePool,
+    SchedulerConfig,
+    nanoseconds,
+    read,
+)
 from snapkit.analysis.health.words import clock_time
 from snapkit.snapshot import Snapshot
 
@@ -48,6 +58,13 @@ class Evidence:
         return _by_job(sorted(self.evals.values(), key=lambda each: -each.CreateIndex))
 
     @cached_property
+    def backlog(self) -> dict[str, int]:
+        """The pending evaluations that are due, by ID: the nanoseconds for which each has waited for a scheduler."""
+        pending = (each for each in self.evals.values() if each.Status == "pending")
+        due = {each.ID: max(each.CreateTime, nanoseconds(each.WaitUntil)) for each in pending}
+        return {eval_id: self.now - time if time else 0 for eval_id, time in due.items() if time <= self.now}
+
+    @cached_property
     def deployments(self) -> dict[JobKey, Deployment]:
         """The latest deployment of each job."""
         deployments = sorted(read(self.snapshot, "deployments", Deployment), key=lambda each: each.CreateIndex)
@@ -62,6 +79,11 @@ class Evidence:
             for name, group in (job.Summary or {}).items()
             if group is not None and (group.Failed > 0 or group.Lost > 0)
         }
+
+    @cached_property
+    def identity_ttls(self) -> dict[str, int]:
+        """For each node pool, the nanoseconds for which the identities of its nodes are valid. 0 before Nomad 1.11."""
+        return {pool.Name: pool.NodeIdentityTTL for pool in read(self.snapshot, "node_pools", NodePool)}
 
     @cached_property
     def is_paused(self) -> bool:

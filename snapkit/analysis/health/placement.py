@@ -178,6 +178,8 @@ def _take_no_work(nodes: Sequence[Node]) -> str:
     names = name_or_count([node.Name for node in nodes], "node")
     if all(node.is_away for node in nodes):
         return f"{names} {'is' if len(nodes) == 1 else 'are'} out of contact"
+    if all(node.is_draining for node in nodes):
+        return f"{names} {'is' if len(nodes) == 1 else 'are'} draining"
     return f"{names} {'takes' if len(nodes) == 1 else 'take'} no new work"
 
 

@@ -74,6 +74,7 @@ class Job(msgspec.Struct, gc=False):
 
 class Periodic(msgspec.Struct, gc=False):
     Enabled: bool = False
+    ProhibitOverlap: bool = False
     Spec: str = ""
     Specs: list[str] | None = None
     TimeZone: str = ""
@@ -174,6 +175,11 @@ class Alloc(msgspec.Struct, gc=False):
         return self.ClientStatus in ("running", "pending", "unknown") and self.DesiredStatus == "run"
 
     @property
+    def is_lost(self) -> bool:
+        """Whether it was lost with its node. If the node returns, only the description still says so."""
+        return self.ClientStatus == "lost" or self.DesiredDescription == "alloc is lost since its node is down"
+
+    @property
     def version(self) -> tuple[int, int]:
         """The version of its job, as in `Job.version`."""
         job = decoded(self.Job, JobVersion) or JobVersion()
@@ -251,6 +257,7 @@ class Eval(msgspec.Struct, gc=False):
     Status: str = ""
     StatusDescription: str = ""
     CreateIndex: int = 0
+    CreateTime: int = 0
     WaitUntil: msgspec.Raw = NIL
     FailedTGAllocs: msgspec.Raw = NIL
     QueuedAllocations: msgspec.Raw = NIL
@@ -325,6 +332,11 @@ class JobSummary(msgspec.Struct, gc=False):
     Namespace: str = ""
     JobID: str = ""
     Summary: dict[str, GroupSummary | None] | None = None
+
+
+class NodePool(msgspec.Struct, gc=False):
+    Name: str = ""
+    NodeIdentityTTL: int = 0
 
 
 class NodeResources(msgspec.Struct, gc=False):

@@ -96,7 +96,7 @@ def _next_step(deployment: Deployment, new: Sequence[Alloc], has_old: bool) -> s
     """Return how far an active deployment is, or what it waits for."""
     version = f"version {deployment.JobVersion}"
     if deployment.Status == "paused":
-        return f"{version} is paused; somebody must resume it"
+        return reason(f"{version} paused at {deployment.progress}", "somebody must resume it")
     if canaries := [group for group in deployment.groups if group.DesiredCanaries and not group.Promoted]:
         return _canaries(version, canaries)
     running = sum(alloc.ClientStatus == "running" for alloc in new)

@@ -56,9 +56,14 @@ def parent_health(job: Job, runs: Sequence[JobHealth], now: int) -> JobHealth:
         then = f"next run at {clock_time(due, now)}"
     if not runs:
         return JobHealth("scheduled", reason(then, "no run is on record"))
+    active = sum(run.state in ("healthy", "deploying") for run in runs)
+    if active > 1 and schedule.ProhibitOverlap:
+        return JobHealth("degraded", reason(f"{active:,} runs overlap despite prohibit_overlap", then))
     last = runs[-1]
     if last.state in ("failed", "degraded"):
         return JobHealth(last.state, reason(f"the last run failed: {decisive(last.why)}", then))
+    if active > 1:
+        return JobHealth("scheduled", reason(then, f"{active:,} runs overlap"))
     return JobHealth("scheduled", reason(then, LAST_RUNS.get(last.state, f"the last run is {last.state}")))
 
 

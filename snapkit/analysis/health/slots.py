@@ -115,6 +115,9 @@ def _judge_unplaced(evidence: Evidence, job: Job, group: JobGroup, evals: Sequen
         return Slot("waiting", why, evals=proof)
     if (job.key, group.Name) in evidence.failed_groups:  # Nomad removes old allocations, and keeps the count
         return Slot("failed", "its allocation failed, and was removed", evals=proof)
+    earlier = [alloc for alloc in evidence.allocs_of.get(job.key, ()) if alloc.TaskGroup == group.Name]
+    if any(alloc.version == job.version and not alloc.is_live for alloc in earlier):
+        return Slot("waiting", "no allocation replaced the stopped ones yet", evals=proof)
     return Slot("waiting", "nothing was started yet", evals=proof)
 
 
@@ -126,7 +129,7 @@ def _undecided(evidence: Evidence, job: Job) -> str:
     if deployment is not None and deployment.Status == "failed":
         return "its deployment failed, so Nomad starts no more"
     if deployment is not None and deployment.Status == "paused":
-        return "somebody paused its deployment"
+        return reason("somebody paused its deployment", deployment.progress)
     if any(each.Status == "pending" for each in evidence.evals_of.get(job.key, ())):
         return "the scheduler has not decided yet"
     return ""
@@ -197,7 +200,7 @@ def _broken(job: Job, allocs: Iterable[Alloc]) -> list[Alloc]:
     newest: dict[str, Alloc] = {}  # by node for a system job, and else by name: `web.front[0]` is one of several
     for alloc in sorted(allocs, key=lambda alloc: -alloc.CreateIndex):
         is_failed = alloc.ClientStatus == "failed" and alloc.DesiredStatus == "run"
-        is_gone = alloc.ClientStatus == "lost" or alloc.DesiredStatus == "evict"
+        is_gone = alloc.is_lost or alloc.DesiredStatus == "evict"
         if (is_failed or is_gone) and not alloc.NextAllocation and alloc.version >= oldest:
             newest.setdefault(alloc.NodeID if job.is_system else alloc.Name, alloc)
     return list(newest.values())
@@ -214,7 +217,7 @@ def _judge_broken(evidence: Evidence, job: Job, alloc: Alloc, no_node: str, *, n
         other = evidence.allocs_by_id.get(alloc.PreemptedByAllocation)
         by = f"{other.Namespace}/{other.JobID}" if other is not None else "a more important job"
         return Slot("waiting", reason(f"preempted by {by}{where}", no_node or "not replaced"), alloc)
-    if alloc.ClientStatus == "lost":
+    if alloc.is_lost:
         if node is None or not node.is_away:
             return _retried(evidence, alloc, f"its node was lost{where}", no_node)
         return _retried(evidence, alloc, evidence.away(node), "" if node.Name in no_node else no_node)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import UTC, datetime, timedelta
 from typing import NamedTuple
 
-from snapkit.report.text import counted, format_time
+from snapkit.report.text import counted, duration_text, format_time
 
 WORDS = 12  # of a reason, so that it can be read at a glance
 
@@ -57,6 +57,12 @@ def clock_time(time: int, now: int) -> str:
     # With 24 hours, a time of yesterday could look like the present one.
     is_near = abs(time - now) < timedelta(hours=20).total_seconds() * 10**9
     return f"{moment:%H:%M} UTC" if is_near else f"{format_time(moment, seconds=False)} UTC"
+
+
+def waiting_time(nanoseconds: int) -> str:
+    """Return a duration such as `40 s` or `12 min`."""
+    seconds = nanoseconds // 10**9
+    return f"{seconds} s" if seconds < 120 else duration_text(timedelta(seconds=seconds))
 
 
 def name_or_count(names: list[str], noun: str) -> str:

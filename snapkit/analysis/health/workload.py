@@ -17,8 +17,9 @@ from snapkit.analysis.health.evidence import Evidence, JobKey
 from snapkit.analysis.health.records import Alloc, Job, Node, read
 from snapkit.analysis.health.rollout import rollout_health
 from snapkit.analysis.health.schedule import parent_health, starts_others
+from snapkit.analysis.health.scheduling import duplicate_indexes, unscheduled_version
 from snapkit.analysis.health.slots import Slot, slots
-from snapkit.analysis.health.words import JobHealth, clock_time, reason
+from snapkit.analysis.health.words import JobHealth, clock_time, reason, waiting_time
 from snapkit.archive import Source
 from snapkit.report.frames import typed_frame
 from snapkit.report.text import counted
@@ -34,6 +35,7 @@ STATES = (
     *("deploying", "healthy", "scheduled", "finished", "scaled down", "stopped"),
 )
 NOT_FINE = STATES[:5]
+SHORT_IDENTITY_TTL = 3600 * 10**9  # nanoseconds. The default is 24 hours
 
 
 class NodeHealth(NamedTuple):
@@ -92,6 +94,14 @@ class Workload:
     def allocs(self) -> list[Alloc]:
         return self._evidence.allocs
 
+    @cached_property
+    def backlog(self) -> str:
+        """How many evaluations wait for a scheduler, and for how long. Empty if none does."""
+        waits = self._evidence.backlog.values()
+        if not waits:
+            return ""
+        return f"{len(waits):,}, the oldest for {waiting_time(max(waits))}"
+
     def forget_records(self) -> None:
         """Free the memory of the records. What was judged stays known."""
         self._evidence = Evidence(self.snapshot)
@@ -106,7 +116,11 @@ class Workload:
 
     def _node(self, node: Node) -> tuple[str, str]:
         if node.is_away:
-            return node.Status, f"out of contact since {clock_time(node.since, self._evidence.now)}"
+            why = f"out of contact since {clock_time(node.since, self._evidence.now)}"
+            ttl = self._evidence.identity_ttls.get(node.NodePool, 0)
+            if 0 < ttl < SHORT_IDENTITY_TTL:
+                why += f"; perhaps its identity expired (TTL {waiting_time(ttl)})"
+            return node.Status, why
         if node.Status == "ready" and node.is_draining:
             return "draining", "its allocations move to other nodes"
         if node.Status == "ready" and not node.takes_work:
@@ -147,6 +161,8 @@ class Workload:
             return JobHealth(state, reason(why, _still_run(live)), (job.path, *_proof(live)))
         found = [slot for group in wanted for slot in slots(self._evidence, job, group, allocs)]
         health = rollout_health(self._evidence, job, allocs, found) or _summary(job, found)
+        if health.state in ("healthy", "finished"):
+            health = unscheduled_version(self._evidence, job, allocs) or duplicate_indexes(job, allocs) or health
         return health._replace(why=mask_credentials(health.why, self.snapshot.mask, free_text=True))
 
 

@@ -14,6 +14,7 @@ import snapkit
 from snapkit.analysis.health.records import Periodic
 from snapkit.analysis.health.schedule import next_run
 from snapkit.analysis.health.words import WORDS
+from snapkit.overview.health import failures
 
 from ... import samples
 
@@ -303,3 +304,48 @@ def test_a_crash_loop_is_told_from_a_crash(found: Any, state: str, why: str) -> 
 def test_a_template_names_what_it_waits_for(missing: str, why: str) -> None:
     event = {"Type": "Template", "DisplayMessage": f"Missing: {missing}"}
     assert judged(allocs=[alloc(ClientStatus="pending", task={"State": "pending"}, events=[event])]) == ("waiting", why)
+
+
+def test_an_allocation_stays_lost_after_its_node_returns():
+    lost = alloc(
+        ClientStatus="complete", DesiredStatus="stop", DesiredDescription="alloc is lost since its node is down"
+    )
+    assert judged(allocs=[lost]) == ("failed", "its node was lost")
+    with snapkit.open(samples.archive({"allocs": [lost]})) as snapshot:
+        assert list(failures(snapshot)["Why"]) == ["its node was lost"]
+
+
+def test_a_version_that_no_scheduler_has_processed_is_waiting():
+    pending = {"ID": "e1", "Namespace": "default", "JobID": "web", "Status": "pending", "CreateTime": NOW - 5 * MINUTE}
+    tables = {"allocs": [alloc()], "evals": [pending]}
+    state, why = judged(jobs=[job(Version=1)], **tables)
+    assert (state, why.partition(" for ")[0]) == ("waiting", "version 1 is not scheduled; 1 evaluation pending")
+    assert judged(**tables) == ("healthy", "1 of 1 runs")
+
+
+def test_a_duplicate_allocation_index_is_named():
+    two = [job(TaskGroups=[{"Name": "app", "Count": 2}])]
+    allocs = [alloc(0), alloc(1, Name="web.app[0]")]
+    assert judged(jobs=two, allocs=allocs) == ("degraded", "web.app[0] runs twice; web.app[1] is missing")
+    assert judged(jobs=two, allocs=[*allocs, alloc(2, Name="web.app[1]")])[0] == "healthy", "one is being replaced"
+
+
+@pytest.mark.parametrize(("is_prohibited", "state"), [(True, "degraded"), (False, "scheduled")])
+def test_overlapping_runs_are_counted(is_prohibited, state):
+    schedule = {"Enabled": True, "Spec": "@daily", "ProhibitOverlap": is_prohibited}
+    runs = [job(ID=f"web/periodic-{number}", ParentID="web", Type="batch") for number in (1, 2)]
+    allocs = [alloc(number, JobID=run["ID"]) for number, run in enumerate(runs)]
+    found, why = judged(jobs=[job(Type="batch", Periodic=schedule), *runs], allocs=allocs)
+    assert found == state
+    assert "2 runs overlap" in why
+
+
+def test_a_draining_node_is_named_as_the_cause():
+    draining = NODE | {"DrainStrategy": {"Deadline": MINUTE}, "SchedulingEligibility": "ineligible"}
+    assert judged(nodes=[draining]) == ("waiting", "client1 is draining")
+
+
+def test_a_paused_deployment_says_how_far_it_got():
+    paused = DEPLOYMENT | {"Status": "paused", "TaskGroups": {"app": {"DesiredTotal": 3, "HealthyAllocs": 1}}}
+    why = "version 0 paused at 1 of 3 healthy; somebody must resume it"
+    assert judged(allocs=[alloc()], deployments=[paused]) == ("deploying", why)
