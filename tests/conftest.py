@@ -19,6 +19,7 @@ from jupyter_client.connect import LocalPortCache
 import snapkit
 from snapkit.errors import SnapshotError
 from tests import agents
+from tests.client.raw import Raw, listening
 from tests.ports import free_port
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -134,3 +135,10 @@ def each_release(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
     """Run a test once with each release that `make nomad` installs."""
     monkeypatch.setenv("NOMAD_BIN", agents.installed(request.param))
     return request.param
+
+
+@pytest.fixture
+def raw() -> Iterator[Callable[..., Raw]]:
+    """Call `listening()`, and stop its server when the test ends."""
+    with ExitStack() as stack:
+        yield lambda *args, **kwargs: stack.enter_context(listening(*args, **kwargs))
