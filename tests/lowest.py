@@ -100,7 +100,7 @@ def age() -> None:
 
 
 class Bucket(SimpleHTTPRequestHandler):
-    """Answers the requests for one object, for the path-style URLs of S3."""
+    """Serves the current folder, whose subfolders are buckets to a client that uses path-style URLs."""
 
     def log_message(self, *_: object) -> None:
         pass
