@@ -16,7 +16,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
 from snapkit.archive.model import DEFAULT_LIMITS, Limits, ReadOptions
 from snapkit.archive.raft import PEERS_INFO, read_copy, read_copy_meta
@@ -28,7 +28,8 @@ RETAINED = 2  # the number of saved states that a server tries at startup
 MAX_SMALL_FILE = 4 << 20  # bytes that are read of node-id, peers.json or Serf's journal
 
 
-class SavedState(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class SavedState:
     """A folder in raft/snapshots."""
 
     path: Path

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal
 import typer
 
 from snapkit.cli.app import app
+from snapkit.cli.disk_usage import introduce_directory, show_disk_usage
 from snapkit.cli.inputs import (
     advise_salvage,
     moment_of,
@@ -168,8 +169,20 @@ def search(
 def sizes(
     file: File,
     by: Annotated[
-        Literal["table", "namespace", "job", "parent", "version", "group", "field", "object"],
-        option("Group by this. `parent` adds the jobs that a job started."),
+        Literal[
+            "table",
+            "namespace",
+            "job",
+            "parent",
+            "version",
+            "group",
+            "field",
+            "object",
+            "disk",
+            "log-type",
+            "log-object",
+        ],
+        option("Group by this. `parent` adds the jobs that a job started. The last three need a data directory."),
     ] = "table",
     against: Annotated[str | None, option("Show the growth since this earlier snapshot.", "EARLIER")] = None,
     duplication: Annotated[bool, option("Count the copies of each job version. Every allocation has one.")] = False,
@@ -181,7 +194,7 @@ def sizes(
     identity: Identity = None,
     json_: Json = False,
 ) -> None:
-    """Show what takes the most space in a snapshot."""
+    """Show what takes the most space in a snapshot, or in a server's data directory."""
     if duplication and (against is not None or by != "table"):
         raise SnapshotError("--duplication can't be combined with --against or --by", advice="Leave out one of them")
     if gc and (duplication or against is not None or by not in ("table", "object")):
@@ -192,6 +205,14 @@ def sizes(
     if output is not None and (by == "object" or gc or duplication or against is not None or json_):
         raise SnapshotError("--output draws only sizes by group.", advice="Leave out all other options except --by.")
     require_free(overwrite, output, inputs=[file, against])
+    is_of_state = duplication or against is not None or output is not None
+    if by in ("disk", "log-type", "log-object"):
+        if is_of_state:
+            raise SnapshotError(f"--by {by} can't be combined with --against or --output", advice="Leave out one")
+        show_disk_usage(file, by, json_, limit)
+        return
+    if not introduce_directory(file, by == "table" and not is_of_state and not json_, limit):
+        return
     from snapkit.analysis import sizes as measured
 
     with opened_pair(file, against, identity) as (snapshot, earlier):

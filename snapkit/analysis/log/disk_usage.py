@@ -1,0 +1,133 @@
+"""Accounts for the bytes of a server's data directory: log entries, free pages and saved states."""
+
+from __future__ import annotations
+
+from collections import Counter
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import NamedTuple
+
+import pandas as pd
+
+from snapkit.analysis.log.versions import GONE, ObjectWrite, objects_of
+from snapkit.archive import copies
+from snapkit.archive.data_directory import DataDirectory
+from snapkit.errors import SnapshotError
+from snapkit.files import open_regular, read_errors
+from snapkit.raftlog.boltdb import BoltFile
+from snapkit.raftlog.entries import Entry, LogScan
+from snapkit.raftlog.requests import RequestType, fields_of, request_type_of
+from snapkit.report.frames import typed_frame
+from snapkit.report.text import key_text
+
+_COMPACT = "BoltDB reuses this space but never returns it. Stop the server and run `bbolt compact`."
+#: What makes each part smaller.
+REMEDIES = {
+    "log: entries in a saved state": "Lower raft_trailing_logs. Nomad then frees their space after its next snapshot.",
+    "log: newer entries": "Lower raft_snapshot_threshold and raft_trailing_logs, so that Nomad deletes them sooner.",
+    "log: free pages": _COMPACT,
+    "log: preallocated": "BoltDB grows in steps, and uses this space next. `bbolt compact` removes it too.",
+    "log: page overhead": "It shrinks with the entries.",
+    "log: preallocated or deleted": "Nothing: a WAL has segments of 64 MiB, and deletes only whole ones.",
+    "saved states": "Delete objects, and run `nomad system gc`. Nomad keeps the two newest states.",
+    "unfinished states": "Stop the server, and delete the folders raft/snapshots/*.tmp.",
+    "other files": "Delete a raft.db.migrated.* once the server runs on its WAL. Nomad needs the rest.",
+}
+
+
+class DiskUsage(NamedTuple):
+    """The bytes of a data directory. Each frame has the largest row first, and Share is a fraction of all its rows."""
+
+    parts: pd.DataFrame  # by Part: Bytes, Share, Remedy. They add up to the size of the server's files
+    types: pd.DataFrame  # the log's entries by Type: Entries, Bytes, Share
+    objects: pd.DataFrame  # the same by Table and Key, and Deleted: whether the log's last write deleted the object
+    notes: tuple[str, ...]  # what could not be read
+
+
+@dataclass
+class _Totals:
+    """The bytes and the number of entries of each group."""
+
+    sizes: Counter[tuple[str, ...]] = field(default_factory=Counter)
+    counts: Counter[tuple[str, ...]] = field(default_factory=Counter)
+
+    def add(self, group: tuple[str, ...], size: int) -> None:
+        self.sizes[group] += size
+        self.counts[group] += 1
+
+    def frame(self, *names: str) -> pd.DataFrame:
+        total = self.sizes.total() or 1
+        rows = [(*group, self.counts[group], size, size / total) for group, size in self.sizes.most_common()]
+        columns = dict.fromkeys(names, "str") | {"Entries": "Int64", "Bytes": "Int64", "Share": "Float64"}
+        return typed_frame(columns, rows).set_index(list(names))
+
+
+def disk_usage(directory: DataDirectory) -> DiskUsage:
+    """Read a data directory once, and return what takes its space."""
+    states = directory.raft / "snapshots"
+    saved_index = max(copies(states), default=0)
+    parts: Counter[str] = Counter()
+    types, objects, scan = _Totals(), _Totals(), LogScan()
+    deleted: dict[tuple[str, ...], bool] = {}
+    for log in directory.logs[:1]:
+        for entry in scan.entries(log):
+            size, request = len(entry.data), request_type_of(entry)
+            parts["log: newer entries" if entry.index > saved_index else "log: entries in a saved state"] += size
+            types.add((request.name if request else entry.log_type,), size)
+            writes = _writes(entry, request)
+            for number, write in enumerate(writes):
+                group = write.table, key_text(write.key)
+                objects.add(group, size // len(writes) + (number < size % len(writes)))
+                if request is None or request.name != "ApplyPlanResults":
+                    deleted[group] = write.action in GONE
+        parts.update(_unused(log, parts.total()))
+    unfinished = sum(map(_size, states.glob("*.tmp")))
+    parts.update({"saved states": _size(states) - unfinished, "unfinished states": unfinished})
+    is_complete = directory.raft.name == "raft" and (directory.server / "node-id").exists()
+    parts["other files"] = _size(directory.server if is_complete else directory.raft) - parts.total()
+    rows = [(part, size, size / parts.total(), REMEDIES[part]) for part, size in parts.most_common() if size > 0]
+    by_part = typed_frame({"Part": "str", "Bytes": "Int64", "Share": "Float64", "Remedy": "str"}, rows)
+    by_object = objects.frame("Table", "Key")
+    by_object["Deleted"] = pd.array([deleted.get(group, False) for group in by_object.index], dtype="boolean")
+    notes = tuple(each.message for each in scan.damage)
+    return DiskUsage(by_part.set_index("Part"), types.frame("Type"), by_object, notes)
+
+
+def _writes(entry: Entry, request: RequestType | None) -> list[ObjectWrite]:
+    """Return the objects among which the bytes of an entry are divided."""
+    if request is not None:
+        with suppress(SnapshotError, KeyError, TypeError, ValueError):
+            fields = fields_of(entry)
+            if request.name == "ApplyPlanResults" and "Job" in fields:  # most of a plan is a copy of its job
+                request = request._replace(table="jobs", field="Job")
+            return list(objects_of(request, fields))
+    return [ObjectWrite("", (), "")]
+
+
+def _unused(log: Path, in_entries: int) -> dict[str, int]:
+    """Return the bytes of a log that are not in entries."""
+    rest = _size(log) - in_entries
+    if log.is_dir():
+        return {"log: preallocated or deleted": rest}
+    with read_errors(log), open_regular(log) as opened:
+        file = BoltFile(opened)
+        free = file.free
+    if free is None:
+        return {"log: page overhead": rest}
+    pages = file.metas[0].pages
+    unused = {
+        "log: free pages": free.count(1, 0, pages) * file.page_size,
+        "log: preallocated": max(0, file.size - pages * file.page_size),
+    }
+    return unused | {"log: page overhead": rest - sum(unused.values())}
+
+
+def _size(path: Path) -> int:
+    """Return the bytes of a file, or of the files in a folder."""
+    total = 0
+    for each in [path, *path.rglob("*")]:
+        with suppress(OSError):  # a running server has just deleted it
+            if each.is_file() and not each.is_symlink():
+                total += each.stat().st_size
+    return total

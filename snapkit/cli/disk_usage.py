@@ -1,0 +1,73 @@
+"""Prints what `sizes` says about the files of a server's data directory."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from snapkit.cli.output import note, say
+from snapkit.cli.tables import show_frame
+from snapkit.errors import SnapshotError
+from snapkit.report.text import size_text
+
+if TYPE_CHECKING:
+    from snapkit.analysis.log.disk_usage import DiskUsage
+
+LARGEST = 5  # rows of the log's types and objects in the summary
+
+
+def show_disk_usage(source: str, by: str, json_: bool, limit: int | None) -> None:
+    """Print the table for `--by disk`, `log-type` or `log-object`."""
+    from snapkit.analysis.log.disk_usage import disk_usage
+    from snapkit.archive.data_directory import find_data_directory
+
+    directory = find_data_directory(Path(source)) if source else None
+    if directory is None:
+        raise SnapshotError(f"--by {by} needs a server's data directory", source, "Name one, such as /var/lib/nomad")
+    usage = disk_usage(directory)
+    note(*usage.notes[:LARGEST])
+    frame = {"disk": usage.parts, "log-type": usage.types, "log-object": usage.objects}[by]
+    show_frame(frame, json_, limit, columns="all")
+
+
+def introduce_directory(source: str, with_summary: bool, limit: int | None) -> bool:
+    """For a data directory, print a summary of its files or a note. Return whether the sizes of a state follow."""
+    from snapkit.archive import copies
+    from snapkit.archive.data_directory import find_data_directory
+
+    directory = find_data_directory(Path(source)) if source else None
+    if directory is None:
+        return True
+    if not with_summary:
+        note("These are the sizes of the newest saved state. For the Raft log and the other files, use --by disk.")
+        return True
+    from snapkit.analysis.log.disk_usage import disk_usage
+
+    try:
+        usage = disk_usage(directory)
+    except SnapshotError as error:
+        note(f"The Raft log is not counted. {error}")
+        return True
+    note(*usage.notes[:LARGEST])
+    _show_summary(usage, limit)
+    has_state = bool(copies(directory.raft / "snapshots"))
+    if has_state:
+        say("", "The newest saved state:")
+    return has_state
+
+
+def _show_summary(usage: DiskUsage, limit: int | None) -> None:
+    say(f"The server's files take {size_text(usage.parts['Bytes'].sum())}:")
+    show_frame(usage.parts.drop(columns="Remedy"), False, 0, columns="all")
+    say("", "To shrink them:")
+    say(*(f"  {part}: {remedy}" for part, remedy in usage.parts.loc[usage.parts["Share"] >= 0.01, "Remedy"].items()))
+    if usage.types.empty:
+        return
+    rows = LARGEST if limit is None else limit
+    say("", "The log's entries by type (--by log-type):")
+    show_frame(usage.types, False, rows, columns="all")
+    say("", "The log's entries by object (--by log-object):")
+    show_frame(usage.objects, False, rows, columns="all")
+    deleted = usage.objects[usage.objects["Deleted"]].groupby(level="Table")["Share"].sum()
+    for table, share in deleted[deleted >= 0.1].items():
+        say(f"{share:.0%} of these bytes belong to {table} that were deleted or purged since.")
