@@ -137,7 +137,7 @@ def _plain_column(column: pd.Series[Any]) -> pd.Series[Any]:
     if isinstance(column.dtype, pd.CategoricalDtype):
         column = column.astype("object")
     if isinstance(column.dtype, pd.DatetimeTZDtype):
-        return column.dt.tz_convert(None)
+        return column.dt.tz_convert(None)  # type: ignore[no-any-return]
     if not _has_objects(column):
         return column
     kinds = {type(value) for value in column.dropna()}
