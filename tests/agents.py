@@ -25,7 +25,11 @@ from tests.ports import free_port
 RELEASES = ("1.11.3", "1.9.7", "1.7.7", "1.4.9")
 INSTALLED = Path(__file__).resolve().parent.parent / ".nomad"
 MARK = "SNAPKIT_TEST_AGENT"  # set in the environment of everything that an agent starts
-FINGERPRINTS_OFF = "env_aws,env_gce,env_azure,env_digitalocean,consul,vault,cni"
+#: Other fingerprints and drivers would connect to cloud metadata addresses, or to the machine's Docker socket.
+CLIENT_OPTIONS = {
+    "fingerprint.denylist": "env_aws,env_gce,env_azure,env_digitalocean,consul,vault,cni",
+    "driver.allowlist": "raw_exec",
+}
 
 
 def installed(name: str, program: str = "nomad") -> str:
@@ -127,7 +131,7 @@ def agent(folder: Path, name: str, *, nomad: str | None = None, **settings: Any)
         "ports": new_ports(),
         "advertise": dict.fromkeys(("http", "rpc", "serf"), "127.0.0.1"),
         "acl": {"enabled": True},
-        "client": {"network_interface": "lo", "options": {"fingerprint.denylist": FINGERPRINTS_OFF}},
+        "client": {"network_interface": "lo", "options": CLIENT_OPTIONS},
         "plugin": [{"raw_exec": {"config": [{"enabled": True}]}}],
         "consul": {"address": nowhere, "auto_advertise": False, "server_auto_join": False, "client_auto_join": False},
         "vault": {"enabled": False, "address": f"http://{nowhere}"},

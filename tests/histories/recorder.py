@@ -21,7 +21,6 @@ def recorded(folder, steps, seed=0):
     if is_compacted:
         server["raft_trailing_logs"] = TRAILING_LOGS
     client = {"enabled": True, "cpu_total_compute": 8000, "memory_total_mb": 8000}
-    client["options"] = {"driver.allowlist": "raw_exec"}
     with agents.agent(folder, "agent", server=server, client=client) as agent:
         agents.wait_for_leader(agent.address)
         recorder = Recorder(Api(agent.address), folder)
