@@ -23,10 +23,11 @@ _IN_RUNBOOK = {
     r"See the fields with --dry-run, and replace it with --overwrite": "To replace it, set `overwrite = True`",
     r"add --allow-changes": "set `allow_changes = True`",
     r"with --overwrite(?![^`]*`(?:[^`]*`[^`]*`)*[^`]*$)": "with `overwrite = True`",
+    r"add `--keystore FOLDER`": "set `keystore` to the copy",
     r"(?<=with )(?:--keystore(?: FOLDER)?|`--keystore FOLDER`)": "the parameter `keystore`",
     r"`--identity FILE`, SNAPKIT_IDENTITY, or identity= in Python": "set SNAPKIT_IDENTITY to its file",
-    r"\bNOMAD_ADDR\b(?![=\"])": "the parameter `address`",
-    r"\bNOMAD_(CACERT|CLIENT_CERT|CLIENT_KEY|TLS_SERVER_NAME)\b": r"NOMAD_\1 (or the parameter `tls`)",
+    r"(?<= )NOMAD_ADDR\b(?!=)": "the parameter `address`",
+    r"(?<= )NOMAD_(CACERT|CLIENT_CERT|CLIENT_KEY|TLS_SERVER_NAME)\b": r"NOMAD_\1 (or the parameter `tls`)",
 }
 
 

@@ -12,6 +12,8 @@ from functools import partial
 from snapkit.errors import SnapshotError
 from snapkit.restore.plan import CONFIRMED
 
+_TYPED: dict[str, str] = {}
+
 
 def as_list(value: str | Iterable[str] | None) -> list[str]:
     """Return a list parameter. `papermill -p` passes one string, with commas or spaces between the items."""
@@ -59,6 +61,17 @@ def confirms(given: object, cluster_id: str) -> bool:
 
 def in_notebook() -> bool:
     return "ipykernel" in sys.modules and type(sys.stdout).__module__.startswith("ipykernel")
+
+
+def remembered(purpose: str) -> str:
+    """Return the secret that was last typed for a purpose in this process, so that Run All need not ask again."""
+    return _TYPED.get(purpose, "")
+
+
+def ask_secret(question: str, purpose: str) -> str:
+    """Return a secret from a prompt, or "", and remember it."""
+    _TYPED[purpose] = ask(question, secret=True) or ""
+    return _TYPED[purpose]
 
 
 def ask(question: str, *, secret: bool = False) -> str | None:

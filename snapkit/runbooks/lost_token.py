@@ -12,7 +12,7 @@ from snapkit.errors import NotInSnapshotError, SnapshotError
 from snapkit.files import atomic
 from snapkit.report.text import counted
 from snapkit.restore.wording import nomad_command
-from snapkit.runbooks.inputs import ask
+from snapkit.runbooks.inputs import ask_secret
 from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.tokens import management_tokens
 from snapkit.runbooks.verdict import Code, Table, Verdict
@@ -66,7 +66,7 @@ class LostToken(Runbook):
             return self.not_tried("The backup has no management token.", *_RESET)
         if client is None:
             message = f"The cluster accepts neither your token nor any of {counted(len(tried), 'token')} from backups."
-            secret = ask(f"{message} If you have reset the bootstrap, paste the new secret: ", secret=True)
+            secret = ask_secret(f"{message} If you have reset the bootstrap, paste the new secret: ", self.address)
             client, self._borrowed = self.management_client([secret] if secret else []), ""
             if client is None:
                 self.fail(message, "Set `backup`, or reset the ACL bootstrap. Then run this cell again.", *_RESET)

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 from urllib.parse import quote
 
 from snapkit.bundled import shared
+from snapkit.errors import SnapshotError
 from snapkit.snapshot import Snapshot
 
 if TYPE_CHECKING:
@@ -21,12 +23,14 @@ def sample() -> Path:
     return shared("data") / "v2.0.5" / "thursday.snap"
 
 
-def victims(snapshot: Snapshot) -> list[tuple[str, ...]]:
-    """Choose a service job and a variable to delete, if possible of one namespace."""
+def victims(snapshot: Snapshot, keystore: Path | None) -> list[tuple[str, ...]]:
+    """Choose a service job and a decryptable variable to delete, if possible of one namespace."""
     jobs = snapshot.objects("jobs", dict.fromkeys(("Namespace", "ID", "Type", "Status")))
     running = [job for job in jobs if job["Type"] == "service" and job["Status"] == "running"]
     chosen = sorted(("jobs", str(job["Namespace"]), str(job["ID"])) for job in running)[-1:]
-    variables = sorted(("variables", str(namespace), str(path)) for namespace, path in snapshot.records("variables"))
+    variables: list[tuple[str, ...]] = []
+    with suppress(SnapshotError):  # no key
+        variables = sorted(("variables", *key) for key in snapshot.unlock(keystore)["Items"].dropna().index)
     nearby = [variable for variable in variables if chosen and variable[1] == chosen[0][1]]
     return [*chosen, *(nearby or variables)[:1]]
 

@@ -37,6 +37,7 @@ class RecoverObjects(Runbook):
     """Bring back single objects from a backup, and change nothing else. See `Runbook` for the parameters."""
 
     recovery: Recovery  #: The dry run of the plan
+    keeps_files = False
     _objects: Sequence[str] = ()
     _overwrite = False
     _renamed: Collection[tuple[str, ...]] = ()  # written objects that got new IDs, so they still look missing
@@ -51,7 +52,9 @@ class RecoverObjects(Runbook):
         """
         with self.open_backup() as backup:
             if self.practice and self._staged is None:
-                self._staged = delete(self.served, _selected(backup, as_list(objects)) or victims(backup))
+                self._staged = delete(
+                    self.served, _selected(backup, as_list(objects)) or victims(backup, self.keystore)
+                )
             finished = finished_jobs(backup)
             with self.client.snapshot() as live:
                 found = [e for e in effects(live, backup) if e.table in TABLES and (e.table, *e.key) not in finished]
@@ -62,9 +65,7 @@ class RecoverObjects(Runbook):
         )
         rows.sort(key=lambda row: row[0] != "deleted")
         counts = Counter(row[0] for row in rows)
-        text = (
-            f"Since the backup, {counted(counts['deleted'], 'object')} got deleted, and {counts['changed']:,} changed."
-        )
+        text = f"Since the backup: {counted(counts['deleted'], 'object')} deleted and {counts['changed']:,} changed."
         notes = ["The backup is of another cluster." if is_other else ""]
         if not counts["deleted"]:
             notes.append("If something is missing, it was deleted before this backup. Set `backup` to an older file.")
@@ -146,9 +147,7 @@ class RecoverObjects(Runbook):
                 f"These are missing or differ: {listed(missing, 10)}.", "Run all cells again.", _steps_table(again)
             )
         actions = Counter(again.steps["Action"])
-        text = (
-            f"{actions.total() - actions['skip']:,} of {counted(actions.total(), 'selected object')} match the backup."
-        )
+        text = f"Selected objects that match the backup: {actions.total() - actions['skip']:,} of {actions.total():,}."
         if actions["skip"]:
             text += f" {actions['skip']:,} changed since, and stayed as they are."
         return self.ok(text)
@@ -191,12 +190,13 @@ def _keys(steps: pd.DataFrame) -> list[tuple[str, ...]]:
 def _steps_table(recovery: Recovery) -> Table:
     columns = recovery.steps[["Result", "Action", "Table", "Target", "Note"]].itertuples(index=False)
     rows = [(result or _ACTIONS[action], key_text((table, *key)), note) for result, action, table, key, note in columns]
+    rows.sort(key=lambda row: row[0] == "unchanged")
     return Table("Objects", ("What", "Object", "Note"), rows)
 
 
 def _fields_table(recovery: Recovery) -> Table:
     steps = recovery.steps
-    existing = set(zip(steps["Table"], steps["Target"], steps["Action"] != "create", strict=True))
+    existing = set(zip(steps["Table"], steps["Target"], steps["Action"].isin(("update", "skip", "keep")), strict=True))
     rows = [
         (key_text((table, *key)), path, brief(str(live), 100), brief(str(written), 100))
         for table, key, path, live, written in recovery.fields.itertuples(index=False)

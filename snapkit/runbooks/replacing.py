@@ -19,12 +19,13 @@ from snapkit.restore.after_restore import wait_for_connections
 from snapkit.restore.impact import Effect
 from snapkit.restore.journal import JournalEntry, newest_restore, read
 from snapkit.restore.options import TIMEOUT
+from snapkit.restore.plan import CONFIRMED
 from snapkit.restore.restore import Outcome, resume
 from snapkit.restore.workloads import LASTING_TYPES, JobKey, Workloads, running_jobs
 from snapkit.runbooks.inputs import as_list
 from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.tokens import Token, management_tokens
-from snapkit.runbooks.verdict import Table, Verdict
+from snapkit.runbooks.verdict import Detail, Table, Verdict
 from snapkit.snapshot import Snapshot, open_snapshot
 
 REPLACE = "Replace the state"  # the title of the step that the steps here follow
@@ -46,11 +47,11 @@ def beginning(journal: Path) -> JournalEntry:
     return entries[0]
 
 
-def effects_table(effects: Iterable[Effect]) -> Table:
+def effects_table(effects: Iterable[Effect], title: str = "Objects that change") -> Table:
     """Return the objects that a restore changes, beginning with those that it removes."""
     ordered = sorted(effects, key=lambda effect: effect.happens != "goes away")
     rows = [(effect.happens, effect.table, key_text(effect.key) + effect.label, effect.text) for effect in ordered]
-    return Table("Objects that change", ("Change", "Table", "Object", "Fields"), rows)
+    return Table(title, ("Change", "Table", "Object", "Fields"), rows)
 
 
 class Replacing(Runbook):
@@ -105,8 +106,8 @@ class Replacing(Runbook):
         given = [tokens[secret] for secret in super().known_tokens() if secret in tokens]
         self._successor = given[0] if given else next(iter(tokens.values()))
         return (
-            f"Your token is not in this state, and stops working. The runbook continues with the token "
-            f"{self._successor} from it. Afterwards, use a token from that time, or the runbook lost-token."
+            f"Your token will stop working, because the restored state lacks it. The runbook then uses the token "
+            f"{self._successor} of that state. To get one for yourself, use the runbook lost-token."
         )
 
     def options(self, timeout: float = TIMEOUT) -> dict[str, Any]:
@@ -124,27 +125,42 @@ class Replacing(Runbook):
         self.outcome = resume(self.client, self.journal, **(self.options(0) | more))
         return self.outcome
 
-    def judge_state(self, text: str) -> Verdict:
-        """Return the verdict on the state after an upload. From now on, use the token that works with it."""
-        outcome = self.outcome
+    def switch_token(self) -> None:
+        """Use the token of the restored state from now on, if the cluster accepts it."""
         if self._successor is not None:
             self.client = self.management_client([self._successor.secret]) or self.client
+
+    def judge_state(self, text: str, *details: Detail, warn: object = False) -> Verdict:
+        """Return the verdict on the state after an upload."""
+        outcome = self.outcome
+        self.switch_token()
+        with self.open_wanted() as wanted:
+            if wanted.meta.cluster_id not in (None, self.cluster_id) and outcome.state_ok:
+                self.cluster_id = wanted.meta.cluster_id or ""
+                text += f" Its ID is now {self.cluster_id[:CONFIRMED]}."
         findings = outcome.report.finding_list if outcome.report else ()
         table = self.findings("Findings", (f for f in findings if not f.check.startswith(_LATER_CHECKS)))
         files = f"The journal is `{outcome.journal}`. The state from before the restore is `{outcome.safety}`."
         if not self.practice:
             files += f" The SHA-256 of the journal's last line is {outcome.head}."
+        if self._only_lacks_keystore():
+            return self.not_tried(f"{text} But its variables were not read: set `keystore` to decrypt them.", files)
         if not outcome.state_ok or outcome.report is None:
             advice = "See the findings. To restore once more, set `work` to a new folder."
             self.fail(outcome.message, advice, table, files)
-        return self.ok(text, table, files, warn=any(row[1] != "check.index" for row in table.rows))
+        return self.ok(text, *details, table, files, warn=warn or any(row[1] != "check.index" for row in table.rows))
+
+    def _only_lacks_keystore(self) -> bool:
+        """Whether the state is right, except that a practice cluster has none of the keys that real servers have."""
+        findings = self.outcome.report.finding_list if self.outcome.report else ()
+        errors = {f.check for f in findings if f.severity == "error" and not f.check.startswith("check.job-")}
+        return self.practice and self.keystore is None and errors == {"check.variable"}
 
     def _require_confirmation_again(self, change: str) -> None:
         """Ask for a confirmation. The cluster's ID from before the restore is as good as its present one."""
         assert self.journal is not None
         plan = beginning(self.journal).about["plan"]
-        with self.open_wanted() as wanted:
-            present = wanted.meta.cluster_id or self.cluster_id
+        present = self.cluster_id
         self.require_confirmation(change, present, plan["confirmation"], plan["archive"]["cluster_id"] or present)
 
     @step("Wait for the clients", after=REPLACE)
@@ -201,7 +217,7 @@ class Replacing(Runbook):
 
     def _workloads(self, **options: Any) -> Workloads:
         outcome = self.check_again(**options)
-        if outcome.workloads is None or not outcome.state_ok:
+        if outcome.workloads is None or not (outcome.state_ok or self._only_lacks_keystore()):
             self.fail(
                 outcome.message, "", self.findings("Findings", outcome.report.finding_list if outcome.report else ())
             )
@@ -278,7 +294,7 @@ class Replacing(Runbook):
             target = f"{target.rstrip('/')}/"
         saved = self.client.save(target, encrypt_to=encrypt_to)
         try:
-            report = verify(saved.path, self.release or None, identity=self.identity)
+            report = verify(saved.path, None if self.practice else self.release or None, identity=self.identity)
         except (age.IdentityMissingError, age.WrongIdentityError):
             return self.ok(
                 f"Saved `{saved.path}`. Only its checksums were verified, for lack of its identity.", warn=True

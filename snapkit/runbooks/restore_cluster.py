@@ -7,6 +7,7 @@ from pathlib import Path
 
 from snapkit.archive import RereadableSource, age
 from snapkit.report.text import key_text, listed
+from snapkit.restore.impact import effects
 from snapkit.restore.journal import CHANGED_NOTHING, read, state_of
 from snapkit.restore.restore import Plan, apply, plan
 from snapkit.runbooks.backups import Backup
@@ -19,6 +20,8 @@ from snapkit.snapshot import Snapshot
 
 #: The table of objects already lists what these checks find.
 _SAME_AS_EFFECTS = ("preflight.jobs", "preflight.variables", "preflight.namespaces", "preflight.others")
+#: These checks always have findings on new servers.
+_EXPECTED_IF_EMPTY = ("preflight.other-cluster", "preflight.node-ghost", "preflight.watchers", "preflight.root-keys")
 
 
 class RestoreCluster(Replacing):
@@ -38,17 +41,30 @@ class RestoreCluster(Replacing):
             return None
         return journal
 
+    def _current_journal(self) -> Path | None:
+        """Return the same as `find_journal()`, unless the restored cluster has been lost again since."""
+        journal = self.find_journal()
+        if journal is None or state_of(read(journal)) != "restored":
+            return journal
+        restored_id = beginning(journal).about["plan"]["archive"]["cluster_id"]
+        return journal if restored_id in (None, self.cluster_id) else None
+
     def candidates(self) -> list[Backup]:
         """Return the backups to choose from. A run that continues a restore keeps its backup."""
-        if (journal := self.find_journal()) is not None:
+        if (journal := self._current_journal()) is not None:
             source = beginning(journal).about["source"]
             if same := [backup for backup in self.list_backups() if source in (backup.source, backup.location.path)]:
                 return same
         return super().candidates()
 
+    @property
+    def _is_empty(self) -> bool:
+        with self.client.snapshot() as live:
+            return not live.records("jobs") and not live.records("variables")
+
     def _begun(self) -> Path | None:
         """Return the journal if this backup has already been sent, or a part of it."""
-        if (journal := self.find_journal()) is None:
+        if (journal := self._current_journal()) is None:
             return None
         self.require_same_cluster(journal)
         with RereadableSource(self.chosen.source) as source:
@@ -74,14 +90,20 @@ class RestoreCluster(Replacing):
             return self.ok(
                 f"The restore of this backup has already begun: `{journal}`. The next step continues it.", again
             )
-        staged = ""
+        note = ""
         if self.practice:
             with self.client.snapshot() as live, self.open_backup() as backup:
-                present = [each for each in victims(backup) if each[1:] in live.records(each[0])]
-                staged = f"For practice, the cluster has lost {' and '.join(map(key_text, victims(backup)))}."
+                present = [each for each in victims(backup, self.keystore) if each[1:] in live.records(each[0])]
+                note = (
+                    f"For practice, the cluster has lost {' and '.join(map(key_text, victims(backup, self.keystore)))}."
+                )
             delete(self.served, present)
         self.planned = plan(self.client, self.chosen.source, **self.options())
-        findings = [f for f in self.planned.report.finding_list if f.check not in _SAME_AS_EFFECTS]
+        hidden = set(_SAME_AS_EFFECTS)
+        if self._is_empty and self.planned.archive["cluster_id"] != self.cluster_id:
+            note = "The cluster has no jobs and no variables, like new servers. It takes over the ID of the backup."
+            hidden.update(_EXPECTED_IF_EMPTY)
+        findings = [f for f in self.planned.report.finding_list if f.check not in hidden]
         own = self.findings(
             "Findings", (f for f in findings if f.check.startswith("preflight.") or f.severity == "error")
         )
@@ -89,7 +111,7 @@ class RestoreCluster(Replacing):
         if errors := self.planned.errors(self._accept):
             self.fail(f"{errors[0].check}: {errors[0].located}", errors[0].advice, own, objects)
         text = f"Nothing prevents the restore. Objects: {self.planned.summary}."
-        return self.ok(text, staged, token_note, objects, own, warn=own.rows)
+        return self.ok(text, note, token_note, objects, own, warn=own.rows)
 
     @step(REPLACE, after="Plan")
     def restore(self, allow_changes: bool = False) -> Verdict:
@@ -111,7 +133,12 @@ class RestoreCluster(Replacing):
             if state_of(read(journal)) == "uploading":  # the backup may be sent again
                 self.require_confirmation(change, self.cluster_id, self.planned.confirmation)
             self.check_again(**options)
-            return self.judge_state("The cluster already has the state of the backup.")
+            self.switch_token()
+            with self.open_backup() as backup, self.client.snapshot() as live:
+                since = effects(live, backup)
+            again = "To restore it once more, set `work` to a new folder." if since else ""
+            text = f"This backup has already been restored. Objects that differ from it now: {len(since):,}."
+            return self.judge_state(text, again, effects_table(since, "What another restore would do"), warn=since)
         self.require_confirmation(change, self.planned.confirmation)
         journal = self.journal = self.new_file("restore.jsonl")
         source, confirm = self.chosen.source, self.planned.confirmation

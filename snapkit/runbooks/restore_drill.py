@@ -25,6 +25,7 @@ class RestoreDrill(Runbook):
     """
 
     target_parameter = "backup"
+    keeps_files = False
     rehearsal: Rehearsal  #: The result of the restore, after `restore()`
     _binary = ""
 

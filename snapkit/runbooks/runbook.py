@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import os
 import re
+import textwrap
+import threading
 import time
 import weakref
 from collections.abc import Callable, Iterable, Mapping
@@ -27,13 +29,14 @@ from snapkit.client.connection import parse_address
 from snapkit.errors import SnapshotError, SourceError, as_sentence, suggest
 from snapkit.files import temporary_folder
 from snapkit.report.findings import Finding, Report
+from snapkit.report.hash_chain import whoami
 from snapkit.report.text import counted, duration_text, format_time
 from snapkit.restore.plan import CONFIRMED, ConfirmationError
 from snapkit.restore.preflight_inputs import oldest_release, region_servers
 from snapkit.restore.safety_save import unused_path
 from snapkit.runbooks.advice import for_runbook
 from snapkit.runbooks.backups import Backup, newest_first, of_one_cluster
-from snapkit.runbooks.inputs import as_flag, as_number, ask, confirms, in_notebook
+from snapkit.runbooks.inputs import as_flag, as_number, ask, ask_secret, confirms, in_notebook, remembered
 from snapkit.runbooks.practice import sample
 from snapkit.runbooks.verdict import Detail, StepFailedError, Table, Verdict, findings_table
 from snapkit.snapshot import Snapshot, open_snapshot
@@ -69,6 +72,7 @@ def step(
         @wraps(method)
         def run(self: R, /, *args: P.args, **kwargs: P.kwargs) -> Verdict:
             self.verdicts[title] = Verdict("failed", "The step was interrupted.", practice=self.practice)
+            self._confirmed = ""
             try:
                 if after and (after not in self.verdicts or self.verdicts[after].status == "failed"):
                     self.fail(f'The step "{after}" has not passed.', "Run the cells in order.")
@@ -106,6 +110,7 @@ class Runbook:
 
     #: The parameter that makes a run real, unless `practice` is set
     target_parameter = "address"
+    keeps_files = True  #: Whether the runbook uses the work folder
     chosen: Backup  #: The backup that `choose_backup()` chose
     client: Client  #: The cluster, after `connect()`
     cluster_id: str  #: Its ID at that time
@@ -147,7 +152,8 @@ class Runbook:
         self._tls = _tls_variables(tls or {})
         self._replacements: dict[str, str] = {}  # for texts that differ between two practice runs
         self._stack = ExitStack()
-        weakref.finalize(self, self._stack.close)
+        self._confirmed = ""  # what the operator has confirmed in the current step
+        weakref.finalize(self, _close, self._stack)
         if practice is None:
             self.practice = not getattr(self, self.target_parameter)
             if self.practice and (self._confirm != "" or self.address):
@@ -190,7 +196,8 @@ class Runbook:
                 text = text.replace(old, new)
             return for_runbook(text)
 
-        return replace(verdict, practice=self.practice).reworded(reword)
+        details = (*verdict.details, self._confirmed) if self._confirmed else verdict.details
+        return replace(verdict, details=details, practice=self.practice).reworded(reword)
 
     def require_confirmation(self, change: str, *cluster_ids: str) -> None:
         """Raise an error unless the operator confirms a change. A practice run does not ask.
@@ -207,7 +214,8 @@ class Runbook:
         question = f"Cluster {expected}{where}: {change}"
         given = self._confirm
         if given == "":
-            answer = ask(f"{question}\nTo confirm, type {expected}. To stop, press Enter: ")
+            lines = textwrap.fill(question, 100, break_long_words=False, break_on_hyphens=False)
+            answer = ask(f"{lines}\nTo confirm, type {expected}. To stop, press Enter: ")
             if answer is None:
                 advice = f'To confirm, set the parameter `confirm` to "{expected}".'
                 raise ConfirmationError(f"{question} Nobody confirmed this, so nothing was written.", "", advice)
@@ -215,6 +223,8 @@ class Runbook:
         if not any(confirms(given, cluster_id) for cluster_id in cluster_ids):
             message = f"{question} The confirmation does not match, so nothing was written."
             raise ConfirmationError(message, "", f"If this is the right cluster, confirm with {expected}.")
+        how = "at the prompt" if self._confirm == "" else "by the parameter `confirm`"
+        self._confirmed = f"{whoami()} confirmed {how} at {format_time(self.now)} UTC: {question}"
 
     # -- the work folder, the backups and the cluster
 
@@ -255,10 +265,10 @@ class Runbook:
         try:
             return newest_first(source, self.identity)
         except IdentityMissingError:
-            self.identity = (
-                ask("The backups are encrypted. Path of the age identity, or its key: ", secret=True) or None
-            )
-            return newest_first(source, self.identity)
+            identity = ask("The backups are encrypted. Path of the age identity, or its key: ", secret=True) or None
+        backups = newest_first(source, identity)
+        self.identity = identity  # only now, so that the next attempt asks again after a typo
+        return backups
 
     def newest_good(self, backups: Iterable[Backup], target: str = "") -> tuple[Backup, Report, Table]:
         """Return the first backup that passes `verify`, its report, and a table of those that were skipped."""
@@ -327,13 +337,13 @@ class Runbook:
         """Return the secrets to try before asking for one."""
         if self.practice:
             return [self.served.token]
-        names = ("NOMAD_TOKEN", "SNAPKIT_TOKEN_AFTER")
-        return dict.fromkeys(os.environ.get(name, "") for name in names)
+        given = [os.environ.get(name, "") for name in ("NOMAD_TOKEN", "SNAPKIT_TOKEN_AFTER")]
+        return dict.fromkeys([*given, remembered(self.address)])
 
     def log_in(self) -> Client:
         """Return a client with a management token, from the environment or from a prompt."""
         client = self.management_client(self.known_tokens())
-        if client is None and (secret := ask("Secret ID of a management token: ", secret=True)):
+        if client is None and (secret := ask_secret("Secret ID of a management token: ", self.address)):
             client = self.management_client([secret])
         if client is None:
             advice = (
@@ -352,7 +362,8 @@ class Runbook:
             text = f"PRACTICE RUN on {served}. No real cluster is contacted."
             return Verdict("ok", text, (f"For a real run, set `{self.target_parameter}` in the first cell.",), True)
         target = parse_address(self.address).shown if self.target_parameter == "address" else describe(self.backup)
-        return Verdict("ok", f"REAL RUN on {target}.", (f"The files of this run are in `{self.work}`.",))
+        files = f"The files of this run are in `{self.work}`." if self.keeps_files else ""
+        return Verdict("ok", f"REAL RUN on {target}.", (files,))
 
     @step("Connect")
     def connect(self) -> Verdict:
@@ -402,11 +413,9 @@ class Runbook:
         return unused_path(self.work / name)
 
     def finish(self) -> Verdict:
-        """List the verdicts of all steps, and raise StepFailedError if one failed. Stop the practice cluster."""
-        self._stack.close()
-        for name in ("served", "work"):  # Running a cell again then starts a new practice cluster.
-            if self.practice:
-                self.__dict__.pop(name, None)
+        """List the verdicts of all steps, and raise StepFailedError if one failed."""
+        if "served" in vars(self) and self.served_backup.encrypted:  # The work folder has decrypted states.
+            self._stack.close()
         rows = [(title, verdict.status, verdict.text) for title, verdict in self.verdicts.items()]
         table = Table("Steps", ("Step", "Verdict", "Result"), rows)
         statuses = [verdict.status for verdict in self.verdicts.values()]
@@ -415,6 +424,14 @@ class Runbook:
         if "failed" in statuses or not rows:
             raise _failure("Summary", Verdict("failed", text, (table,), self.practice))
         return Verdict("warning" if "warning" in statuses else "ok", text, (table,), self.practice)
+
+
+def _close(stack: ExitStack) -> None:
+    """Stop a practice cluster. The garbage collector may call this in the server's thread, which can't join itself."""
+    if threading.current_thread() is threading.main_thread():
+        stack.close()
+    else:
+        threading.Thread(target=stack.close).start()
 
 
 def _tls_variables(tls: Mapping[str, str]) -> dict[str, str]:

@@ -51,7 +51,7 @@ class UndoRestore(Replacing):
     def _stage_restore(self) -> None:
         """Restore the backup into the practice cluster, so that there is something to undo."""
         with self.open_backup(self.served_backup) as backup:
-            delete(self.served, victims(backup))
+            delete(self.served, victims(backup, self.keystore))
         source = self.served_backup.source
         planned = plan(self.client, source, **self.options())
         accept = [error.check for error in planned.errors()]

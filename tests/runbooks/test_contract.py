@@ -90,7 +90,7 @@ def test_practice_contacts_no_cluster_and_leaves_no_file(tmp_path: Path) -> None
     backup = path_of("v1.8.4/monday")
     parameters = {"address": closed_address(), "backup": backup, "keystore": backup.parent / "keystore"}
     run = run_cells("recover-objects", times=2, practice=True, work=tmp_path / "work", **parameters)
-    assert run.verdicts["Check"].text == "2 of 2 selected objects match the backup."
+    assert run.verdicts["Check"].text == "Selected objects that match the backup: 2 of 2."
     assert run.verdicts["Wait for the jobs"].status == "not tried"
     assert list(tmp_path.iterdir()) == []
 
@@ -119,7 +119,7 @@ def test_a_second_run_repeats_neither_the_restore_nor_its_undo(cluster: ServedCl
     client.put("/v1/var/later", {"Path": "later", "Items": {"a": "b"}})
     client.save(tmp_path / "backups" / "newer.snap")
     again = planned_restore(cluster, confirm=CONFIRM, backup="backups")
-    assert "already has the state" in again.restore().text
+    assert again.restore().text == "This backup has already been restored. Objects that differ from it now: 1."
     assert client.find("/v1/var/later") is not None
 
     undo = snapkit.UndoRestore(address=cluster.address, confirm=CONFIRM, timeout=0)
@@ -129,6 +129,22 @@ def test_a_second_run_repeats_neither_the_restore_nor_its_undo(cluster: ServedCl
     uploads = [entry.step for entry in read(again.journal) if entry.step.endswith("upload") and entry.event == "done"]
     assert uploads == ["upload", "rollback-upload"]
     assert client.find("/v1/var/later") is None
+
+
+def test_prompts_ask_for_the_token_once_and_the_record_has_the_confirmation(
+    cluster: ServedCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    secrets = [cluster.token]
+    monkeypatch.delenv("NOMAD_TOKEN")
+    monkeypatch.setattr("snapkit.runbooks.inputs.in_notebook", lambda: True)
+    monkeypatch.setattr("getpass.getpass", lambda _: secrets.pop())
+    monkeypatch.setattr("builtins.input", lambda _: CONFIRM)
+    parameters = {"address": cluster.address, "backup": THURSDAY}
+    with pytest.raises(StepFailedError, match="`objects` is empty"):
+        run_cells("recover-objects", **parameters)
+    run = run_cells("recover-objects", objects=["variables/payments/*"], **parameters)
+    assert "confirmed at the prompt" in repr(run.verdicts["Recover"])
+    assert cluster.token not in repr(run.verdicts)
 
 
 def test_a_token_is_recovered_only_once(cluster: ServedCluster) -> None:
