@@ -105,7 +105,7 @@ class Command(TyperCommand):
         for param in self.params:
             assert isinstance(param, TyperArgument | TyperOption)
             param.opts = [name.removesuffix("-") for name in param.opts]  # `--json` for `json_`
-            param.secondary_opts = []  # no `--no-json`
+            param.secondary_opts = [name for name in param.secondary_opts if not name.startswith("--no-")]  # --no-json
             if param.metavar is None and not param.type_descriptor.is_choice:
                 param.metavar = param.name.strip("_").upper()
 

@@ -20,8 +20,6 @@ from snapkit.errors import SnapshotError, requires
 from snapkit.report.text import counted, format_time
 
 if TYPE_CHECKING:
-    from datetime import timedelta
-
     import pandas as pd
 
     from snapkit.fleet.catalog import Catalog
@@ -110,12 +108,13 @@ def check(
     Exit status: 0 if so; 1 if there is something to act on; 2 if something could not be done.
     """
     from snapkit.fleet.check import check as run_check
+    from snapkit.fleet.gaps import parse_interval
     from snapkit.fleet.retention import parse_rule
 
     if prune and keep is None:
         raise SnapshotError("--prune needs a rule", "", "Add --keep daily=14,monthly=12, say")
     rule = parse_rule(keep) if keep is not None else None
-    oldest = duration_of(max_age, "--max-age") if max_age is not None else None
+    oldest = parse_interval(max_age, "--max-age") if max_age is not None else None
     require_free(overwrite, metrics, junit, inputs=backups)
     with requires("A fleet command", "duckdb"):  # or the check would report this as a problem of the backups
         import duckdb  # noqa: F401
@@ -150,22 +149,6 @@ def _show(result: Any, json_: bool) -> None:
         print_json(result.to_json())
     else:
         print_prose(result.to_text())
-
-
-def duration_of(text: str, name: str) -> timedelta:
-    """Parse the value of the option `name`, such as `26h`."""
-    import pandas as pd
-
-    try:
-        length = pd.Timedelta(
-            text.replace("d", "D").replace("w", "W").replace("H", "h")
-        )  # pandas warns about lower-case units
-    except ValueError:
-        length = pd.Timedelta(0)
-    # pandas takes "1,5h" for 15 hours, and "5" for 5 nanoseconds.
-    if "," in text or text.strip().isdigit() or not length > pd.Timedelta(0):
-        raise SnapshotError(f"{name} {text!r:.40} is no duration", "", f"Example: {name} 26h, or 3.5d")
-    return length.to_pytimedelta()
 
 
 @fleet.subcommand("fleet list 'backups/*/*.snap'", "fleet list backups --store fleet --json", name="list")

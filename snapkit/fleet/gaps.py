@@ -8,6 +8,9 @@ from datetime import date, datetime, timedelta
 from itertools import dropwhile, pairwise
 from statistics import median_high
 
+import pandas as pd
+
+from snapkit.errors import SnapshotError
 from snapkit.fleet.backup import Backup, day_in_name, day_of, moment
 from snapkit.fleet.retention import Keep, reasons
 
@@ -27,6 +30,19 @@ class Gap:
     open: bool  # whether no backup was taken since
     times: tuple[datetime, ...] = ()  # about when each of them should have been taken; none if they are too many
     taken: tuple[datetime, ...] = ()  # about when the undated files inside were taken
+
+
+def parse_interval(text: str, name: str) -> timedelta:
+    """Parse the value of the option `name`, such as `26h`."""
+    units = text.replace("d", "D").replace("w", "W").replace("H", "h")  # pandas warns about the other case
+    try:
+        length = pd.Timedelta(units)
+    except ValueError:
+        length = pd.Timedelta(0)
+    # pandas takes "1,5h" for 15 hours, and "5" for 5 nanoseconds.
+    if "," in text or text.strip().isdigit() or not length > pd.Timedelta(0):
+        raise SnapshotError(f"{name} {text!r:.40} is no duration", "", f"Example: {name} 26h, or 3.5d")
+    return length.to_pytimedelta()
 
 
 def usual_interval(dated: Sequence[Backup]) -> timedelta | None:

@@ -249,6 +249,13 @@ def test_who_shows_the_rights_of_a_workload(tmp_path: Path) -> None:
     assert ("read-logs", "logs") in [(right["Capability"], right["Policy"]) for right in rights]
 
 
+@pytest.mark.parametrize(("option", "stop"), [("--stopped", True), ("--running", False)])
+def test_recover_sets_whether_a_job_is_stopped(option: str, stop: bool, tmp_path: Path) -> None:
+    fine("recover", path_of("v2.0.5/friday"), "jobs/batch/train", option, "--to", tmp_path / "out")
+    [file] = (tmp_path / "out").glob("*.json")
+    assert json.loads(file.read_bytes())["Job"].get("Stop", False) == stop
+
+
 def test_a_pandas_condition_can_only_compare(backups: Path) -> None:
     ran = run("show", "friday.snap", "acl_policies", "--where", "Name.str.startswith('anon')", "--json")
     assert ([row["Name"] for row in json.loads(ran.out)], "deprecated" in ran.err) == (["anonymous"], True)

@@ -14,7 +14,7 @@ import pandas as pd
 from snapkit.fleet.backup import Backup, moment
 from snapkit.fleet.catalog import Catalog
 from snapkit.fleet.check import check
-from snapkit.fleet.gaps import MAX_TIMES, MIN_GAP, RECENT_INTERVALS
+from snapkit.fleet.gaps import MAX_TIMES, MIN_GAP, RECENT_INTERVALS, parse_interval
 from snapkit.fleet.protection import Decision, decide
 from snapkit.fleet.retention import Keep, parse_rule, reasons
 from snapkit.report.frames import TIME, typed_frame
@@ -162,7 +162,7 @@ def gaps(
         now: Also count the time from the last backup until then.
         keep: A retention rule. What it would have removed is not missing.
     """
-    interval = None if expected is None else _duration(expected)
+    interval = parse_interval(expected, "--expected") if isinstance(expected, str) else expected
     return gaps_in(catalog.mine, interval, now and _utc(now), None if keep is None else _rule(keep))
 
 
@@ -202,12 +202,6 @@ def _not_removed(
 def _interval(dated: Sequence[Backup]) -> timedelta | None:
     steps = [after - before for before, after in pairwise(sorted(set(map(moment, dated))))][-RECENT_INTERVALS:]
     return median_high(steps) if len(steps) > 1 else None
-
-
-def _duration(given: str | timedelta) -> timedelta:
-    from snapkit.cli.fleet import duration_of
-
-    return given if isinstance(given, timedelta) else duration_of(given, "--expected")
 
 
 def _utc(now: datetime | None) -> datetime:
