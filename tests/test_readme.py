@@ -27,8 +27,10 @@ def reader(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Reader]:
     folder = tmp_path_factory.mktemp("checkout")
     for name in ("data", "notebooks"):
         shutil.copytree(ROOT / name, folder / name)
-    with pytest.MonkeyPatch.context() as patch:
+    with pytest.MonkeyPatch.context() as patch, snapkit.serve(ROOT / "data/larger/larger.snap") as cluster:
         patch.chdir(folder)
+        patch.setenv("NOMAD_ADDR", cluster.address)
+        patch.setenv("NOMAD_TOKEN", cluster.token)
         reader = Reader()
         reader.read(README)
         yield reader
@@ -43,9 +45,9 @@ def test_every_code_block_of_the_readme_can_be_tested() -> None:
 def test_the_commands_and_python_snippets_run(reader: Reader) -> None:
     values = reader.names["values"]
     assert isinstance(reader.names["snap"], snapkit.Snapshot)
-    assert values["snap.get('jobs', 'shop', 'web')"]["ID"] == "web"
-    assert isinstance(values["snapkit.compare('tuesday.snap', snap).objects"], pd.DataFrame)
-    assert not [source for source, value in values.items() if value is None]
+    [restarts] = values.values()
+    assert isinstance(restarts, pd.Series)
+    assert restarts.iloc[0] > 0
 
 
 def test_the_figures_are_those_of_the_page_about_performance() -> None:
@@ -63,7 +65,7 @@ def make_targets() -> set[str]:
 
 def test_the_readme_mentions_only_existing_make_targets() -> None:
     spoken = set(re.findall(r"`make ([\w-]+)", README)) | {w[1] for c, _ in COMMANDS if (w := words_of(c))[0] == "make"}
-    assert "demo" in spoken
+    assert {"lab", "test"} <= spoken
     assert spoken <= make_targets()
 
 

@@ -75,7 +75,7 @@ class Chart:
         svg = self._repr_svg_()
         head, content = svg[svg.index("<svg") :].split(">", 1)
         box = head.partition('viewBox="')[2].partition('"')[0]
-        size = f"width:{WIDTH}in;max-width:100%;height:auto;display:block"
+        size = f"width:{WIDTH}in;max-width:100%;height:auto;display:block;background:#fff"
         attributes = f'role="img" aria-label="{escaped(self._title)}" viewBox="{box}" style="{size}"'
         return f"<svg {attributes}>{_NOT_INLINE.sub('', content)}"
 

@@ -23,7 +23,7 @@ from tests.conftest import ROOT
 CHROMIUM = shutil.which("chromium") or shutil.which("chromium-browser")
 TOKEN = "for-this-test-alone"
 PICTURES = os.environ.get("SNAPKIT_SCREENSHOTS")  # a folder for screenshots
-COLOURS = 128  # Fewer colours make the files smaller.
+COLOURS = 256  # Fewer colours make the files smaller.
 THEMES = ("JupyterLab Dark", "JupyterLab Light")
 PANEL = ".jp-NotebookPanel:not(.lm-mod-hidden)"
 SCREEN = {"width": 1280, "height": 900}
@@ -183,4 +183,4 @@ def picture(page: Any, name: str) -> None:
     from PIL import Image
 
     seen = Image.open(BytesIO(page.screenshot())).convert("RGB")
-    seen.quantize(COLOURS, Image.Quantize.MAXCOVERAGE).save(folder / f"{name}.png", optimize=True)
+    seen.quantize(COLOURS).save(folder / f"{name}.png", optimize=True)

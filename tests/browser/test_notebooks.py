@@ -12,26 +12,23 @@ from tests.browser.driving import PANEL, PICTURES, THEMES, Lab, picture, run_all
 from ..conftest import ROOT
 
 EXPECTED = {
-    "01-open-and-verify": ["meta.json", "correct", "masked:", "The file was cut short."],
-    "02-explore-state": ["ledger", "137", "node-exporter", "storefront"],
-    "03-compare-snapshots": [
-        "31 added, 2 removed, 15 changed",
-        "shop/web:1.5.0",
-        "warm caches",
-        "compare.other-cluster",
-    ],
+    "01-open-and-verify": ["meta.json", "correct", "masked:", "payments"],
+    "02-explore-state": ["recommender", "137", "node-exporter", "Bootstrap Token"],
+    "03-compare-snapshots": ["warm caches", "shop-deploy", "AddedMB"],
     "04-restore-runbook": ["The cluster is as before the restore.", "Nothing stops a restore.", "psp/credentials"],
-    "05-forensics": ["svc-backup", 'namespace "*" { policy = "write" }', "break glass", "stratum.example.invalid"],
-    "06-fleet": ["wednesday.snap", "2026-11-28.snap", "No recent good backup: prod", "evals"],
+    "05-forensics": ["svc-backup", 'namespace "*" { policy = "write" }', "break glass", "DB_PASSWORD"],
+    "06-fleet": ["2026-11-28.snap", "No recent good backup", "shop"],
+    "07-who-did-it": ["carol (contractor)", "svc-metrics"],
 }
 #: The heading at which each screenshot for the README begins.
 SHOWN = {
-    "01-open-and-verify": "The same with snapkit",
-    "02-explore-state": "What failed, and why?",
+    "01-open-and-verify": "1. Fetch",
+    "02-explore-state": "How full is each node?",
     "03-compare-snapshots": "What did people do?",
     "04-restore-runbook": "The plan",
-    "05-forensics": "What else did people do",
-    "06-fleet": "Since when was",
+    "05-forensics": "What looks suspicious?",
+    "06-fleet": "Which nights",
+    "07-who-did-it": "Who did what?",
 }
 
 
@@ -51,8 +48,8 @@ RestoreWizard(client, "data/v2.0.5/thursday.snap", journal, timeout=5)
 """
 
 
-#: Other tests cover the widgets of the other notebooks, and each stored output. Screenshots need all notebooks.
-NOTEBOOKS = sorted(EXPECTED) if PICTURES else ["04-restore-runbook", "06-fleet"]
+#: nbval sees only the static version of a widget. These notebooks have each kind. Screenshots need all notebooks.
+NOTEBOOKS = [name for name in sorted(EXPECTED) if PICTURES or name not in ("02-explore-state", "07-who-did-it")]
 
 
 @pytest.mark.slow
@@ -61,6 +58,11 @@ def test_a_notebook_runs_and_shows_the_expected_outputs(lab: Lab, browser, noteb
     with lab.page(browser, f"notebooks/{notebook}.ipynb") as page:
         run_all(page)
         panel = page.locator(PANEL)
+        for widget in panel.locator(".snapkit-browser:has(.snapkit-grid)").all():
+            widget.scroll_into_view_if_needed()
+            expect(widget.locator(".snapkit-live").first).to_be_attached()
+            expect(widget.get_by_role("gridcell").first).to_be_visible()
+        expect(panel.locator(".snapkit-static:visible")).to_have_count(0)
         for theme in THEMES:
             use_theme(page, theme)
             for text in EXPECTED[notebook]:
@@ -84,7 +86,7 @@ def compare_two_nights(page, panel) -> None:
     """Select one night with the mouse and another with the keyboard, in the calendar of backups."""
     calendar = panel.locator(".snapkit-browser").filter(has_text="2 missing, 2 damaged").first
     calendar.get_by_role("row").filter(has_text="2026-11-16").get_by_role("gridcell").nth(3).click()
-    expect(calendar.get_by_text("prod, Tuesday 2026-11-17")).to_be_visible()
+    expect(calendar.get_by_text("sample-month, Tuesday 2026-11-17")).to_be_visible()
     expect(calendar.get_by_role("button", name="Compare 2026-11-16 with 2026-11-17")).to_be_enabled()
     calendar.evaluate("element => element.scrollIntoView({block: 'start'})")
     picture(page, "calendar")
@@ -98,14 +100,14 @@ def compare_two_nights(page, panel) -> None:
 
 def test_an_untrusted_notebook_shows_its_stored_outputs(lab: Lab, browser) -> None:
     """JupyterLab does not trust notebooks from elsewhere. It shows neither their widgets nor their SVG."""
-    shutil.copyfile(ROOT / "notebooks" / "02-explore-state.ipynb", lab.folder / "not-run.ipynb")
+    shutil.copyfile(ROOT / "notebooks" / "01-open-and-verify.ipynb", lab.folder / "not-run.ipynb")
     with lab.page(browser, "not-run.ipynb") as page:
         outputs = page.locator(f"{PANEL} .jp-OutputArea-output")
         picture_ = outputs.locator("img")
         picture_.first.scroll_into_view_if_needed()
         expect(picture_.first).to_be_visible()
         expect(outputs.get_by_text("<Chart")).to_have_count(0)
-        expect(outputs.locator(".snapkit-static")).to_be_visible()
+        expect(outputs.locator(".snapkit-static").first).to_be_visible()
         expect(outputs.locator(".snapkit-static").get_by_text("exit code 137 (4x); Nomad gave up")).to_be_visible()
         assert faint(outputs) == []
 
