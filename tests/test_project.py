@@ -262,7 +262,8 @@ def test_constraints_pin_every_dependency_within_its_limits() -> None:
 
 #: On a package index, `snapkit` is another project, and `nomad-snapkit` is not published.
 FROM_AN_INDEX = re.compile(
-    r"\b(?:pip3?|pipx|uv|uvx)\b(?:[^\n|;&`,]|,(?! ))*?[\s'\"](?:nomad-)?snapkit(?=[\s'\"\[=<>~!,;)`]|$)(?!\.)",
+    r"\b(?:pip3?|pipx|uv|uvx)\b(?:[^\n|;&`,]|,(?! ))*?[ '\"](?:nomad-)?snapkit(?=[\s'\"\[=<>~!,;)`]|$)(?!\.)"
+    r"(?!(?:\[[\w,]+\])? @ )",
     re.I | re.M,
 )
 
@@ -289,6 +290,7 @@ def test_an_installation_from_an_index_is_recognised(line: str) -> None:
     "line",
     [
         "pip install .",
+        "pip install 'nomad-snapkit[lab] @ git+URL'",
         "pip install './snapkit[lab]'",
         "pip install ./nomad_snapkit-0.1.0-py3-none-any.whl",
         "pip install pyrage, then run snapkit",
