@@ -205,8 +205,8 @@ def sizes(
     if output is not None and (by == "object" or gc or duplication or against is not None or json_):
         raise SnapshotError("--output draws only sizes by group.", advice="Leave out all other options except --by.")
     require_free(overwrite, output, inputs=[file, against])
-    is_of_state = duplication or against is not None or output is not None
-    if by in ("disk", "log-type", "log-object"):
+    is_of_state = gc or duplication or against is not None or output is not None
+    if by == "disk" or by == "log-type" or by == "log-object":  # mypy does not narrow `in`
         if is_of_state:
             raise SnapshotError(f"--by {by} can't be combined with --against or --output", advice="Leave out one")
         show_disk_usage(file, by, json_, limit)

@@ -397,8 +397,8 @@ class Catalog:
                 sizes = job_sizes(connection, measure, with_runs=by == "job")
         if not cluster:
             return sizes
-        if cluster not in set(sizes["Cluster"]):
-            choices = ", ".join(sorted(set(sizes["Cluster"])))
+        if cluster not in (names := set(self.backups["Cluster"])):  # `sizes` lacks a cluster without jobs
+            choices = ", ".join(sorted(names))
             raise SnapshotError(f"There is no cluster {cluster!r:.60}", "", f"Choose one of: {choices}")
         return sizes[sizes["Cluster"] == cluster]
 
