@@ -6,7 +6,6 @@ import importlib.util
 import json
 import os
 import re
-import shutil
 import sys
 from pathlib import Path
 from typing import Any
@@ -28,11 +27,11 @@ def content(path: Path) -> Any:
     return json.loads(path.read_text().replace(NOT_KEPT, ""))["cells"] if path.suffix == ".ipynb" else path.read_bytes()
 
 
-def files(folder: Path) -> dict[str, Any]:
+def files(folder: Path, pattern: str = "*") -> dict[str, Any]:
     """Return the files of a folder, without Jupyter's checkpoints and the files that the course writes."""
     return {
         str(path.relative_to(folder)): content(path)
-        for path in folder.rglob("*")
+        for path in folder.rglob(pattern)
         if path.is_file() and not {".ipynb_checkpoints", "files", "progress.json"} & set(path.parts)
     }
 
@@ -40,7 +39,7 @@ def files(folder: Path) -> dict[str, Any]:
 def test_prepare_lab_copies_notebooks_and_data(tmp_path: Path) -> None:
     assert prepare_lab(tmp_path / "new" / "lab") == tmp_path / "new" / "lab" / "notebooks"
     lab = tmp_path / "new" / "lab"
-    assert files(lab / "notebooks") == files(ROOT / "notebooks")
+    assert files(lab / "notebooks") == files(ROOT / "notebooks", "*.ipynb")
     assert NOT_KEPT not in (lab / "notebooks" / "training" / "00-start-here.ipynb").read_text()
     assert files(lab / "data") == files(DATA)
     assert {path.name for path in lab.iterdir()} == {"notebooks", "data"}
@@ -89,9 +88,10 @@ def test_shared_files_are_in_the_wheel_or_next_to_the_package(tmp_path: Path, mo
     package = tmp_path / "site" / "snapkit"
     package.mkdir(parents=True)
     monkeypatch.setattr("snapkit.bundled.__file__", str(package / "bundled.py"))
+    monkeypatch.setattr("snapkit.bundled.INSTALLED", package / "_share")
     with pytest.raises(SourceError, match="data/ is missing"):
         shared("data")
-    shutil.copytree(ROOT / "notebooks", package / "_share" / "notebooks")
+    (package / "_share" / "notebooks").mkdir(parents=True)
     assert shared("notebooks") == package / "_share" / "notebooks"
 
 
@@ -161,7 +161,7 @@ def test_snapkit_lab_starts_jupyterlab(folder: str | None, tmp_path: Path, monke
     folder = folder or "snapkit-lab"
     assert ran.status == 0
     assert ran.err == f"Your notebooks are in {folder}/notebooks. Ctrl-C twice ends JupyterLab.\n"
-    assert set(files(tmp_path / folder / "notebooks")) == set(files(ROOT / "notebooks"))
+    assert set(files(tmp_path / folder / "notebooks")) == set(files(ROOT / "notebooks", "*.ipynb"))
     [(program, command, environment)] = started
     assert program == command[0] == sys.executable
     assert f"--ServerApp.root_dir={tmp_path / folder}" in command
@@ -171,7 +171,7 @@ def test_snapkit_lab_starts_jupyterlab(folder: str | None, tmp_path: Path, monke
 
 def test_a_folder_that_can_not_be_created_is_explained_in_one_line(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
-    assert str(tmp_path / "file") in failed(run("lab", "--folder", tmp_path / "file" / "lab"))
+    assert str(tmp_path / "file") in failed(run("lab", "--folder", tmp_path / "file" / "lab", "--allow-root"))
 
 
 # -- the demo

@@ -25,8 +25,7 @@ COMMANDS = list(commands(BLOCKS))
 def reader(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Reader]:
     """Do everything that the README says, in a copy of the checkout."""
     folder = tmp_path_factory.mktemp("checkout")
-    for name in ("data", "notebooks"):
-        shutil.copytree(ROOT / name, folder / name)
+    shutil.copytree(ROOT / "data", folder / "data")
     with pytest.MonkeyPatch.context() as patch, snapkit.serve(ROOT / "data/larger/larger.snap") as cluster:
         patch.chdir(folder)
         patch.setenv("NOMAD_ADDR", cluster.address)

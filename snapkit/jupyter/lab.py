@@ -12,7 +12,8 @@ from snapkit.bundled import IN_LAB, notebook_for_this_python, shared
 from snapkit.compat import with_moved_names
 from snapkit.errors import SnapshotError, how_to_install
 
-SHARED = ("notebooks", "data")
+#: What is copied from each folder. Running a notebook can leave a backup or a report beside it.
+SHARED = {"notebooks": "*.ipynb", "data": "*"}
 START = "00-start-here.ipynb"
 
 __getattr__ = with_moved_names(__name__)
@@ -24,9 +25,9 @@ def prepare_lab(folder: str | os.PathLike[str]) -> Path:
 
     folder = Path(folder)
     prepare_training(folder / IN_LAB)  # first, because the loop below does not replace its notebooks
-    for name in SHARED:
+    for name, pattern in SHARED.items():
         source = shared(name)
-        for file in sorted(source.rglob("*")):
+        for file in sorted(source.rglob(pattern)):
             # `folder` itself can be in `data`.
             if file.is_dir() or ".ipynb_checkpoints" in file.parts or folder.absolute() in file.parents:
                 continue

@@ -1,6 +1,6 @@
 """Runs notebooks and stores their outputs: `python -m tests.notebooks.refresh [NOTEBOOK ...]`. Default: all.
 
-Each notebook runs in a temporary copy of `notebooks/` and `data/`, so it leaves no files in the checkout. A notebook
+Each notebook runs in an empty folder beside a temporary copy of `data/`, so it leaves no files in the checkout. A notebook
 that fails, or whose outputs are the same as before, is not written.
 """
 
@@ -25,9 +25,9 @@ def executed(path: Path) -> nbformat.NotebookNode:
     notebook = nbformat.read(path, 4)
     metadata = json.loads(json.dumps(notebook.metadata))
     with tempfile.TemporaryDirectory() as copy:
-        for name in ("notebooks", "data"):
-            shutil.copytree(ROOT / name, Path(copy, name))
+        shutil.copytree(ROOT / "data", Path(copy, "data"))
         folder = Path(copy, path.parent.relative_to(ROOT))
+        folder.mkdir(parents=True)
         client = NotebookClient(notebook, record_timing=False, store_widget_state=False, coalesce_streams=True)
         client.execute(cwd=str(folder))
     notebook.metadata = nbformat.from_dict(metadata)
