@@ -1,7 +1,7 @@
 """Runs notebooks and stores their outputs: `python -m tests.notebooks.refresh [NOTEBOOK ...]`. Default: all.
 
-Each notebook runs in an empty folder beside a temporary copy of `data/`, so it leaves no files in the checkout. A notebook
-that fails, or whose outputs are the same as before, is not written.
+Each notebook runs in an empty folder beside a temporary copy of `data/`, so it leaves no files in the checkout. A
+notebook that fails, or whose outputs are the same as before, is not written.
 """
 
 import json
@@ -30,6 +30,9 @@ def executed(path: Path) -> nbformat.NotebookNode:
         folder.mkdir(parents=True)
         client = NotebookClient(notebook, record_timing=False, store_widget_state=False, coalesce_streams=True)
         client.execute(cwd=str(folder))
+    for cell in notebook.cells:
+        if "outputs" in cell:  # a progress bar leaves an empty output, but only in a slow run
+            cell.outputs = [output for output in cell.outputs if output.get("data") != {}]
     notebook.metadata = nbformat.from_dict(metadata)
     return notebook
 
