@@ -9,6 +9,8 @@ from __future__ import annotations
 import base64
 import json
 import os
+import re
+from contextlib import suppress
 from typing import IO
 from urllib.parse import quote
 
@@ -20,12 +22,22 @@ from snapkit.client.connection import Timeouts
 COMMAND = "/dev/null/x"
 TIMEOUT = 10.0  # seconds
 SWITCHING_PROTOCOLS = 101
+_ENDED = r"exec not possible, client status of allocation \S+ is (failed|complete)"  # the server knows it by now
+#: A session ends only after its input. This is a text frame of 24 bytes, whose mask is zero.
+_CLOSE_STDIN = b'\x81\x98\0\0\0\0{"stdin":{"close":true}}'
 _CLOSE = 8  # the opcode of a WebSocket frame that has an error
 
 
 def is_task_running(client: Client, namespace: str, allocation: str, task: str) -> bool | None:
     """Whether a task is running. None if the answer proves nothing, for example with `disable_remote_exec`."""
-    query = client._query({"namespace": namespace, "task": task, "tty": "false", "command": json.dumps([COMMAND])})
+    for command in (COMMAND, "true"):
+        with suppress(EOFError):  # A driver's error can be too long for a frame. `true` causes none.
+            return _execute(client, allocation, {"namespace": namespace, "task": task}, command)
+    return None
+
+
+def _execute(client: Client, allocation: str, target: dict[str, str], command: str) -> bool | None:
+    query = client._query(target | {"tty": "false", "command": json.dumps([command])})
     headers = {
         "Connection": "Upgrade",
         "Upgrade": "websocket",
@@ -39,6 +51,8 @@ def is_task_running(client: Client, namespace: str, allocation: str, task: str) 
         ) as response:
             if response.status_code != SWITCHING_PROTOCOLS:
                 return None
+            with suppress(OSError):  # The server may have sent its answer and closed the connection.
+                response.raw.connection.sock.sendall(_CLOSE_STDIN)  # type: ignore[union-attr]
             # For HTTP, this response has no body. The frames follow in the buffer below it.
             return read_answer(response.raw._fp.fp)  # type: ignore[union-attr]
     except (ClusterError, OSError):
@@ -46,14 +60,18 @@ def is_task_running(client: Client, namespace: str, allocation: str, task: str) 
 
 
 def read_answer(stream: IO[bytes]) -> bool | None:
-    """Return what the first WebSocket frame of an exec session says about the task (RFC 6455, section 5.2)."""
+    """Return what the first WebSocket frame of an exec session says about the task (RFC 6455, section 5.2).
+
+    Raises:
+        EOFError: There is no frame.
+    """
     header = stream.read(2)
     if len(header) < 2:
-        return None
+        raise EOFError
     if header[0] & 0x0F != _CLOSE:
         # Output or an exit code: Docker reports a missing command this way.
         return True if header[0] & 0x0F in (1, 2) else None
     reason = stream.read(header[1] & 0x7F)[2:].decode("utf-8", "replace")
-    if reason.endswith('" is not running.'):
+    if reason.endswith('" is not running.') or re.fullmatch(_ENDED, reason):
         return False
     return True if COMMAND in reason else None

@@ -209,8 +209,9 @@ class Replacing(Runbook):
                 self._require_confirmation_again(f"This restarts {listed(sorted(map(key_text, jobs)), 20)}.")
                 workloads = self._workloads(restart_lost=named or True)
                 restarted |= jobs
-            starting = {job for job, state in workloads.jobs.items() if state == "starting" and job in expected}
-            if not starting or time.monotonic() >= deadline:
+            # A client that has just reconnected may not have reported its failed tasks yet.
+            unsettled = [job for job in expected if workloads.jobs.get(job) in ("starting", "unknown")]
+            if not unsettled or time.monotonic() >= deadline:
                 return self._judge_jobs(workloads, expected, restarted)
             time.sleep(min(5, max(deadline - time.monotonic(), 0)))
             workloads = self._workloads()
@@ -231,7 +232,7 @@ class Replacing(Runbook):
             note = "restarted" if job in restarted else ""
             if state == "starting" and job not in expected:
                 note = "it did not run in the restored state either"
-            elif state == "unknown" or (state != "running" and job in batch):
+            elif state != "running" and job in batch:
                 doubtful.append(job)
             elif state != "running":
                 down.append(key_text(job))
@@ -239,8 +240,13 @@ class Replacing(Runbook):
         table = Table("Jobs", ("Job", "State", "Note"), rows)
         findings = self.findings("Findings", (f for f in self.outcome.report.finding_list if ".job-" in f.check))
         if down:
-            advice = "`nomad job status -namespace=NAMESPACE JOB` shows why. Then run this cell again."
-            self.fail(f"{workloads.summary} These should run: {listed(down, 10)}.", advice, table, findings)
+            advice = "See the findings. Then run this cell again. The next cells work meanwhile."
+            self.fail(
+                f"{workloads.summary} These should run, and do not or may not: {listed(down, 10)}.",
+                advice,
+                table,
+                findings,
+            )
         return self.ok(f"{workloads.summary} Restarted: {len(restarted)}.", table, findings, warn=doubtful)
 
     @step("Compare the servers", after=REPLACE)

@@ -81,10 +81,10 @@ def test_an_allocation_that_failed_since_the_backup_is_restarted_unless_nomad_do
         (f"rpc error: code = Unknown desc = failed to start command: fork/exec {COMMAND}: not a directory", True),
         ('task "t" is not running.', False),
         ('task "t" not started yet.', None),
+        ("exec not possible, client status of allocation 63a29f94 is failed", False),
         ("Permission denied", None),
     ],
 )
 def test_only_a_clear_answer_to_a_probe_counts(reason: str, is_running: bool | None) -> None:
     frame = bytes([0x88, len(reason) + 2, 3, 0xF3]) + reason.encode()
     assert read_answer(io.BytesIO(frame)) is is_running
-    assert read_answer(io.BytesIO(b"")) is None
