@@ -211,6 +211,7 @@ class Replacing(Runbook):
                 restarted |= jobs
             # A client that has just reconnected may not have reported its failed tasks yet.
             unsettled = [job for job in expected if workloads.jobs.get(job) in ("starting", "unknown")]
+            unsettled += {allocation.job for allocation in workloads.to_restart()} - restarted
             if not unsettled or time.monotonic() >= deadline:
                 return self._judge_jobs(workloads, expected, restarted)
             time.sleep(min(5, max(deadline - time.monotonic(), 0)))
