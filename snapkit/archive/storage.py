@@ -188,6 +188,8 @@ def storage_errors(
         advice = "Check the path and mode."
         if "://" in address:
             advice = "Check the address, the network and your credentials."
+            if isinstance(error, FileNotFoundError):  # The storage has answered.
+                advice = "Nothing is stored there. Check the bucket and the path."
         if re.fullmatch(r"https?://[^/?]+(/|/ui\b.*)?", address):  # no file, but a server
             advice = "To save a snapshot of the cluster at NOMAD_ADDR, type `snapkit save`."
         # Not `from error`: a traceback would show credentials.

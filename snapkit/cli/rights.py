@@ -152,7 +152,7 @@ def _show_could(frame: pd.DataFrame, json_: bool) -> None:
     alike = [column for column in ("Could", "Valid") if set(short[column]) == {"yes"}]
     _show(frame, short.drop(columns=alike), json_)
     if not json_:
-        say("These had permission. To see which tokens were used: --did")
+        say("This lists permissions, not actions. To see which tokens were used, add --did.")
 
 
 def _show_did(frame: pd.DataFrame, tokens: Mapping[str, str], json_: bool) -> None:

@@ -72,7 +72,7 @@ def test_rights_are_summarised() -> None:
 def test_can_lists_who_had_permission() -> None:
     text = fine("who", WEDNESDAY, "--can", "submit-job", "--namespace", "shop", columns=300)
     assert 'policy shop-deploy through role on-call: namespace "*": submit-job' in text
-    assert text.endswith("\n7 rows\nThese had permission. To see which tokens were used: --did\n")
+    assert text.endswith("\n7 rows\nThis lists permissions, not actions. To see which tokens were used, add --did.\n")
     new = run("who", MONDAY, "--can", "write", "--path", "psp/credentials", "--namespace", "shop", "--json")
     assert new.err == "snapkit: note: The snapshot has no variable psp/credentials.\n"
     assert {row["Name"] for row in json.loads(new.out)} == {
