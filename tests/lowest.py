@@ -38,7 +38,7 @@ def run(line: str, status: int = 0) -> str:
 
 def core() -> None:
     assert snapkit.__version__ in subprocess.check_output(["snapkit", "--version"], text=True)
-    assert "Look into a snapshot" in run("--help")
+    assert "Core commands" in run("--help")
     assert "--fail-on" in run("verify --help")
     run("show week/friday.snap --no-such-option", 2)
     assert "OK" in run("verify week/friday.snap")

@@ -22,15 +22,13 @@ from snapkit.version import __version__
 F = TypeVar("F", bound=Callable[..., Any])
 UsageError: Any = typer.BadParameter.__base__  # which typer does not export
 
-#: The subcommands by purpose, in the order of `--help`.
+#: The core subcommands, then the others by purpose, in the order of `--help`.
 ORDER = {
-    "Look into a snapshot": ("overview", "inspect", "show", "search", "sizes", "report", "export"),
-    "Check it": ("verify",),
-    "Investigate": ("triage", "diff", "timeline", "history", "who", "log", "case"),
-    "Share it": ("redact",),
-    "Clusters": ("save", "recover", "restore", "rebuild", "serve"),
-    "Many backups": ("fleet",),
-    "Learn": ("demo", "lab"),
+    "Core commands": ("save", "verify", "inspect", "show", "diff", "restore", "recover", "lab"),
+    "Explore": ("overview", "search", "sizes", "serve", "demo"),
+    "Investigate": ("triage", "timeline", "history", "who", "log", "case"),
+    "Export and share": ("report", "export", "redact"),
+    "Backups and recovery": ("fleet", "rebuild"),
 }
 
 
@@ -210,12 +208,12 @@ class _Commands(Group):
 app = App(
     name="snapkit",
     cls=_Commands,
-    help="Find out what happened in a Nomad cluster, and get back what was lost, from its snapshots.",
+    help="Inspect, verify, compare and restore HashiCorp Nomad snapshots.",
     epilog="""\b
-`snapkit FILE` shows the cluster. `snapkit COMMAND --help` has examples.
+`snapkit FILE` shows cluster status. `snapkit COMMAND --help` has examples.
 New here? Try `snapkit demo`.
-Exit status: 0 done; 1 done, and there is something to act on (a difference,
-an error that verify found); 2 not done, and the last line says why.""",
+Exit status: 0 success; 1 findings that need attention (a difference, an error
+that verify found); 2 the command failed, and the last line says why.""",
     rich_markup_mode=None,
     pretty_exceptions_enable=False,
     no_args_is_help=True,

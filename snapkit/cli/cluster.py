@@ -17,7 +17,9 @@ from snapkit.errors import SnapshotError
 @app.subcommand("save", "save backups/friday.snap", "save --encrypt-to age1… backups")
 def save(
     dest: Annotated[str, argument("A file, a folder, or a URL such as s3://…; - for standard output.")] = ".",
-    stale: Annotated[bool, option("Save from a server that has no leader. Its newest writes may be missing.")] = False,
+    stale: Annotated[
+        bool, option("Allow a stale read, which works without a leader. The latest writes may be missing.")
+    ] = False,
     overwrite: Overwrite = False,
     encrypt_to: Annotated[
         list[str] | None,
@@ -27,7 +29,7 @@ def save(
 ) -> None:
     """Save a snapshot of the cluster at NOMAD_ADDR, and verify it.
 
-    --encrypt-to writes an encrypted file. Nothing is on disk in plain text.
+    --encrypt-to writes an encrypted file. No plaintext is written to disk.
     """
     from snapkit.client.client import Client
 
@@ -51,34 +53,34 @@ def save(
 
 @app.subcommand("serve friday.snap", "serve backups --ui", "serve backups /var/lib/nomad/server --ui")
 def serve(
-    files: Annotated[list[str], argument(f"{FILE} With several, the newest answers.", "FILE")],
+    files: Annotated[list[str], argument(f"{FILE} With several, the newest is the default.", "FILE")],
     port: Annotated[int, option("The port; 0 for any free one.")] = 4646,
     bind: Annotated[
         str, option("The address to listen on. Any except 127.0.0.1 needs --allow-remote and TLS.", "ADDRESS")
     ] = "127.0.0.1",
-    allow_remote: Annotated[bool, option("Let everybody on the network connect.")] = False,
+    allow_remote: Annotated[bool, option("Allow connections from other hosts.")] = False,
     allow_anonymous: Annotated[
-        bool, option("Answer requests without a token if the snapshot's ACLs allow them, as Nomad does.")
+        bool, option("Allow requests without a token if the snapshot's ACLs allow them, as Nomad does.")
     ] = False,
-    tls_cert: Annotated[Path | None, option("A certificate chain, PEM.", "FILE")] = None,
-    tls_key: Annotated[Path | None, option("Its key, PEM.", "FILE")] = None,
+    tls_cert: Annotated[Path | None, option("The TLS certificate chain (PEM).", "FILE")] = None,
+    tls_key: Annotated[Path | None, option("The TLS private key (PEM).", "FILE")] = None,
     ui: Annotated[bool, option("Serve Nomad's own web UI too.")] = False,
     ui_from: Annotated[
         str | None, option("Take the web UI from this nomad binary, agent (http://…) or folder.", "SOURCE")
     ] = None,
     keystore: Keystore = None,
     identity: Identity = None,
-    fault_no_leader: Annotated[bool, option("Pretend that there is no leader.")] = False,
-    fault_delay: Annotated[float, option("Seconds before each answer.", "SECONDS")] = 0.0,
-    fault_cut: Annotated[int | None, option("Cut a download after this many bytes.", "BYTES")] = None,
+    fault_no_leader: Annotated[bool, option("Simulate a cluster without a leader.")] = False,
+    fault_delay: Annotated[float, option("Delay each response by this many seconds.", "SECONDS")] = 0.0,
+    fault_cut: Annotated[int | None, option("Truncate downloads after this many bytes.", "BYTES")] = None,
     fault_digest: Annotated[str | None, option("Send a wrong Digest header, or none.", "wrong|missing")] = None,
-    fault_corrupt: Annotated[bool, option("Flip a bit of a download.")] = False,
-    fault_forbidden: Annotated[bool, option("Answer 403 to every request.")] = False,
+    fault_corrupt: Annotated[bool, option("Flip one bit in each download.")] = False,
+    fault_forbidden: Annotated[bool, option("Respond to every request with 403.")] = False,
 ) -> None:
-    """Serve snapshots as Nomad's API, for the `nomad` command and the web UI.
+    """Serve snapshots through Nomad's HTTP API, for the `nomad` command and the web UI.
 
     With a folder or several files, a bar at the top of the web UI switches between them. With a server's data
-    directory, it also offers any moment of the Raft log.
+    directory, it also offers any point in the Raft log.
     """
     from snapkit.server.server import Faults, require_consent
     from snapkit.server.server import serve as serve_snapshot

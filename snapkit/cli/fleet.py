@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 fleet = App(
     name="fleet",
     cls=Group,
-    help="Check many backups every night, and ask them what happened. See docs/fleet.md.",
+    help="Verify and query many backups. See docs/fleet.md.",
     no_args_is_help=True,
 )
 app.add_typer(fleet)
@@ -35,8 +35,8 @@ app.add_typer(fleet)
 BACKUPS = "Backups: paths, quoted patterns such as 'backups/*/*.snap', folders, or URLs of these (s3://…/*.snap)."
 Backups = Annotated[list[str], argument(BACKUPS)]
 OnePattern = Annotated[str, argument(BACKUPS)]  # for commands with other arguments after the backups
-Store = Annotated[Path | None, option("Keep here what was read, so that each backup is read once.", "FOLDER")]
-Workers = Annotated[str, option("Processes that read; or a Dask scheduler.", "NUMBER|tcp://HOST:PORT")]
+Store = Annotated[Path | None, option("Store parsed backups in this folder, so that each is read only once.", "FOLDER")]
+Workers = Annotated[str, option("Number of worker processes, or a Dask scheduler.", "NUMBER|tcp://HOST:PORT")]
 Names = Annotated[list[str] | None, option("Name a cluster. By default its folder is its name.", "CLUSTERID=NAME")]
 Table = Annotated[str, argument("A table, as `snapkit show` names it: jobs, allocs, acl_policies, …")]
 
@@ -80,15 +80,15 @@ def check(
         str | None,
         option("Fail if a cluster's newest good backup is older, such as 26h. Default: 1.5 intervals.", "AGE"),
     ] = None,
-    keep: Annotated[
-        str | None, option("Keep only the newest of so many days, as in daily=14,monthly=12.", "RULE")
-    ] = None,
-    prune: Annotated[bool, option("Remove what --keep does not keep.")] = False,
+    keep: Annotated[str | None, option("The retention policy, such as daily=14,monthly=12.", "RULE")] = None,
+    prune: Annotated[bool, option("Delete the backups that --keep does not retain.")] = False,
     fail_on: Annotated[
-        Literal["error", "warning", "note"], option("The findings of verify that are problems.")
+        Literal["error", "warning", "note"], option("The lowest severity of verify findings that counts as a problem.")
     ] = "error",
-    only_new: Annotated[bool, option("Count a problem once, but a cluster without a fresh backup always.")] = False,
-    again: Annotated[bool, option("Read all backups again: a disk may damage them.")] = False,
+    only_new: Annotated[
+        bool, option("Count only new problems. A cluster without a recent backup always counts.")
+    ] = False,
+    again: Annotated[bool, option("Read all backups again, to detect corruption on disk.")] = False,
     keystore: Annotated[
         Path | None, option("Copies of the servers' keystores. Fail if a variable's root key is missing.", "FOLDER")
     ] = None,
@@ -105,7 +105,7 @@ def check(
 ) -> None:
     """Check whether each cluster has a good backup: for cron and CI.
 
-    Exit status: 0 if so; 1 if there is something to act on; 2 if something could not be done.
+    Exit status: 0 if so; 1 if there are findings that need attention; 2 if an operation failed.
     """
     from snapkit.fleet.check import check as run_check
     from snapkit.fleet.gaps import parse_interval
@@ -185,8 +185,8 @@ def list_(
 def history(
     backups: OnePattern,
     table: Table,
-    key: Annotated[list[str] | None, argument("The key: of a job NAMESPACE ID.")] = None,
-    noise: Annotated[bool, option("Show also what nobody did, such as heartbeats.")] = False,
+    key: Annotated[list[str] | None, argument("The object's key; for a job, NAMESPACE ID.")] = None,
+    noise: Annotated[bool, option("Include routine updates, such as heartbeats.")] = False,
     store: Store = None,
     name: Names = None,
     workers: Workers = "1",
@@ -212,7 +212,7 @@ def when(
     identity: Identity = None,
     json_: Json = False,
 ) -> None:
-    """Tell since when, and until when, an object met a condition."""
+    """Show the periods in which an object met a condition."""
     with catalog_of([backups], store, workers, name, identity) as catalog:
         periods = catalog.when(table, *key_and_condition)
         searched = catalog.sql('SELECT count(*), min("Created"), max("Created") FROM snapshots')
@@ -263,7 +263,7 @@ def growth(
     limit: Limit = 10,
     json_: Json = False,
 ) -> None:
-    """Tell why the state grows: a row for each job or table, the largest growth first."""
+    """Show state growth by job or table, largest first."""
     from snapkit.fleet.growth import chart_data
     from snapkit.fleet.growth import growth as growth_of
 
@@ -291,7 +291,7 @@ def sql(
     limit: Limit = None,
     json_: Json = False,
 ) -> None:
-    """Ask with SQL. Each table has also File, Cluster, Created and Index of the snapshot."""
+    """Query backups with SQL. Each table also has the snapshot's File, Cluster, Created and Index."""
     with catalog_of([backups], store, workers, name, identity) as catalog:
         answer = catalog.sql(query)
     show_frame(answer, json_, limit)

@@ -35,19 +35,23 @@ if TYPE_CHECKING:
 )
 def restore(
     file: Annotated[str | None, argument("The snapshot; - for standard input.")] = None,
-    plan_: Annotated[bool, option("Show what would happen, and change nothing.")] = False,
+    plan_: Annotated[bool, option("Show the restore plan without changing anything.")] = False,
     all_: Annotated[bool, option("With --plan: list every object, finding and fact.")] = False,
-    apply_: Annotated[Path | None, option("Restore as planned in this file.", "PLAN")] = None,
-    resume_: Annotated[Path | None, option("Look what the cluster has, and go on from there.", "JOURNAL")] = None,
-    rollback: Annotated[Path | None, option("Undo a restore: bring back the state from before it.", "JOURNAL")] = None,
+    apply_: Annotated[Path | None, option("Apply the plan in this file.", "PLAN")] = None,
+    resume_: Annotated[
+        Path | None, option("Resume the restore in this journal from the cluster's current state.", "JOURNAL")
+    ] = None,
+    rollback: Annotated[
+        Path | None, option("Roll back the restore in this journal to the state saved before it.", "JOURNAL")
+    ] = None,
     confirm: Annotated[
         str | None,
-        option("Answer the question in advance, for scripts: the first 8 characters of the cluster's ID.", "ID"),
+        option("Confirm without a prompt, for scripts: the first 8 characters of the cluster's ID.", "ID"),
     ] = None,
     output: Annotated[
         Path | None,
         option(
-            "Save the plan for --apply. With --resume or --rollback, write a page with every step.",
+            "Save the plan for --apply. With --resume or --rollback, write an HTML report of every step.",
             "FILE",
             "-o",
             "--output",
@@ -57,9 +61,9 @@ def restore(
     journal: Annotated[
         Path | None, option("A new file that records every step. Default: restore-<time>.jsonl.")
     ] = None,
-    safety: Annotated[Path | None, option("Save the current state here. Default: beside the journal.", "FILE")] = None,
+    safety: Annotated[Path | None, option("Save the current state here. Default: next to the journal.", "FILE")] = None,
     skip_safety_save: Annotated[
-        bool, option("Don't save the current state. The restore can't be undone then.")
+        bool, option("Don't save the current state. This makes a rollback impossible.")
     ] = False,
     allow_changes: Annotated[
         bool, option("Restore even if the cluster has changed since the plan. The saved state keeps these writes.")
@@ -68,7 +72,8 @@ def restore(
         bool, option("Restart service and system jobs whose processes are gone, and that Nomad does not replace.")
     ] = False,
     restart_job: Annotated[
-        list[str] | None, option("Restart this job too, of any type, if it may not run; may be repeated.", "JOB")
+        list[str] | None,
+        option("Restart this job too, of any type, if it might not be running; may be repeated.", "JOB"),
     ] = None,
     accept: Annotated[list[str] | None, option("Ignore the errors of this check; may be repeated.", "CHECK")] = None,
     keystore: Keystore = None,
@@ -79,14 +84,14 @@ def restore(
             "ADDRESS",
         ),
     ] = None,
-    timeout: Annotated[float, option("How long to wait until the cluster has settled.", "SECONDS")] = 30.0,
+    timeout: Annotated[float, option("How long to wait for the cluster to stabilize.", "SECONDS")] = 30.0,
     who: Annotated[
-        str | None, option("Your name in the journal. Default: the system's user and host.", "USER@HOST")
+        str | None, option("Your name in the journal. Default: the current user and hostname.", "USER@HOST")
     ] = None,
     identity: Identity = None,
     json_: Json = False,
 ) -> None:
-    """Replace the whole state of the cluster that NOMAD_ADDR names by a snapshot.
+    """Restore a snapshot, replacing the entire state of the cluster at NOMAD_ADDR.
 
     It saves the current state first, and checks the cluster afterwards. It exits with 1 if the check finds an error,
     such as a job that Nomad lists as running although nothing runs. If your token is not in the snapshot, set

@@ -50,7 +50,7 @@ END = (
 
 @app.subcommand()
 def demo() -> None:
-    """See in a minute what snapkit can do, on sample snapshots."""
+    """Run a one-minute demo on sample snapshots."""
     from snapkit.jupyter import shared
 
     load()  # all subcommands, which the steps use
@@ -78,7 +78,7 @@ def lab(
     ] = None,
     training: Annotated[bool, option("Open the course: six exercises that check your answers.")] = False,
     reset: Annotated[
-        str | None, option("With --training: start this exercise again, or `all`. Your work moves to old/.", "TEXT")
+        str | None, option("With --training: reset this exercise, or `all`. Your work moves to old/.", "TEXT")
     ] = None,
 ) -> None:
     """Open JupyterLab with your own copy of the notebooks.

@@ -44,10 +44,10 @@ def log(
     namespace: Annotated[str | None, option("Only this namespace.", callback=one_namespace)] = None,
     since: Annotated[str | None, option("Only at this time (UTC) or later.", "TIME")] = None,
     until: Annotated[str | None, option("Only at this time (UTC) or earlier.", "TIME")] = None,
-    entry: Annotated[int | None, option("One entry whole, as JSON.", "INDEX")] = None,
-    all_: Annotated[bool, option("Include what Nomad's servers, clients and tasks wrote.")] = False,
-    recovered: Annotated[bool, option("Include deleted entries that the files still hold.")] = False,
-    follow: Annotated[bool, option("Wait for new writes, until Ctrl-C.")] = False,
+    entry: Annotated[int | None, option("Print this entry in full, as JSON.", "INDEX")] = None,
+    all_: Annotated[bool, option("Include writes by Nomad servers, clients and tasks.")] = False,
+    recovered: Annotated[bool, option("Include deleted entries that are still on disk.")] = False,
+    follow: Annotated[bool, option("Stream new writes until Ctrl-C.")] = False,
     append: Annotated[
         Path | None, option("Append new writes to this audit log, secrets masked. For cron.", "FILE")
     ] = None,

@@ -34,29 +34,29 @@ FILE = "A snapshot, a folder of snapshots, a server's data directory, or a URL (
 File = Annotated[str, argument(FILE)]
 Json = Annotated[bool, option("Print JSON.")]
 Metadata = Annotated[bool, option("Show metadata, such as the rack of a node. Secrets stay masked.")]
-Reveal = Annotated[bool, option("Show secrets in the clear.")]
+Reveal = Annotated[bool, option("Show secrets in plaintext.")]
 Identity = Annotated[
     str | None,
     option(
-        "The key that opens an encrypted snapshot: an age identity file, or an SSH private key.",
+        "Decrypt the snapshot with this key: an age identity file, or an SSH private key.",
         "KEYFILE",
         envvar="SNAPKIT_IDENTITY",
     ),
 ]
 Keystore = Annotated[
     Path | None,
-    option("A copy of a server's keystore folder. Before Nomad 1.9, only it has the keys of variables.", "FOLDER"),
+    option("A copy of a server's keystore folder. Required to decrypt variables before Nomad 1.9.", "FOLDER"),
 ]
-Tables = Annotated[list[str] | None, option("Only this table. Repeat it for more.", callback=as_tables)]
+Tables = Annotated[list[str] | None, option("Only this table; may be repeated.", callback=as_tables)]
 Namespace = Annotated[
     str | None, option("Only objects of this namespace; * for all.", None, "-n", "--namespace", callback=one_namespace)
 ]
-RaftLog = Annotated[str | None, option("The Raft log of a server: it adds exact times and authors.", "DIR")]
+RaftLog = Annotated[str | None, option("A server's Raft log, for exact times and authors.", "DIR")]
 Limit = Annotated[int | None, option("Rows to show; 0 for all. Default: 50 on a terminal.", "ROWS", min=0)]
 Output = Annotated[Path | None, option("Write to this file.", "FILE", "-o", "--output")]
 Overwrite = Annotated[bool, option("Replace an existing file.")]
 Now = Annotated[
     str | None,
-    option("The time to judge by, such as 2026-11-24T08:00:00Z. Default: when the snapshot was taken.", "TIME|now"),
+    option("The reference time, such as 2026-11-24T08:00:00Z. Default: when the snapshot was taken.", "TIME|now"),
 ]
 Target = Annotated[str | None, option("The release to restore into: 1.6.2, or 2.0.5+ent.", "RELEASE")]

@@ -25,7 +25,7 @@ def report(
     log: RaftLog = None,
     output: Annotated[
         Path | None,
-        option("The page to write. Default: standard output, unless it is a terminal.", "FILE", "-o", "--output"),
+        option("The output file. Default: standard output, unless it is a terminal.", "FILE", "-o", "--output"),
     ] = None,
     overwrite: Overwrite = False,
     limit: Annotated[int | None, option("Rows to show of each table; 0 for all. Default: 200.", "ROWS", min=0)] = None,
@@ -33,11 +33,11 @@ def report(
     identity: Identity = None,
     json_: Json = False,
 ) -> None:
-    """Write a page (HTML) on a snapshot: verdict, tables, sizes, timeline. For several, also what people did.
+    """Write an HTML report: verdict, tables, sizes, timeline. For several snapshots, it includes user actions.
 
-    The page loads nothing and shows no secrets. Exits 1 if verify finds an error. Exits 2 if a snapshot is damaged; the
-    page then has what can still be read.
-    SNAPKIT_REPORT_KEY keeps the masks of secrets equal, so that the same snapshots give the same page.
+    The report is self-contained and masks secrets. Exits 1 if verify finds an error. Exits 2 if a snapshot is damaged;
+    the report then covers the readable part.
+    SNAPKIT_REPORT_KEY makes the masks deterministic, so that the same snapshots produce the same report.
     """
     if files.count("-") > 1:
         raise SnapshotError("Standard input can be read only once.", advice="Save the snapshots as files.")
@@ -92,7 +92,7 @@ def case(
     overwrite: Overwrite = False,
     identity: Identity = None,
 ) -> None:
-    """Collect findings with notes, hashes and times, and write them as one page (HTML).
+    """Collect findings with notes, hashes and times, and export them as an HTML report.
 
     Without a FILE or --note, it lists the entries. Exits 1 if a snapshot changed since it was examined.
     The case file can't be in the folder of a snapshot. JupyterLab writes the same file.

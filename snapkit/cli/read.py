@@ -60,7 +60,7 @@ CHART_BARS = 20  # the largest groups, which --output draws without --limit
 
 @app.subcommand("overview friday.snap", "overview friday.snap --json")
 def overview(file: File, identity: Identity = None, json_: Json = False) -> None:
-    """Show how the cluster was: jobs, nodes, recent failures, strong tokens. Short: `snapkit FILE`."""
+    """Show cluster status: jobs, nodes, recent failures, privileged tokens. Shorthand: `snapkit FILE`."""
     from snapkit.overview.overview import overview
 
     with opened(file, identity) as snapshot:
@@ -133,9 +133,9 @@ def _print_inspected(container: Archive, stats: list[dict[str, Any]], tables: li
 @app.subcommand("search friday.snap stratum", "search friday.snap '10\\.0\\.\\d+\\.7' --regex --table jobs")
 def search(
     file: File,
-    text: Annotated[str, argument("The text to find, in the same case.")],
-    regex: Annotated[bool, option("TEXT is a regular expression, as in Python.")] = False,
-    ignore_case: Annotated[bool, option("Ignore upper and lower case.", None, "--ignore-case", "-i")] = False,
+    text: Annotated[str, argument("The string to search for (case-sensitive).")],
+    regex: Annotated[bool, option("Treat TEXT as a Python regular expression.")] = False,
+    ignore_case: Annotated[bool, option("Match case-insensitively.", None, "--ignore-case", "-i")] = False,
     table: Tables = None,
     namespace: Namespace = None,
     identity: Identity = None,
@@ -143,7 +143,7 @@ def search(
     reveal: Reveal = False,
     metadata: Metadata = False,
 ) -> None:
-    """Find a text in all records. Exits 1 if it is nowhere, as grep does."""
+    """Search all records for a string. Exits 1 if there is no match, like grep."""
     from snapkit.snapshot.keyring import note_on_unread
 
     with opened(file, identity) as snapshot:
@@ -182,14 +182,16 @@ def sizes(
             "log-type",
             "log-object",
         ],
-        option("Group by this. `parent` adds the jobs that a job started. The last three need a data directory."),
+        option("Group by this. `parent` includes child jobs. The last three need a data directory."),
     ] = "table",
     against: Annotated[str | None, option("Show the growth since this earlier snapshot.", "EARLIER")] = None,
     duplication: Annotated[bool, option("Count the copies of each job version. Every allocation has one.")] = False,
     gc: Annotated[bool, option("Show what garbage collection would free. With --by object, each record.")] = False,
     now: Now = None,
     limit: Limit = None,
-    output: Annotated[Path | None, option("Draw the largest in a .svg or .png file.", "FILE", "-o", "--output")] = None,
+    output: Annotated[
+        Path | None, option("Plot the largest items to a .svg or .png file.", "FILE", "-o", "--output")
+    ] = None,
     overwrite: Overwrite = False,
     identity: Identity = None,
     json_: Json = False,
@@ -250,10 +252,10 @@ def _show_garbage(snapshot: Snapshot, now: datetime | None, each: bool, limit: i
 @app.subcommand("export friday.snap friday.sqlite", "export friday.snap allocs.csv --table allocs")
 def export(
     file: File,
-    dest: Annotated[Path, argument("A file, whose suffix sets the format, or a folder.")],
+    dest: Annotated[Path, argument("A file, whose extension sets the format, or a folder.")],
     table: Tables = None,
     format_: Annotated[
-        str | None, option("csv, jsonl, parquet, sqlite or duckdb. Default: by the suffix; parquet for a folder.")
+        str | None, option("csv, jsonl, parquet, sqlite or duckdb. Default: from the extension; parquet for a folder.")
     ] = None,
     archive: Annotated[
         bool, option("Write a snapshot that can be restored, from a server's data directory for example.")

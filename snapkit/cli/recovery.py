@@ -53,7 +53,7 @@ def recover(
     changed: Annotated[
         list[str] | None,
         option(
-            "All that was deleted or changed in this table since the snapshot; may be repeated.",
+            "All objects deleted or changed in this table since the snapshot; may be repeated.",
             "TABLE",
             callback=as_tables,
         ),
@@ -70,7 +70,7 @@ def recover(
         Path | None, option("Write files for the nomad command instead. They contain secrets.", "FOLDER")
     ] = None,
     confirm: Annotated[
-        str | None, option("Answer the question in advance, for scripts: the cluster's address.", "ADDRESS")
+        str | None, option("Confirm without a prompt, for scripts: the cluster's address.", "ADDRESS")
     ] = None,
     from_log: Annotated[
         Path | None, option("Take objects from the Raft log of this data directory, and no FILE.", "DIR")
@@ -83,10 +83,10 @@ def recover(
     identity: Identity = None,
     json_: Json = False,
 ) -> None:
-    """Bring single objects back into the cluster that NOMAD_ADDR names.
+    """Recover individual objects into the cluster at NOMAD_ADDR.
 
     It shows the changes, and writes them after you confirm. --dry-run exits with 1 if something can't be recovered, or
-    needs --overwrite. Of a folder, it takes the last snapshot that has all the objects.
+    needs --overwrite. Given a folder, it uses the latest snapshot that has all the objects.
     """
     words = list(objects or ())
     if from_log is not None:
@@ -331,17 +331,19 @@ def rebuild(
     source: Annotated[str, argument("A server's data directory, its raft folder, raft.db or wal folder.", "DIR")],
     target: Annotated[Path, argument("The snapshot to write.", "OUT")],
     index: Annotated[int | None, option("The last Raft entry to apply.", "N")] = None,
-    until: Annotated[str | None, option("The moment (UTC), in place of --index.", "TIME")] = None,
+    until: Annotated[str | None, option("The point in time (UTC), instead of --index.", "TIME")] = None,
     base: Annotated[
-        str | None, option("A snapshot to begin with, if the log does not go back far enough.", "FILE")
+        str | None, option("The snapshot to start from, if the log does not go back far enough.", "FILE")
     ] = None,
-    release: Annotated[str | None, option("The release that the servers last ran. Overrules the guess.")] = None,
+    release: Annotated[
+        str | None, option("The release that the servers last ran. Overrides the detected release.")
+    ] = None,
     overwrite: Overwrite = False,
     json_: Json = False,
 ) -> None:
-    """Write the state at any moment as a snapshot that restores. Default: the newest state that a server's disk has.
+    """Rebuild a snapshot from a server's Raft log, at any point in time. Default: the latest state on disk.
 
-    Your own Nomad binary (NOMAD_BIN, or on PATH) replays the log in a private server. It must be of the servers'
+    Your own Nomad binary (NOMAD_BIN, or on PATH) replays the log in a private server. It must match the servers'
     release. If entries are lost, it writes the last state before them, and exits with 1.
     """
     from snapkit.restore.rebuild import rebuild as rebuild_state

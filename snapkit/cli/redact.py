@@ -59,7 +59,7 @@ def redact(
     workers: Annotated[
         int | None,
         option(
-            "Processes that redact. Default: one for each core, if the state is large.",
+            "Number of worker processes. Default: one per core, if the state is large.",
             "NUMBER",
             show_default=False,
             min=1,
@@ -78,7 +78,7 @@ def redact(
 ) -> None:
     """Write a copy of a snapshot without its secrets, to share it.
 
-    It says what was not replaced, so that you can check it before you share the file. --check exits with 1 if IN has
+    It lists what was not redacted, so that you can check it before you share the file. --check exits with 1 if IN has
     secrets.
     """
     if check:

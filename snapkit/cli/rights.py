@@ -33,11 +33,13 @@ if TYPE_CHECKING:
 )
 def who(
     file: File,
-    token: Annotated[str | None, option("The rights of this token: its name or AccessorID.")] = None,
-    role: Annotated[str | None, option("The rights of this role: its name or ID.")] = None,
-    policy: Annotated[str | None, option("The rights that this policy grants.", "NAME")] = None,
-    anonymous: Annotated[bool, option("The rights of everybody who sends no token.")] = False,
-    can: Annotated[str | None, option("List who may do this, such as submit-job or management.", "CAPABILITY")] = None,
+    token: Annotated[str | None, option("The permissions of this token: its name or AccessorID.")] = None,
+    role: Annotated[str | None, option("The permissions of this role: its name or ID.")] = None,
+    policy: Annotated[str | None, option("The permissions that this policy grants.", "NAME")] = None,
+    anonymous: Annotated[bool, option("The permissions of requests without a token.")] = False,
+    can: Annotated[
+        str | None, option("List who has this capability, such as submit-job or management.", "CAPABILITY")
+    ] = None,
     namespace: Annotated[str | None, option("With --can: only in this namespace.", callback=one_namespace)] = None,
     path: Annotated[str | None, option("With --can: for this variable.")] = None,
     scope: Annotated[str | None, option("With --can: node, agent, operator, node_pool, host_volume …")] = None,
@@ -45,17 +47,18 @@ def who(
     against: Annotated[
         str | None,
         option(
-            "Show how rights changed since this earlier snapshot. With --can: include rights in between.", "EARLIER"
+            "Show permission changes since this earlier snapshot. With --can: include permissions held in between.",
+            "EARLIER",
         ),
     ] = None,
     now: Now = None,
     identity: Identity = None,
     json_: Json = False,
 ) -> None:
-    """Show who may do what: tokens, roles and policies.
+    """Show the ACL permissions of tokens, roles and policies.
 
-    --can lists who had permission. A snapshot records the token that was used for two actions only, registering a job
-    and draining a node: --did. With --against, exits 1 if rights differ. It compares the older snapshot with the newer.
+    --can lists who had permission. --did lists the token used, which a snapshot records only for job registrations
+    and node drains. --against compares the older snapshot with the newer, and exits 1 if permissions differ.
     """
     from snapkit.analysis.access import who as library
     from snapkit.analysis.actions import names_of_tokens

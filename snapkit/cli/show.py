@@ -44,7 +44,7 @@ def show(
     columns: Annotated[str | None, option("Nomad's field names, separated by commas.", "NAMES")] = None,
     namespace: Namespace = None,
     limit: Limit = None,
-    keys: Annotated[bool, option("List the root keys, and what needs each of them.")] = False,
+    keys: Annotated[bool, option("List the root keys and what depends on each.")] = False,
     keystore: Keystore = None,
     identity: Identity = None,
     json_: Json = False,

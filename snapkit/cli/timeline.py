@@ -51,25 +51,25 @@ def timeline(
     kind: Annotated[list[str] | None, option("Only this kind, such as job.submitted, job or 'acl_*'.")] = None,
     table: Tables = None,
     job: Annotated[list[str] | None, option("Only this job, such as web or 'web*'.")] = None,
-    node: Annotated[list[str] | None, option("Only this node: its name, its ID or how that begins.")] = None,
+    node: Annotated[list[str] | None, option("Only this node: its name, ID or ID prefix.")] = None,
     since: Annotated[str | None, option("Only at this time (UTC) or later, as far as known.", "TIME")] = None,
     until: Annotated[str | None, option("Only at this time (UTC) or earlier, as far as known.", "TIME")] = None,
     log: RaftLog = None,
-    all_: Annotated[bool, option("Include what Nomad itself did: evaluations, allocations, tasks.")] = False,
+    all_: Annotated[bool, option("Include system events: evaluations, allocations, tasks.")] = False,
     limit: Limit = None,
     output: Output = None,
     format_: Annotated[
         Literal["csv", "jsonl", "parquet"] | None,
-        option("The format. Default: by the suffix. .svg and .png are charts, csv and jsonl are for Timesketch."),
+        option("The format. Default: from the extension. .svg and .png are charts, csv and jsonl are for Timesketch."),
     ] = None,
     overwrite: Overwrite = False,
     identity: Identity = None,
     json_: Json = False,
 ) -> None:
-    """Show what people did, in order of time (UTC).
+    """Show user actions in chronological order (UTC).
 
     More snapshots narrow the time windows and show what was deleted. --all, --kind, --json and --output give every
-    event that has a date. --kind, --table, --job and --node may be repeated.
+    event with a timestamp. --kind, --table, --job and --node may be repeated.
     """
     if format_ is not None and output is None:
         raise SnapshotError("--format only works with --output.", advice="Add --output FILE, or use --json.")

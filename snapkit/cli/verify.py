@@ -42,7 +42,7 @@ def verify(
     keystore: Keystore = None,
     digest: Annotated[str | None, option("The expected SHA-256 of the file: hex or sha-256=….", "SHA256")] = None,
     against: Annotated[
-        str | None, option("Make sure that this earlier snapshot is of the same cluster.", "EARLIER")
+        str | None, option("Check that this earlier snapshot is from the same cluster.", "EARLIER")
     ] = None,
     level: Annotated[
         Literal["archive", "framing", "records", "references"] | None,
