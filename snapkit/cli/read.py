@@ -182,7 +182,11 @@ def sizes(
             "log-type",
             "log-object",
         ],
-        option("Group by this. `parent` includes child jobs. The last three need a data directory."),
+        option(
+            "Group by table, namespace, job, parent (a job with its child jobs), version, group, field or object. "
+            "For a data directory also: disk, log-type or log-object.",
+            "GROUP",
+        ),
     ] = "table",
     against: Annotated[str | None, option("Show the growth since this earlier snapshot.", "EARLIER")] = None,
     duplication: Annotated[bool, option("Count the copies of each job version. Every allocation has one.")] = False,
