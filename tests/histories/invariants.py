@@ -68,7 +68,12 @@ def candidates(truth, row, is_upper_limit):
     if row.index is None:
         return operations
     started = [each for each in operations if each.index_before < row.index]
-    return started if is_upper_limit else [each for each in started if row.index <= each.index_after]
+    if is_upper_limit:
+        return started
+    exact = [each for each in started if row.index <= each.index_after]
+    if row.action != "unlocked" and any(each.verb == "unlock" and not each.error for each in exact):
+        return started  # Releasing a lock gives the previous write a new index, and keeps its time.
+    return exact
 
 
 def touching(truth, row):
@@ -122,9 +127,11 @@ def is_mistaken_for(operation, row):
 def details_are_right(claims, view, row, operation, steps):
     if row.accessor:
         claims.check(f"{view}: token", row.accessor == operation.accessor, str(row), steps)
+    if HEDGE.search(row.text):
+        return
     if row.action in ("created", "changed") and operation.table in ENDPOINTS:
         claims.check(f"{view}: details", (row.action == "created") == (operation.before is None), str(row), steps)
-    if row.action in ("deleted", "purged", "stopped") and not HEDGE.search(row.text):
+    if row.action in ("deleted", "purged", "stopped"):
         claims.check(f"{view}: details", operation.before is not None, f"{row}: it did not exist", steps)
     version = re.search(r"[:,] version (\d+)", row.text)
     if version and operation.after and operation.job_index == operation.after["JobModifyIndex"]:

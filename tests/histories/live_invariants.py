@@ -46,7 +46,9 @@ def recovered_objects_equal_the_saved_ones(claims, truth, api, state):
             snapkit.recover(client, truth.folder / state.file, [(table, *key)], overwrite=True, keystore=truth.keystore)
         except snapkit.SnapshotError as error:
             is_locked = current and current.get("Lock")  # Nomad rejects every write to it.
-            claims.check("recover", is_locked, f"{name} from {state.file}: {error}", steps)
+            needed = set(re.findall(r"needs (acl_\w+) ([\w-]+),", str(error)))
+            was_dangling = needed and all(f"{kind}/{missing}" not in state.objects for kind, missing in needed)
+            claims.check("recover", is_locked or was_dangling, f"{name} from {state.file}: {error}", steps)
             continue
         current = api.read(table, key)
         if current is None and table in ("acl_tokens", "acl_roles", "acl_binding_rules"):  # It has a new ID.

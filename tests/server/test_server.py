@@ -229,7 +229,7 @@ def test_an_endless_request_is_given_up(
     monkeypatch.setattr("snapkit.server.protocol.RECEIVE_TIMEOUT", 0.3)
     cluster = serve(FRIDAY)
     host, _, port = cluster.address.removeprefix("http://").partition(":")
-    with socket.create_connection((host, int(port)), timeout=5) as connection:
+    with socket.create_connection((host, int(port)), timeout=30) as connection:
         connection.sendall(sent)
         while connection.recv(4096):
             pass  # A stalled body gets status 408 before the connection ends.

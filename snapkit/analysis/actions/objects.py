@@ -153,6 +153,8 @@ def _writes(period: Period, table: str, root_keys: RootKeys) -> Iterator[Action]
             yield Action(done, table, key, period.indexes, index=created or None, time=time, after=new)
         if modified > max(created, period.since) and table not in USER_CREATED_TABLES:
             done = routine_of(table, before, new, period.variables, period.after.meta.taken) or "changed"
+            if table == "variables" and before is None and fields.get(b"ModifyTime", 0) == fields.get(b"CreateTime"):
+                done = "unlocked"  # Every other write sets a new time.
             time = None if done == "unlocked" else moment(fields, "ModifyTime")  # unlocking keeps the time
             action = Action(done, table, key, period.indexes, index=modified, time=time, before=before, after=new)
             if table == "variables":
@@ -210,10 +212,12 @@ def routine_of(
         return "collected" if table == "acl_tokens" and _had_expired(before, taken) else ""
     if table != "variables":
         return ""
+    was, now = (pick(record, dict.fromkeys(("Lock", "KeyID", "Data"))) for record in (before, after))
+    if was.get(b"Lock") and not now.get(b"Lock") and was.get(b"Data") == now.get(b"Data"):
+        return "unlocked"  # Releasing a lock keeps the encrypted data, so this needs no key.
     items = variables.items(before)
     if items is None or items != variables.items(after):  # None: the key of the variable is missing
         return ""
-    was, now = (pick(record, {"Lock": None, "KeyID": None}) for record in (before, after))
     if was.get(b"KeyID") != now.get(b"KeyID"):
         return "re-encrypted"  # after a rotation of its root keys, a server encrypts all variables again
     if was.get(b"Lock") and not now.get(b"Lock"):
