@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 import tomllib
 from collections.abc import Callable
 from functools import partial
@@ -23,10 +24,29 @@ def check_tables(package: str) -> str:
     return "\n".join(lines) + "\n"
 
 
+def rule_tables() -> str:
+    """Return the rules of triage with their tested examples, and the indicators."""
+    sys.path.append(str(DOCS.parent))
+    from snapkit.analysis.triage import load_rules
+    from snapkit.analysis.triage.indicators import INDICATORS
+    from tests.analysis.triage.examples import EXAMPLES
+
+    lines = []
+    for level in ("error", "warning", "note"):
+        lines += ["", f"## {level.title()}s", "", "| ID | finding | example | near miss |", "| --- | --- | --- | --- |"]
+        for rule in (each for each in load_rules() if each.level == level):
+            example, near_miss = (case[0].replace("|", r"\|") for case in EXAMPLES[rule.id])
+            lines.append(f"| `{rule.id}` | {rule.title} | {example} | {near_miss} |")
+    lines += ["", "## Indicators", "", "| ID | meaning |", "| --- | --- |"]
+    lines += [f"| `{id_}` | {meaning.format('…')} |" for id_, meaning in INDICATORS.items()]
+    return "\n".join(lines) + "\n"
+
+
 #: For each page, the function that returns what follows the line with `MARK`.
 PAGES: dict[str, Callable[[], str]] = {
     "checks.md": partial(check_tables, "snapkit.checks"),
     "preflight.md": partial(check_tables, "snapkit.restore"),
+    "triage-rules.md": rule_tables,
 }
 
 

@@ -37,20 +37,22 @@ def triage(
     files: Annotated[list[str], argument(f"Snapshots of one cluster. {FILE}", "FILE")],
     log: RaftLog = None,
     rules: Annotated[Path | None, option("Use the rules in this folder instead.", "FOLDER")] = None,
+    add_rules: Annotated[Path | None, option("Also use the rules in this folder.", "FOLDER")] = None,
     all_: Annotated[bool, option("List all findings, notes too.")] = False,
     reveal: Reveal = False,
     identity: Identity = None,
     json_: Json = False,
 ) -> None:
-    """List what deserves a look first, with the reason and the next command.
+    """List suspicious changes by priority, with the evidence and the next command.
 
-    The earliest file says what is usual in the cluster; what happened after it is judged. Exits 1 if there is an error.
+    Exits 1 if there is hard evidence, which is listed as an error.
     """
     from snapkit.analysis.health.workload import Workload, headline
     from snapkit.analysis.triage import triage as find_leads
     from snapkit.analysis.triage.rule_files import load_rules
 
-    chosen = load_rules(rules)
+    added = load_rules(add_rules) if add_rules else []
+    chosen = list({rule.id: rule for rule in (*load_rules(rules), *added)}.values())
     with opened_all(files, identity) as snapshots, opened_log(log, snapshots) as raft_log:
         report = find_leads(*snapshots, log=raft_log, rules=chosen, reveal=reveal)
         newest = max(snapshots, key=lambda snapshot: snapshot.meta.index or 0)

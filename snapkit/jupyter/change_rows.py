@@ -160,7 +160,7 @@ class LeadRows(ChangeRows):
 
     def detail(self, position: int) -> str:
         lead = self._leads[position]
-        facts = {"Also": lead.also, "Why it matters": lead.why, "It may be innocent": lead.innocent}
+        facts = {"Also": lead.also, "Why it matters": lead.why, "Possible benign cause": lead.innocent}
         more = "".join(f"<p>{name}: {sentences(text, MAX_VALUE)}</p>" for name, text in facts.items() if text)
         return f"<p><b>{sentences(lead.title)}</b></p><p>{sentences(lead.message, MAX_VALUE)}</p>{more}"
 

@@ -14,10 +14,11 @@ import sys
 import threading
 from collections.abc import Sequence
 from contextlib import suppress
+from dataclasses import replace
 from itertools import pairwise
 from typing import Protocol
 
-from snapkit.analysis.triage import triage
+from snapkit.analysis.triage import load_rules, triage
 from snapkit.archive import Source, age
 from snapkit.errors import SnapshotError
 from snapkit.snapshot import open_snapshot
@@ -63,10 +64,12 @@ class Judge:
 
 def _write_findings() -> None:
     os.nice(10)
+    # What the earlier backup already shows belongs to its own day.
+    rules = [replace(rule, needs_baseline=True) for rule in load_rules()]
     for earlier, later, identity in pickle.load(sys.stdin.buffer):
         try:
             with open_snapshot(earlier, identity=identity) as before, open_snapshot(later, identity=identity) as after:
-                leads = triage(before, after).finding_list
+                leads = triage(before, after, rules=rules).finding_list
                 found = [{"Severity": e.severity, "Title": e.title, "What": e.message} for e in leads]
         except SnapshotError as error:
             found = _unclear(str(error))

@@ -167,7 +167,7 @@ def test_what_happened_begins_with_what_deserves_a_look(folder: Path) -> None:
     assert actors.get_state()["_view_name"]
     mark = browser.mark()
     assert mark is not None
-    assert mark.title == "Everybody could change the cluster, even without a token"
+    assert mark.title == "Requests without a token got write access"
     alone = show("week/wednesday.snap", view="first")
     assert isinstance(alone, ChangesBrowser)
     assert len(alone.grid.frame) > 0

@@ -383,7 +383,9 @@ class JobActions:
                 if index > self._period.since and count is not None and not event.get(b"Error"):
                     detail = f"group {group} from {event.get(b'PreviousCount')} to {count}"
                     message = message_of(text_field(event.get(b"Message")))
-                    yield self._action("scaled", key, detail, index=index, time=moment(event, "Time"), message=message)
+                    scaling = self._action("scaled", key, detail, index=index, time=moment(event, "Time"))
+                    counts = number(event, "PreviousCount"), number(event, "Count")
+                    yield replace(scaling, message=message, counts=counts)
 
     # -- evaluations and allocations
 

@@ -146,6 +146,7 @@ def _with_details(action: Action, same: Action) -> Action:
         before=action.before or same.before,
         after=action.after or same.after,
         consequences=same.consequences,
+        counts=same.counts,
     )
 
 

@@ -17,7 +17,9 @@ from snapkit.analysis.access.scopes import summarize_acl
 from snapkit.analysis.actions.periods import Period
 from snapkit.analysis.actions.root_keys import RootKeys
 from snapkit.analysis.log.authors import REPLICATED
+from snapkit.analysis.records.changed_fields import changes_of
 from snapkit.analysis.records.excerpts import Excerpt
+from snapkit.analysis.records.field_diff import FieldChange
 from snapkit.analysis.records.packed import Key, copies_rights, index_of, moment, number
 from snapkit.errors import SnapshotError
 from snapkit.schema.codec import EMPTY_MAP, maps, pick, text, text_field, unpack
@@ -73,6 +75,14 @@ class Action:
     is_at_most: bool = False  # whether the write can also have a lower index than `index`, as a deletion without a log
     doubt: str = ""  # why a write in the Raft log may have had no effect
     message: Excerpt | None = None  # what its author wrote about it. `find_actions()` adds it to `detail`
+    counts: tuple[int, int] | None = None  # of the group before and after a scaling event
+
+    @property
+    def changes(self) -> Sequence[FieldChange]:
+        """The fields that the action changed, with their values. Empty unless both versions of the object are known."""
+        if self.before is None or self.after is None:
+            return ()
+        return changes_of(self.table, self.before, self.after)
 
     @property
     def latest_index(self) -> int:

@@ -5,6 +5,7 @@ The marks `set by server` in the schema decide which fields count.
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Iterator, Sequence
 from functools import lru_cache
@@ -16,7 +17,7 @@ from snapkit.analysis.records.packed import json_of
 from snapkit.report.text import listed, shortened
 from snapkit.schema.codec import Mask, decompress_payload, entries, go_duration, maps, pack, text_field, unpack
 from snapkit.schema.masking import entry_type, is_shown, shown_text
-from snapkit.schema.types import BY_TABLE, Type, fields, names_set_by_server
+from snapkit.schema.types import ANY, BY_TABLE, Type, fields, names_set_by_server
 
 #: A missing value, and nil, "", 0, {}, [], False and b"" as they are packed.
 _EMPTY = (None, b"\xc0", b"\xa0", b"\x00", b"\x80", b"\x90", b"\xc2", b"\xc4\x00")
@@ -35,6 +36,8 @@ _VERSION_TAG = "VersionTag"
 _SCALING = re.compile(r"^TaskGroups\[[^]]*\]\.Scaling\.")
 #: The part of a path between two dots. A name in quotes can have dots: `Templates["local/app.conf"]`.
 _STEP = re.compile(r'(?:"(?:[^"\\]|\\.)*+"|[^."])++')
+#: A step of a path: a name in brackets, a position, or a plain name.
+_PATH_STEP = re.compile(r'\[("(?:[^"\\]|\\.)*+")\]|\[\d+\]|([^.\[]+)')
 #: What people set for a node.
 _SET_FOR_NODES = ("SchedulingEligibility", "DrainStrategy", "Meta")
 
@@ -47,6 +50,29 @@ def is_set_by_people(path: str, table: str = "") -> bool:
     # Only the outermost name counts, because people use the same names in maps such as Env.
     name, _, _ = _SCALING.sub("", path).partition(".")
     return name not in _SET_BY_SERVERS and path != _VERSION_TAG
+
+
+@lru_cache(maxsize=10_000)
+def split_path(table: str, path: str) -> tuple[str, str]:
+    """Split the path of a change into the field, which has only Nomad's names, and the map key that a user chose.
+
+    `TaskGroups["web"].Tasks["app"].Env.MODE` gives `TaskGroups.Tasks.Env` and `MODE`. The option of a driver is part of
+    the field: `TaskGroups.Tasks.Config.image`.
+    """
+    type_ = BY_TABLE[table].type
+    names: list[str] = []
+    for quoted, plain in _PATH_STEP.findall(path):
+        if type_.kind == "list":  # the step is the name or position of an item
+            type_ = type_.element or ANY
+            continue
+        name, known = json.loads(quoted) if quoted else plain, fields(type_.struct)
+        if not known and names[-2:] != ["Tasks", "Config"]:
+            return ".".join(names), name
+        names.append(name)
+        if name not in known:
+            break
+        type_ = known[name].type
+    return ".".join(names), ""
 
 
 def content_of(record: bytes | None) -> dict[bytes, Any] | None:

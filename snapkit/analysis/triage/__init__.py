@@ -1,8 +1,8 @@
-"""Finds what deserves a look first: the actions of people, judged by rules that anybody can add.
+"""Ranks suspicious actions, by rules that anybody can add.
 
-A `Match` is a rule and an action that it matches. All matches on one object are a `Suspicion`: together, several small
-signs can be urgent. A token that did many suspicious things is a suspect, which makes all that it did more urgent.
-A `Lead` is a finding: about one object, or about several that somebody treated alike.
+An action has `Indicator`s, which rules refer to. A `Match` is a rule and an action that it matches. All matches on one
+object are a `Suspicion`. A token that did many suspicious things is a suspect, which raises the rank of all that it
+did. A `Lead` is a finding: about one object, or about several with the same change.
 """
 
 from __future__ import annotations
@@ -10,24 +10,35 @@ from __future__ import annotations
 import re
 import shlex
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Hashable, Iterator, Sequence
 from contextlib import ExitStack
+from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from snapkit.analysis.actions import Action, name_of
-from snapkit.analysis.records.changed_fields import content_of
+from snapkit.analysis.records.changed_fields import content_of, split_path
 from snapkit.analysis.triage.action_texts import MOST_NAMES, ActionTexts
 from snapkit.analysis.triage.context import ClusterActions
 from snapkit.analysis.triage.leads import Lead, Triage
 from snapkit.analysis.triage.python_steps import python_step
 from snapkit.analysis.triage.rule_files import FactFinder, Facts, Rule, load_rules
-from snapkit.analysis.triage.scoring import POINTS, Match, Suspicion, Urgency, find_suspects, find_suspicions
+from snapkit.analysis.triage.scoring import (
+    POINTS,
+    Match,
+    Suspicion,
+    Urgency,
+    discounted,
+    find_suspects,
+    find_suspicions,
+)
+from snapkit.analysis.triage.trails import Trails
 from snapkit.archive import Source
 from snapkit.compat.rule_ids import with_old_ids
 from snapkit.errors import SnapshotError
-from snapkit.report.findings import SEVERITIES
+from snapkit.report.findings import Severity
 from snapkit.report.text import key_text, listed
+from snapkit.schema.codec import pack
 from snapkit.snapshot import Snapshot, enter_snapshot
 from snapkit.snapshot.conditions import Condition
 
@@ -36,16 +47,18 @@ if TYPE_CHECKING:
 
 MAX_FILES = 10  # snapshots that the next command names
 MAX_WITHOUT_PATTERN = 3  # snapshots; for more, a pattern such as `*.snap` is shorter
+_REVERTS = ("setting-reverted", "variable-reverted")
+_IDENTITY = (b"ID", b"Name", b"Namespace", b"AccessorID", b"SecretID", b"Hash")  # fields that differ in any two objects
 
 
 def triage(
     *snapshots: Source | Snapshot, log: Log | None = None, rules: Sequence[Rule] | None = None, reveal: bool = False
 ) -> Triage:
-    """Return what deserves a look first, the most urgent first.
+    """Return the suspicious actions, the most urgent first.
 
     Args:
-        snapshots: One or more snapshots of a cluster, in any order. The earliest one says what is usual: only what
-            happened after it is judged. With one snapshot, rules about what is new are skipped.
+        snapshots: One or more snapshots of a cluster, in any order. Rules about what is new apply after the
+            earliest one, and are skipped if it is the only one. The other rules also examine the earliest one.
         log: The Raft log of one of its servers, from `snapkit.open_log()`. It adds exact times and authors.
         rules: Default: all that snapkit has.
         reveal: Show secrets in the messages.
@@ -70,34 +83,55 @@ def triage(
 def _leads(cluster: ClusterActions, rules: Sequence[Rule]) -> Iterator[Lead]:
     """Yield the findings, the most urgent first."""
     finder = FactFinder(cluster)
-    matches = _matches(finder, [rule for rule in rules if cluster.baseline or not rule.needs_baseline])
+    rules = [rule for rule in rules if cluster.baseline or not rule.needs_baseline]
+    earlier = [action for action in cluster.judged if not cluster.is_recent(action)]
+    matches = _matches(finder, earlier, [rule for rule in rules if not rule.needs_baseline])
+    matches = discounted(matches + _matches(finder, cluster.actions, rules), cluster)
     suspicions = find_suspicions(matches)
     suspects = find_suspects(suspicions, cluster)
-    groups: dict[tuple[Urgency, Any], list[Suspicion]] = defaultdict(list)  # each becomes one finding
+    groups: dict[tuple[Urgency, Hashable], list[Suspicion]] = defaultdict(list)  # each becomes one finding
     for suspicion in suspicions:
         urgency = suspicion.urgency(suspects)
-        groups[urgency, _treatment(suspicion, urgency)].append(suspicion)
-    texts = ActionTexts(finder, {action for _, action in matches})
+        groups[urgency, _treatment(suspicion, urgency, cluster)].append(suspicion)
+    texts, trails = ActionTexts(finder, matches), Trails(cluster)
     for (urgency, _), alike in sorted(groups.items(), key=lambda group: group[0][0], reverse=True):
-        yield _lead(cluster, texts, urgency.points, alike)
+        lead = _lead(finder, texts, alike[0].severity(urgency), alike)
+        followed = [token for token in alike[0].tokens if token in suspects]
+        suspects.difference_update(followed)  # Each trail is shown once, under the token's first finding.
+        trail = [line for token in followed for line in texts.trail(token, trails.of(token), lead.actions)]
+        yield replace(lead, trail="\n".join(trail))
 
 
-def _treatment(suspicion: Suspicion, urgency: Urgency) -> tuple[Any, ...]:
-    """Return what is equal for all objects that share a finding: the table, the token that was used, and the rules.
+def _treatment(suspicion: Suspicion, urgency: Urgency, cluster: ClusterActions) -> Hashable:
+    """Return what is equal for all objects that share a finding: the rules, the tokens, and what they changed.
 
-    An urgent finding is also about one period, so that it says when it was. Less urgent ones would make a long list.
+    An urgent finding is also about one period, so that it says when it was. So is one whose token is unknown.
     """
-    action, rules = suspicion.matches[0].action, frozenset(rule.id for rule, _ in suspicion.matches)
+    first, rules = suspicion.matches[0].action, frozenset(match.rule.id for match in suspicion.matches)
+    actions = dict.fromkeys(match.action for match in suspicion.described)
+    changes = tuple((each.action, each.accessor, each.is_unclear, _change(each, cluster)) for each in actions)
     is_urgent = urgency.is_by_suspect or urgency.points >= POINTS["error"]
-    return action.table, action.accessor, rules, action.between if is_urgent else None
+    return first.table, rules, changes, first.between if is_urgent or not first.accessor else None
 
 
-def _matches(finder: FactFinder, rules: Sequence[Rule]) -> list[Match]:
+def _change(action: Action, cluster: ClusterActions) -> Hashable:
+    """Return what an action changed, without what identifies its object."""
+    if action.after is None or action.action in ("stopped", "added", "forced a run of"):
+        return action.counts
+    if action.table == "variables":
+        was, now = cluster.items(action.before), cluster.items(action.after)
+        return frozenset(was.items() ^ now.items()) or action.key
+    if action.before is not None:
+        changes = (each for each in action.changes if each.path != "Hash")
+        return tuple((split_path(action.table, each.path), each.before, each.after) for each in changes)
+    return pack({name: value for name, value in (content_of(action.after) or {}).items() if name not in _IDENTITY})
+
+
+def _matches(finder: FactFinder, actions: Sequence[Action], rules: Sequence[Rule]) -> list[Match]:
     """Return the actions that rules match.
 
     If a rule matches more objects between two snapshots than its `at_most`, a tool changed them. These do not count.
     """
-    actions = finder.cluster.actions
     kinds = {(action.table, action.action) for action in actions}
     rules_for = {kind: _rules_for(*kind, rules) for kind in kinds}  # far fewer than all
     matches = []
@@ -118,11 +152,17 @@ def _rules_for(table: str, action: str, rules: Sequence[Rule]) -> list[tuple[Rul
     return [(rule, condition) for rule, condition in rest if condition is not None]
 
 
-def _lead(cluster: ClusterActions, texts: ActionTexts, points: float, alike: Sequence[Suspicion]) -> Lead:
-    """Return the finding about objects that somebody treated alike. It describes the first, and names the others."""
+def _lead(finder: FactFinder, texts: ActionTexts, severity: Severity, alike: Sequence[Suspicion]) -> Lead:
+    """Return the finding about objects with the same change. It describes the first, and names the others."""
+    cluster = finder.cluster
     matches = alike[0].described  # those of its worst actions; the first match gives the title
-    rule, action = matches[0]
-    actions = sorted(dict.fromkeys(action for _, action in matches), key=lambda each: each.latest_index)
+    rule, action, _ = matches[0]
+    actions = [match.action for match in matches]
+    reverts = [
+        each for each in actions if each.put_back or any(sign.id in _REVERTS for sign in finder.indicators(each))
+    ]
+    actions += filter(None, map(cluster.undone_by, reverts))
+    actions = sorted(dict.fromkeys(actions), key=lambda each: each.latest_index)
     end = cluster.deletion_after(actions[-1], action.table, action.key)
     if end is not None and end.accessor:
         actions.append(end)
@@ -131,12 +171,12 @@ def _lead(cluster: ClusterActions, texts: ActionTexts, points: float, alike: Seq
         names = [name_of(other, cluster.tokens) for other in others]
         message += f" The same happened to {listed(names, MOST_NAMES)}."
         what += f"\nthe same with {texts.names_with_times(others, actions[0])}"
-    also = "; ".join(dict.fromkeys(other.title for other, _ in matches if other.id != rule.id))
+    also = "; ".join(dict.fromkeys(each.rule.title for each in matches if each.rule.id != rule.id))
     subject = name_of(action, cluster.tokens) + (f" and {len(others):,} more" if others else "")
     command, code = _next_step(rule, action, cluster.snapshots, cluster.log)
     return Lead(
         check=f"triage.{rule.id}",
-        severity=next(level for level in SEVERITIES if points >= POINTS[level]),
+        severity=severity,
         place="/".join((action.table, *map(str, action.key))),
         message=message,
         advice=command,
@@ -157,7 +197,7 @@ def _lead(cluster: ClusterActions, texts: ActionTexts, points: float, alike: Seq
 
 def _checks(matches: Sequence[Match]) -> tuple[str, ...]:
     """Return the IDs of the rules of some matches, each once."""
-    ids = [id_ for rule, action in matches for id_ in with_old_ids(rule.id, action.table, action.action)]
+    ids = [id_ for rule, action, _ in matches for id_ in with_old_ids(rule.id, action.table, action.action)]
     return tuple(f"triage.{id_}" for id_ in dict.fromkeys(ids))
 
 

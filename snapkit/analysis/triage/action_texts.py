@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property
 from itertools import takewhile
@@ -14,8 +14,11 @@ from snapkit.analysis.actions import Action, ActionTimes, name_of, summary, time
 from snapkit.analysis.actions.objects import rights_of
 from snapkit.analysis.records.changed_fields import changes_of, programs_of
 from snapkit.analysis.records.field_diff import FieldChange
-from snapkit.analysis.records.packed import Key, job_of, moment, number
+from snapkit.analysis.records.packed import Key, index_of, job_of, moment, number
+from snapkit.analysis.triage.indicators import SELF_EVIDENT
 from snapkit.analysis.triage.rule_files import FactFinder
+from snapkit.analysis.triage.scoring import Match
+from snapkit.analysis.triage.settings import changed_settings
 from snapkit.report.html import brief, plain
 from snapkit.report.text import listed
 from snapkit.schema.codec import EMPTY_MAP, Buffer, GoTime, entries, pick, text_field
@@ -24,6 +27,7 @@ from snapkit.snapshot.ids import job_of_run
 
 MOST_LINES = 8  # of the changes of one action
 MOST_NAMES = 10  # of other objects that somebody treated alike
+MOST_STEPS = 12  # of the trail of a token
 MOST_TEXT = 120  # characters of a value
 SECOND = 10**9  # nanoseconds
 CONTEXT = 20  # characters before the place where two long texts differ
@@ -32,23 +36,45 @@ CONTEXT = 20  # characters before the place where two long texts differ
 class ActionTexts:
     """Describes the actions in one cluster."""
 
-    def __init__(self, finder: FactFinder, suspicious: Collection[Action]) -> None:
-        """`suspicious` has the actions that rules match."""
+    def __init__(self, finder: FactFinder, matches: Sequence[Match]) -> None:
         self._finder = finder
         self._cluster = cluster = finder.cluster
-        self._suspicious = suspicious
+        #: The actions that rules match -> the IDs of the indicators that these rules name.
+        self._suspicious: dict[Action, set[str]] = {}
+        for rule, action, _ in matches:
+            self._suspicious.setdefault(action, set()).update(rule.condition.values_of("Indicators"))
         #: The earliest and the latest possible time of each action.
-        self._windows = dict(zip(cluster.actions, ActionTimes(cluster.snapshots).windows(cluster.actions), strict=True))
-        #: The same in words: a moment, or the time between two.
-        self._times = {action: time_text(*window) for action, window in self._windows.items()}
+        self._windows = dict(zip(cluster.judged, ActionTimes(cluster.snapshots).windows(cluster.judged), strict=True))
+
+    def _time(self, action: Action) -> str:
+        """Return the time of an action in words: a moment, or the time between two."""
+        return time_text(*self._windows[action])
+
+    def _summary(self, action: Action) -> str:
+        return summary(replace(action, detail=self._cluster.detail(action)), self._cluster.tokens)
+
+    def trail(self, accessor: str, steps: Sequence[Action], described: Sequence[Action]) -> list[str]:
+        """Return a line for each step in the trail of a token. Of a long one, those around the described actions."""
+        if set(steps) <= set(described):
+            return []
+        first = next((place for place, step in enumerate(steps) if step in described), 0)
+        start = max(0, min(first - MOST_STEPS // 3, len(steps) - MOST_STEPS))
+        shown = steps[start : start + MOST_STEPS]
+        part = f", steps {start + 1} to {start + len(shown)} of {len(steps)}" if len(shown) < len(steps) else ""
+        lines = [f'what "{self._cluster.tokens.get(accessor) or accessor[:8]}" did and was given{part}:']
+        for step in shown:
+            author = "it"
+            if step.accessor != accessor:
+                author = self._author(step) if step.accessor else "somebody"
+            lines.append(f"  {self._time(step)}: {author} {brief(self._summary(step), MOST_TEXT)}")
+        return list(map(plain, lines))
 
     def sentence(self, action: Action) -> str:
         """Return an action with its author, its time, and where a job ran."""
         author = "Somebody"
         if action.accessor in self._cluster.tokens:
             author = f'"{self._cluster.tokens[action.accessor]}"'
-        done = summary(replace(action, detail=self._cluster.detail(action)), self._cluster.tokens)
-        return f"{author} {done} ({self._times[action]} UTC). {self._where_it_ran(action)}".rstrip()
+        return f"{author} {self._summary(action)} ({self._time(action)} UTC). {self._where_it_ran(action)}".rstrip()
 
     # -- where
 
@@ -61,13 +87,17 @@ class ActionTexts:
         if action.action not in ("registered", "dispatched") or not allocations:
             return ""
         nodes, starts, ends, still_running = set(), [], [], ""
+        registered = self._windows[action][0] or 0
         for snapshot, record in allocations:
             fields = pick(record, {"NodeName": None, "TaskStates": None})
             for _, state in entries(fields, b"TaskStates"):
                 if isinstance(state, dict) and (started := moment(state, "StartedAt")):
+                    finished = moment(state, "FinishedAt")
+                    if finished and finished < registered:
+                        continue
                     nodes.add(mask_credentials(text_field(fields.get(b"NodeName")), self._cluster.mask))
-                    starts.append(started)
-                    if finished := moment(state, "FinishedAt"):
+                    starts.append(max(started, registered))  # An allocation that is updated in place keeps its start.
+                    if finished:
                         ends.append(finished)
                     else:
                         still_running = f", and still ran in {snapshot}"
@@ -103,8 +133,8 @@ class ActionTexts:
 
     def _time_after(self, first: Action, action: Action) -> str:
         """Return when an action happened, without the day if a first one happened on the same day."""
-        day = self._times[first][: len("2026-12-24")]
-        return self._times[action].removeprefix(f"{day} ")
+        day = self._time(first)[: len("2026-12-24")]
+        return self._time(action).removeprefix(f"{day} ")
 
     # -- who
 
@@ -133,7 +163,7 @@ class ActionTexts:
         creation = self._cluster.created.get((table, key))
         if creation is None or not (self._cluster.baseline or creation in self._suspicious):
             return ""
-        return f", created {self._times[creation]}"
+        return f", created {self._time(creation)}"
 
     # -- what
 
@@ -143,8 +173,8 @@ class ActionTexts:
         has_one_author = len(set(map(self._author, actions))) == 1
         for action in actions:
             line = f"{action.action} {name_of(action, self._cluster.tokens)}"
-            if version := re.match(r"version \d+", self._cluster.detail(action)):  # `version 4, image 1.4.2 → 1.5.0`
-                line += f", {version[0]}"
+            if action.action == "registered" and action.after is not None:
+                line += f", version {index_of(action.after, 'Version')}"
             if not has_one_author:
                 line += f" by {self._author(action)}"
             if len(actions) > 1:
@@ -163,12 +193,11 @@ class ActionTexts:
         yield from changes[:MOST_LINES]
         if len(changes) > MOST_LINES:
             yield f"and {len(changes) - MOST_LINES} more changes"
-        traits = [each.shown(self._cluster.mask) for each in self._finder.content.traits(action)]
-        if new := dict.fromkeys("reads files of others" if each.startswith("reads ") else each for each in traits):
-            yield f"new in this cluster: {', '.join(new)}"
-        yield from (f"holds the secret of the {token}" for token in self._finder.content.tokens(action))
-        if action.table != "acl_policies":  # whose rights are listed
-            yield from map(_short, self._finder.signs(action))
+        yield from self._evidence(action)
+        if not self._cluster.is_recent(action):
+            yield "This happened before the first snapshot."
+        if action.doubt:
+            yield f"It may have had no effect: {action.doubt}"
         yield self._where_it_ran(action)
         if action.put_back:
             yield "It is again as it was before."
@@ -176,6 +205,23 @@ class ActionTexts:
             yield "It was deleted later."
         if action.table == "jobs" and (created := self._created("namespaces", action.key[:1])):
             yield f"The namespace {action.key[0]} is new, too{created}."
+
+    def _evidence(self, action: Action) -> list[str]:
+        """Return the indicators of an action, each after the field that proves it. Those that rules name come first."""
+        named = self._suspicious.get(action, set())
+        indicators = [each for each in self._finder.indicators(action) if each.id not in SELF_EVIDENT]
+        if not self._cluster.baseline:  # Without an earlier snapshot, nothing is new.
+            indicators = [each for each in indicators if each.id in named]
+        first: dict[str, None] = {}
+        rest: dict[str, None] = {}
+        for each in indicators:
+            described = each.described(self._cluster.mask)
+            line = f"{_short(each.path)}: {described}" if each.path else described
+            (first if each.id in named else rest)[line] = None
+            named = named - {each.id}  # so that many hosts can't push out another indicator
+        lines = list(first | rest)
+        most = max(MOST_LINES, len(first))
+        return lines[:most] + ([f"and {len(lines) - most} more indicators"] if len(lines) > most else [])
 
     def _changes(self, action: Action) -> Sequence[str]:
         """Return a line for each thing that an action changed."""
@@ -185,7 +231,7 @@ class ActionTexts:
         if action.before and action.after:
             if action.table == "acl_policies":
                 return _changed_rights(action.before, action.after) or [detail]
-            return list(self._changed_fields(action, action.before, action.after))
+            return list(self._changed_fields(action))
         if action.table == "jobs" and action.action == "registered":
             return self._programs(action.after)
         if action.action == "created" and not detail:
@@ -205,18 +251,16 @@ class ActionTexts:
                 values = self._values(change)
                 yield f"{_short(change.path)}: {values[1]}" if values else f"{_short(change.path)} {change.change}"
 
-    def _changed_fields(self, action: Action, before: bytes, after: bytes) -> Iterator[str]:
+    def _changed_fields(self, action: Action) -> Iterator[str]:
         """Yield the fields that an action changed as `Count: 2 → 4`, or as `Env.KEY changed` if the value is hidden."""
-        changes = [change for change in changes_of(action.table, before, after) if change.change != "moved"]
-        # What every release changes is left out if there is anything else.
-        unusual = [change for change in changes if not re.search("(?i)version|release|commit|build", change.path)]
-        signs = [_short(sign) for sign in self._finder.signs(action)]
-        for change in unusual or changes:
-            name = _short(change.path)
-            if values := self._values(change):
-                yield f"{name}: {' → '.join(values)}"
-            elif change.change != "changed" or not any(sign.startswith(f"{name} ") for sign in signs):
-                yield f"{name} {change.change}"  # the sign `Env.LIMIT changed tenfold` would say more
+        changes = [change for change in action.changes if change.change != "moved"]
+        # Release numbers are left out if there is anything else, and fields with indicators come first.
+        numbers = {each.path for each in changed_settings(action) if each.is_release_number}
+        changes = [change for change in changes if change.path not in numbers] or changes
+        flagged = {each.path for each in self._finder.indicators(action)}
+        for change in sorted(changes, key=lambda each: each.path not in flagged):
+            name, values = _short(change.path), self._values(change)
+            yield f"{name}: {' → '.join(values)}" if values else f"{name} {change.change}"
 
     def _values(self, change: FieldChange) -> Sequence[str]:
         """Return the value of a field before and after a change. Empty if they are secret, or too long for a line."""

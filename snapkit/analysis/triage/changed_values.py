@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import re
 
+from snapkit.analysis.actions import resembles
+
 #: A number, a switch or a level: values that people try out.
 _TUNING = re.compile(r"[+-]?[\d.]+ ?[a-zA-Z%]{0,3}|[a-zA-Z]{0,12}")
 #: Names of settings that protect something.
@@ -22,8 +24,23 @@ def is_tuning(name: str, *values: str) -> bool:
 
 
 def is_other_account(name: str, was: str, now: str) -> bool:
-    """Whether a changed setting says to whom money goes. People write an IBAN in groups."""
-    return bool(_ACCOUNT_NAME.search(name) or all(_ACCOUNT.fullmatch(each.replace(" ", "")) for each in (was, now)))
+    """Whether a setting changed from one account number to another. People write an IBAN in groups."""
+    values = [each.replace(" ", "") for each in (was, now)]
+    if values[0] == values[1]:
+        return False
+    if _ACCOUNT_NAME.search(name) and all(re.fullmatch(r"[A-Za-z-]{0,8}\d[\d-]{7,40}", each) for each in values):
+        return True
+    return all(map(_ACCOUNT.fullmatch, values))
+
+
+def is_lookalike(was: str, now: str) -> bool:
+    """Whether a new value is easily mistaken for the old one. A new short number, as in `cache2`, is ordinary."""
+    short_number = r"(?<!\d)\d{1,5}(?!\d)"
+    return (
+        "\n" not in now
+        and bool(resembles(was, now))
+        and re.sub(short_number, "#", was) != re.sub(short_number, "#", now)
+    )
 
 
 def changed_tenfold(was: str, now: str) -> bool:

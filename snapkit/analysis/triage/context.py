@@ -6,6 +6,7 @@ cluster, which they find here.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property
@@ -14,8 +15,9 @@ from typing import TYPE_CHECKING
 from snapkit.analysis.actions import BY_NOMAD, SAME_CONTENT, Action, find_actions, mask_of, names_of_tokens
 from snapkit.analysis.actions.jobs import ALREADY_GONE
 from snapkit.analysis.actions.objects import ROUTINE
-from snapkit.analysis.records.packed import Key
+from snapkit.analysis.records.packed import Key, index_of
 from snapkit.analysis.triage.changed_values import is_tuning
+from snapkit.analysis.triage.habits import Habits
 from snapkit.schema.codec import EMPTY_MAP, Buffer, pick
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.keyring import VariableReader
@@ -33,7 +35,7 @@ class ClusterActions:
         self.tokens: Mapping[str, str] = names_of_tokens(snapshots, log)  # by AccessorID
         self.mask = mask_of(snapshots, reveal)
         self._variables = VariableReader(snapshots)
-        #: The index up to which the cluster's work counts as usual. 0 if there is one snapshot only.
+        #: The index of the first snapshot, with which later ones are compared. 0 if there is one snapshot only.
         self.baseline = (snapshots[0].meta.index or 0) if len(snapshots) > 1 else 0
         #: What people and Nomad did, in order. Secrets are masked, so that rules find the same with and without them.
         self.all_actions = find_actions(snapshots, log, routine=True)
@@ -41,13 +43,17 @@ class ClusterActions:
         if reveal:
             revealed = find_actions(snapshots, log, routine=True, reveal=True)
             self._revealed = {each: same.detail for each, same in zip(self.all_actions, revealed, strict=True)}
+        #: What people did, in order, including what the first snapshot shows.
+        self.judged = list(self._actions_of_people())
         #: What people did after the baseline, in order.
-        self.actions = list(self._actions_of_people())
+        self.actions = list(filter(self.is_recent, self.judged))
+
+    def is_recent(self, action: Action) -> bool:
+        """Whether an action came after the baseline."""
+        return action.latest_index > self.baseline
 
     def _actions_of_people(self) -> Iterator[Action]:
         for action in self.all_actions:
-            if action.index is not None and action.index <= self.baseline:
-                continue
             if action.action == "touched" and self._may_hide_a_change(action):
                 # Without the records, in which nothing is new.
                 yield replace(action, action="changed", detail=SAME_CONTENT, before=None, after=None)
@@ -80,12 +86,31 @@ class ClusterActions:
     # -- what else happened to an object
 
     @cached_property
+    def history(self) -> Mapping[tuple[str, Key], Sequence[Action]]:
+        """What people did to each object, in order, by table and key."""
+        found = defaultdict(list)
+        for action in self.judged:
+            found[action.table, action.key].append(action)
+        return found
+
+    def undone_by(self, revert: Action) -> Action | None:
+        """Return the last action before a revert that changed one of the same fields."""
+        paths = {change.path for change in revert.changes}
+        earlier = (
+            each for each in reversed(self.history[revert.table, revert.key]) if each.latest_index < revert.latest_index
+        )
+        alike = (each for each in earlier if each.action == revert.action)
+        if revert.table == "jobs":
+            alike = (each for each in alike if any(change.path in paths for change in each.changes))
+        return next(alike, None)
+
+    @cached_property
     def created(self) -> Mapping[tuple[str, Key], Action]:
         """The action that created an object, by table and key. The first snapshot has the other objects."""
         return {
             (each.table, each.key): each
             for each in self.actions
-            if each.action in ("created", "added") or each.detail.startswith("version 0")  # a job's first registration
+            if each.action in ("created", "bootstrapped", "added") or is_first_version(each)
         }
 
     @cached_property
@@ -109,8 +134,15 @@ class ClusterActions:
 
     @cached_property
     def idle(self) -> set[str]:
-        """The AccessorIDs of the management tokens in the first snapshot that nothing was done with until then."""
-        active = {action.accessor for action in self.all_actions if action.latest_index <= self.baseline} - {""}
+        """The AccessorIDs of management tokens that were unused up to the first snapshot, and rarely used later."""
+        active = {action.accessor for action in self.all_actions if not self.is_recent(action)} - {""}
         if not active:
             return set()  # then nobody knows who did what
-        return {str(key[0]) for key in self.snapshots[0].records("acl_tokens")} & self.management - active
+        routine = Habits((action.accessor, action.between[0]) for action in self.actions)
+        unused = {str(key[0]) for key in self.snapshots[0].records("acl_tokens")} & self.management - active
+        return {accessor for accessor in unused if accessor not in routine}
+
+
+def is_first_version(action: Action) -> bool:
+    """Whether an action registered a new job."""
+    return action.action == "registered" and action.after is not None and index_of(action.after, "Version") == 0

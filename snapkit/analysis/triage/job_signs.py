@@ -1,7 +1,6 @@
-"""Finds signs that a change of a job does more than it seems to. The rules of triage ask for them.
+"""Finds the indicators of actions on jobs.
 
-A sign is a few words, such as `runs another task than before`. Most of them need a comparison with other versions of
-the job, with other jobs, or with the first snapshot, which shows what is usual. What is compared is collected once.
+Most need a comparison with other versions of the job, or with other jobs. What is compared is collected once.
 """
 
 from __future__ import annotations
@@ -9,16 +8,26 @@ from __future__ import annotations
 import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from functools import cached_property, lru_cache
+from functools import cached_property
 from statistics import median
-from typing import Any, NamedTuple
+from typing import Any
 
-from snapkit.analysis.actions import Action, resembles
+from snapkit.analysis.actions import Action
+from snapkit.analysis.actions.jobs import ALREADY_GONE
 from snapkit.analysis.health.schedule import NAMED_SCHEDULES
-from snapkit.analysis.records.changed_fields import changes_of, programs_of
+from snapkit.analysis.records.changed_fields import programs_of, split_path
 from snapkit.analysis.records.packed import Key, index_of, job_of, json_of, number
-from snapkit.analysis.triage.changed_values import changed_tenfold, is_other_account, is_tuning, without_numbers
-from snapkit.analysis.triage.context import ClusterActions
+from snapkit.analysis.triage.changed_values import (
+    changed_tenfold,
+    is_lookalike,
+    is_other_account,
+    is_tuning,
+    without_numbers,
+)
+from snapkit.analysis.triage.context import ClusterActions, is_first_version
+from snapkit.analysis.triage.habits import Habits
+from snapkit.analysis.triage.indicators import Indicator
+from snapkit.analysis.triage.settings import TASKS, ChangedSetting, changed_settings
 from snapkit.analysis.triage.traits import services, traits_of_job
 from snapkit.report.text import key_text
 from snapkit.schema.codec import as_list, entries, pick
@@ -26,117 +35,104 @@ from snapkit.schema.codec import as_list, entries, pick
 SEVERAL = 3  # versions or runs of a job that show what is usual
 MANY_VERSIONS = 5  # without a change, of the six that Nomad keeps
 MIN_TEXT = 4  # characters of a value that is looked for in job files and other jobs
-#: The fields of a job that say which release of a program runs.
-_RELEASE = re.compile(r"(?i)\.image$|version|release|Tags\[")
-#: The fields of a job that have rules of their own, or that say nothing about what it does.
-_JUDGED_ELSEWHERE = re.compile(r"\.Config\.image$|\.Count$|Meta|^Periodic")
-#: The names of fields that have another number for each release.
-_NUMBERED = re.compile(r"(?i)version|release|tag|commit|build|checksum")
-#: What a release replaces in an address or a text: a version of three numbers, or a checksum or commit in hexadecimal.
-_REVISION = re.compile(r"(?i)(?<![\w.])v?\d+\.\d+\.\d+(?!\.?\d)[\w+-]*|\b(?=\w*\d)(?=\w*[a-f])[0-9a-f]{7,64}\b")
-
-
-class ChangedSetting(NamedTuple):
-    """A field that a new version of a job changed."""
-
-    path: str  # such as `TaskGroups["web"].Count`
-    was: Any  # the value as in Nomad's JSON; None if the field did not exist
-    now: Any
-
-    @property
-    def is_ordinary(self) -> bool:
-        """Whether the change is one that any release makes, or that other rules judge."""
-        if _JUDGED_ELSEWHERE.search(self.path):
-            return True
-        if not isinstance(self.was, str) or not isinstance(self.now, str):
-            return False
-        if _NUMBERED.search(self.path) and re.search(r"\d", self.was) and re.search(r"\d", self.now):
-            return True  # `BUILD` from `41` to `42`
-        return _REVISION.sub("", self.was) == _REVISION.sub("", self.now)  # from `app-1.4.2.tar` to `app-1.5.0.tar`
+MANY_COPIES = 10  # of a task group
 
 
 class JobSigns:
-    """Finds the signs of actions on jobs in one cluster."""
+    """Finds the indicators of actions on jobs in one cluster."""
 
     def __init__(self, cluster: ClusterActions) -> None:
         # `actions` has what people did after the first snapshot, `all_actions` also what came before, and Nomad's work.
         self._cluster = cluster
 
-    def of(self, action: Action) -> Iterator[str]:
-        """Yield the signs of an action on a job."""
-        if action.action == "registered":
-            yield from self._of_version(action)
-        elif self._is_unusual_run(action):
-            yield "a number far above that of other runs"
+    def of(self, action: Action) -> Iterator[Indicator]:
+        """Yield the indicators of an action on a job."""
+        match action.action:
+            case "registered":
+                yield from self._of_version(action)
+                yield from self._of_changes(action)
+            case "dispatched":
+                yield from self._of_run(action)
+            case "scaled":
+                yield from _of_scaling(action)
+            case "purged" if action.detail == ALREADY_GONE:
+                yield Indicator("already-ended")
 
-    def _of_version(self, action: Action) -> Iterator[str]:
-        """Yield the signs of a new version of a job."""
-        changes = _changes(action)
-        if action.before is None:
+    def _of_version(self, action: Action) -> Iterator[Indicator]:
+        """Yield the indicators of a version of a job as a whole."""
+        if is_first_version(action):
+            yield Indicator("first-version")
             schedule = dict(entries(json_of("jobs", action.after), "Periodic"))
             if any(map(_runs_in_few_months, (schedule.get("Spec"), *as_list(schedule.get("Specs"))))):
-                yield "waits for a day of the year"
-        if any(re.search(r'Tasks\["[^"]*"\]$', path) and was is None for path, was, _ in changes):
-            yield "runs another task than before"
-        if any(re.search(r"\.Identity\.(Env|File)$", path) and now for path, _, now in changes):
-            yield "gets a Nomad token of its own"
-        if any(re.search(r"Checks(\[.*\])?$", path) and not now for path, _, now in changes):
-            yield "Nomad no longer checks whether it works"
-        settings = self.unusual_settings(action)
-        if any("Templates" in path for path in settings):
-            was, now = (set(traits_of_job(record)) for record in (action.before, action.after))
-            if any(trait.real.startswith("secret ") for trait in now - was):
-                yield "reads another secret than before"
-        if index_of(action.after, "Priority") > max(self._highest_priority, 50):  # Nomad's default
-            yield "priority above all others"
-        if self._offers_service_of_others(action):
-            yield "offers the service of another job"
-        is_release = any(_RELEASE.search(path) for path, _, _ in changes)
-        if settings and not is_release and action in self._by_strangers:
-            yield "always another token changed it before"
-        for change in changes:
-            yield from self._of_schedule(change)
-            if isinstance(change.was, str) and isinstance(change.now, str) and not change.is_ordinary:
-                yield from self._of_text(action, change, is_release)
+                yield Indicator("new-rare-schedule", "Periodic")
+        if self._cluster.log is None and action.key not in self._known_jobs:
+            yield Indicator("only-in-allocations")
+        if self._cluster.is_recent(action):  # These compare with the first snapshot.
+            if index_of(action.after, "Priority") > max(self._highest_priority, 50):  # Nomad's default
+                yield Indicator("highest-priority", "Priority")
+            if self._offers_service_of_others(action):
+                yield Indicator("service-name-taken", "Services.Name")
         if self._is_idle(action) and self._idle_versions[action.key, action.between] >= MANY_VERSIONS:
-            yield "many versions without a change"
+            yield Indicator("history-flooded")
 
-    def _of_schedule(self, change: ChangedSetting) -> Iterator[str]:
-        """Yield what is suspicious about a changed field of a schedule."""
-        path, was, now = change
-        if path == "Periodic.Enabled" and now is False:
-            yield "no longer runs by its schedule"
-        if path.startswith("Periodic.Spec") and _runs_in_few_months(now) and not _runs_in_few_months(was):
-            yield "the job hardly ever runs"
-        elif path.startswith("Periodic.Spec") and _runs_less_often(was, now):
-            yield "the job runs less often"
+    def _of_changes(self, action: Action) -> Iterator[Indicator]:
+        """Yield the indicators of the fields that a version changed."""
+        changes, unusual = changed_settings(action), self.unusual_settings(action)
+        is_release = any(change.is_release for change in changes)
+        for change in changes:
+            yield from (Indicator(id_, change.path) for id_ in _of_field(change))
+            if change.is_text and not change.is_ordinary and not self._is_routine(action, change):
+                yield from (Indicator(id_, change.path) for id_ in self._of_text(action, change, is_release))
+        for change in unusual:
+            yield Indicator("setting-changed", change.path)
+            if change.field in (f"{TASKS}.Config.command", f"{TASKS}.Config.entrypoint"):
+                yield Indicator("command-changed", change.path)
+        if any(change.field.startswith(f"{TASKS}.Templates") for change in unusual):
+            was = set(traits_of_job(action.before))
+            added = (each for each in traits_of_job(action.after) if each.id == "secret-path" and each not in was)
+            yield from (Indicator("secret-added", each.path) for each in added)
+        if unusual and not is_release and action in self._by_strangers:
+            yield Indicator("unusual-author")
 
     def _of_text(self, action: Action, change: ChangedSetting, is_release: bool) -> Iterator[str]:
-        """Yield what is suspicious about a changed text. `is_release`: the job now runs another release."""
-        path, was, now = change
-        if is_other_account(path, was, now):
-            yield f"{path} names another account"
-        if (action, path) in self._put_back and not is_release and not is_tuning(path, was, now):
-            yield f"{path} was changed and put back"
-        if "\n" not in now and resembles(was, now):
-            yield f"{path} looks like the old value"
+        """Yield the IDs of the indicators of a changed text. `is_release`: the job now runs another release."""
+        path, _, key, was, now = change
+        if (action, path) in self._put_back and not is_release and not is_tuning(key, was, now):
+            yield "setting-reverted"
+        if is_lookalike(was, now):
+            yield "similar-value"
         if changed_tenfold(was, now):
-            yield f"{path} changed tenfold"
+            yield "tenfold"
         if self._contradicts_job_file(action, was, now):
-            yield f"{path} is not what the job file says"
-        if self._others_keep_old_value(action.key, path, was, now):
-            yield f"{path} has the old value in other jobs"
+            yield "differs-from-source"
+        if change.field == f"{TASKS}.Env" and self._others_keep_old_value(action.key, key, was, now):
+            yield "differs-from-peers"
 
     # -- other versions of the same job
 
-    def unusual_settings(self, action: Action) -> Sequence[str]:
-        """Return the paths of the fields that a version changed, without ordinary changes.
+    def unusual_settings(self, action: Action) -> Sequence[ChangedSetting]:
+        """Return the settings that a version changed, without ordinary and routine changes.
 
         A version that Nomad rolled back has none: its changes are no longer in use.
         """
         if action in self._rolled_back:
             return []
-        return [change.path for change in _changes(action) if not change.is_ordinary]
+        return [
+            each for each in changed_settings(action) if not each.is_ordinary and not self._is_routine(action, each)
+        ]
+
+    def _is_routine(self, action: Action, change: ChangedSetting) -> bool:
+        """Whether this token changes this setting of this job again and again."""
+        return (action.key, action.accessor, change.path) in self._habits
+
+    @cached_property
+    def _habits(self) -> Habits:
+        changes = ((action, change) for action in self._cluster.judged for change in changed_settings(action))
+        return Habits(((action.key, action.accessor, change.path), action.between[0]) for action, change in changes)
+
+    @cached_property
+    def _known_jobs(self) -> set[Key]:
+        return set(self._cluster.newest("jobs"))
 
     @cached_property
     def _rolled_back(self) -> set[Action]:
@@ -170,7 +166,7 @@ class JobSigns:
         found = set()
         former: dict[tuple[Key, str], set[str]] = defaultdict(set)  # the earlier texts of each setting of a job
         for action in self._cluster.actions:
-            for path, was, now in _changes(action):
+            for path, _, _, was, now in changed_settings(action):
                 if isinstance(now, str) and now in former[action.key, path]:
                     found.add((action, path))
                 if isinstance(was, str):
@@ -183,18 +179,21 @@ class JobSigns:
         return Counter((action.key, action.between) for action in self._cluster.actions if self._is_idle(action))
 
     def _is_idle(self, action: Action) -> bool:
-        return action.action == "registered" and all("Meta" in path for path, _, _ in _changes(action))
+        is_update = action.action == "registered" and action.before is not None
+        return is_update and all(change.is_metadata for change in changed_settings(action))
 
-    def _is_unusual_run(self, action: Action) -> bool:
-        """Whether a run of a job was given a number ten times as large as usual."""
-        given = [(value, self._numbers_of_runs[action.key, name]) for name, value in _numbers_given(action)]
-        return any(len(usual) >= SEVERAL and value >= 10 * median(usual) > 0 for value, usual in given)
+    def _of_run(self, action: Action) -> Iterator[Indicator]:
+        """Yield the parameters of a run that are ten times as large as usual."""
+        for name, value in _numbers_given(action):
+            usual = self._numbers_of_runs[action.key, name]
+            if len(usual) >= SEVERAL and value >= 10 * median(usual) > 0:
+                yield Indicator("outlier-parameter", f"Meta.{name}")
 
     @cached_property
     def _numbers_of_runs(self) -> Mapping[tuple[Key, str], list[float]]:
         """The numbers that the runs of each job were given, by job and name."""
         numbers = defaultdict(list)
-        for action in self._cluster.actions:
+        for action in self._cluster.judged:
             for name, value in _numbers_given(action):
                 numbers[action.key, name].append(value)
         return numbers
@@ -253,9 +252,8 @@ class JobSigns:
                 providers[name].add(key)
         return providers
 
-    def _others_keep_old_value(self, job: Key, path: str, was: str, now: str) -> bool:
+    def _others_keep_old_value(self, job: Key, name: str, was: str, now: str) -> bool:
         """Whether other jobs have the old value of a variable in their environment, and none has the new one."""
-        name = path.rpartition(".")[2]
         with_old, with_new = (self._environments.get((name, value), set()) - {job} for value in (was, now))
         return len(was) >= MIN_TEXT and bool(with_old) and not with_new
 
@@ -274,13 +272,34 @@ class JobSigns:
         return jobs
 
 
-@lru_cache(maxsize=10_000)  # many signs need the changes of all versions
-def _changes(action: Action) -> Sequence[ChangedSetting]:
-    """Return what a new version of a job changed; nothing for other actions."""
-    if action.action != "registered" or action.before is None or action.after is None:
-        return []
-    changes = changes_of("jobs", action.before, action.after)
-    return [ChangedSetting(change.path, *change.values(None)) for change in changes]
+def _of_field(change: ChangedSetting) -> Iterator[str]:
+    """Yield the IDs of the indicators that a change has whatever is usual in the cluster."""
+    _, field, key, was, now = change
+    if field == TASKS and was is None:
+        yield "task-added"
+    if field in (f"{TASKS}.Identity.Env", f"{TASKS}.Identity.File") and now:
+        yield "identity-exposed"
+    if field.endswith("Services.Checks") and not now:
+        yield "health-check-removed"
+    if change.is_text and is_other_account(key, was, now):
+        yield "account-changed"
+    if field == "Periodic.Enabled" and now is False:
+        yield "schedule-disabled"
+    if field in ("Periodic.Spec", "Periodic.Specs"):
+        if _runs_in_few_months(now) and not _runs_in_few_months(was):
+            yield "rare-schedule"
+        elif now and _runs_less_often(was, now):
+            yield "sparser-schedule"
+
+
+def _of_scaling(action: Action) -> Iterator[Indicator]:
+    """Yield the indicators of a scaling. One that only a Raft log has comes with the two versions of the job."""
+    changed = (each.values(None) for each in action.changes if split_path("jobs", each.path)[0] == "TaskGroups.Count")
+    for was, now in [action.counts] if action.counts else changed:
+        if not now:
+            yield Indicator("scaled-to-zero")
+        elif isinstance(was, int) and isinstance(now, int) and was < MANY_COPIES <= now:
+            yield Indicator("scaled-far-up")
 
 
 def _runs_less_often(was: Any, now: Any) -> bool:
@@ -294,7 +313,7 @@ def _runs_less_often(was: Any, now: Any) -> bool:
 def _runs_in_few_months(schedule: Any) -> bool:
     """Whether a cron expression names a month."""
     fields = _cron_fields(schedule)
-    return 5 <= len(fields) <= 6 and fields[3] != "*"
+    return 5 <= len(fields) <= 6 and fields[3] not in ("*", "?", "1-12", "*/1")
 
 
 def _cron_fields(schedule: Any) -> list[str]:
@@ -309,6 +328,8 @@ def _cron_fields(schedule: Any) -> list[str]:
 def _services(job: Key, record: bytes | None) -> Iterator[str]:
     """Yield the names by which others find the services of a job. Nomad's own have one in their namespace only."""
     for service in services(json_of("jobs", record)):
+        if "${" in str(service.get("Name")):
+            continue  # The name differs from job to job.
         if service.get("Provider") == "nomad":
             yield f"{service.get('Name')} in {job[0]}"
         else:

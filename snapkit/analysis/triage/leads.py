@@ -39,6 +39,7 @@ class Lead(Finding):
     subject: str = field(default="", repr=False)  # the object in words: `job shop/web and 2 more`
     code: str = field(default="", repr=False)  # `advice` as Python. Empty: there is none
     actions: tuple[Action, ...] = field(default=(), repr=False, compare=False)  # those that the finding describes
+    trail: str = field(default="", repr=False)  # what a suspect token did and was given, one line each
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,8 +68,8 @@ class Triage(Report):
         names = ("Check", "Severity", "Place", "Message", "Advice", "Title", "Also", "Why", "Innocent",
                  "Who", "When", "What")  # fmt: skip
         rows = [[shown(getattr(each, name.lower())) for name in names] for each in self.finding_list]
-        checks = typed_frame({"Checks": "object"}, [[list(each.checks)] for each in self.finding_list])
-        return typed_frame(names, rows).join(checks)
+        more = [[list(each.checks), shown(each.trail)] for each in self.finding_list]
+        return typed_frame(names, rows).join(typed_frame({"Checks": "object", "Trail": "str"}, more))
 
     def _repr_html_(self) -> str:
         return render("triage.html", triage=self, most=FIRST)
@@ -99,10 +100,11 @@ def _paragraphs(lead: Lead) -> Iterator[str]:
         "When:": [lead.when],
         "What:": lead.what.split("\n"),
         "Also:": titles,
-        "Why:": [lead.why, f"It may be innocent: {lead.innocent}"],
+        "Trail:": lead.trail.split("\n"),
+        "Why:": [lead.why, f"Possible benign cause: {lead.innocent}"],
         "Next:": [lead.advice],
     }
     for label, lines in parts.items():
         for line in filter(None, lines):
-            yield f"   {label:<5}  {line}"
+            yield f"   {label:<6} {line}"
             label = ""

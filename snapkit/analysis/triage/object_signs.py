@@ -1,8 +1,4 @@
-"""Finds signs that a change of a token, a right, a variable or a node does more than it seems to.
-
-A sign is a few words, such as `another token has the same name`. The rules of triage ask for them. `job_signs` has the
-signs of jobs.
-"""
+"""Finds the indicators of actions on tokens, policies, roles, variables and nodes. `job_signs` has those of jobs."""
 
 from __future__ import annotations
 
@@ -12,21 +8,19 @@ from collections.abc import Iterator, Mapping
 from functools import cached_property
 from typing import NamedTuple
 
-from snapkit.analysis.actions import Action
-from snapkit.analysis.actions.objects import rights_of
-from snapkit.analysis.records.packed import Key, json_of
+from snapkit.analysis.access.acl import Acl
+from snapkit.analysis.actions import SAME_CONTENT, Action, resembles
+from snapkit.analysis.records.packed import Key, index_of, json_of
 from snapkit.analysis.triage.changed_values import changed_tenfold, is_other_account, is_tuning, without_numbers
 from snapkit.analysis.triage.context import ClusterActions
+from snapkit.analysis.triage.indicators import Indicator, public
+from snapkit.analysis.triage.permissions import acl_of, permission_indicators, workload_indicators
 from snapkit.schema.codec import EMPTY_MAP, maps, pick, text
 
 MANY_TOKENS = 3  # deleted at once, they are no accident
 _NUMBER = re.compile(r"\d+(?:\.\d+)? ?[a-zA-Z%]{0,3}")
 #: Names of items that people replace with random values.
 _PASSWORD = re.compile(r"(?i)pass|secret|key|token|pin|credential")
-#: Rights to do more than to read. `rights_of()` writes a right as `namespace shop: read, submit-job` or `node: write`.
-_CHANGES = re.compile("write|submit|scale|exec|destroy|dispatch")
-#: Rights over the whole cluster, or to see the secrets of all: `namespace *: write`, `variables * of *: read`.
-_POWER = re.compile(r"[*]: .*(?:write|submit|exec|destroy|read-fs)|^variables.* of [*]: .*read|^[a-z]+: write")
 #: The path of a variable that a template reads.
 _VARIABLE_READ = re.compile(rb'nomadVar "([^"]+)"')
 
@@ -40,20 +34,22 @@ class TokenTraits(NamedTuple):
 
 
 class ObjectSigns:
-    """Finds the signs of actions in one cluster, except for those on jobs."""
+    """Finds the indicators of actions in one cluster, except for those on jobs."""
 
     def __init__(self, cluster: ClusterActions) -> None:
         self._cluster = cluster
 
-    def of(self, action: Action) -> Iterator[str]:
-        """Yield the signs of an action."""
+    def of(self, action: Action) -> Iterator[Indicator]:
+        """Yield the indicators of an action."""
         match action.table, action.action:
             case "variables", "changed":
                 yield from self._of_changed_variable(action)
             case "variables", "deleted" if self._is_needed(action):
-                yield "a job still needs it"
+                yield Indicator("variable-in-use")
             case "acl_roles" | "acl_policies", _:
                 yield from self._of_rights(action)
+            case "acl_tokens", "bootstrapped":
+                yield from self._of_bootstrap(action)
             case "acl_tokens", "created":
                 yield from self._of_new_token(action)
             case "acl_tokens", "deleted" if not _expires(action.before):
@@ -62,31 +58,23 @@ class ObjectSigns:
                 yield from self._of_node(action)
         deletion = self._cluster.deletions.get((action.table, action.key))
         if action.action == "created" and deletion and deletion.latest_index < action.latest_index:
-            yield "deleted and created again"
+            yield Indicator("recreated")
+        if action.detail.endswith(SAME_CONTENT):
+            yield Indicator("rewritten")
 
     # -- rights
 
-    def _of_rights(self, action: Action) -> Iterator[str]:
-        """Yield what rights over others somebody got or lost."""
-        was, now = (self._rights(action.table, record) for record in (action.before, action.after))
-        gained, lost = now - was, was - now
-        # The kind of the right `namespace shop: read` is `namespace`. Who widens rights in secret takes away no kind.
-        kinds_before, kinds_now = ({right.partition(" ")[0] for right in rights} for rights in (was, now))
-        may_change_more = any(map(_CHANGES.search, gained))
-        if kinds_before <= kinds_now and any(map(_POWER.search, gained)):
-            yield "more rights in the whole cluster"
-        elif may_change_more:
-            yield "may change more than before"
-        if not may_change_more and any(map(_CHANGES.search, lost)):
-            yield "fewer rights to change something"
+    def _of_rights(self, action: Action) -> Iterator[Indicator]:
+        """Yield which permissions a policy or a role gained or lost."""
+        yield from permission_indicators(*(self._acl(action.table, each) for each in (action.before, action.after)))
+        if action.table == "acl_policies":
+            yield from workload_indicators(action)
 
-    def _rights(self, table: str, record: bytes | None) -> set[str]:
-        """Return the rights that a packed policy or role gives."""
-        policies = [record]
-        if table == "acl_roles":
-            names = [str(policy.get("Name")) for policy in maps(json_of(table, record), "Policies")]
-            policies = [self._policies.get(name) for name in names]
-        return {right for policy in policies for right in rights_of(policy).split("; ") if right}
+    def _acl(self, table: str, record: bytes | None) -> Acl:
+        """Return what a packed policy or role grants."""
+        if table == "acl_policies":
+            return acl_of(record)
+        return acl_of(*(self._policies.get(str(each.get("Name"))) for each in maps(json_of(table, record), "Policies")))
 
     @cached_property
     def _policies(self) -> Mapping[str, bytes]:
@@ -95,15 +83,29 @@ class ObjectSigns:
 
     # -- tokens
 
-    def _of_deleted_token(self, action: Action) -> Iterator[str]:
+    def _of_bootstrap(self, action: Action) -> Iterator[Indicator]:
+        """Yield whether ACLs were bootstrapped for a second time. The first bootstrap creates the first local token."""
+        tokens = self._cluster.newest("acl_tokens").items()
+        older = [key for key, token in tokens if 0 < index_of(token, "CreateIndex") < action.latest_index]
+        if not older or not action.key:
+            return
+        yield Indicator(
+            "bootstrap-reset", value=public(f"index {action.latest_index}, creating token {action.key[0]!s:.8}")
+        )
+        remaining = self._cluster.snapshots[-1].records("acl_tokens")
+        for key in older:
+            if key[0] in self._cluster.management and key in remaining and not self._tokens[key].expires:
+                yield Indicator("older-token-valid", value=public(f"{key[0]!s:.8}"))
+
+    def _of_deleted_token(self, action: Action) -> Iterator[Indicator]:
         """Yield what is special about the deletion of a token that would never have expired."""
         if self._lasting_tokens_deleted[action.between] >= MANY_TOKENS:
-            yield "deleted with others"
+            yield Indicator("bulk-deletion")
         token = json_of("acl_tokens", action.before)
         if token.get("Type") == "management" and (action.table, action.key) not in self._cluster.created:
             left = self._cluster.snapshots[-1].objects("acl_tokens", {"Name": None})
             if all(other.get("Name") != token.get("Name") for other in left):
-                yield "nobody has another token with this name"
+                yield Indicator("no-successor")
 
     @cached_property
     def _lasting_tokens_deleted(self) -> Counter[tuple[int, int]]:
@@ -111,7 +113,7 @@ class ObjectSigns:
         deleted = [each for each in self._cluster.actions if (each.table, each.action) == ("acl_tokens", "deleted")]
         return Counter(each.between for each in deleted if not _expires(each.before))
 
-    def _of_new_token(self, action: Action) -> Iterator[str]:
+    def _of_new_token(self, action: Action) -> Iterator[Indicator]:
         """Yield how a token differs from others with the same name, or with another number in it."""
         token = _traits_of_token(action.after)
         others = self._namesakes[without_numbers(token.name)]
@@ -119,12 +121,12 @@ class ObjectSigns:
             others = others - Counter([self._tokens[action.key]])
         same = [other for other in others if other.name == token.name]
         if same:
-            yield "another token has the same name"
+            yield Indicator("duplicate-name")
         has_more = others and all(other.rights < token.rights for other in others)
         if has_more or any(token.rights - other.rights for other in same):
-            yield "more rights than others with this name"
+            yield Indicator("more-than-namesakes")
         if others and not token.expires and all(other.expires for other in others):
-            yield "never expires, unlike others with this name"
+            yield Indicator("outlives-namesakes")
 
     @cached_property
     def _tokens(self) -> Mapping[Key, TokenTraits]:
@@ -140,19 +142,24 @@ class ObjectSigns:
 
     # -- variables
 
-    def _of_changed_variable(self, action: Action) -> Iterator[str]:
+    def _of_changed_variable(self, action: Action) -> Iterator[Indicator]:
         """Yield what is suspicious about the new values of a variable's items."""
         was, now = (self._cluster.items(record) for record in (action.before, action.after))
         changed = [name for name in now if name in was and was[name] != now[name]]
+        is_rotation = changed and was.keys() == now.keys() and all(map(_PASSWORD.search, changed))
+        if not is_rotation and not action.detail.endswith(SAME_CONTENT):
+            yield Indicator("item-changed")
         for name in changed:
+            if resembles(was[name], now[name]):
+                yield Indicator("similar-item", name)
             if is_other_account(name, was[name], now[name]):
-                yield f"{name} names another account"
+                yield Indicator("account-changed", name)
             is_number = _NUMBER.fullmatch(now[name]) and not _PASSWORD.search(name)
             if is_number and changed_tenfold(was[name], now[name]):
-                yield f"{name} changed tenfold"
+                yield Indicator("tenfold", name)
         is_only_tuning = all(is_tuning(name, was[name], now[name]) for name in changed)
         if action in self._put_back and not is_only_tuning:
-            yield "was changed and put back"
+            yield Indicator("variable-reverted")
 
     @cached_property
     def _put_back(self) -> set[Action]:
@@ -183,17 +190,17 @@ class ObjectSigns:
 
     # -- nodes
 
-    def _of_node(self, action: Action) -> Iterator[str]:
+    def _of_node(self, action: Action) -> Iterator[Indicator]:
         last = self._cluster.snapshots[-1]
         node = pick(last.records("nodes").get(action.key, EMPTY_MAP), {"SchedulingEligibility": None})
         if node.get(b"SchedulingEligibility") == b"ineligible":
-            yield "it still takes no jobs"
+            yield Indicator("still-ineligible")
         if action.action == "changed":
             was, now = (json_of("nodes", record).get("Meta") or {} for record in (action.before, action.after))
-            changed = [name for name in {*was, *now} if was.get(name) != now.get(name)]
-            selectors = [f"${{meta.{name}}}".encode() for name in changed]  # in a constraint of a job
-            if any(selector in bytes(job) for job in last.records("jobs").values() for selector in selectors):
-                yield "jobs choose their machines by this"
+            for name in sorted(name for name in {*was, *now} if was.get(name) != now.get(name)):
+                selector = f"${{meta.{name}}}".encode()  # as in a constraint of a job
+                if any(selector in bytes(job) for job in last.records("jobs").values()):
+                    yield Indicator("selector-changed", f"Meta.{name}")
 
 
 def _expires(token: bytes | None) -> bool:

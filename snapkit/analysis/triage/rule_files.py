@@ -1,4 +1,4 @@
-"""Reads the rules of triage: small TOML files that say which actions deserve a look. docs/triage.md explains them.
+"""Reads the rules of triage: small TOML files that say which actions are suspicious. docs/triage.md explains them.
 
 The condition of a rule asks for facts of an action, which `Facts` finds.
 """
@@ -17,11 +17,14 @@ from typing import Any
 
 from snapkit.analysis.actions import Action, name_of
 from snapkit.analysis.actions.objects import rights_of
+from snapkit.analysis.records.changed_fields import split_path
 from snapkit.analysis.records.packed import json_of
 from snapkit.analysis.triage.context import ClusterActions
+from snapkit.analysis.triage.indicators import INDICATORS, Indicator
 from snapkit.analysis.triage.job_signs import JobSigns
 from snapkit.analysis.triage.new_content import NewContent
 from snapkit.analysis.triage.object_signs import ObjectSigns
+from snapkit.compat import rule_words
 from snapkit.errors import SnapshotError, suggest
 from snapkit.files import open_regular
 from snapkit.report.findings import SEVERITIES, Severity
@@ -39,11 +42,16 @@ class FactFinder:
         self.jobs = JobSigns(cluster)
         self.objects = ObjectSigns(cluster)
         self.content = NewContent(cluster)
-        self.signs = cache(self._signs)  # rules and several sentences need them
+        self.indicators = cache(self._indicators)  # rules and several sentences need them
 
-    def _signs(self, action: Action) -> Sequence[str]:
-        """Return signs that an action does more than it seems to."""
-        return list(self.jobs.of(action) if action.table == "jobs" else self.objects.of(action))
+    def _indicators(self, action: Action) -> Sequence[Indicator]:
+        signs = self.jobs.of(action) if action.table == "jobs" else self.objects.of(action)
+        return [*self.content.tokens(action), *signs, *self.content.traits(action)]
+
+    def in_words(self, action: Action, words: Mapping[str, str]) -> list[str]:
+        """Return those indicators of an action that `words` has a text for, with their secrets."""
+        found = [each for each in self.indicators(action) if each.id in words]
+        return [words[each.id].format(path=each.path, value=each.value.real) for each in found]
 
 
 #: The name of each fact -> how to find it. docs/triage.md explains them.
@@ -52,6 +60,10 @@ FACTS: Mapping[str, Callable[[Action, FactFinder], Any]] = {
     "Table": lambda action, _: action.table,
     "Key": lambda action, _: key_text(action.key),
     "Name": lambda action, find: name_of(action, find.cluster.tokens),
+    "Indicators": lambda action, find: [each.id for each in find.indicators(action)],
+    "Changed": lambda action, _: [split_path(action.table, change.path)[0] for change in action.changes],
+    "Message": lambda action, _: action.message.value if action.message else "",
+    "Unclear": lambda action, _: action.is_unclear or bool(action.doubt),
     "Detail": lambda action, _: action.detail,
     "Allows": lambda action, _: rights_of(action.after) if action.table == "acl_policies" else "",
     "Allowed": lambda action, _: rights_of(action.before) if action.table == "acl_policies" else "",
@@ -67,11 +79,11 @@ FACTS: Mapping[str, Callable[[Action, FactFinder], Any]] = {
     ),
     "TokenIsNew": lambda action, find: ("acl_tokens", (action.accessor,)) in find.cluster.created,
     "TokenWasIdle": lambda action, find: action.accessor in find.cluster.idle,
-    "New": lambda action, find: [each.real for each in find.content.traits(action)],
-    "Secrets": lambda action, find: find.content.tokens(action),
-    "Settings": lambda action, find: find.jobs.unusual_settings(action),
+    "New": lambda action, find: find.in_words(action, rule_words.NEW),
+    "Secrets": lambda action, find: find.in_words(action, rule_words.SECRETS),
+    "Settings": lambda action, find: [change.path for change in find.jobs.unusual_settings(action)],
     "Object": lambda action, _: json_of(action.table, action.after or action.before),
-    "Signs": lambda action, find: find.signs(action),
+    "Signs": lambda action, find: find.in_words(action, rule_words.SIGNS),
 }
 
 #: What the next command of a rule can name. `file` is the last snapshot that shows what the finding is about.
@@ -79,7 +91,7 @@ PLACEHOLDERS = {"file", "files", "first", "last", "table", "key", "name", "token
 MAX_RULE = 100_000  # bytes of a rule
 #: The name of a rule's file. Some editors add `.txt`. A file is hidden if its name begins with a dot.
 _FILE_NAME = re.compile(r"(?i)([^.].*?)\.toml(?:\.txt)?")
-FIELDS = ("title", "level", "when", "why", "innocent", "next", "needs_baseline", "at_most")
+FIELDS = ("title", "level", "when", "why", "innocent", "next", "needs_baseline", "at_most", "weight")
 #: What people write in place of `true` and `false`.
 WORDS = {"true": True, "yes": True, "on": True, "1": True, "false": False, "no": False, "off": False, "0": False}
 EXAMPLE = "docs/triage.md has an example."
@@ -123,6 +135,7 @@ class Rule:
     #: The number of objects that it may match between two snapshots. Where it matches more, a tool changed them, and
     #: the rule is ignored. 0: any number.
     at_most: int = 0
+    weight: int = 0  # the points that a match adds to the rank of a finding. 0: those of its level
 
     @property
     def is_about_author(self) -> bool:
@@ -133,12 +146,17 @@ class Rule:
 def load_rules(folder: Path | None = None) -> list[Rule]:
     """Return the rules of snapkit, or those in a folder. Only use rules that you trust: they suggest commands."""
     if folder is None:
-        folder = Path(str(files(__package__))) / "rules"
+        return list(_built_in_rules())
     names = {path: _FILE_NAME.fullmatch(path.name) for path in sorted(folder.iterdir())}
     rules = [_rule(name[1], path.name, _content(path)) for path, name in names.items() if name]
     if not rules:
         raise SnapshotError("The folder has no rule.", str(folder), "The name of a rule ends in .toml.")
     return rules
+
+
+@cache
+def _built_in_rules() -> Sequence[Rule]:
+    return load_rules(Path(str(files(__package__))) / "rules")
 
 
 def _content(path: Path) -> str:
@@ -166,6 +184,7 @@ def _rule(id: str, name: str, content: str) -> Rule:
             condition=_condition(fields["when"]),
             needs_baseline=_is_true(fields.get("needs_baseline", False)),
             at_most=int(fields.get("at_most", 0)),
+            weight=int(fields.get("weight", 0)),
             next=_valid_command(str(fields["next"]).strip()),
             **{field: str(fields[field]).strip() for field in ("title", "why", "innocent")},
         )
@@ -197,7 +216,7 @@ def _is_true(value: object) -> bool:
 
 
 def _condition(text: str) -> Condition:
-    """Return the condition of a rule. Raise ValueError if it asks for a table or an action that can't exist."""
+    """Return the condition of a rule. Raise ValueError if it asks for an unknown table, action or indicator."""
     condition = parse_condition(text, FACTS)
     for table in condition.values_of("Table"):
         if table not in BY_TABLE:
@@ -205,7 +224,17 @@ def _condition(text: str) -> Condition:
     for action in condition.values_of("Action"):
         if action != action.lower():
             raise ValueError(f"actions are written in small letters: {action.lower()!r:.40}")
+    condition.fold(_check_indicator, lambda _word, _parts: "")
     return condition
+
+
+def _check_indicator(path: str, sign: str, value: object) -> str:
+    """Raise ValueError if a comparison with `Indicators` does not name a known ID."""
+    if path == "Indicators" and sign != "=":
+        raise ValueError("write 'ID' in Indicators")
+    if path == "Indicators" and value is not None and value not in INDICATORS:
+        raise ValueError(f"there is no indicator {value!r:.40}. {suggest(str(value), list(INDICATORS))}")
+    return ""
 
 
 def _valid_command(command: str) -> str:

@@ -1,24 +1,27 @@
 """Judges how urgent the objects are that rules of triage match, and which tokens are suspicious.
 
-Each action gets points for its rules, and each object those of its worst action. The points show which tokens are
-suspicious, and what these tokens did becomes more urgent.
+Severity and rank are separate. Only a rule of the level `error` makes an error. Points decide the rank: each action
+gets those of its rules, and each object those of its worst action. What a suspect token did ranks higher, and routine
+work lower.
 """
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from typing import NamedTuple
 
 from snapkit.analysis.actions import Action
 from snapkit.analysis.triage.context import ClusterActions
+from snapkit.analysis.triage.habits import Habits
 from snapkit.analysis.triage.rule_files import Rule
 from snapkit.report.findings import Severity
 
-#: What a rule adds to the points of each action that it matches. A finding with so many points has this severity.
+#: What a rule without a weight adds to the points of each action that it matches.
 POINTS: dict[Severity, int] = {"error": 4, "warning": 2, "note": 1}
+DISCOUNT = 0.5  # the factor for routine work, and for what the first snapshot already shows
 MAX_ACTIONS = 4  # actions of an object that its finding describes
 MAX_JOBS = 5  # a token that worked on more jobs is probably a pipeline
 MANY_RULES = 3  # if a token matches so many, all its actions are suspicious
@@ -29,11 +32,38 @@ class Match(NamedTuple):
 
     rule: Rule
     action: Action
+    factor: float = 1
+
+    @property
+    def is_hard_evidence(self) -> bool:
+        """Whether it makes an error. An action that may not have happened never does."""
+        return self.rule.level == "error" and not self.action.is_unclear and not self.action.doubt
+
+    @property
+    def points(self) -> float:
+        return (self.rule.weight or POINTS[self.rule.level]) * self.factor
+
+
+def discounted(matches: Sequence[Match], cluster: ClusterActions) -> list[Match]:
+    """Return matches with a lower factor for what is routine or old. Hard evidence is never discounted."""
+    habits = Habits((_habit(match), match.action.between[0]) for match in matches)
+    return [
+        match._replace(factor=DISCOUNT)
+        if not match.is_hard_evidence and (_habit(match) in habits or not cluster.is_recent(match.action))
+        else match
+        for match in matches
+    ]
+
+
+def _habit(match: Match) -> Hashable:
+    """Return what has to recur for a match to be routine: the rule, the token and the object."""
+    return match.rule.id, match.action.accessor, match.action.table, match.action.key
 
 
 class Urgency(NamedTuple):
     """How urgent a finding is. A higher one comes first."""
 
+    is_error: bool
     points: float
     is_by_suspect: bool
     rarity: int  # 0 minus the number of findings with this title, so that a rare one comes first
@@ -47,23 +77,19 @@ class Suspicion:
     rarity: int  # see `Urgency`
 
     @cached_property
-    def _points_of_actions(self) -> Counter[Action]:
-        """The sum of the points of the rules that match each action."""
-        points: Counter[Action] = Counter()
-        for rule, action in self.matches:
-            points[action] += POINTS[rule.level]
-        return points
+    def _points_of_actions(self) -> dict[Action, float]:
+        """The sum of the points of the rules that match each action, the highest first."""
+        points: dict[Action, float] = defaultdict(float)
+        for match in self.matches:
+            points[match.action] += match.points
+        return dict(sorted(points.items(), key=lambda each: -each[1]))
 
     @cached_property
-    def points(self) -> int:
-        """The points of the worst action, and 1 more if other actions match another rule that is more than a note.
-
-        For example, one version of a job matches a warning and a note (2 + 1 points), and the next version matches
-        another warning. With 1 more point, the job is as urgent as an error.
-        """
-        [(worst, points)] = self._points_of_actions.most_common(1)
-        rules_of_worst = {rule.id for rule, action in self.matches if action == worst}
-        if any(rule.level != "note" and rule.id not in rules_of_worst for rule, _ in self.matches):
+    def points(self) -> float:
+        """The points of the worst action, and 1 more if other actions match another rule that is more than a note."""
+        worst, points = next(iter(self._points_of_actions.items()))
+        rules_of_worst = {each.rule.id for each in self.matches if each.action == worst}
+        if any(each.points >= POINTS["warning"] and each.rule.id not in rules_of_worst for each in self.matches):
             return points + 1
         return points
 
@@ -75,15 +101,29 @@ class Suspicion:
         """
         points = self._points_of_actions
         most = max(points.values())
-        worst = [each for each, _ in points.most_common() if each.action != "registered" or points[each] >= most / 2]
-        return [match for match in self.matches if match.action in worst[:MAX_ACTIONS]]
+        worst = [each for each in points if each.action != "registered" or points[each] >= most / 2]
+        shown = {self.matches[0].action, *worst[:MAX_ACTIONS]}
+        return [match for match in self.matches if match.action in shown]
+
+    def severity(self, urgency: Urgency) -> Severity:
+        """Return the severity of the finding. Notes can add up to a warning, and nothing adds up to an error."""
+        if urgency.is_error:
+            return "error"
+        is_warning = urgency.points >= POINTS["warning"] or any(each.rule.level != "note" for each in self.matches)
+        return "warning" if is_warning else "note"
+
+    @cached_property
+    def tokens(self) -> Sequence[str]:
+        """The AccessorIDs of the tokens that were used for the described actions, or that are their object."""
+        actions = [match.action for match in self.described]
+        objects = [str(each.key[0]) for each in actions if each.table == "acl_tokens" and each.key]
+        return list(dict.fromkeys([*(each.accessor for each in actions), *objects]))
 
     def urgency(self, suspects: set[str]) -> Urgency:
         """Return how urgent the object is. If a suspicious token is involved, its points count half as much again."""
-        # It was used for an action, or the action was on the token itself, whose key is the AccessorID.
-        involved = {name for _, action in self.described for name in (action.accessor, *action.key[:1])}
-        is_by_suspect = not involved.isdisjoint(suspects)
-        return Urgency(self.points * (1.5 if is_by_suspect else 1), is_by_suspect, self.rarity)
+        is_by_suspect = not suspects.isdisjoint(self.tokens)
+        points = self.points * (1.5 if is_by_suspect else 1)
+        return Urgency(self.matches[0].is_hard_evidence, points, is_by_suspect, self.rarity)
 
 
 def find_suspicions(matches: Iterable[Match]) -> list[Suspicion]:
@@ -92,9 +132,14 @@ def find_suspicions(matches: Iterable[Match]) -> list[Suspicion]:
     for match in matches:
         objects[match.action.table, match.action.key].append(match)
     #: The number of objects that each rule matches.
-    common = Counter(id for of_object in objects.values() for id in {rule.id for rule, _ in of_object})
-    for of_object in objects.values():  # the best title says what was done, then the most severe, then the rarest
-        of_object.sort(key=lambda each: (each.rule.is_about_author, -POINTS[each.rule.level], common[each.rule.id]))
+    common = Counter(id for of_object in objects.values() for id in {each.rule.id for each in of_object})
+
+    def title_order(match: Match) -> tuple[bool, bool, float, int]:
+        """Prefer hard evidence, then what was done to who did it, then the most points, then the rarest."""
+        return not match.is_hard_evidence, match.rule.is_about_author, -match.points, common[match.rule.id]
+
+    for of_object in objects.values():
+        of_object.sort(key=title_order)
     return [Suspicion(of_object, rarity=-common[of_object[0].rule.id]) for of_object in objects.values()]
 
 
@@ -108,9 +153,9 @@ def find_suspects(suspicions: Iterable[Suspicion], cluster: ClusterActions) -> s
     kinds = defaultdict(set)  # the kinds of suspicious things that each token did: the rules that give the titles
     for suspicion in suspicions:
         if suspicion.points >= POINTS["error"]:
-            urgent.update({action.accessor for rule, action in suspicion.matches if rule.level != "note"})
+            urgent.update({each.action.accessor for each in suspicion.matches if each.points >= POINTS["warning"]})
         if suspicion.points >= POINTS["warning"]:
-            rule, action = suspicion.matches[0]
+            rule, action, _ = suspicion.matches[0]
             kinds[action.accessor].add(rule.id)
     jobs = Counter(accessor for accessor, _ in {(a.accessor, a.key) for a in cluster.actions if a.table == "jobs"})
     # A pipeline works on many jobs. A single urgent finding does not make it a suspect.

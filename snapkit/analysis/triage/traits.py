@@ -1,4 +1,4 @@
-"""Lists what a job does: its drivers, images, hosts and scripts, and its access to secrets."""
+"""Lists what a job contains, as indicators: its drivers, images, hosts and scripts, and its access to secrets."""
 
 from __future__ import annotations
 
@@ -10,77 +10,42 @@ from typing import Any
 
 from snapkit.analysis.records.excerpts import Excerpt
 from snapkit.analysis.records.packed import json_of
+from snapkit.analysis.triage.indicators import Indicator, public
+from snapkit.analysis.triage.scripts import domain, indicators_in
 from snapkit.schema.codec import as_list, decompress_payload, entries, maps, text
 from snapkit.schema.credentials import mask_credentials
 from snapkit.schema.masking import paths_read
 
+_HOST_DRIVERS = ("raw_exec", "exec", "exec2", "java", "qemu")
 #: Options of a driver that open the host to a container.
-_OPEN_TO_HOST = {"privileged": (True,), "network_mode": ("host",), "ipc_mode": ("host",), "pid_mode": ("host",)}
-_PRIVATE_PATHS = r"secrets/|/alloc/|/proc/\d|\.ssh|/etc/shadow"
-#: A suspicious thing that scripts do -> the ways to do it in one line. What comes after `…` can stand anywhere later.
-_SCRIPTS = {
-    "downloads and runs": [r"(?:curl|wget|base64 -d)\b…\||&&|;…sh|python|perl|chmod|\./"],
-    "mines": [r"(?i)stratum|xmrig|minerd|cpuminer|nicehash|monero|randomx|ethminer|hashrate|mining|--donate-level"],
-    "opens a shell to the outside": [r"/dev/tcp/", r"\bn(?:c|cat)\b… -e", r"bash -i", r"socat…exec"],
-    "sends data away": [
-        r"\|\s*(?:curl|wget|nc)\b",
-        r"\b(?:curl|wget)\b…\s(?:-d|-F|-T|--data\S*|--upload-file)\s",
-    ],
-    "waits for a date": [r'eq|ge|gt…timestamp "0?1?[\d]*"…"\d+"', r"\bdate \+…==|-eq|-ge…\d{3}"],
-    "opens a tunnel": [
-        r"\b(?:chisel|ngrok|frpc|cloudflared|rathole|gost|inlets|autossh|zerotier-one|tailscaled?)\b",
-        r"\bssh\b…\s-\w*[RD]\b",
-    ],
-    "has a debug console": [
-        r"(?i)debug[_-]?(?:console|shell|port)[=: ]'?(?!(?:0|false|no|none|off|disabled?)\b)[\w.:\[]",
-        r"\s--inspect(?:-brk)?\b",
-        r"-agentlib:jdwp",
-    ],
-    "encrypts files": [r"\bopenssl\s+enc\b", r"\bgpg\b…\s(?:-c|-e|--symmetric|--encrypt)\b", r"\bage1\w{10}"],
-    "accepts everybody": [r"\b0\.0\.0\.0/0\b", r"(?i)\binsecure|skip-?(?:tls-?)?verify|no-?auth\b|allow-?all\b"],
-    "switches a check off": [
-        r"(?i)(?:auth|verify|mask|filter|check|limit|approval|password|token)s?[=:]'?(?:none|off|false|0)?'?(?:\s|$)",
-        r"(?i)(?:ssl|tls|ssl_?mode|audit|alerts?|mfa)[=:]'?(?:none|off|false|0|disabled?)\b",
-        r"(?i)(?:skip|disable|bypass|ignore)\w{0,40}(?:auth|verif|check|limit|tls|ssl|audit|alert|mfa)\w{0,40}[=:]'?"
-        r"(?:true|1|yes|on)\b",
-    ],
-    "looks around": [r"\bwhoami\b", r"\buname -a", r"(?:^|[;&|] ?|-c )id *[;&|]", r"/etc/passwd", r"/proc/cpuinfo"],
-    "deletes files": [r"--?wipe\b", r"\brm -\w*[rf]", r"\bfind\b…-delete", r"\bshred\b"],
-}
-#: Each way, as the expressions that match a line one after the other, and what it does.
-_WAYS = [
-    ([re.compile(part, re.MULTILINE) for part in way.split("…")], deed)
-    for deed, ways in _SCRIPTS.items()
-    for way in ways
-]
-_ADDRESS = re.compile(r"\b[a-z][a-z0-9+.-]{1,20}://(?:[^/@\s\"']{1,200}@)?([\w.-]{3,253})", re.IGNORECASE)
-_HOST_AND_PORT = re.compile(r"(?<![\w.@/-])((?:[a-z0-9-]{1,63}\.){1,9}[a-z]{2,20}):\d{2,5}\b", re.IGNORECASE)
-_IP_ADDRESS = re.compile(r"(?<![\w./-])((?!0\.0\.0\.0|127\.)(?:\d{1,3}\.){3}\d{1,3})(?![\w./-])")
-CONTACTS = "contacts {}"  # the words of the trait of an address
-#: Values in the settings of a driver that are the same on all Linux machines, and therefore no secret.
-_WELL_KNOWN = re.compile(
-    r"/(?:(?:var/)?run(?:/docker\.sock)?|etc|root|proc|dev|sys|home|var(?:/log|/lib/docker)?)?/?"
-    r"|(?i:(?:cap_)?(?:all|bpf|sys_(?:admin|ptrace|module|rawio|time)|net_(?:admin|raw)|dac_(?:override|read_search)))"
+_HOST_ACCESS = {"privileged": True, "ipc_mode": "host", "pid_mode": "host"}
+#: These values of a driver's options are the same on all Linux machines, and therefore no secret.
+_SYSTEM_PATH = re.compile(r"/(?:(?:var/)?run(?:/docker\.sock)?|etc|root|proc|dev)?/?")
+_COMMON_PATH = re.compile(r"/(?:sys|home|var(?:/log|/lib/docker)?)/?")
+_DANGEROUS_CAPABILITY = re.compile(
+    r"(?i)(?:cap_)?(?:all|bpf|sys_(?:admin|ptrace|module|rawio|time)|net_(?:admin|raw)|dac_(?:override|read_search))"
 )
 
 
 @lru_cache(maxsize=10_000)
-def traits_of_job(packed: bytes | None) -> Sequence[Excerpt]:
-    """Return what a packed job does. See `traits()`."""
+def traits_of_job(packed: bytes | None) -> Sequence[Indicator]:
+    """Return what a packed job contains, each with the first field that has it."""
     return tuple(dict.fromkeys(traits(json_of("jobs", packed))))
 
 
-def traits(job: Mapping[str, Any]) -> Iterator[Excerpt]:
-    """Yield what a job does, such as `driver raw_exec`, `contacts example.com` or `script that mines`."""
+def traits(job: Mapping[str, Any]) -> Iterator[Indicator]:
+    """Yield what a job contains."""
     for service in services(job):
-        if service.get("Address"):
-            yield _cut_from(str(service["Address"]), CONTACTS, domain(str(service["Address"])))
+        if (address := str(service.get("Address") or "")) and "${" not in address:
+            yield Indicator("host", "Services.Address", _cut_from(address, domain(address)))
     for group in maps(job, "TaskGroups"):
         for task in maps(group, "Tasks"):
-            yield from _traits_of_task(task)
-    if meta := [f"{name}={value}" for name, value in entries(job, "Meta")]:
-        yield from traits_of_text("\n".join(meta))
-    yield from traits_of_text(_payload(job.get("Payload")))
+            path = f'TaskGroups["{group.get("Name")}"].Tasks["{task.get("Name")}"]'
+            yield from _traits_of_driver(task, path)
+            yield from _traits_of_task(task, path)
+    for name, value in entries(job, "Meta"):
+        yield from _in_setting(f"Meta.{name}", name, value)
+    yield from _in_text("Payload", _payload(job.get("Payload")))
 
 
 def services(job: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
@@ -90,57 +55,63 @@ def services(job: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
             yield from maps(part, "Services")
 
 
-def _traits_of_task(task: Mapping[str, Any]) -> Iterator[Excerpt]:
-    config = dict(entries(task, "Config"))
-    yield Excerpt("driver {}", str(task.get("Driver")), public=True)
-    if isinstance(image := config.get("image"), str):
-        yield _cut_from(image, "image {}", without_tag(image))
-        registry = image.partition("/")[0]
-        if "." in registry:  # `redis` and `library/redis` name none
-            yield _cut_from(image, CONTACTS, domain(registry))
+def _traits_of_driver(task: Mapping[str, Any], path: str) -> Iterator[Indicator]:
+    config, driver = dict(entries(task, "Config")), str(task.get("Driver"))
+    yield Indicator("host-driver" if driver in _HOST_DRIVERS else "driver", f"{path}.Driver", public(driver))
     if task.get("User") in ("root", "0"):
-        yield Excerpt("user root")
-    for name, values in _OPEN_TO_HOST.items():
-        if config.get(name) in values:
-            yield Excerpt(f"{name} {str(config[name]).lower()}")  # one of the values above
-    yield from (_setting("capability {}", str(name)) for name in as_list(config.get("cap_add")))
-    for volume in as_list(config.get("volumes")):
-        if str(volume).startswith("/"):
-            yield _setting("host path {}", str(volume).partition(":")[0])
+        yield Indicator("root-user", f"{path}.User")
+    path += ".Config"
+    if isinstance(image := config.get("image"), str):
+        yield Indicator("image", f"{path}.image", _cut_from(image, without_tag(image)))
+        registry, slash, _ = image.rpartition("://")[2].partition("/")
+        if slash and "." in registry and "${" not in registry:  # `redis:7.2` and `library/redis` name none
+            yield Indicator("host", f"{path}.image", _cut_from(image, domain(registry)))
+    if config.get("network_mode") == "host":
+        yield Indicator("host-network", f"{path}.network_mode")
+    for name, value in _HOST_ACCESS.items():
+        if config.get(name) == value:
+            yield Indicator("host-access", f"{path}.{name}", public(f"{name} {value}".lower()))
+    for name in map(str, as_list(config.get("cap_add"))):
+        if _DANGEROUS_CAPABILITY.fullmatch(name):
+            yield Indicator("dangerous-capability", f"{path}.cap_add", public(name))
+        else:
+            yield Indicator("capability", f"{path}.cap_add", Excerpt("{}", name))
+    for source in (str(volume).partition(":")[0] for volume in as_list(config.get("volumes"))):
+        if _SYSTEM_PATH.fullmatch(source):
+            yield Indicator("system-path", f"{path}.volumes", public(source))
+        elif source.startswith("/"):
+            is_common = _COMMON_PATH.fullmatch(source) is not None
+            yield Indicator("host-path", f"{path}.volumes", Excerpt("{}", source, public=is_common))
+    words = (*as_list(config.get("entrypoint")), config.get("command") or "", *as_list(config.get("args")))
+    options = "/".join(name for name in ("entrypoint", "command", "args") if config.get(name))
+    yield from _in_text(f"{path}.{options}", " ".join(map(str, words)))
+
+
+def _traits_of_task(task: Mapping[str, Any], path: str) -> Iterator[Indicator]:
     for source in (str(artifact.get("GetterSource")) for artifact in maps(task, "Artifacts")):
-        yield _cut_from(source, "download from {}", host(source))
-    templates = []
-    for template in maps(task, "Templates"):
-        templates.append(str(template.get("EmbeddedTmpl")))
+        yield Indicator("artifact-host", f"{path}.Artifacts", _cut_from(source, host(source)))
+    for name, value in entries(task, "Env"):
+        yield from _in_setting(f"{path}.Env.{name}", name, value)
+    for position, template in enumerate(maps(task, "Templates")):
+        content, place = str(template.get("EmbeddedTmpl")), f"{path}.Templates[{position}]"
         delimiters = str(template.get("LeftDelim") or "{{"), str(template.get("RightDelim") or "}}")
-        for _, path in paths_read(templates[-1], *delimiters):
-            yield Excerpt("secret {}", path, public=True, free_text=True)
-    line = " ".join(map(str, (*as_list(config.get("entrypoint")), config.get("command"), *as_list(config.get("args")))))
-    environment = [f"{name}={value}" for name, value in entries(task, "Env")]
-    yield from traits_of_text("\n".join((line, *environment, *templates)))
+        for _, secret in paths_read(content, *delimiters):
+            yield Indicator("secret-path", place, Excerpt("{}", secret, public=True, free_text=True))
+        yield from _in_text(place, content)
 
 
-def _cut_from(whole: str, words: str, part: str) -> Excerpt:
+def _in_setting(path: str, name: str, value: object) -> list[Indicator]:
+    """Return the indicators of an environment variable or of metadata. A value with arguments may be a command."""
+    return _in_text(path, f"{name}={value}") + (_in_text(path, str(value)) if " -" in str(value) else [])
+
+
+def _in_text(path: str, content: str) -> list[Indicator]:
+    return [Indicator(each.id, path, each.value) for each in indicators_in(content)]
+
+
+def _cut_from(whole: str, part: str) -> Excerpt:
     """Return a part of a field that output shows. It is public unless it is in a credential of this field."""
-    return Excerpt(words, part, public=part.lower() in mask_credentials(whole, lambda _: "\0").lower())
-
-
-def _setting(words: str, value: str) -> Excerpt:
-    """Return a value in the settings of a driver, which are sensitive."""
-    return Excerpt(words, value, public=_WELL_KNOWN.fullmatch(value) is not None)
-
-
-@lru_cache(maxsize=10_000)  # the versions of a job, its runs and its copies have the same texts
-def traits_of_text(content: str) -> Sequence[Excerpt]:
-    """Return what a command line, a script or a setting does. All that is cut from it is secret."""
-    places = [place for pattern in (_ADDRESS, _HOST_AND_PORT, _IP_ADDRESS) for place in pattern.findall(content)]
-    found = [Excerpt(CONTACTS, domain(place)) for place in places]
-    possible = [(parts, deed) for parts, deed in _WAYS if parts[0].search(content)]  # most texts match none
-    for line in content.splitlines():
-        found += [Excerpt(f"script that {deed}") for parts, deed in possible if _has_in_order(line, parts)]
-    if re.search(_PRIVATE_PATHS, content):
-        found += [Excerpt("reads {}", word) for word in content.split() if re.search(_PRIVATE_PATHS, word)]
-    return found
+    return Excerpt("{}", part, public=part.lower() in mask_credentials(whole, lambda _: "\0").lower())
 
 
 def _payload(value: Any) -> str:
@@ -150,20 +121,6 @@ def _payload(value: Any) -> str:
     except (TypeError, ValueError):
         return ""
     return text(decompress_payload(packed) or b"")
-
-
-def _has_in_order(line: str, parts: Sequence[re.Pattern[str]]) -> bool:
-    """Whether a line has matches of all patterns, one after the other.
-
-    One pattern for all of them would take for ever on a long text that a hostile snapshot holds.
-    """
-    position = 0
-    for part in parts:
-        match = part.search(line, position)
-        if match is None:
-            return False
-        position = match.end()
-    return True
 
 
 def without_tag(image: str) -> str:
@@ -177,11 +134,3 @@ def host(source: str) -> str:
     """Return the host of an artifact's source: `git::https://user@example.com/x` is from `example.com`."""
     address = re.sub(r"^(?:[a-z0-9]+::)?(?:[a-z0-9+]+://)?(?:[^@/]*@)?", "", source)
     return re.split("[/:?]", address, maxsplit=1)[0]
-
-
-def domain(name: str) -> str:
-    """Return what somebody has to own for a host name: `example.com` for `logs.eu.example.com`. IP addresses stay."""
-    name = name.partition(":")[0].strip(".").lower()
-    if re.fullmatch(r"[\d.]+", name):
-        return name
-    return ".".join(name.split(".")[-2:])

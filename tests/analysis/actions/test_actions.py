@@ -82,7 +82,7 @@ def test_rights_that_were_written_again_may_have_been_different(table: str, key:
     ]
     report = snapkit.triage(*days)
     assert "same content as before" in snapkit.actions(*days)["Summary"].iloc[-1]
-    assert [finding.title for finding in report.finding_list] == ["Rights may have been different for a while"]
+    assert [finding.title for finding in report.finding_list] == ["An ACL object was rewritten with the same content"]
 
 
 def test_tokens_with_the_same_name_can_be_told_apart() -> None:

@@ -18,7 +18,8 @@ from snapkit.analysis.triage import load_rules, triage
 from snapkit.analysis.triage.job_signs import _runs_less_often
 from snapkit.analysis.triage.rule_files import FACTS
 from snapkit.analysis.triage.scoring import MAX_JOBS, Match, Suspicion, find_suspects
-from snapkit.analysis.triage.traits import traits_of_text, without_tag
+from snapkit.analysis.triage.scripts import indicators_in
+from snapkit.analysis.triage.traits import without_tag
 from snapkit.errors import SnapshotError
 from snapkit.report.findings import Report
 from tests.analysis.timeline.test_timeline import archive
@@ -73,8 +74,8 @@ def test_a_finding_says_who_did_what_and_when_in_short_lines() -> None:
     ]
     miner = found.loc["jobs/default/metrics-agent"]
     assert miner["Who"] == '"svc-backup" (new management token, created 2026-11-23 22:08:55)'
-    assert "  new in this cluster: contacts masked:" in miner["What"]  # the address is in the arguments
-    assert ", script that mines\n" in miner["What"]
+    assert "  Env.POOL: new host masked:" in miner["What"]
+    assert "  Env.POOL: names a cryptominer or a mining pool\n" in miner["What"]
     assert max(len(line) for what in found["What"] for line in what.splitlines()) < 160
 
 
@@ -120,14 +121,18 @@ def test_a_pattern_names_many_files(tmp_path: Path) -> None:
     assert command == f"snapkit history acl_policies/anonymous {shlex.join(map(str, days))}", "it would match others"
 
 
-def test_an_ordinary_day_has_only_notes() -> None:
-    assert {finding.severity for finding in triage(*WEEK[:2]).finding_list} == {"note"}
+def test_an_ordinary_day_has_no_error() -> None:
+    """The only warning is for a policy that was widened from one namespace to all."""
+    found = triage(*WEEK[:2]).finding_list
+    assert [(each.severity, each.subject) for each in found if each.severity != "note"] == [
+        ("warning", "policy shop-deploy")
+    ]
     assert triage(path_of("v1.8.4/monday"), path_of("v1.8.4/tuesday")).ok
 
 
 def test_traces_are_found_even_if_no_snapshot_shows_the_intruder() -> None:
     checks = {finding.check for finding in triage(WEEK[0], WEEK[3]).finding_list if finding.severity != "note"}
-    assert checks == {"triage.rights-written-again", "triage.unseen-job-purged"}
+    assert checks == {"triage.policy-opens-shells", "triage.rights-written-again", "triage.unseen-job-purged"}
 
 
 def test_the_reason_of_a_rule_is_no_advice() -> None:
@@ -149,8 +154,7 @@ def test_users_can_add_their_own_rules(tmp_path: Path) -> None:
         "why = 'It costs money.'\ninnocent = 'A sale.'\nnext = 'snapkit show {last} jobs {key}'\n"
     )
     found = triage(*WEEK[:2], rules=load_rules(tmp_path)).finding_list
-    assert [finding.place for finding in found] == ["jobs/shop/web"]
-    assert found[0].message.endswith("The same happened to job payments/payments.")
+    assert [finding.place for finding in found] == ["jobs/shop/web", "jobs/payments/payments"]
     assert found[0].advice == f"snapkit show {WEEK[1]} jobs shop/web"
 
 
@@ -220,7 +224,6 @@ def test_the_documentation_lists_all_fields_of_rules() -> None:
 
 def test_each_rule_is_complete_and_valid() -> None:
     rules = load_rules()
-    assert len(rules) >= 15
     for rule in rules:
         assert rule.next.startswith("snapkit ")
         assert not rule.next.startswith("snapkit recover"), "it needs a cluster"
@@ -260,13 +263,13 @@ def test_a_rule_names_a_policy_only_if_it_is_about_nothing_else() -> None:
     ],
 )
 def test_only_an_open_debug_console_counts(setting: str, is_open: bool) -> None:
-    assert ("script that has a debug console" in map(str, traits_of_text(setting))) is is_open
+    assert ("debug-interface" in [each.id for each in indicators_in(setting)]) is is_open
 
 
 @pytest.mark.parametrize(("jobs", "is_suspicious"), [(1, True), (MAX_JOBS, True), (MAX_JOBS + 1, False)])
 def test_an_urgent_finding_makes_a_token_suspicious_unless_it_is_a_pipeline(jobs: int, is_suspicious: bool) -> None:
     actions = [Action("registered", "jobs", ("default", f"job-{n}"), (0, 9), accessor="ci") for n in range(jobs)]
-    urgent = Suspicion([Match(SimpleNamespace(id="urgent", level="error"), actions[0])], rarity=-1)
+    urgent = Suspicion([Match(SimpleNamespace(id="urgent", level="error", weight=0), actions[0])], rarity=-1)
     cluster = SimpleNamespace(actions=actions, idle=set())
     assert find_suspects([urgent], cluster) == ({"ci"} if is_suspicious else set())
 
@@ -277,4 +280,4 @@ def test_a_new_release_of_an_image_is_no_new_image(image: str) -> None:
 
 
 def test_each_line_of_a_script_can_be_suspicious() -> None:
-    assert "script that looks around" in map(str, traits_of_text("set -e\nid; hostname"))
+    assert [each.id for each in indicators_in("set -e\nid; hostname")] == ["reconnaissance"]

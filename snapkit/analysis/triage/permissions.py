@@ -1,0 +1,93 @@
+"""Finds the indicators of a changed policy or role, by comparing the capabilities that its two versions grant."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from functools import lru_cache
+from typing import NamedTuple
+
+from snapkit.analysis.access.acl import Acl, split_name
+from snapkit.analysis.access.rules import DENY, UNLABELLED, parse_rules
+from snapkit.analysis.actions.objects import Action
+from snapkit.analysis.records.packed import json_of
+from snapkit.analysis.triage.indicators import Indicator, public
+from snapkit.errors import SnapshotError
+from snapkit.schema.codec import entries
+
+#: Nomad's names of capabilities that change nothing.
+_READ_ONLY = re.compile(r"(?:^|-)(?:read|readonly|list|parse|plan|save)(?:-|$)")
+
+
+class Permission(NamedTuple):
+    """One capability in one scope."""
+
+    scope: str  # such as `namespace`, `variable` or `node`
+    name: str  # the label of the rule; for variables, the namespace
+    capability: str
+
+    @property
+    def is_write(self) -> bool:
+        return not _READ_ONLY.search(self.capability)
+
+    @property
+    def is_cluster_wide(self) -> bool:
+        """Whether it allows changes, or reading secrets, in the whole cluster."""
+        reads_secrets = self.capability in ("read-fs", "snapshot-save") or self[::2] == ("variable", "read")
+        return (self.name == "*" or self.scope in UNLABELLED) and (self.is_write or reads_secrets)
+
+
+@lru_cache(maxsize=1_000)
+def acl_of(*policies: bytes | None) -> Acl:
+    """Return what packed policies grant together. A missing or invalid policy grants nothing."""
+    parsed = []
+    for policy in policies:
+        with suppress(SnapshotError):
+            parsed.append(parse_rules(str(json_of("acl_policies", policy).get("Rules") or "")))
+    return Acl(parsed)
+
+
+def gained(was: Acl, now: Acl) -> set[Permission]:
+    """Return what only `now` allows. Wildcards count, and so does a `deny` that was removed."""
+    found = set()
+    for scope, new in now.grants.items():
+        old = was.grants[scope]
+        for name in {*old.by_name, *new.by_name}:
+            before, after = (each.by_name[name] if name in each.by_name else each.of(name) for each in (old, new))
+            found |= {Permission(scope, split_name(name)[0], capability) for capability in after - before - {DENY}}
+    return found
+
+
+def permission_indicators(was: Acl, now: Acl) -> Iterator[Indicator]:
+    """Yield how the permissions of a policy or a role changed."""
+    more, less = gained(was, now), gained(now, was)
+    observed = {
+        "permission-gained": bool(more),
+        "write-gained": _writes(more),
+        "cluster-wide-gained": any(each.is_cluster_wide for each in more),
+        "exec-gained": any(each.capability in ("alloc-exec", "alloc-node-exec") for each in more),
+        "write-lost": _writes(less) and not _writes(more),
+    }
+    return (Indicator(id_) for id_, is_observed in observed.items() if is_observed)
+
+
+def workload_indicators(action: Action) -> Iterator[Indicator]:
+    """Yield what a policy that is attached to jobs newly gives them outside their namespace."""
+    attached_before, attached = (
+        dict(entries(json_of("acl_policies", policy), "JobACL")) for policy in (action.before, action.after)
+    )
+    namespace, job = attached.get("Namespace"), attached.get("JobID")
+    if not namespace and not job:
+        return
+    more = gained(acl_of(action.before if attached_before == attached else None), acl_of(action.after))
+    outside = [each for each in more if each.scope in ("namespace", "variable") and each.name != namespace]
+    workload = public(f"job {namespace}/{job}" if job else f"each job in {namespace}")
+    if _writes(each for each in outside if each[:2] == ("namespace", "*")):
+        yield Indicator("workload-writes-everywhere", "JobACL", workload)
+    elif outside:
+        yield Indicator("workload-crosses-namespaces", "JobACL", workload)
+
+
+def _writes(permissions: Iterable[Permission]) -> bool:
+    return any(each.is_write for each in permissions)
