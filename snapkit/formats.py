@@ -63,6 +63,6 @@ STORE = Format("store", 2, {1: lambda tables: tables})
 REPORTED = Format("reported", 2, {1: lambda problems: {"problems": problems}})
 #: The progress of somebody who takes the course.
 COURSE = Format("course")
-#: How `redact` derives replacements from a key. The earlier numbers are still there: 1 gives other ones for UUIDs, and
-#: both 1 and 2 replace keywords that a valid job needs.
-REPLACEMENTS = Format("replacements", 3)
+#: How `redact` derives replacements from a key. Number 1 is still there: it gives other ones for UUIDs, and replaces
+#: keywords that a valid job needs.
+REPLACEMENTS = Format("replacements", 2)

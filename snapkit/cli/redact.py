@@ -66,7 +66,7 @@ def redact(
         ),
     ] = None,
     algorithm: Annotated[
-        int, option("How replacements are derived from the key. 1 or 2: as earlier releases did.", "NUMBER")
+        int, option("How replacements are derived from the key. 1: as the first release did.", "NUMBER")
     ] = REPLACEMENTS.number,
     check: Annotated[bool, option("Search IN for secrets, and write nothing.")] = False,
     original: Annotated[

@@ -75,7 +75,7 @@ class Pseudonyms:
     def __init__(self, key: bytes, algorithm: int = REPLACEMENTS.number, *, renames_claims: bool = False) -> None:
         self._key = key
         self._algorithm = algorithm
-        self.keeps_keywords = algorithm >= 3
+        self.keeps_keywords = algorithm >= 2
         self.rename: Callable[[str], str] = self.name_text if renames_claims else str
         self._permutations = Permutations(self.derive_bytes)
         # Many tokens name the same job, task and issuer, and many names have the same words.

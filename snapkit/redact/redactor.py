@@ -125,7 +125,7 @@ def redact(
         progress: Called with the bytes of the state that are done, and the total.
         workers: The number of processes that redact records; 1 means only this process. The default is one for each
             core if the state is large. The result is always the same.
-        algorithm: The algorithm of the pseudonyms. Use 1 or 2 to compare the copy with one of an older snapkit. The
+        algorithm: The algorithm of the pseudonyms. Use 1 to compare the copy with one of the first release. The
             UUIDs of 1 look random, so `leaks()` reports them.
 
     Raises:

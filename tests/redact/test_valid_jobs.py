@@ -56,7 +56,7 @@ def redacted_job(job, folder, **options):
 def test_keywords_stay_unless_an_earlier_algorithm_is_chosen(tmp_path):
     constraint = {"Operand": "regexp", "RTarget": r"^berlin-[a-z]\d$"}
     job = {"ID": "semver", "Constraints": [constraint], "Periodic": {"TimeZone": "Europe/Berlin"}}
-    new, old = (redacted_job(job, tmp_path, profile="strict", algorithm=number) for number in (3, 2))
+    new, old = (redacted_job(job, tmp_path, profile="strict", algorithm=number) for number in (2, 1))
     assert new["ID"] == old["ID"] != "semver"
     assert (new["Constraints"][0]["Operand"], new["Periodic"]["TimeZone"]) == ("regexp", "Europe/Berlin")
     assert new["Constraints"][0]["RTarget"] == old["Constraints"][0]["RTarget"][:7] + r"-[a-z]\d$"

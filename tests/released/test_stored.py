@@ -404,5 +404,5 @@ def test_a_redacted_copy_has_the_same_replacements_as_an_earlier_one(
 
 
 def test_an_unknown_algorithm_is_refused(tmp_path: Path) -> None:
-    with pytest.raises(SnapshotError, match="no algorithm 4"):
-        redact(HERE / "stored" / "backups" / "monday.snap", tmp_path / "new.snap", algorithm=4)
+    with pytest.raises(SnapshotError, match="no algorithm 3"):
+        redact(HERE / "stored" / "backups" / "monday.snap", tmp_path / "new.snap", algorithm=3)
