@@ -52,7 +52,9 @@ def allocation_chart(snapshot: Source | Snapshot, job: str | None = None, *, mos
         opened = enter_snapshot(stack, snapshot)
         allocs = _allocations(opened)
         if job is not None:
-            key = opened.find("jobs", job)
+            key = tuple(job.split("/", 1))
+            if key not in set(zip(allocs["Namespace"], allocs["JobID"], strict=True)):  # a purged job can have some
+                key = opened.find("jobs", job)
         elif len(allocs):
             key = _most_troubled(allocs)
         else:

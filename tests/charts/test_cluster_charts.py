@@ -83,6 +83,11 @@ def test_allocations_of_a_named_job_have_its_versions():
             snapkit.allocation_chart(snap, "shop/nothing")
 
 
+def test_a_purged_job_can_still_have_allocations():
+    alloc = {"ID": "a", "Namespace": "ns", "JobID": "gone", "CreateTime": 10**18, "ClientStatus": "complete"}
+    assert "v0, complete" in labels(snapkit.allocation_chart(samples.archive({"allocs": [alloc]}), "ns/gone"))
+
+
 def test_the_intruder_has_the_first_lane():
     case = DATA / "who-did-it"
     chart = snapkit.token_chart(*case.glob("*.snap"), log=snapkit.open_log(case / "server"))
