@@ -314,6 +314,7 @@ def test_the_frame_of_a_real_archive(archive: str, opened: Open) -> None:
         "Due": "datetime64[ns, UTC]",
         "Now": "boolean",
         "Bytes": "Int64",
+        "KeyText": "str",
     }
     assert frame.Due.is_monotonic_increasing
     assert set(frame.Collector) <= {"job", "eval", "deployment", "node"}

@@ -316,7 +316,7 @@ def test_growth_is_the_difference_of_two_sizes(by: By, opened: Open) -> None:
     before, after = plain(sizes(monday, by)), plain(sizes(friday, by))
     expected = {key: after.get(key, 0) - before.get(key, 0) for key in before.keys() | after.keys()}
     assert plain(frame.rename(columns={"Growth": "Bytes"})) == expected
-    assert {str(kind) for kind in frame.dtypes[-5:]} == {"Int64"}
+    assert {str(kind) for kind in frame.dtypes.drop("KeyText", errors="ignore")[-5:]} == {"Int64"}
     assert (frame.BytesAfter - frame.BytesBefore == frame.Growth).all()
     assert list(frame.Growth) == sorted(frame.Growth, reverse=True)
     assert list(frame.index.names) == list(sizes(monday, by).index.names)
