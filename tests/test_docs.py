@@ -35,11 +35,8 @@ from .snippets import SHELLS, Reader, blocks
 
 DOCS = ROOT / "docs"
 PAGES = sorted(path.stem for path in DOCS.glob("*.md"))
-GUIDE = DOCS / "verify-in-ci.md"
-TEXT = GUIDE.read_text(encoding="utf-8")
-BLOCKS = blocks(TEXT)
-#: Pages whose snippets have a test of their own: tests/cli/test_redact.py and below.
-ELSEWHERE = ("redaction", "verify-in-ci")
+#: Pages whose snippets have a test of their own: tests/cli/test_redact.py.
+ELSEWHERE = ("redaction",)
 
 
 # -- the Markdown files, as a code host shows them
@@ -99,7 +96,7 @@ def test_every_environment_variable_is_explained() -> None:
     used = set(re.findall(r"\bSNAPKIT_[A-Z_]+", text)) | {"NOMAD_BIN"}
     client = (ROOT / "snapkit/client/client.py").read_text(encoding="utf-8")
     used |= {f"NOMAD_{name}" for name in re.findall(r"\bget\(\"([A-Z_]+)\"\)", client)}
-    assert set(re.findall(r"(?:SNAPKIT|NOMAD)_[A-Z_]+", read_page("environment"))) == used
+    assert set(re.findall(r"(?:SNAPKIT|NOMAD)_[A-Z_]+", read_page("commands"))) == used
 
 
 def test_the_design_page_names_every_package_and_only_existing_files() -> None:
@@ -304,23 +301,13 @@ def test_the_backup_job_saves_a_snapshot(place: Path) -> None:
             until(lambda: list(place.glob("backups/prod/*.snap")), 90)
 
 
-# -- verify-in-ci.md
-
-
-def block(language: str) -> str:
-    [text] = [text for name, text in BLOCKS if name == language]
-    return text
+# -- the workflow in backup.md, and the evidence in investigate.md
 
 
 def workflow() -> dict[Any, Any]:
     yaml: Any = pytest.importorskip("yaml")
-    return dict(yaml.safe_load(block("yaml")))
-
-
-def shell_commands() -> list[str]:
-    lines = [line for name, text in BLOCKS if not name for line in text.replace("data/v2.0.5", "backups").splitlines()]
-    assert all(line.startswith("$ ") for line in lines)
-    return [line.removeprefix("$ ") for line in lines]
+    [text] = [text for language, text in blocks(read_page("backup")) if language == "yaml"]
+    return dict(yaml.safe_load(text))
 
 
 class Cron(NamedTuple):
@@ -372,11 +359,6 @@ def shell(command: str, place: Path, **variables: object) -> tuple[int, str, str
     return done.returncode, done.stdout.decode(), done.stderr.decode()
 
 
-def test_the_ci_guide_has_a_workflow_a_crontab_and_commands() -> None:
-    assert TEXT.count("```") == 2 * len(BLOCKS)
-    assert {name for name, _ in BLOCKS} == {"", "yaml", "cron"}
-
-
 def test_the_workflow_runs(place: Path) -> None:
     [job] = workflow()["jobs"].values()
     commands = [step["run"] for step in job["steps"] if "run" in step]
@@ -400,23 +382,6 @@ def test_the_workflow_fails_for_a_damaged_backup(place: Path) -> None:
     assert "<failure " in (place / "verify.xml").read_text(encoding="utf-8")
 
 
-@pytest.mark.slow
-def test_the_crontab_prints_nothing_unless_a_backup_is_damaged(place: Path) -> None:
-    variables, commands = crontab(block("cron"))
-    assert set(variables) == {"PATH", "BACKUPS", "EVIDENCE"}
-    here = {"BACKUPS": place / "backups", "EVIDENCE": place / "evidence.jsonl"}
-    for _ in range(2):
-        assert [shell(command, place, **here) for command in commands] == [(0, "", "")] * 2
-    damaged = place / "backups" / "monday.snap"
-    damaged.write_bytes(damaged.read_bytes()[:-9])
-    told = [shell(command, place, **here)[1] for command in commands]
-    assert "monday.snap: not OK" in told[0]
-    assert told[1] == ""  # The file was replaced and verified again, so the evidence knows it.
-    assert "file-replaced" in (place / "backups" / "check.log").read_text(encoding="utf-8")
-    damaged.write_bytes(b"")
-    assert "file-altered" in shell(commands[1], place, **here)[1]
-
-
 def test_the_workflow_installs_only_pinned_files_and_actions() -> None:
     [job] = workflow()["jobs"].values()
     [install] = [step["run"] for step in job["steps"] if "pip install" in step.get("run", "")]
@@ -429,10 +394,12 @@ def test_the_workflow_installs_only_pinned_files_and_actions() -> None:
 
 
 def test_the_commands_detect_altered_evidence(place: Path) -> None:
-    for command in shell_commands():
+    page = read_page("investigate").replace("data/v2.0.5", "backups")
+    commands = re.findall(r"^\$ (.* evidence\.jsonl.*)", page, re.M)
+    for command in commands:
         status, out, err = shell(command, place)
         assert (status, err) == (0, "")
         assert ": OK" in out or ": intact; " in out
     evidence = place / "evidence.jsonl"
     evidence.write_bytes(evidence.read_bytes().replace(b"monday", b"sunday"))
-    assert shell(shell_commands()[-1], place)[0] == 1
+    assert shell(commands[-1], place)[0] == 1

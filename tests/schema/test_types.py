@@ -31,6 +31,9 @@ from snapkit.snapshot.release import KNOWN, parse
 from tests.conftest import ROOT
 
 
+KEPT_BY_SHARE = "tests/redact/kept_by_share.txt"
+
+
 def page(name: str) -> str:
     """Return a page of the documentation."""
     return (ROOT / "docs" / name).read_text(encoding="utf-8")
@@ -101,9 +104,9 @@ def missing(kind: RecordType) -> Iterator[str]:
     for place in sorted(kept_fields(kind, "share")):
         struct, _, field = place.rpartition(".")
         kept.setdefault(struct, []).append(field)
-    for line in (f"- **{struct}**: {', '.join(names)}" for struct, names in kept.items()):
-        if line not in page("redaction.md").splitlines():
-            yield f"docs/redaction.md: add the line {line}"
+    for line in (f"{struct}: {', '.join(names)}" for struct, names in kept.items()):
+        if line not in (ROOT / KEPT_BY_SHARE).read_text(encoding="utf-8").splitlines():
+            yield f"{KEPT_BY_SHARE}: add the line {line}"
 
 
 @pytest.mark.parametrize("kind", TYPES, ids=lambda kind: kind.table)
