@@ -132,7 +132,7 @@ class Reader:
             assert not output.strip("…\n") or is_shown(output, out), f"{command}: prints\n{out}"
 
     def _run(self, command: str, words: list[str]) -> tuple[int, str, str]:
-        if words[0] == "snapkit" and not {"|", ">", "<", "&&"} & set(words):
+        if words[0] == "snapkit" and not {"|", ">", "<", "&&"} & set(words) and "$(" not in command:
             ran = run(*(name for word in words[1:] for name in _expanded(word, command)))
             return ran.status, ran.out, ran.err
         done = subprocess.run(

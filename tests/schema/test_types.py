@@ -30,7 +30,6 @@ from snapkit.schema.types import (
 from snapkit.snapshot.release import KNOWN, parse
 from tests.conftest import ROOT
 
-
 KEPT_BY_SHARE = "tests/redact/kept_by_share.txt"
 
 
