@@ -253,6 +253,7 @@ def test_the_crontabs_of_the_backup_guide_run_with_the_environment_of_cron(place
     for folder in ("etc/snapkit", "etc/nomad.d", "var/log", "var/lib/node_exporter/textfile"):
         (place / folder).mkdir(parents=True)
     variables, commands = crontab(text)
+    commands.sort(key=lambda command: "$CHECK" in command)  # the checks run last
     cron = {"PATH": "/usr/bin:/bin", "SHELL": "/bin/sh", "HOME": str(place), "LOGNAME": "root"} | variables
     mails = []
     files, authority = place / "etc" / "nomad.d", trustme.CA()

@@ -81,7 +81,7 @@ LINKS = re.findall(r"\]\(([^)\s]+)\)", README)
 
 @pytest.mark.parametrize("link", sorted({link for link in LINKS if "://" not in link}))
 def test_each_link_works(link: str) -> None:
-    path = ROOT / link
+    path = ROOT / link.partition("#")[0]
     assert path.exists()
     assert path.resolve().is_relative_to(ROOT)
     if path.suffix == ".png":
