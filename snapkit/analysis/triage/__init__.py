@@ -10,11 +10,12 @@ from __future__ import annotations
 import re
 import shlex
 from collections import defaultdict
-from collections.abc import Hashable, Iterator, Sequence
+from collections.abc import Hashable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
+from functools import cache
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeAlias
 
 from snapkit.analysis.actions import Action, name_of
 from snapkit.analysis.records.changed_fields import content_of, split_path
@@ -47,6 +48,7 @@ if TYPE_CHECKING:
 
 MAX_FILES = 10  # snapshots that the next command names
 MAX_WITHOUT_PATTERN = 3  # snapshots; for more, a pattern such as `*.snap` is shorter
+_Conditions: TypeAlias = Sequence[tuple[Rule, Condition]]
 _REVERTS = ("setting-reverted", "variable-reverted")
 _IDENTITY = (b"ID", b"Name", b"Namespace", b"AccessorID", b"SecretID", b"Hash")  # fields that differ in any two objects
 
@@ -132,13 +134,23 @@ def _matches(finder: FactFinder, actions: Sequence[Action], rules: Sequence[Rule
 
     If a rule matches more objects between two snapshots than its `at_most`, a tool changed them. These do not count.
     """
-    kinds = {(action.table, action.action) for action in actions}
-    rules_for = {kind: _rules_for(*kind, rules) for kind in kinds}  # far fewer than all
+    conditions = [(rule, rule.condition) for rule in rules]
+
+    @cache
+    def rules_for(table: str, action: str) -> _Conditions:
+        return _narrowed(conditions, {"Table": table, "Action": action})
+
+    @cache
+    def rules_with(table: str, action: str, indicators: frozenset[str]) -> _Conditions:
+        return _narrowed(rules_for(table, action), {"Indicators": list(indicators)})
+
     matches = []
     objects = defaultdict(set)  # that a rule matches between two snapshots
     for action in actions:
+        if not rules_for(action.table, action.action):
+            continue
         facts = Facts(action, finder)
-        for rule, condition in rules_for[action.table, action.action]:
+        for rule, condition in rules_with(action.table, action.action, frozenset(facts["Indicators"])):
             if condition.matches(facts):
                 matches.append(Match(rule, action))
                 objects[rule, action.between].add((action.table, action.key))
@@ -146,9 +158,9 @@ def _matches(finder: FactFinder, actions: Sequence[Action], rules: Sequence[Rule
     return [match for match in matches if (match.rule, match.action.between) not in by_tools]
 
 
-def _rules_for(table: str, action: str, rules: Sequence[Rule]) -> list[tuple[Rule, Condition]]:
-    """Return the rules that can match such actions, each with the rest of its condition."""
-    rest = [(rule, rule.condition.without_known({"Table": table, "Action": action})) for rule in rules]
+def _narrowed(conditions: _Conditions, known: Mapping[str, object]) -> _Conditions:
+    """Return the rules that can match actions with some known facts, each with the rest of its condition."""
+    rest = [(rule, condition.without_known(known)) for rule, condition in conditions]
     return [(rule, condition) for rule, condition in rest if condition is not None]
 
 

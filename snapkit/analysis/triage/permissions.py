@@ -85,7 +85,7 @@ def workload_indicators(action: Action) -> Iterator[Indicator]:
     workload = public(f"job {namespace}/{job}" if job else f"each job in {namespace}")
     if _writes(each for each in outside if each[:2] == ("namespace", "*")):
         yield Indicator("workload-writes-everywhere", "JobACL", workload)
-    elif outside:
+    if outside:
         yield Indicator("workload-crosses-namespaces", "JobACL", workload)
 
 
