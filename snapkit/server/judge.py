@@ -18,7 +18,8 @@ from dataclasses import replace
 from itertools import pairwise
 from typing import Protocol
 
-from snapkit.analysis.triage import load_rules, triage
+from snapkit.analysis.triage import triage
+from snapkit.analysis.triage.rule_files import load_rules
 from snapkit.archive import Source, age
 from snapkit.errors import SnapshotError
 from snapkit.snapshot import open_snapshot
