@@ -64,7 +64,7 @@ def read_errors(path: str | os.PathLike[str], what: str = "file") -> Iterator[No
         yield
     except OSError as error:
         message = f"The {what} can't be read ({error.strerror or error})."
-        raise SourceError(message, os.fspath(path), "Check the path and its mode.") from error
+        raise SourceError(message, os.fspath(path), "Check the path and its permissions.") from error
 
 
 def lock(handle: int, timeout: float = 0) -> bool:

@@ -170,4 +170,4 @@ def _run_on_dask(
     except (CancelledError, OSError, ValueError, TypeError, ImportError, AttributeError) as error:
         reason = " ".join(str(error).split())[:200] or type(error).__name__
         advice = "Check that its scheduler and workers run and have the same snapkit, then start again"
-        raise SnapshotError(f"The Dask cluster does not answer ({reason})", "", advice) from error
+        raise SnapshotError(f"The Dask cluster does not respond ({reason})", "", advice) from error

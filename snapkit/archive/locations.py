@@ -194,7 +194,7 @@ def _list_local(source: str, access: BackupAccess) -> Iterable[Location]:
     - A path, such as `/backups/a.old`: this file, whatever its name is. It may contain `*` if there is such a file.
     - A pattern, such as `/backups/prod-*`: all files that match, whatever their names are.
     """
-    advice = "Check the path and mode"
+    advice = "Check the path and permissions"
     try:
         if Path(source).is_dir():
             found = _matching_files(str(Path(glob.escape(source)) / "**" / _SNAP_PATTERN), access)

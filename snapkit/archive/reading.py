@@ -117,7 +117,7 @@ def _advice(name: str) -> str:
     advice = suggest(path.name, others)
     if advice.startswith("Did you mean"):  # otherwise it lists files with other names, which don't help
         return advice
-    return "Check the path and its mode."
+    return "Check the path and its permissions."
 
 
 def _read_stream(stream: IO[bytes], name: str, options: ReadOptions) -> Archive:

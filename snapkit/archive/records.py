@@ -180,7 +180,7 @@ class Framer:
         """End the state. Raises RecordError if its last record is incomplete."""
         end = self._unpacker.tell()
         if not self._header_read or self._in_record:
-            advice = "The state was cut short. Fetch the file again, or use an earlier copy."
+            advice = "The state is truncated. Fetch the file again, or use an earlier copy."
             raise RecordError("The state ends inside the record.", self._place(), advice, self._check_id())
         self.index.end = end
         self.tallies = self.index.tallies()

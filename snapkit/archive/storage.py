@@ -185,7 +185,7 @@ def storage_errors(
         if _ARCHIVED.search(reason):
             advice = "Restore it to a standard storage class first, for example with `aws s3api restore-object`."
             raise ArchivedError("The file is in an archive storage class.", name, advice) from None
-        advice = "Check the path and mode."
+        advice = "Check the path and permissions."
         if "://" in address:
             advice = "Check the address, the network and your credentials."
             if isinstance(error, FileNotFoundError):  # The storage has answered.

@@ -142,7 +142,7 @@ class TarReader:
                 piece = self._read(left)
             if not piece:
                 message = f"The tar archive ends inside {name}, {left:,} bytes early."
-                advice = "The archive was cut short. Fetch it again."
+                advice = "The archive is truncated. Fetch it again."
                 nomad = f"{READING}failed to read or write snapshot data: unexpected EOF"
                 raise ArchiveError(message, f"tar byte {self.offset:,}", advice, nomad, "archive.truncated")
             left -= len(piece)

@@ -76,7 +76,7 @@ def against(subject: CheckInput) -> Iterator[PlaceAndMessage]:
         return
     new, old = subject.meta, earlier.meta
     if new.cluster_id != old.cluster_id:
-        yield "", f"The snapshot is of the cluster {new.cluster_id}, and {old.source} of {old.cluster_id}"
+        yield "", f"The snapshot is from the cluster {new.cluster_id}, and {old.source} from {old.cluster_id}"
     elif new.id and (new.term or 0, new.index or 0) < (old.term or 0, old.index or 0):  # not a bare state.bin
         other = f"{old.source} (term {old.term}, index {old.index})"
         yield "", f"The snapshot (term {new.term}, index {new.index}) is older than {other}"

@@ -234,7 +234,7 @@ def _not_utf8(value: Any, kind: RecordType) -> str:
             if leaf.type.kind == "string" and isinstance(leaf.value, bytes) and text(leaf.value).encode() != leaf.value:
                 return f"{leaf.path} is not UTF-8"
     except RecordError:
-        return "a text in it is not UTF-8"
+        return "a string in it is not UTF-8"
     return "the name of a field is not UTF-8"
 
 

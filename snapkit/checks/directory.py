@@ -116,7 +116,7 @@ class DirectoryCheck:
             message = f"A release newer than {self._target.name} wrote this state, and Nomad supports no downgrade"
             self._report("directory.release", self._loaded.path, message, "unknown", severity="warning")
         elif errors:
-            message = "Its checksum is right, but its content has errors"
+            message = "Its checksum is valid, but its content has errors"
             self._report("directory.state", self._loaded.path, message, "unknown")
 
     def _check_log(self) -> None:

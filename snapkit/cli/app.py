@@ -238,9 +238,7 @@ def main() -> None:
         _fail(str(error))
     except OSError as error:
         _discard_stdout()
-        _fail(
-            f"{error.filename or 'input or output'}: {error.strerror or error}; check the path, its mode and the disk"
-        )
+        _fail(f"{error.filename or 'input or output'}: {error.strerror or error}; check the path, permissions and disk")
 
 
 def _fail(message: str) -> None:

@@ -103,7 +103,7 @@ def serve(
             say(f"The web UI, with a link that logs in once: {cluster.ui(ui_from)}")
         say(f"export NOMAD_ADDR={cluster.address}", f"export NOMAD_TOKEN={cluster.token}")
         if cluster.days is not None:  # there are several snapshots, or a Raft log
-            note(f"{cluster.days.chosen.name} answers. {cluster.address}/v1/at/ lists the others.")
+            note(f"{cluster.days.chosen.name} is the default. {cluster.address}/v1/at/ lists the others.")
         hint = "Paste these two lines into another terminal. Ctrl-C stops the server, and forgets all changes."
         say(hint, err=True)
         with suppress(KeyboardInterrupt):

@@ -168,7 +168,7 @@ def usage_error(error: Any) -> SnapshotError:
     if extra := re.fullmatch(r"Got unexpected extra argument\S* \((.*)\)", error.message, re.DOTALL):
         quote = "" if is_file(extra[1].split()[0]) else " Quote words that belong together."
         advice = f"Type `{usage}`.{quote} {help_}the options."
-        return SnapshotError(f"There is no place for {extra[1]!r:.200}.", advice=advice)
+        return SnapshotError(f"Unexpected argument {extra[1]!r:.200}.", advice=advice)
     if name := getattr(error, "option_name", ""):
         advice = _advice_on_option(error, name, usage) or f"{help_}all options."
         return SnapshotError(error.message.replace("'", ""), advice=advice)

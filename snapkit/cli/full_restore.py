@@ -180,7 +180,7 @@ def _tell(sentence: str) -> None:
 def _require_one_way(ways: list[str], file: str | None, output: Path | None) -> None:
     """Raise SnapshotError for options that don't go together."""
     if len(ways) > 1:
-        raise SnapshotError(f"The options {ways[0]} and {ways[1]} exclude each other", "", "Give one of them")
+        raise SnapshotError(f"The options {ways[0]} and {ways[1]} are mutually exclusive", "", "Give one of them")
     reads_journal = ways in (["--resume"], ["--rollback"])
     if file is None and not reads_journal:
         raise SnapshotError("Missing argument FILE", "", "Example: snapkit restore friday.snap --plan -o plan.json")
@@ -217,7 +217,7 @@ def _show_plan(
         target = str(output or "plan.json")
         again = ["snapkit", "restore", *backup, "--plan", "-o", target]
         if not planned.report.ok:
-            first = "Solve what prevents the restore"
+            first = "Fix the errors that block the restore"
             if any(finding.check == "preflight.token-lost" for finding in planned.errors()):
                 first = "Set SNAPKIT_TOKEN_AFTER"
             if output is not None:
@@ -241,7 +241,7 @@ def _stopped(report: str, errors: Sequence[Finding]) -> typer.Exit:
 
 
 def _ask_to_confirm() -> str:
-    return str(typer.prompt("To go on, type the beginning of the cluster's ID", err=True))
+    return str(typer.prompt("To continue, type the beginning of the cluster's ID", err=True))
 
 
 @contextmanager
@@ -253,7 +253,7 @@ def _advise_after_interrupt(journal: Path, keys: list[str]) -> Iterator[None]:
         if journal.exists():
             name = shlex.quote(str(journal))
             resume = shlex.join(["snapkit", "restore", "--resume", str(journal), *keys])
-            advice = f"To go on: {resume}. To undo it: snapkit restore --rollback {name}"
+            advice = f"To continue: {resume}. To undo it: snapkit restore --rollback {name}"
             say(f"snapkit: {advice}", err=True)
         raise
 
@@ -309,7 +309,7 @@ def _show_outcome(outcome: Outcome, json_: bool, keys: list[str], is_rollback: b
                 say(f"To restart the lost jobs: {resume} --restart-lost")
             say(outcome.workloads.summary)
     if outcome.status in ("unchanged", "unclear"):
-        advice = {"unchanged": "Make a new plan, and apply it", "unclear": "Find out and go on with --resume"}
+        advice = {"unchanged": "Make a new plan, and apply it", "unclear": "Check the state and continue with --resume"}
         raise SnapshotError(outcome.message, outcome.journal, "" if is_rollback else advice[outcome.status])
     if not outcome.ok:
         raise typer.Exit(1)

@@ -117,7 +117,7 @@ def note_decrypted(archive: Archive, target: object) -> None:
     """Say that a copy of an encrypted archive is not encrypted."""
     if archive.encrypted:
         advice = "To encrypt it: age -r RECIPIENT. Then delete the plain file."
-        message = f"{archive.source} is encrypted, and {target} is not: it holds every secret in the clear. {advice}"
+        message = f"{archive.source} is encrypted, and {target} is not: it holds every secret in plaintext. {advice}"
         note(message, kind="warning")
 
 

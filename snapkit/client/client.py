@@ -470,9 +470,9 @@ class Client:
             sent = f"{upload.done:,} of {len(upload):,} bytes were sent."
             raise self._unclear(f"{as_sentence(error.message)} {sent}") from error
         if text.startswith("<"):
-            raise self._unclear("The server answered with a page of HTML, probably from a proxy.", 200, text)
+            raise self._unclear("The server returned an HTML page, probably from a proxy.", 200, text)
         if upload.done < len(upload):
-            raise self._unclear("The server answered before it had the whole archive.", 200, text)
+            raise self._unclear("The server responded before the upload was complete.", 200, text)
 
     def _unclear(self, message: str, status: int = 0, body: str = "") -> RestoreUnclearError:
         return RestoreUnclearError(message, self.address, _UNCLEAR_ADVICE, status, body)
@@ -521,7 +521,7 @@ class Client:
                 value = json.loads(content)
             except (ValueError, RecursionError) as error:
                 content_type = describe_content(content[:HEAD_SIZE])
-                message = f"The server answered {status} to {method} {path} with {content_type} and no JSON."
+                message = f"The server returned {status} for {method} {path} with {content_type} instead of JSON."
                 raise ServerError(message, self.address, PROXY_ADVICE, status) from error
         known_leader = None
         if "X-Nomad-KnownLeader" in response.headers:
@@ -534,7 +534,7 @@ class Client:
             pieces.append(piece)
             size += len(piece)
             if size > MAX_RESPONSE_BYTES:
-                message = f"The server answered with more than {MAX_RESPONSE_BYTES:,} bytes."
+                message = f"The server returned more than {MAX_RESPONSE_BYTES:,} bytes."
                 raise ServerError(message, self.address, "Ask for less.", response.status_code)
         return b"".join(pieces)
 

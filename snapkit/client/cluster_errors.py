@@ -64,12 +64,12 @@ class RestoreUnclearError(ServerError):
 _OWN_ADDRESS = "set NOMAD_ADDR to a server's own address"
 #: The status of a proxy's answer -> what it means, and the advice. Nomad's own answers have a text of `_OF_NOMAD`.
 _OF_PROXIES = {
-    401: ("A proxy needs a login", "Set NOMAD_HTTP_AUTH."),
+    401: ("A proxy requires authentication", "Set NOMAD_HTTP_AUTH."),
     403: ("A proxy refused the request", f"Ask for access, or {_OWN_ADDRESS}."),
     413: ("A proxy refused the upload, because it is too large", f"Raise the proxy's limit, or {_OWN_ADDRESS}."),
     502: ("A proxy can't reach the server", f"Check that the server runs, or {_OWN_ADDRESS}."),
     503: ("A proxy can't reach the server", f"Check that the server runs, or {_OWN_ADDRESS}."),
-    504: ("A proxy stopped waiting for the server", f"Raise the proxy's time limit, or {_OWN_ADDRESS}."),
+    504: ("A proxy timed out waiting for the server", f"Raise the proxy's timeout, or {_OWN_ADDRESS}."),
 }
 _TOKEN = "Set NOMAD_TOKEN to a management token of this cluster."
 #: A part of Nomad's answer -> the error, and the advice.
@@ -93,26 +93,26 @@ _OF_NOMAD: dict[str, tuple[type[ServerError], str]] = {
 def answer_error(status: int, body: str, reason: str, request: str, address: str) -> ServerError:
     """Return the error for an answer that is no success. `request`: such as `GET /v1/jobs`."""
     if body.startswith("<"):
-        return _proxy_error(status, "a page of HTML", request, address, body)
+        return _proxy_error(status, "an HTML page", request, address, body)
     # If an object is missing, "token not found" is about the token that was asked for, and not about the client's own.
     is_missing = status == 404 and not request.endswith("/token/self")
     for part, (error_type, advice) in _OF_NOMAD.items():
         if part in body and not (is_missing and error_type is PermissionDeniedError):
             if advice == _TOKEN and request == "GET /v1/operator/snapshot":
                 advice = "Set NOMAD_TOKEN to a management token, or to one with the capability snapshot-save."
-            return error_type(f"The server answered {status} to {request}: {body:.300}", address, advice, status, body)
+            return error_type(f"The server returned {status} for {request}: {body:.300}", address, advice, status, body)
     excerpt = f"{body or reason:.300}" or "nothing more"
     if status in _OF_PROXIES:
         return _proxy_error(status, excerpt, request, address, body)
-    advice = "The log of the server says more: `nomad monitor`."
+    advice = "See the server log for details: `nomad monitor`."
     if is_missing:
         advice = "Check its name."
-    return ServerError(f"The server answered {status} to {request}: {excerpt}", address, advice, status, body)
+    return ServerError(f"The server returned {status} for {request}: {excerpt}", address, advice, status, body)
 
 
 def _proxy_error(status: int, excerpt: str, request: str, address: str, body: str) -> ServerError:
     error_type = PermissionDeniedError if status in (401, 403) else ServerError
     other = ("This is a proxy or another program, and not Nomad", "Set NOMAD_ADDR to the address of a Nomad server.")
     meaning, advice = _OF_PROXIES.get(status, other)
-    message = f"{meaning}. It answered {status} to {request}: {excerpt}"
+    message = f"{meaning}. It returned {status} for {request}: {excerpt}"
     return error_type(message, address, advice, status, body)

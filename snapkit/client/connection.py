@@ -305,8 +305,10 @@ class Connection:
             return TLSError(message, address, "Use https:// in NOMAD_ADDR.")
         if 300 <= status < 400:
             place = self._to_one_line(_without_secrets(response.headers.get("Location", "")))
-            message = f"The server answered {status} to {request} and points to {place}."
-            advice = "snapkit does not follow, to protect your token. If that address is right, set NOMAD_ADDR."
+            message = f"The server returned {status} for {request} and redirects to {place}."
+            advice = (
+                "To protect your token, snapkit does not follow redirects. If that address is correct, set NOMAD_ADDR."
+            )
             return RedirectError(message, address, advice, status, body)
         return answer_error(status, body, self._to_one_line(response.reason or ""), request, address)
 
@@ -320,24 +322,24 @@ class Connection:
             return next((cause for cause in causes if isinstance(cause, kinds)), None)
 
         if find(urllib3_errors.NewConnectionError):
-            advice = "Check that the server runs, and that NOMAD_ADDR is right."
+            advice = "Check that the server is running, and that NOMAD_ADDR is correct."
             if "NOMAD_ADDR" not in os.environ and address.endswith("127.0.0.1:4646"):
                 advice = "Set NOMAD_ADDR to the address of a Nomad server."
             reason = reason or type(causes[-1]).__name__
             return NoRouteError(f"The server can't be reached ({reason}).", address, advice)
         if find(ssl.SSLEOFError, ssl.SSLZeroReturnError):
-            return InterruptedStreamError("The server cut the TLS connection.", address, certificate_advice)
+            return InterruptedStreamError("The server closed the TLS connection.", address, certificate_advice)
         if isinstance(cause := find(ssl.SSLError), ssl.SSLError):
             return _tls_error(cause, address)
         if find(urllib3_errors.ConnectTimeoutError):
-            message = f"The server did not take the connection within {connecting:g} seconds."
+            message = f"The connection timed out after {connecting:g} seconds."
             return ClusterTimeoutError(message, address, "Check NOMAD_ADDR, and whether a firewall is in between.")
         if find(urllib3_errors.ReadTimeoutError, requests.ReadTimeout):
-            return ClusterTimeoutError(f"The server was silent for {waiting:g} seconds.", address, "Try again.")
+            return ClusterTimeoutError(f"The server did not respond for {waiting:g} seconds.", address, "Try again.")
         if find(urllib3_errors.ProtocolError):
-            message = "The server cut the connection."
+            message = "The server closed the connection."
             if reason:
-                message = f"The server cut the connection ({reason})."
+                message = f"The server closed the connection ({reason})."
             advice = certificate_advice if self.context else "Try again."
             return InterruptedStreamError(message, address, advice)
         message = f"The request failed ({type(error).__name__}: {reason or type(causes[-1]).__name__})."

@@ -154,7 +154,7 @@ def _archive_of(response: requests.Response, progress: Progress | None, place: s
         if len(head) < len(GZIP):
             head = (head + piece)[:HEAD_SIZE]
             if not GZIP.startswith(head[: len(GZIP)]):  # the first piece may have a single byte
-                message = f"The server answered with {describe_content(head)} and no archive."
+                message = f"The server returned {describe_content(head)} instead of an archive."
                 raise NotAnArchiveError(message, place, PROXY_ADVICE)
         yield piece
     if not head:
@@ -303,7 +303,7 @@ def describe_content(head: bytes) -> str:
     """Describe content that is not an archive by its first bytes."""
     start = head.lstrip(b"\xef\xbb\xbf \t\r\n")[:1]
     if start == b"<":
-        return "a page of HTML"
+        return "an HTML page"
     if start in (b"{", b"["):
         return "JSON"
     if head:
@@ -323,7 +323,7 @@ def translate_write_errors(target: str, errors: type[Exception] = OSError) -> It
         raise
     except errors as error:
         reason = archive.reason_without_credentials(error, target)
-        advice = "Check the path, the free space and your rights."
+        advice = "Check the path, the free space and your permissions."
         # Not `from error`: a traceback could show credentials in the URL.
         raise SourceError(f"The file can't be written ({reason}).", archive.describe(target), advice) from None
 

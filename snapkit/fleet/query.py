@@ -54,7 +54,7 @@ def run_query(connection: Connection, query: str, tables: Sequence[str], mask: M
         raise SnapshotError("The query is not valid text", "", "Write it in UTF-8") from error
     except (duckdb.Error, pa.ArrowException, OverflowError) as error:
         reason = " ".join(str(error).split())
-        message, advice = f"DuckDB can't answer the query ({reason:.500})", "`DESCRIBE jobs` lists the columns of jobs"
+        message, advice = f"DuckDB can't run the query ({reason:.500})", "`DESCRIBE jobs` lists the columns of jobs"
         if missing := re.search(r"Table with name (\S+) does not exist", reason):
             message, advice = f"There is no table {missing[1]}", suggest(missing[1], ["snapshots", *EXTRACTED])
         raise SnapshotError(message, "", advice) from error

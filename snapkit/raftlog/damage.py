@@ -51,5 +51,5 @@ def check_request(packed: bytes) -> None:
                 try:
                     packed[header.end() : at].decode()
                 except UnicodeDecodeError as error:
-                    raise OverwrittenError("a text in it is overwritten with binary data") from error
+                    raise OverwrittenError("a string in it is overwritten with binary data") from error
             at = packed.find(name, at)

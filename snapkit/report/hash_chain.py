@@ -281,7 +281,7 @@ def _open(path: Path, new: bool | None) -> int:
     except FileExistsError as error:
         raise TargetExistsError("The file exists already.", str(path), "Name another file.") from error
     except OSError as error:
-        advice = "Check the path and its mode."
+        advice = "Check the path and its permissions."
         raise SourceError(f"The file can't be written ({error.strerror}).", str(path), advice) from error
     sync_folder(path.parent)
     return handle

@@ -350,6 +350,6 @@ def _how_to_find_out(allocations: Sequence[Allocation]) -> str:
     first = allocations[0]
     command = nomad_command("alloc exec", first.id, "true", namespace=first.job[0])
     return (
-        f"Ask the tasks themselves: `{command}`. If Nomad answers that the task is not running, restart the job: add "
+        f"Ask the tasks themselves: `{command}`. If Nomad reports that the task is not running, restart the job: add "
         f"`--restart-job {shlex.quote('/'.join(first.job))}` to `snapkit restore --resume JOURNAL`"
     )

@@ -187,7 +187,7 @@ def read(path: str | os.PathLike[str], *, anchor: str | None = None) -> list[Jou
         advice = "Copy it again. If the original is empty too, nothing was restored."
         raise ChainError("The journal is empty.", str(path), advice)
     if anchor is not None and anchor not in chain.hashes:
-        raise ChainError(f"The journal has no line with the SHA-256 {anchor!r:.70}.", str(path), "Its end was cut off.")
+        raise ChainError(f"The journal has no line with the SHA-256 {anchor!r:.70}.", str(path), "It was truncated.")
     entries = []
     for number, line in enumerate(chain.lines, 1):
         try:

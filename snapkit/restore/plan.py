@@ -154,7 +154,7 @@ class Plan:
 
     def _facts(self) -> Iterator[tuple[str, str]]:
         backup, live = self.archive, self.live
-        taken = "at a time unknown"
+        taken = "at an unknown time"
         if backup["created"]:
             taken = _utc(backup["created"])
         yield "archive", f"{backup['source']}, taken {taken}, index {backup['index']}, id {backup['id']}"

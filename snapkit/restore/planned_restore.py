@@ -50,7 +50,7 @@ def restore_as_planned(run: RestoreRun, backup: RereadableSource) -> Outcome:
         case "unchanged":  # Nomad refused the backup, but somebody else may have restored it since
             found, error = sending.identify_state()
             if found == "unreadable":
-                advice = f"Type `snapkit restore --resume {run.journal.path}` again when the cluster answers."
+                advice = f"Type `snapkit restore --resume {run.journal.path}` again when the cluster responds."
                 raise RestoreError(f"The state of the cluster can't be read. {error}", run.clients[0].address, advice)
             if found != "sent":
                 return run.outcome()
@@ -116,9 +116,9 @@ def _verdict(run: RestoreRun, report: Report) -> str:
         return report.verdict
     event = "The server reported an error on the way"
     if upload.about["answer"].startswith("<"):  # a page of HTML
-        event = "A proxy answered in place of the server"
+        event = "A proxy responded instead of the server"
     elif not upload.about["status"]:
-        event = "The server did not answer"
+        event = "The server did not respond"
     # The verdict may be `The state is right, but 1 job does not run.`
     exception = as_sentence(report.verdict.partition(", but ")[2])
     return f"{event}, but the state is right. {exception}".strip()

@@ -127,7 +127,7 @@ def _token_after(inputs: PreflightInputs, backup: Snapshot) -> Finding:
     if given:
         successors = valid.index[valid["SecretID"] == given]
         if successors.empty:
-            message = "The token for the time after the restore is no management token of the backup."
+            message = "The token for the time after the restore is not a management token in the backup."
             return lost.finding("the token", message)
         message = f"Your token is not in the backup. Token {successors[0]} of the backup takes over."
         return works.finding("the token", message)
@@ -135,7 +135,7 @@ def _token_after(inputs: PreflightInputs, backup: Snapshot) -> Finding:
         return works.finding("the token", "Your token is not part of the state, so the restore does not change it.")
     message = "The backup does not have this token."
     if accessor in tokens.index:
-        message = "In the backup, this token has another secret or other rights, or it has expired."
+        message = "In the backup, this token has a different secret or different permissions, or it has expired."
     return lost.finding(f"token {accessor}", message)
 
 
@@ -228,7 +228,7 @@ def _recovery_point(inputs: PreflightInputs, live: Snapshot, backup: Snapshot) -
         written = sum(last > index for table in live.tables.index for last in last_writes(live, table).values())
         message += f" {written:,} live objects were written since ({max(live_index - index, 0):,} indexes)."
     else:
-        of_other = f"The backup is of cluster {clusters[0]}, but this is {clusters[1]}."
+        of_other = f"The backup is from cluster {clusters[0]}, but this is {clusters[1]}."
         yield CHECKS["preflight.other-cluster"].finding(name, of_other)
     yield CHECKS["preflight.recovery-point"].finding(name, message)
     if is_same and index > live_index:

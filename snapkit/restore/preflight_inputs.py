@@ -192,7 +192,7 @@ def _ask_unsaved(inputs: PreflightInputs) -> None:
 
 
 def _ask_token(inputs: PreflightInputs) -> None:
-    unknown = "Nobody knows whether the token may restore"
+    unknown = "It is unknown whether the token has permission to restore"
     try:
         inputs.token = inputs.client.self_token(reveal=True, stale=not inputs.leader)
     except NoLeaderError:

@@ -199,7 +199,7 @@ def _require_reachable(log: Entries, start: int, found: Continuity, last: int, i
     """Raise an error unless the log leads from the state at `start` to the entry `last` without a gap."""
     place = str(log.source)
     if start > last:
-        message = f"The base is of index {start:,}, which is after entry {last:,}."
+        message = f"The base is at index {start:,}, which is after entry {last:,}."
         raise SnapshotError(message, place, "Give an older snapshot as --base.")
     if 0 < last <= found.reached:
         return

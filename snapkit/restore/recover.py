@@ -248,12 +248,12 @@ def _write(client: Client, step: Step, snapshot: Snapshot, recovery: Recovery) -
             message = f"The cluster did not accept it ({error.message})"
             step.result, step.note = "failed", joined(message, error.advice, step.note)
         elif _is_unanswered(error) and _is_written(client, step.obj, snapshot):
-            note = "the server's answer was lost, but the object is live"
+            note = "the server's response was lost, but the object is live"
             step.result, step.note = "written", joined(step.note, note)
         else:
             step.result, message = "failed", f"The cluster did not accept it ({error.message})"
             if _is_unanswered(error):
-                message = f"The cluster did not answer ({error.message}), so it may have been written"
+                message = f"The cluster did not respond ({error.message}), so it may have been written"
                 step.result = "unclear"
             step.note = joined(step.note, str(error))
             raise recovery.error(message, step, joined(error.advice, recovery.progress)) from error

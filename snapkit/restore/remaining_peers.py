@@ -41,6 +41,6 @@ def remaining_peers(reports: Sequence[Report], addresses: Mapping[str, str]) -> 
         if not re.fullmatch(r"[\w.:\[\]-]+:\d{1,5}", address):
             raise SnapshotError("This server has no valid RPC address.", name, f"Add --address {name}=HOST:PORT")
         if status.node_id in peers:
-            raise SnapshotError("Another directory is of the same server.", name, "Name each server once.")
+            raise SnapshotError("Another directory belongs to the same server.", name, "Name each server once.")
         peers[status.node_id] = address
     return peers, [address for id_, address in known.items() if id_ not in peers]

@@ -159,7 +159,7 @@ class Replacement:
             if not advice:
                 message += " The restore may still be running."
         next_step = (
-            f"To look again and continue, type `snapkit restore --resume {self.run.journal.path}`. "
+            f"To check again and continue, type `snapkit restore --resume {self.run.journal.path}`. "
             "With --rollback in place of --resume, it brings back the state from before."
         )
         return RestoreError(message, self.run.clients[0].address, f"{as_sentence(advice)} {next_step}".strip())

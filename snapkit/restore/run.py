@@ -71,7 +71,7 @@ class RestoreRun:
         try:
             self.begun = msgspec.convert(line and line.about, BegunRestore)  # without this line, None is refused
         except ValueError as error:
-            message = "The file is no journal of a restore."
+            message = "The file is not a restore journal."
             raise ChainError(message, str(journal.path), "Name another file.") from error
         self.journal = journal
         self.options = options = with_environment(options)

@@ -66,7 +66,7 @@ class RecoverObjects(Runbook):
         rows.sort(key=lambda row: row[0] != "deleted")
         counts = Counter(row[0] for row in rows)
         text = f"Since the backup: {counted(counts['deleted'], 'object')} deleted and {counts['changed']:,} changed."
-        notes = ["The backup is of another cluster." if is_other else ""]
+        notes = ["The backup is from another cluster." if is_other else ""]
         if not counts["deleted"]:
             notes.append("If something is missing, it was deleted before this backup. Set `backup` to an older file.")
         table = Table("Objects", ("Since the backup", "Object", "Name", "Fields"), rows)

@@ -215,7 +215,7 @@ class Endpoint:
         # Other sites may have links to the web UI.
         opens_page = request.headers.get("Sec-Fetch-Dest") == "document" and request.url.path.startswith("/ui/")
         if request.headers.get("Sec-Fetch-Site") == "cross-site" and not opens_page:
-            raise ApiError(403, f"This is {served.address}. It answers no other web site.")
+            raise ApiError(403, f"This is {served.address}. Cross-origin requests are refused.")
         if served.uds is not None or not is_loopback(served.server.host):
             return
         for header in (request.headers.get("Host", ""), request.headers.get("Origin", "").rpartition("//")[2]):

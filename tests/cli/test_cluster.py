@@ -141,11 +141,11 @@ def test_save_without_a_leader_needs_stale(served: ServedCluster, tmp_path: Path
 @pytest.mark.parametrize(
     ("faults", "hint"),
     [
-        (Faults(cut=1000), "cut the connection"),
+        (Faults(cut=1000), "closed the connection"),
         (Faults(digest="wrong"), "arrived altered"),
         (Faults(corrupt=True), "Fetch"),
-        (Faults(forbidden=True), "answered 403 to GET /v1/operator/snapshot: Permission denied"),
-        (Faults(html=True), "a page of HTML"),
+        (Faults(forbidden=True), "returned 403 for GET /v1/operator/snapshot: Permission denied"),
+        (Faults(html=True), "an HTML page"),
     ],
 )
 def test_a_failed_save_prints_one_line_and_leaves_no_file(
@@ -225,7 +225,7 @@ def test_save_to_s3_and_restore_from_there(
         assert first.stdout.startswith(b"s3://backups/a.snap: saved and verified (38,490 bytes")
         monkeypatch.setitem(config.conf, "s3", {"endpoint_url": address})  # fsspec reads the variable only once
         served.faults = Faults(cut=1000)
-        assert "cut the connection" in failed(run("save", "--overwrite", "s3://backups/a.snap"))
+        assert "closed the connection" in failed(run("save", "--overwrite", "s3://backups/a.snap"))
         served.faults = Faults()
         Client(served.address, token=served.token).restore(FRIDAY)
         safe = ("--confirm", CONFIRM, "--timeout", 0, "--journal", tmp_path / "j.jsonl")
@@ -319,14 +319,14 @@ def test_the_newest_snapshot_of_a_folder_answers_and_the_others_are_listed() -> 
     served = serving_here(ask, FRIDAY.parent)
     version, states = found
     assert (version, len(states)) == (3, 5)
-    assert re.search(r"note: friday answers\. http://\S+/v1/at/ lists the others\.", served.err)
+    assert re.search(r"note: friday is the default\. http://\S+/v1/at/ lists the others\.", served.err)
 
 
 @pytest.mark.parametrize(
     ("options", "hint"),
     [
         (["--fault-no-leader"], "No cluster leader"),
-        (["--fault-cut", "1000"], "cut the connection"),
+        (["--fault-cut", "1000"], "closed the connection"),
         (["--fault-digest", "wrong"], "arrived altered"),
         (["--fault-corrupt"], "damaged"),
         (["--fault-forbidden"], "Permission denied"),

@@ -212,7 +212,7 @@ def test_a_damaged_encrypted_file_does_not_block_the_process(sealed: Path, key: 
 def test_writing_a_plain_copy_prints_a_warning(command: list[str], sealed: Path, key: Path, tmp_path: Path) -> None:
     out = tmp_path / "out.snap"
     arguments = [str(out) if word == "OUT" else word for word in command]
-    warning = f"{out} is not: it holds every secret in the clear."
+    warning = f"{out} is not: it holds every secret in plaintext."
     assert warning in run(*on(sealed, arguments), "--identity", str(key)).err
     assert warning not in run(*on(MONDAY, arguments), "--overwrite").err
 

@@ -105,7 +105,7 @@ def test_a_refused_attempt_can_be_repeated(
     assert files(tmp_path) == ["plan.json"]
 
     def refused(self: Client, *args: Any, **kwargs: Any) -> None:
-        raise PermissionDeniedError("answered 403", self.address, "", 403, "Permission denied")
+        raise PermissionDeniedError("returned 403", self.address, "", 403, "Permission denied")
 
     with monkeypatch.context() as patch:
         patch.setattr(Client, "restore", refused)
@@ -294,7 +294,7 @@ def test_the_token_for_the_time_after_the_restore_comes_from_the_environment(
 def test_an_unclear_result_explains_how_to_continue(friday: ServedCluster, monkeypatch: pytest.MonkeyPatch) -> None:
     def restore_(self: Client, *args: Any, **kwargs: Any) -> None:
         friday.faults = Faults(html=True)  # as if the leader hung
-        raise RestoreUnclearError("answered 500: Raft error", self.address, "", 500, "Raft error")
+        raise RestoreUnclearError("returned 500: Raft error", self.address, "", 500, "Raft error")
 
     with monkeypatch.context() as patched:
         patched.setattr(Client, "restore", restore_)
@@ -323,7 +323,7 @@ def test_ctrl_c_explains_how_to_continue(friday: ServedCluster, tmp_path: Path) 
     assert (running.returncode, out) == (130, "")
     # If a socket was just being connected, Python closes it, which `-W error` reports, too.
     assert [line for line in err.splitlines() if line.startswith("snapkit: ")] == [
-        "snapkit: To go on: snapkit restore --resume j.jsonl. To undo it: snapkit restore --rollback j.jsonl",
+        "snapkit: To continue: snapkit restore --resume j.jsonl. To undo it: snapkit restore --rollback j.jsonl",
         "snapkit: interrupted",
     ]
     friday.faults = Faults()
@@ -335,9 +335,9 @@ def test_ctrl_c_explains_how_to_continue(friday: ServedCluster, tmp_path: Path) 
     ("options", "hint"),
     [
         ([], "Missing argument FILE"),
-        (["a", "--plan", "--apply", "p"], "The options --apply and --plan exclude each other"),
-        (["a", "--plan", "--resume", "j"], "The options --plan and --resume exclude each other"),
-        (["--rollback", "j", "--resume", "j"], "The options --resume and --rollback exclude each other"),
+        (["a", "--plan", "--apply", "p"], "The options --apply and --plan are mutually exclusive"),
+        (["a", "--plan", "--resume", "j"], "The options --plan and --resume are mutually exclusive"),
+        (["--rollback", "j", "--resume", "j"], "The options --resume and --rollback are mutually exclusive"),
         (["a", "-o", "p"], "--output needs --plan or --resume"),
         (["--resume", "missing.jsonl"], "missing.jsonl: There is no such journal"),
         (["missing.snap", "--plan"], "missing.snap"),

@@ -311,7 +311,10 @@ def test_findings_are_printed_even_if_the_evidence_can_not_be_written(
     ran = run("verify", "error", "--evidence", evidence.parent, *options)
     assert ran.status == 2
     assert "made.error" in ran.out
-    assert ran.err == f"snapkit: {evidence}: The file can't be written (Is a directory). Check the path and its mode.\n"
+    assert (
+        ran.err
+        == f"snapkit: {evidence}: The file can't be written (Is a directory). Check the path and its permissions.\n"
+    )
 
 
 def test_a_file_without_evidence_is_an_error(tmp_path: Path) -> None:

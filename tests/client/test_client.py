@@ -366,8 +366,8 @@ def test_an_unknown_content_encoding_is_an_error(raw: Callable[..., Raw], tmp_pa
     ("answer", "kind", "hint"),
     [
         (http(SMALL, Content_Encoding="gzip," * 10_000 + "gzip"), ClusterError, "10,001 encodings"),
-        (b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n-5\r\n" + SMALL, InterruptedStreamError, "cut"),
-        (b"HTTP/1.1 302 Found\r\nLocation: //[::1\r\n\r\n", RedirectError, "points to no address"),
+        (b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n-5\r\n" + SMALL, InterruptedStreamError, "closed"),
+        (b"HTTP/1.1 302 Found\r\nLocation: //[::1\r\n\r\n", RedirectError, "redirects to no address"),
         (b"HTTP/1.1 500 \x1b[31m5ec4e7-70ce4\r\nContent-Length: 0\r\n\r\n", ServerError, ": [31m[secret]"),
     ],
 )
@@ -438,8 +438,8 @@ def test_the_digest_distinguishes_network_errors_from_server_errors(raw: Callabl
 @pytest.mark.parametrize(
     ("body", "hint"),
     [
-        (b"<html><body>Please log in</body></html>", "a page of HTML"),
-        (b"\n <!DOCTYPE html>", "a page of HTML"),
+        (b"<html><body>Please log in</body></html>", "an HTML page"),
+        (b"\n <!DOCTYPE html>", "an HTML page"),
         (b'{"errors": []}', "JSON"),
         (b"PK\3\4", "50 4b 03 04"),
         (b"x", "78"),
@@ -922,7 +922,7 @@ def test_a_stalled_download_ends_sooner_than_a_server_may_collect_its_state(
 
     started = time.monotonic()
     error = error_of(ClusterTimeoutError, lambda: Client(raw(stall).address).save(tmp_path / "a.snap"))
-    assert "silent for 0.2 seconds" in error.message
+    assert "did not respond for 0.2 seconds" in error.message
     assert time.monotonic() - started < 10
 
 
@@ -937,7 +937,7 @@ def test_a_full_backlog_is_a_timeout() -> None:
                 waiting.connect(sock.getsockname())
         client = Client(f"http://127.0.0.1:{sock.getsockname()[1]}", timeout=0.2)
         error = error_of(ClusterTimeoutError, client.leader)
-    assert "did not take the connection" in error.message
+    assert "connection timed out" in error.message
 
 
 def test_a_missing_token_is_explained(served: ServedCluster, tmp_path: Path) -> None:
@@ -1008,12 +1008,12 @@ def test_no_answer_of_nomad_is_followed_by_doubts_about_the_address(
             "because it is too large",
             "Raise the proxy's limit",
         ),
-        ("504 Gateway Time-out", b"<html>nginx</html>", "A proxy stopped waiting", "time limit"),
+        ("504 Gateway Time-out", b"<html>nginx</html>", "A proxy timed out", "timeout"),
         (
             "504 Gateway Time-out",
             b"upstream request timeout",
-            "A proxy stopped waiting",
-            "time limit",
+            "A proxy timed out",
+            "timeout",
         ),
         ("502 Bad Gateway", b"", "A proxy can't reach the server", "Check that the server runs"),
         ("403 Forbidden", b"<html>WAF</html>", "A proxy refused the request", "Ask for access"),
@@ -1063,12 +1063,12 @@ def test_without_a_leader_the_error_recommends_stale_which_works(
 def test_an_error_keeps_the_server_s_message(raw: Callable[..., Raw], tmp_path: Path) -> None:
     error = no_save(ServerError, Client(raw(http(b"disk on fire\n\x1b[31m", "500 E")).address), tmp_path)
     assert (error.status, error.body) == (500, "disk on fire [31m")
-    assert "answered 500 to GET /v1/operator/snapshot: disk on fire" in error.message
+    assert "returned 500 for GET /v1/operator/snapshot: disk on fire" in error.message
 
 
 def test_an_error_shows_only_the_beginning_of_a_long_page(raw: Callable[..., Raw]) -> None:
     error = error_of(ServerError, Client(raw(http(b"<html>" + b"x" * 100_000, "418 Teapot")).address).jobs)
-    assert "a page of HTML" in error.message
+    assert "an HTML page" in error.message
     assert len(str(error)) < 300
     assert 0 < len(error.body) <= 4096
     error = error_of(ServerError, Client(raw(http(b"y" * 100_000, "418 Teapot")).address).jobs)

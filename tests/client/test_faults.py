@@ -52,18 +52,18 @@ def faulty(cluster: ServedCluster) -> Iterator[Callable[..., Client]]:
 
 
 FAULTS: dict[str, tuple[Faults, type[SnapshotError], str]] = {
-    "cut at once": (Faults(cut=0), InterruptedStreamError, "ended before its first byte|cut the connection"),
-    "cut in the header": (Faults(cut=1), InterruptedStreamError, "cut the connection"),
-    "cut in the middle": (Faults(cut=len(MONDAY) // 2), InterruptedStreamError, "cut the connection"),
-    "cut in the last byte": (Faults(cut=len(MONDAY) - 1), InterruptedStreamError, "cut the connection"),
+    "cut at once": (Faults(cut=0), InterruptedStreamError, "ended before its first byte|closed the connection"),
+    "cut in the header": (Faults(cut=1), InterruptedStreamError, "closed the connection"),
+    "cut in the middle": (Faults(cut=len(MONDAY) // 2), InterruptedStreamError, "closed the connection"),
+    "cut in the last byte": (Faults(cut=len(MONDAY) - 1), InterruptedStreamError, "closed the connection"),
     "wrong digest": (Faults(digest="wrong"), DigestError, "arrived altered"),
     "corrupt": (Faults(corrupt=True), ArchiveError, "damaged|hash check failed"),
     "corrupt, wrong digest": (Faults(corrupt=True, digest="wrong"), DigestError, "arrived altered"),
     "corrupt, no digest": (Faults(corrupt=True, digest="missing"), ArchiveError, "damaged|hash check failed"),
-    "forbidden": (Faults(forbidden=True), PermissionDeniedError, "answered 403 .*: Permission denied"),
-    "no leader": (Faults(no_leader=True), NoLeaderError, "answered 500 .*: No cluster leader"),
-    "html": (Faults(html=True), NotAnArchiveError, "a page of HTML"),
-    "delay": (Faults(delay=1.0), ClusterTimeoutError, r"silent for 0\.2 seconds"),
+    "forbidden": (Faults(forbidden=True), PermissionDeniedError, "returned 403 .*: Permission denied"),
+    "no leader": (Faults(no_leader=True), NoLeaderError, "returned 500 .*: No cluster leader"),
+    "html": (Faults(html=True), NotAnArchiveError, "an HTML page"),
+    "delay": (Faults(delay=1.0), ClusterTimeoutError, r"did not respond for 0\.2 seconds"),
 }
 
 

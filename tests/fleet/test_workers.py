@@ -50,5 +50,5 @@ def test_a_catalog_is_the_same_with_any_kind_of_worker(workers: Any, tmp_path: P
 
 @pytest.mark.slow
 def test_an_unreachable_dask_cluster_is_explained() -> None:
-    with pytest.raises(SnapshotError, match="The Dask cluster does not answer"):
+    with pytest.raises(SnapshotError, match="The Dask cluster does not respond"):
         list(run(square, [1], failed, closed_address("tcp")))

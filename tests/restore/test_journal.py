@@ -151,7 +151,7 @@ def test_missing_lines_are_detected(tmp_path: Path) -> None:
             read(path)
     path.write_bytes(b"".join(lines[:2]))
     assert len(read(path)) == 2
-    with pytest.raises(ChainError, match="cut off"):
+    with pytest.raises(ChainError, match="truncated"):
         read(path, anchor=journal.head)
 
 

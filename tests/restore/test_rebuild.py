@@ -248,7 +248,7 @@ def test_times_outside_the_log_are_refused(tmp_path: Path) -> None:
     assert "The Raft log has no entry 900. It has the entries 103 to 192." in said("--index", 900)
     assert "does not reach back to 2020-01-01 00:00:00 UTC. It covers 2026-12-17 06:56" in said("--until", "2020-01-01")
     friday = snapshot_path("v2.0.5-wal-short", "friday")
-    assert "The base is of index 192, which is after entry 150." in said("--index", 150, "--base", friday)
+    assert "The base is at index 192, which is after entry 150." in said("--index", 150, "--base", friday)
 
 
 @pytest.mark.parametrize(

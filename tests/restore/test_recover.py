@@ -218,16 +218,16 @@ def test_after_a_lost_answer_the_object_is_read_again(
         if arrives or "/v1/var/" not in path:
             answer = real(client, path, *args, **query)
         if "/v1/var/" in path and by_proxy:
-            raise ServerError("A proxy stopped waiting", client.address, "", 504)
+            raise ServerError("A proxy timed out", client.address, "", 504)
         if "/v1/var/" in path:
-            raise InterruptedStreamError("cut the connection", client.address, "Ask again")
+            raise InterruptedStreamError("closed the connection", client.address, "Ask again")
         return answer
 
     monkeypatch.setattr(Client, "put", cut)
     if arrives:
         done = recover(client_of(friday), THURSDAY, LOST)
         assert done.steps["Result"].tolist() == ["written", "written"]
-        assert done.steps["Note"].iloc[0] == "the server's answer was lost, but the object is live"
+        assert done.steps["Note"].iloc[0] == "the server's response was lost, but the object is live"
         return
     with pytest.raises(RecoverError, match="it may have been written") as caught:
         recover(client_of(friday), THURSDAY, LOST)
@@ -298,13 +298,13 @@ def test_an_object_that_the_cluster_refuses_does_not_stop_the_rest(
 
     def put(client: Client, path: str, body: Any, **query: Any) -> Any:
         if "/namespace/payments" in path or path.endswith("/job/web/plan"):
-            raise ServerError("answered 500", client.address, "Look", 500)
+            raise ServerError("returned 500", client.address, "Look", 500)
         return real(client, path, body, **query)
 
     monkeypatch.setattr(Client, "put", put)
     wanted = [("namespaces", "payments"), ("namespaces", "shop"), LOST[0], ("jobs", "shop", "web")]
     with snapkit.serve(without(["namespaces", "jobs"], tmp_path)) as cluster:
-        with pytest.raises(RecoverError, match=r"did not accept it \(answered 500\)") as caught:
+        with pytest.raises(RecoverError, match=r"did not accept it \(returned 500\)") as caught:
             recover(client_of(cluster), THURSDAY, wanted)
         assert caught.value.recovery is not None
         results = dict(zip(caught.value.recovery.steps["Target"], caught.value.recovery.steps["Result"], strict=True))
@@ -315,7 +315,7 @@ def test_an_object_that_the_cluster_refuses_does_not_stop_the_rest(
     with snapkit.serve(FRIDAY) as cluster:
         shown = recover(client_of(cluster), THURSDAY, wanted[2:], dry_run=True, overwrite=True)
         assert shown.steps["Action"].tolist() == ["create", "blocked"]
-        with pytest.raises(ServerError, match="answered 500"):
+        with pytest.raises(ServerError, match="returned 500"):
             recover(client_of(cluster), THURSDAY, wanted[3:], dry_run=True, overwrite=True)
 
 
@@ -343,7 +343,7 @@ def test_a_new_token_without_an_answer_is_not_reported_as_written(
     """Nobody knows the accessor and secret of a token if the answer was lost."""
 
     def silent(client: Client, *args: Any, **query: Any) -> Any:
-        raise ClusterTimeoutError("was silent for 30 seconds", client.address, "Ask again")
+        raise ClusterTimeoutError("did not respond for 30 seconds", client.address, "Ask again")
 
     with snapkit.open(path_of("v2.0.5/monday")) as monday:
         (gone,) = monday.acl_tokens.index[monday.acl_tokens["Name"] == "ops dashboard"]
@@ -360,7 +360,7 @@ def test_a_job_can_be_recovered_without_permission_to_read_its_dependencies(
 
     def blind(client: Client, path: str, **query: Any) -> Any:
         if "/node/pool/" in path or "/namespace/" in path:
-            raise PermissionDeniedError("answered 403", client.address, "", status=403)
+            raise PermissionDeniedError("returned 403", client.address, "", status=403)
         return real(client, path, **query)
 
     monkeypatch.setattr(Client, "find", blind)
@@ -505,7 +505,7 @@ def test_a_dry_run_works_if_a_job_s_namespace_is_recovered_too(tmp_path: Path, m
 
     def put(client: Client, path: str, *args: Any, **query: Any) -> Any:
         if path.endswith("/plan"):
-            raise ServerError("answered 500", client.address, "", status=500)
+            raise ServerError("returned 500", client.address, "", status=500)
         return real(client, path, *args, **query)
 
     monkeypatch.setattr(Client, "put", put)
@@ -515,7 +515,7 @@ def test_a_dry_run_works_if_a_job_s_namespace_is_recovered_too(tmp_path: Path, m
         assert shown.steps["Action"].tolist() == ["create", "create"]
         assert "the server can plan it only after the recovery of namespaces shop" in shown.steps["Note"].iloc[1]
         recover(client_of(cluster), FRIDAY, both[1:])
-        with pytest.raises(ServerError, match="answered 500"):
+        with pytest.raises(ServerError, match="returned 500"):
             recover(client_of(cluster), FRIDAY, both[:1], dry_run=True)
 
 
@@ -575,7 +575,7 @@ def test_a_job_of_which_only_the_source_remains_is_recovered_from_it(friday: Ser
     (written,) = write_files(state, LOST[:1], tmp_path)
     assert written.command == f"nomad job run {tmp_path}/payments_payments.job.hcl"
     assert written.path.read_text().startswith('job "payments" {')
-    with pytest.raises(SnapshotError, match="/v1/jobs/parse is not answered by a served snapshot"):
+    with pytest.raises(SnapshotError, match="/v1/jobs/parse is not supported by a served snapshot"):
         recover(client_of(friday), state, LOST[:1])
 
 

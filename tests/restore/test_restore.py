@@ -229,7 +229,7 @@ def test_a_weak_or_lost_token_is_named(token: str) -> None:
     assert errors(report) == ["preflight.token-lost"]
     assert found(report, "preflight.token-lost")[0].endswith("The backup does not have this token.")
     other = build_archive(damage.put("acl_tokens", {"SecretID": b"x"}, Name="Bootstrap Token"))
-    assert "another secret" in found(preflight_with_token(secret, other), "preflight.token-lost")[0]
+    assert "a different secret" in found(preflight_with_token(secret, other), "preflight.token-lost")[0]
     weaker = build_archive(damage.put("acl_tokens", {"Type": b"client"}, Name="Bootstrap Token"))
     assert errors(preflight_with_token(secret, weaker)) == ["preflight.token-lost"]
     glass = secret_of(FRIDAY, "break glass")
@@ -270,7 +270,7 @@ def test_an_incomplete_archive_is_named(build: Callable[[bytes], bytes], check: 
 
 def test_a_backup_of_another_cluster_or_region_is_named() -> None:
     other = preflight_of(TUESDAY_1_8, FRIDAY)
-    assert "The backup is of cluster f806eeae-" in found(other, "preflight.other-cluster")[0]
+    assert "The backup is from cluster f806eeae-" in found(other, "preflight.other-cluster")[0]
     assert "indexes" not in found(other, "preflight.recovery-point")[0], "those of two clusters say nothing"
     (region,) = found(preflight_of(FRIDAY, FRIDAY, serve={"region": "mars"}), "preflight.region")
     assert region == "table jobs: 9 jobs of region global will start in region mars."
@@ -650,9 +650,9 @@ def test_a_safety_backup_that_could_not_be_restored_is_refused(tmp_path: Path) -
 
 @pytest.mark.parametrize("status", [500, 0])
 def test_after_an_unclear_answer_the_state_decides(status: int, runs: Runs) -> None:
-    error = RestoreUnclearError("answered 500 to PUT: nonexistent namespace", "x", "", status, "nonexistent namespace")
+    error = RestoreUnclearError("returned 500 for PUT: nonexistent namespace", "x", "", status, "nonexistent namespace")
     outcome = runs.apply(client=failing(runs, error, True))
-    event = "reported an error on the way" if status else "did not answer"
+    event = "reported an error on the way" if status else "did not respond"
     result = f"Restored and checked thursday.snap. The server {event}, but the state is right. 3 jobs do not run."
     assert (outcome.status, outcome.message, outcome.state_ok, outcome.ok) == ("restored", result, True, False)
     assert "nonexistent namespace" in outcome.server_error
@@ -663,9 +663,9 @@ def test_after_an_unclear_answer_the_state_decides(status: int, runs: Runs) -> N
 
 
 PROXY = {
-    "504": RestoreUnclearError("The server answered 504 to PUT.", "x", "", 504, "<html>"),
-    "broken": RestoreUnclearError("The server cut the connection.", "x"),
-    "413": ServerError("The server answered 413 to PUT.", "x", "Raise the proxy's limit.", 413, "<html>"),
+    "504": RestoreUnclearError("The server returned 504 for PUT.", "x", "", 504, "<html>"),
+    "broken": RestoreUnclearError("The server closed the connection.", "x"),
+    "413": ServerError("The server returned 413 for PUT.", "x", "Raise the proxy's limit.", 413, "<html>"),
 }
 
 
@@ -714,7 +714,7 @@ def test_a_server_that_goes_on_behind_a_proxy_is_awaited(runs: Runs) -> None:
 
 
 def test_an_unreadable_state_leaves_the_journal_open(runs: Runs) -> None:
-    client = failing(runs, RestoreUnclearError("cut the connection", "x"), True)
+    client = failing(runs, RestoreUnclearError("closed the connection", "x"), True)
 
     def restore(*args: Any, **kwargs: Any) -> Any:
         try:
@@ -731,7 +731,7 @@ def test_an_unreadable_state_leaves_the_journal_open(runs: Runs) -> None:
 
 
 def test_a_refused_restore_changes_nothing(runs: Runs) -> None:
-    error = PermissionDeniedError("answered 403", "x", "is it a management token?", 403, "Permission denied")
+    error = PermissionDeniedError("returned 403", "x", "is it a management token?", 403, "Permission denied")
     with pytest.raises(PermissionDeniedError):
         runs.apply(client=failing(runs, error, False))
     assert runs.steps[-2:] == ["upload failed", "end done"]
@@ -853,7 +853,7 @@ def test_an_altered_safety_backup_is_not_restored(runs: Runs) -> None:
 
 def test_a_failed_rollback_can_be_continued(runs: Runs) -> None:
     runs.apply()
-    refusing = failing(runs, PermissionDeniedError("answered 403", "x", "", 403), False)
+    refusing = failing(runs, PermissionDeniedError("returned 403", "x", "", 403), False)
     with pytest.raises(PermissionDeniedError):
         runs.resume(client=refusing, rollback=True, confirm=CONFIRM)
     assert runs.resume().status == "restored", "a refused rollback must not be carried out later"
@@ -886,11 +886,11 @@ def test_an_altered_journal_can_not_be_continued(runs: Runs) -> None:
         runs.resume(rollback=True, confirm=CONFIRM)
     with Journal(runs.journal.with_name("k"), who="a@b", new=True) as other:
         other.write("begun", "done")
-    with pytest.raises(ChainError, match="no journal of a restore"):
+    with pytest.raises(ChainError, match="not a restore journal"):
         resume(runs.client, other.path)
     with Journal(other.path, who="a@b", new=False) as other:
         other.write("begin", "done", safety=3)  # as a restore begins, but with other details
-    with pytest.raises(ChainError, match="no journal of a restore"):
+    with pytest.raises(ChainError, match="not a restore journal"):
         resume(runs.client, other.path)
 
 

@@ -170,7 +170,7 @@ def test_a_rollback_goes_on_if_a_server_may_have_the_restored_state(
     runs: Runs, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A leader that died at the end of the upload has the backup on its disk."""
-    died = RestoreUnclearError("The server answered 500 to PUT /v1/operator/snapshot: EOF", "x", "", 500, "EOF")
+    died = RestoreUnclearError("The server returned 500 for PUT /v1/operator/snapshot: EOF", "x", "", 500, "EOF")
     with pytest.raises(RestoreError, match="still has the old state"):
         runs.apply(client=failing(runs, died, False))
     real = Client.get
@@ -197,7 +197,7 @@ def test_a_refused_restore_is_not_called_unchanged_without_a_look(runs: Runs) ->
     runs.client.restore(THURSDAY)
     outcome = runs.resume()
     assert outcome.status == "restored"
-    assert "did not answer" not in outcome.message
+    assert "did not respond" not in outcome.message
 
 
 # -- what the clients run

@@ -78,7 +78,7 @@ def test_a_cluster_without_acls_can_be_restored(tmp_path: Path) -> None:
 
 def test_a_release_before_1_10_1_without_acls_can_be_restored() -> None:
     with snapkit.serve(build_archive(damage.without(*ACLS))) as cluster:
-        disabled = ServerError("The server answered 400", status=400, body="ACL support disabled")
+        disabled = ServerError("The server returned 400", status=400, body="ACL support disabled")
         client = answering(cluster, **{"/acl/token/self": disabled})
         assert plan(client, FRIDAY).errors() == []
 
@@ -172,7 +172,7 @@ def test_autopilot_s_settings_are_in_the_plan_and_written_back() -> None:
         client.answers["autopilot"] = SETTINGS | {"CleanupDeadServers": True, "CreateIndex": 210}
         check_cluster(client, restored, autopilot=SETTINGS, timeout=0, now=NOW)
         assert client.written == [("/v1/operator/autopilot/configuration", SETTINGS)]
-        client.answers["autopilot"] = ServerError("The server answered 500", status=500)
+        client.answers["autopilot"] = ServerError("The server returned 500", status=500)
         report = check_cluster(client, restored, autopilot=SETTINGS, timeout=0, now=NOW).report
         assert "CleanupDeadServers false" in found(report, "check.autopilot")[0].message
 
@@ -211,8 +211,8 @@ def test_evaluations_that_wait_on_purpose_are_no_problem() -> None:
 
 # -- what runs
 
-UNKNOWN = ServerError("The server answered 404", status=404, body='Unknown allocation "x"')
-NO_PATH = ServerError("The server answered 404", status=404, body="No path to node")
+UNKNOWN = ServerError("The server returned 404", status=404, body='Unknown allocation "x"')
+NO_PATH = ServerError("The server returned 404", status=404, body="No path to node")
 NOTHING = {"ResourceUsage": {}, "Tasks": {}, "Timestamp": 0}
 
 
@@ -226,7 +226,7 @@ def states(client: Client, live: Any = FRIDAY, restored: Any = FRIDAY) -> set[st
     [
         (UNKNOWN, "lost"),
         (NO_PATH, "unknown"),
-        (ClusterTimeoutError("The server was silent"), "unknown"),
+        (ClusterTimeoutError("The server did not respond"), "unknown"),
         (NOTHING, "unknown"),
         (None, "unknown"),
         (NOTHING | {"Timestamp": time.time_ns()}, "running"),

@@ -82,7 +82,7 @@ class Authority:
             log.warning("role %s is not in the snapshot: it grants nothing", role)
         for name in holder.policies:
             if isinstance(error := self._access.parsed_policies.get(name), RulesError):
-                log.warning("policy %s takes all rights from its tokens, because it can't be read: %s", name, error)
+                log.warning("policy %s denies all permissions to its tokens, because it can't be read: %s", name, error)
         acl = Acl(management=True) if holder.management else self._access.acl(holder.policies)
         return Identity(acl, accessor, holder.name, frozenset(holder.policies), frozenset(holder.roles))
 

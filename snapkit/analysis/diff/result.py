@@ -390,7 +390,7 @@ def _side(meta: Meta) -> dict[str, Any]:
 
 
 def _title(meta: Meta) -> str:
-    created = "taken at a time unknown" if meta.taken is None else f"{format_time(meta.taken)} UTC"
+    created = "time unknown" if meta.taken is None else f"{format_time(meta.taken)} UTC"
     return f"{meta.source}: {created}, index {'unknown' if meta.index is None else meta.index}"
 
 

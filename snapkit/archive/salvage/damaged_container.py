@@ -68,7 +68,7 @@ def from_archive(name: str, data: memoryview, begin: int, spool: Spool, limits: 
     stream = inflate(data, begin, limits, spool.write)
     tar = read_tar(memoryview(spool.bytes), limits)
     if STATE not in tar.members and stream.ending == "cut" and tar.error is None:
-        raise RecordError("No record is left.", STATE, "The archive was cut before its state. Fetch it again.")
+        raise RecordError("No record is left.", STATE, "The archive is truncated before its state. Fetch it again.")
     state_begin, tar_size = tar.members.get(STATE, MemberPlace(len(tar.data), None))
     state, meta, digest = tar.data[state_begin:], tar.meta(), tar.digest_of_state()
 

@@ -116,7 +116,7 @@ def _refusal(method: str, path: str, has_path: bool) -> ApiError:
     if path in _WITHOUT_NAME:
         return ApiError(*_WITHOUT_NAME[path])
     if method in methods:
-        return ApiError(501, f"{method} {path} is not answered by a served snapshot")
+        return ApiError(501, f"{method} {path} is not supported by a served snapshot")
     if methods or has_path:
         return ApiError(405, "Invalid method")
     return ApiError(404, "")

@@ -330,7 +330,7 @@ def test_an_invalid_policy_takes_all_rights_and_is_logged(
         identity = Authority(snap).resolve("s1")
     assert not identity.acl.allow_agent("read")
     assert not identity.acl.allow_namespace("default", "read-job")
-    assert "policy bad takes all rights" in caplog.text
+    assert "policy bad denies all permissions" in caplog.text
 
 
 @pytest.mark.parametrize("rules", [[5], []])
@@ -350,7 +350,7 @@ def test_a_policy_whose_rules_are_no_text_grants_nothing(
     assert authority.resolve("s2").acl.allow_agent("read")
     assert not caplog.records
     assert not authority.resolve("s1").acl.allow_agent("read")
-    assert "policy bad takes all rights" in caplog.text
+    assert "policy bad denies all permissions" in caplog.text
 
 
 def test_a_token_expires_by_the_given_time(open_: Callable[..., snapkit.Snapshot]) -> None:
