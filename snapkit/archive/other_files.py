@@ -149,7 +149,7 @@ def _without_tags(html: str) -> str:
 
 
 def quoted(text: str) -> str:
-    """Return a text from a file for a message, shortened and without credentials."""
+    """Return a string from a file for a message, shortened and without credentials."""
     text = _LONG_WORD.sub("…", mask_credentials(text, lambda _: "…", free_text=True))
     if len(text) > 120:
         return f"“{text[:120]}…”"

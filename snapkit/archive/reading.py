@@ -1,6 +1,6 @@
 """Reads a container in one pass, and checks it.
 
-`read()` opens the source, and takes off what is around the snapshot. Then an `_ArchiveReader` decompresses the archive,
+`read()` opens the source, and unwraps the snapshot. Then an `_ArchiveReader` decompresses the archive,
 reads the tar, passes state.bin on, and compares the members with their hashes in SHA256SUMS, the last member.
 """
 
@@ -101,7 +101,7 @@ def read_meta(stream: IO[bytes]) -> dict[str, Any]:
 
 
 def read_unwrapped(stream: IO[bytes]) -> Archive:
-    """Check an archive as a server does: it decrypts nothing, and takes nothing off that is around a snapshot."""
+    """Check an archive as a server does: it decrypts nothing, and unwraps nothing."""
     return _ArchiveReader(describe(stream), ReadOptions(None, DEFAULT_LIMITS)).read(PeekedStream(stream))
 
 

@@ -31,7 +31,7 @@ def open_decrypted(
     on_encrypted: Callable[[], object] = lambda: None,
     on_wrapped: Callable[[str], object] = lambda layer: None,
 ) -> Iterator[IO[bytes]]:
-    """Open a source that is not a directory: decrypt it, and take off what is around the snapshot.
+    """Open a source that is not a directory: decrypt it, and unwrap the snapshot.
 
     A plain snapshot is read as a stream, also while it is decrypted. A wrapped one is copied first, because all of its
     bytes must be searched. Large copies go to a temporary file, but what was encrypted stays in memory.
@@ -63,7 +63,7 @@ def open_decrypted(
 def _unwrapped(
     stream: PeekedStream, copy: Spool, limits: Limits, stack: ExitStack, on_wrapped: Callable[[str], object]
 ) -> PeekedStream:
-    """Copy a stream, and return the content of the copy without what is around it."""
+    """Copy a stream, and return the content of the copy without its wrappers."""
     stack.enter_context(copy.fill(stream.pieces()))
     content, names = wrapping.unwrap(copy, limits, stack)
     for name in names:

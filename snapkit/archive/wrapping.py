@@ -119,7 +119,7 @@ def _take_off(content: Spool, budget: _Budget) -> _Found:
 
 
 def is_plain(head: bytes) -> bool:
-    """Whether nothing is around a snapshot, as far as its first bytes show.
+    """Whether a snapshot has no wrapper, as far as its first bytes show.
 
     It can be encrypted, a bare state.bin, or a gzipped tar whose first member is one of Nomad's. A gzip file that is
     cut or damaged before the end of the first tar header is plain, too, so that its reader reports the damage.

@@ -1,7 +1,7 @@
 """Checks a server's data directory: whether Nomad starts on it, what is lost, and what to do next.
 
 At startup, a server loads its keystore, opens its log, and restores the first of its two newest saved states whose
-checksum is right. Then it reads every entry after that state, and applies it once there is a leader.
+checksum is valid. Then it reads every entry after that state, and applies it once there is a leader.
 
 Source: Nomad's nomad/server.go and nomad/encrypter.go, and NewRaft() in hashicorp/raft.
 """

@@ -1,4 +1,4 @@
-"""The command `restore`: replace the whole state of a cluster, go on after an interruption, or undo it."""
+"""The command `restore`: replace the whole state of a cluster, continue after an interruption, or undo it."""
 
 from __future__ import annotations
 
@@ -246,7 +246,7 @@ def _ask_to_confirm() -> str:
 
 @contextmanager
 def _advise_after_interrupt(journal: Path, keys: list[str]) -> Iterator[None]:
-    """After Ctrl-C, say how to go on with the restore or undo it."""
+    """After Ctrl-C, say how to continue with the restore or undo it."""
     try:
         yield
     except KeyboardInterrupt:
@@ -271,7 +271,7 @@ def _sending(what: str) -> Iterator[Progress | None]:
 
 
 def _resume(client: Client, journal: Path, confirm: str | None, **options: Any) -> Outcome:
-    """Go on with a restore, or undo it. If this needs a confirmation, ask for it."""
+    """Continue a restore, or undo it. If this needs a confirmation, ask for it."""
     from snapkit.restore.restore import ConfirmationError, resume
 
     try:

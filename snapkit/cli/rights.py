@@ -1,4 +1,4 @@
-"""The command `who`: rights of tokens, roles and policies, and who used them."""
+"""The command `who`: permissions of tokens, roles and policies, and who used them."""
 
 from __future__ import annotations
 
@@ -109,7 +109,7 @@ def in_order(a: Snapshot, b: Snapshot) -> tuple[Snapshot, Snapshot]:
 
 
 def show_rights(snapshot: Snapshot, subject: tuple[str, str], now: datetime | None, json_: bool) -> None:
-    """Print the rights of a subject, which is a kind such as `token`, and an ID."""
+    """Print the permissions of a subject, which is a kind such as `token`, and an ID."""
     from snapkit.analysis.access.who import folded, rights
 
     granted = rights(snapshot, *subject, now=now)
@@ -124,7 +124,7 @@ def _in_words(scope: str, capabilities: str) -> str:
 
 
 def show_changes(earlier: Snapshot, later: Snapshot, subjects: list[tuple[str, str]], json_: bool) -> None:
-    """Print how rights changed. If they did, exit with 1."""
+    """Print how permissions changed. If they did, exit with 1."""
     from snapkit.analysis.access.who import rights_changes
     from snapkit.analysis.actions import names_of_tokens
 
@@ -137,7 +137,7 @@ def show_changes(earlier: Snapshot, later: Snapshot, subjects: list[tuple[str, s
 
 
 def _as_rights(changes: pd.DataFrame) -> pd.DataFrame:
-    """Return the changes with scope, name and capability as one right, such as `namespace shop: write`."""
+    """Return the changes with scope, name and capability as one permission, such as `namespace shop: write`."""
     places = [
         f"{scope} {name}".strip() for scope, name in zip(changes["Scope"], changes["Name"].fillna(""), strict=True)
     ]

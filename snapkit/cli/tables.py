@@ -215,7 +215,7 @@ def draw_actions(
     *,
     in_order: bool = False,
 ) -> None:
-    """Print what people did: when, by which token, what. Changes of rights come first, unless `in_order`."""
+    """Print what people did: when, by which token, what. Changes of permissions come first, unless `in_order`."""
     from snapkit.analysis.actions import ActionTimes, describe_actions, names_of_tokens
 
     tokens = names_of_tokens(snapshots, log)

@@ -235,7 +235,7 @@ class Client:
             overwrite: Whether to replace an existing file.
             progress: Called with the bytes that have arrived, and the total (None: servers don't send it).
             encrypt_to: Recipients for age: `age1…`, an SSH public key, or the path of a file with these. The snapshot
-                is then never on the disk in the clear. In a folder, the name ends in `.age`.
+                is then never on the disk in plaintext. In a folder, the name ends in `.age`.
 
         Raises:
             TargetExistsError: The file exists, and `overwrite` is false.
@@ -360,7 +360,7 @@ class Client:
         such as a proxy's timeout, the state of the cluster decides.
 
         Args:
-            src: The path or URL of an archive, its bytes or a binary stream. What is around the archive, such as HTTP
+            src: The path or URL of an archive, its bytes or a binary stream. A wrapper, such as HTTP
                 headers or base64, is not sent.
             force: Send it even if `verify` finds errors in its state. A damaged container is never sent.
             progress: Called with the bytes that were sent, and the total.

@@ -21,7 +21,7 @@ class TLSError(ClusterError):
 
 
 class ClusterTimeoutError(ClusterError):
-    """The cluster did not answer in time."""
+    """The cluster did not respond in time."""
 
 
 class InterruptedStreamError(ClusterError):
@@ -46,7 +46,7 @@ class ServerError(ClusterError):
 
 
 class PermissionDeniedError(ServerError):
-    """The token is missing, unknown, or lacks the right."""
+    """The token is missing, unknown, or lacks the permission."""
 
 
 class NoLeaderError(ServerError):

@@ -189,7 +189,7 @@ class Credentials:
         return bool(self._token)
 
     def scrub(self, text: str) -> str:
-        """Remove all secrets from a text, because some proxies echo requests."""
+        """Remove all secrets from a string, because some proxies echo requests."""
         for secret in (self._token, self._login, self._login.partition(":")[2]):
             if len(secret) > 3:  # a shorter one also occurs in ordinary words
                 text = text.replace(secret, "[secret]")
@@ -294,7 +294,7 @@ class Connection:
         return self._to_one_line(data.decode("utf-8", "replace"))
 
     def _to_one_line(self, text: str) -> str:
-        """Return a text as one printable line without secrets."""
+        """Return a string as one printable line without secrets."""
         text = "".join(c if c.isprintable() else " " for c in text)
         return self.credentials.scrub(" ".join(text.split()))
 

@@ -82,7 +82,7 @@ def unlisted(folder: Path, listed: Collection[Segment]) -> list[Segment]:
 
 
 class SegmentContent(NamedTuple):
-    """The entries of a segment whose checksums are right."""
+    """The entries of a segment whose checksums are valid."""
 
     entries: list[bytes]  # in the order in which they were written, including deleted ones
     damage: str = ""  # what is damaged; empty if everything was read
@@ -104,7 +104,7 @@ def read_segment(segment: Segment) -> SegmentContent:
 
 
 def _committed_entries(file: BinaryIO, checksum: int, path: Path) -> SegmentContent:
-    """Read the frames after the header, whose checksum is part of the first one. After damage, go on at a commit."""
+    """Read the frames after the header, whose checksum is part of the first one. After damage, continue at a commit."""
     entries: list[bytes] = []
     pending: list[bytes] = []  # the entries since the last commit
     damage, is_end_lost = "", False

@@ -1,4 +1,4 @@
-"""Finds the credentials in a text that are no pseudonyms yet. `snapkit.schema.credentials` has their forms."""
+"""Finds the credentials in a string that are no pseudonyms yet. `snapkit.schema.credentials` has their forms."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _PUBLIC_KEY = re.compile(r"-----BEGIN (?:[A-Z ]{0,20}PUBLIC KEY|CERTIFICATE)----
 
 @lru_cache(maxsize=50_000)  # most texts occur in many records
 def secrets_by_form(value: str, settings: bool = True) -> tuple[tuple[str, bytes], ...]:
-    """Return each part of a text that looks like a secret with the name of its form, the longest first."""
+    """Return each part of a string that looks like a secret with the name of its form, the longest first."""
     found: dict[str, str] = {}  # the name of the first form that finds a secret
 
     def take(form: Form, secret: str) -> str:

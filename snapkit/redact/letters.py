@@ -40,7 +40,7 @@ def random_bytes_for(text: str) -> int:
 
 
 def replace_letters(text: str, random: bytes) -> str:
-    """Replace the letters and digits of a text: `Müller-7` becomes `Nлmhmk-2`, which has the same length in UTF-8.
+    """Replace the letters and digits of a string: `Müller-7` becomes `Nлmhmk-2`, which has the same length in UTF-8.
 
     Hexadecimal digits stay hexadecimal. Escape sequences stay, but not the digits of `\\u0041`: they are a letter too.
     """

@@ -60,8 +60,8 @@ class Pseudonyms:
     | `secret()`, `secret_text()` | secrets | bytes, text |
     | `name()`, `name_text()` | names, which are replaced word by word | bytes, text |
     | `rename()` | names of claims and items, which are only replaced with `renames_claims` | text |
-    | `url()` | the secrets in a text, such as those of URLs | bytes |
-    | `redact_free_text()` | the addresses and the secrets in a text | bytes |
+    | `url()` | the secrets in a string, such as those of URLs | bytes |
+    | `redact_free_text()` | the addresses and the secrets in a string | bytes |
 
     Args:
         key: The key. Whoever has it can check whether a pseudonym belongs to a guessed secret, but can't compute the
@@ -99,7 +99,7 @@ class Pseudonyms:
         return derived if self._algorithm == 1 else derived.translate(TABLES[alphabet])
 
     def _replace_letters(self, text: str) -> str:
-        """Replace the letters and digits of a text by those of the alphabets in `letters.py`."""
+        """Replace the letters and digits of a string by those of the alphabets in `letters.py`."""
         return replace_letters(text, self.derive_bytes("secret", text.encode(), random_bytes_for(text)))
 
     def _uuid(self, text: str) -> str:
@@ -176,7 +176,7 @@ class Pseudonyms:
         return self.secret_text(value) if isinstance(value, str) else value
 
     def url(self, value: bytes) -> bytes:
-        """Replace the credentials and query values of URLs in a text as secrets, and all that looks like a secret."""
+        """Replace the credentials and query values of URLs in a string as secrets, and all that looks like a secret."""
 
         def replace(secret: str) -> str:
             parts = (part.encode(errors="surrogateescape") for part in secret.split(":"))
@@ -216,7 +216,7 @@ class Pseudonyms:
         return self.name(name.encode("utf-8", "replace")).decode()
 
     def redact_free_text(self, value: bytes) -> bytes:
-        """Replace only IP addresses, e-mail addresses and secrets in a text."""
+        """Replace only IP addresses, e-mail addresses and secrets in a string."""
         try:
             text = value.decode()
         except UnicodeDecodeError:  # as in name()

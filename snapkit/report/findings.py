@@ -366,7 +366,7 @@ def _suite(root: ET.Element, source: str, stamp: str, *, tests: int, failures: i
 
 
 def _token(text: str) -> str:
-    """Return a text as a token of XML Schema: not empty, and with only single spaces between words."""
+    """Return a string as a token of XML Schema: not empty, and with only single spaces between words."""
     return " ".join(plain(text).split()) or "unnamed"
 
 

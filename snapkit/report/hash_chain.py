@@ -202,7 +202,7 @@ class ChainWriter:
         """Return the newest line from its copy, which is faster than to read the log. None: the log has to be read.
 
         The copy has the last line of a finished run. It will do if the log ends with it, or if the log is empty: then
-        somebody moved all lines away, and the new ones go on with the next number.
+        somebody moved all lines away, and the new ones continue with the next number.
         """
         copy = b""
         if self._copy is not None:

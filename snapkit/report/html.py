@@ -36,7 +36,7 @@ _JOINER_OF_EMOJI = re.compile(f"(?<={_EMOJI}){_JOINER}(?={_EMOJI})")  # elsewher
 
 
 def plain(text: str) -> str:
-    """Return a text as one line. U+FFFD replaces control characters, and those that reorder a line."""
+    """Return a string as one line. U+FFFD replaces control characters, and those that reorder a line."""
     if text.isprintable():
         return text
     return _JOINER.join("".join(map(_plain_character, part)) for part in _JOINER_OF_EMOJI.split(text))
@@ -51,7 +51,7 @@ def _plain_character(character: str) -> str:
 
 
 def brief(text: str, most: int = 500) -> str:
-    """Return a text, cut after `most` characters."""
+    """Return a string, cut after `most` characters."""
     if len(text) <= most:
         return text
     return f"{text[: most - 1]}…"

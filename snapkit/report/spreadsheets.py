@@ -32,7 +32,7 @@ def harmless(texts: pa.Array | pa.ChunkedArray) -> Any:
 
 
 def harmless_text(text: str) -> str:
-    """Return a text that no spreadsheet runs as a formula."""
+    """Return a string that no spreadsheet runs as a formula."""
     if re.fullmatch(r"[\w .,:/]*", text):  # most texts; this is faster
         return text
     return str(harmless(pa.array([text]))[0].as_py())

@@ -66,7 +66,7 @@ def duration_text(length: timedelta) -> str:
 
 
 def shortened(text: str, width: int, start: int | None = None) -> str:
-    """Return a text without its middle, if it is too long. It keeps the first `start` characters, by default half."""
+    """Return a string without its middle, if it is too long. It keeps the first `start` characters, by default half."""
     start = width // 2 - 1 if start is None else start
     if len(text) <= width:
         return text

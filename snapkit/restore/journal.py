@@ -3,9 +3,9 @@
 A restore has the steps begin, preflight, safety-save, upload, check and end. The line `end` has the result. After it,
 there can be another check, or a rollback with the steps rollback, rollback-save, rollback-upload, rollback-check and
 end. If Nomad's answer to an upload was unclear, the state of the cluster is read in the step read-back. If a restore
-changed nothing, the next one can go on in the same file, with another line `begin`.
+changed nothing, the next one can continue in the same file, with another line `begin`.
 
-Each line is on the disk before the restore goes on. If the process is killed, the next one sees how far it came. If
+Each line is on the disk before the restore continues. If the process is killed, the next one sees how far it came. If
 nothing was interrupted, the last line is `end`.
 """
 
@@ -87,7 +87,7 @@ class Journal:
     """A journal that is open for writing. One process at a time can have it."""
 
     def __init__(self, path: str | os.PathLike[str], *, new: bool, who: str | None = None) -> None:
-        """Create a journal, or open one to go on with it."""
+        """Create a journal, or open one to continue with it."""
         self.path = Path(path)
         self.who = who or whoami()
         try:
@@ -154,7 +154,7 @@ class Journal:
     def repeat_end(self) -> None:
         """Write the result of a restore again, because its rollback has failed.
 
-        The next process would otherwise go on with the rollback. If the restore was not finished, do nothing.
+        The next process would otherwise continue with the rollback. If the restore was not finished, do nothing.
         """
         if end := self.last("end"):
             self.write("end", "done", **end.about)

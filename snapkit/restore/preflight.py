@@ -73,7 +73,7 @@ def judge(inputs: PreflightInputs, changes: Iterable[Effect] | None = None) -> R
 
 
 def _tolerate_wrapping(finding: Finding) -> Finding:
-    """Return a warning for the error that something is around the archive, because a restore does not send that."""
+    """Return a warning for the error that the archive is wrapped, because a restore does not send that."""
     if finding.check != "archive.wrapped":
         return finding
     return CHECKS["preflight.wrapped"].finding(finding.place, finding.message)

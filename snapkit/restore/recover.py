@@ -65,7 +65,7 @@ def recover(
     for other objects.
 
     Args:
-        client: The cluster. Its token needs the right to write the objects. ACL objects need a management token.
+        client: The cluster. Its token needs permission to write the objects. ACL objects need a management token.
         src: The snapshot, or a server's data directory. If its newest state lacks an object, older ones are searched.
         objects: Tables and keys, such as `("jobs", "shop", "web")` or `"jobs/shop/web"`. A role can also be named by
             its name. A scaling policy comes back with its job. A token is replaced by a new one: see
@@ -80,7 +80,7 @@ def recover(
         NotInSnapshotError: The snapshot has no trace of an object.
         KeyringError: The only object is a variable that can't be decrypted.
         RecoverError: An object can't be recovered, needs `overwrite`, or its write failed: `recovery` has the results.
-        ClusterError: The cluster does not answer.
+        ClusterError: The cluster does not respond.
     """
     with ExitStack() as stack:
         snapshot = enter_snapshot(stack, src, identity=identity)

@@ -2,7 +2,7 @@
 
 Nothing is sent before the snapshot is verified, the current state is saved (or the save refused), and somebody has
 typed the beginning of the live cluster's ID. If the upload fails, the live state is read back to find out what the
-cluster has. A journal records each step, so that an interrupted restore can go on.
+cluster has. A journal records each step, so that an interrupted restore can continue.
 """
 
 from __future__ import annotations
@@ -83,7 +83,7 @@ def apply(
         SafetySaveError: The current state can't be saved.
         TargetExistsError: The journal or the file for the save exists already.
         ClusterError: Nomad refused the backup. Its state has not changed.
-        RestoreError: It is unclear what state the cluster has. `resume()` goes on.
+        RestoreError: It is unclear what state the cluster has. `resume()` continues.
     """
     if confirm != plan.confirmation:
         message = f"The confirmation {confirm!r:.40} is not the beginning of the live cluster's ID. Nothing was sent."

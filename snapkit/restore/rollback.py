@@ -108,7 +108,7 @@ def _begin(run: RestoreRun, confirm: str | None, saved: Path) -> None:
 
 
 def _newer_objects(run: RestoreRun) -> list[str]:
-    """Return the live objects that people wrote after the restore. Empty if the cluster does not answer."""
+    """Return the live objects that people wrote after the restore. Empty if the cluster does not respond."""
     # Raft goes on from the higher index.
     restored = max(int(run.plan.archive["index"] or 0), int(run.plan.live["index"] or 0))
     try:
@@ -123,7 +123,7 @@ def _save_first(run: RestoreRun, undoing: Replacement, path: Path) -> dict[str, 
     """Save the state that the rollback replaces, and return its details for the journal.
 
     If this fails after a finished restore, the rollback ends with an error. After an interrupted one, the cluster may
-    be unable to save its state. So the rollback goes on, and there are no details.
+    be unable to save its state. So the rollback continues, and there are no details.
     """
     try:
         undoing.saved.save(run.find_client(), str(path))

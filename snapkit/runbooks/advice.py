@@ -32,7 +32,7 @@ _IN_RUNBOOK = {
 
 
 def for_runbook(text: str) -> str:
-    """Return a text whose advice works in a runbook."""
+    """Return a string whose advice works in a runbook."""
     for pattern, replacement in _IN_RUNBOOK.items():
         text = re.sub(pattern, replacement, text)
     return text

@@ -106,7 +106,7 @@ def compress_payload(payload: bytes) -> bytes:
 
 
 def text_field(value: Any) -> str:
-    """Return a text of a record, which is unpacked or in Nomad's JSON. Empty for any other value."""
+    """Return a string of a record, which is unpacked or in Nomad's JSON. Empty for any other value."""
     if isinstance(value, bytes):
         return text(value)
     if isinstance(value, str):

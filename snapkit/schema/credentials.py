@@ -27,7 +27,7 @@ class Form(NamedTuple):
     is_guess: bool = False  # whether names and IDs can look the same, so that it only counts in free text
 
     def replace(self, text: str, replacement: Callable[[str], str]) -> str:
-        """Return a text with each credential of this form replaced."""
+        """Return a string with each credential of this form replaced."""
 
         def replaced(match: re.Match[str]) -> str:
             if match.lastgroup == "harmless":
@@ -154,7 +154,7 @@ def names_credential(name: str) -> bool:
 
 
 def mask_credentials(text: str, mask: Mask, *, free_text: bool = False) -> str:
-    """Return a text with its credentials masked. In free text, all that looks random counts as one.
+    """Return a string with its credentials masked. In free text, all that looks random counts as one.
 
     Mask a text before you shorten or split it: a part of a credential can't be recognised.
     """

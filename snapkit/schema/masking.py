@@ -1,4 +1,4 @@
-"""Decides what output shows of a text in a record. All text that is shown without `reveal` passes `shown_text()`."""
+"""Decides what output shows of a string in a record. All text that is shown without `reveal` passes `shown_text()`."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def is_shown(type_: Type, mask: Mask) -> bool:
 
 
 def shown_text(value: bytes, type_: Type, mask: Mask, secret: bool) -> str:
-    """Return a text of a record as output shows it. `secret`: it is in a sensitive field.
+    """Return a string of a record as output shows it. `secret`: it is in a sensitive field.
 
     | text | what is shown |
     | --- | --- |

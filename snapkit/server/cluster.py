@@ -201,7 +201,7 @@ class SimulatedCluster:
             self._replace_state(self._state.changed(api.edits, self._raft_index))
 
     def _identify(self, secret: str, *, for_tokens: bool = False) -> Identity:
-        """Return the owner of a token, with its rights. Only endpoints `for_tokens` say that one has expired."""
+        """Return the owner of a token, with its permissions. Only endpoints `for_tokens` say that one has expired."""
         if self._is_session_token(secret):
             return Identity.everyone(self.session.name)
         with self._awake():

@@ -262,7 +262,7 @@ def check_pattern(pattern: str) -> None:
 
 
 def _is_found(pattern: str, item: str) -> bool:
-    """Whether a regular expression matches in a text."""
+    """Whether a regular expression matches in a string."""
     simple = _compile_simple(pattern)
     if simple is None or len(item) > MAX_LENGTH_FOR_RE:
         return bool(search([item], pattern)[0])

@@ -1,4 +1,4 @@
-"""Combines the rules of policies into rights as a server does.
+"""Combines the rules of policies into permissions as a server does.
 
 Source: Nomad's acl/acl.go.
 """
@@ -84,15 +84,15 @@ def split_name(name: str) -> tuple[str, str]:
 
 
 class Acl:
-    """The combined rights of some policies, as a server combines them.
+    """The combined permissions of some policies, as a server combines them.
 
     `deny` wins over every other rule. Otherwise everything that any policy grants is allowed.
 
     Attributes:
         management: Whether everything is allowed.
         grants: The capabilities in each scope. Rules for variables have names from `variable()`, and the `deny` of one
-            policy does not remove the rights to variables that another one grants. In scopes without names, such as
-            `node`, the only name is "", and levels count as capabilities.
+            policy does not remove the permissions to variables that another one grants. In scopes without names, such
+            as `node`, the only name is "", and levels count as capabilities.
     """
 
     def __init__(self, policies: Iterable[Rules] = (), *, management: bool = False) -> None:

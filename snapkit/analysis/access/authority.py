@@ -1,4 +1,4 @@
-"""Finds the identity and the rights of a token, as a server does for each request."""
+"""Finds the identity and the permissions of a token, as a server does for each request."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class TokenExpiredError(SnapshotError):
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """The sender of a request, with its rights."""
+    """The sender of a request, with its permissions."""
 
     acl: Acl  # the rights
     #: The token's AccessorID; None for anonymous requests, for the own token of `snapkit serve`, and if ACLs are off.
@@ -43,7 +43,7 @@ class Identity:
 
 
 class Authority:
-    """Finds the identity and rights of a token in a snapshot."""
+    """Finds the identity and permissions of a token in a snapshot."""
 
     def __init__(self, snapshot: Snapshot, *, now: datetime | None = None) -> None:
         self._snapshot = snapshot

@@ -1,4 +1,4 @@
-"""Combines the rules of policies into the rights of tokens, roles, policies and workloads.
+"""Combines the rules of policies into the permissions of tokens, roles, policies and workloads.
 
 A `rule` is the key of a rule in `Grants.by_name`: `prod-*`, or for variables the namespace and path from `variable()`.
 
@@ -42,7 +42,7 @@ class Right(NamedTuple):
 
 
 class PolicyProblem(NamedTuple):
-    """A policy or role that is missing or can't be parsed. It is listed among the rights."""
+    """A policy or role that is missing or can't be parsed. It is listed among the permissions."""
 
     scope: str  # `policy` or `role`
     name: str  # the name of the policy or the ID of the role
@@ -55,7 +55,7 @@ class PolicyProblem(NamedTuple):
 
 
 class Access:
-    """The rights in a snapshot, and the holders that have them."""
+    """The permissions in a snapshot, and the holders that have them."""
 
     def __init__(self, snapshot: Snapshot, now: datetime | None, *, strict: bool = True) -> None:
         """If not `strict`, rules that are no text are like rules that can't be parsed. Otherwise, they are an error."""
@@ -68,7 +68,7 @@ class Access:
         self._described = cache(_describe)
 
     def acl(self, policies: Iterable[str]) -> Acl:
-        """Return the combined rights of policies. If one can't be parsed, a server refuses every request."""
+        """Return the combined permissions of policies. If one can't be parsed, a server refuses every request."""
         return self._combined(frozenset(policies))
 
     def _combine(self, policies: frozenset[str]) -> Acl:
@@ -103,7 +103,7 @@ class Access:
             yield PolicyProblem("role", role, capability, [DIRECT], lost)
 
     def describe(self, holder: Holder) -> tuple[str, str]:
-        """Return the rights of a holder as a short text, such as `namespace *: read`, and in words."""
+        """Return the permissions of a holder as a short text, such as `namespace *: read`, and in words."""
         if holder.management:
             return "all", explain(MANAGEMENT, "all")
         return self._described(self.acl(holder.policies))
@@ -111,7 +111,7 @@ class Access:
     # -- all rights of a holder
 
     def rights(self, holder: Holder) -> Iterator[Right]:
-        """Yield each right of a holder, with the policies that grant it."""
+        """Yield each permission of a holder, with the policies that grant it."""
         if holder.management:
             yield Right(MANAGEMENT, "", "", "", "all")
             return
@@ -133,23 +133,24 @@ class Access:
         return [name for name in holder.policies if any(self.acl([name]).has(scope, rule, c) for c in capabilities)]
 
     def missing_name(self, right: Right) -> str:
-        """Return a remark if the namespace, node pool or host volume of a right does not exist, else ""."""
+        """Return a remark if the namespace, node pool or host volume of a permission does not exist, else ""."""
         scope = "namespace" if right.scope == "variable" else right.scope
         if scope in _WITH_NAMES and right.name not in self._names.existing(scope):
             return f"there is no such {scope.replace('_', ' ')}"
         return ""
 
     def rights_by_key(self, holder: Holder) -> dict[tuple[str, str, str, str], Sequence[str]]:
-        """Return the rights of a holder: scope, name, path and capability -> the policies that grant it."""
+        """Return the permissions of a holder: scope, name, path and capability -> the policies that grant it."""
         if holder.management:
             return {(MANAGEMENT, "", "", "all"): ()}
         rights = {(r.scope, r.name, r.path, r.capability): r.policies for r in self.rights(holder)}
         return rights | {(p.scope, p.name, "", p.capability): () for p in self.problems(holder) if p.capability}
 
     def rights_source(self, holder: Holder) -> Any:
-        """Return everything that determines a holder's rights.
+        """Return everything that determines a holder's permissions.
 
-        If it is equal in two snapshots, the rights are equal too. Comparing it is faster than comparing the rights.
+        If it is equal in two snapshots, the permissions are equal too. Comparing it is faster than comparing the
+        permissions.
         """
         rules = {name: self.holders.policies.get(name, {}).get("Rules") for name in holder.policies}
         names = [self._names.existing(scope) for scope in _WITH_NAMES]
@@ -158,9 +159,9 @@ class Access:
     # -- a required right
 
     def could(self, holder: Holder, right: RequiredRight) -> tuple[Sequence[str], Sequence[str]] | None:
-        """Return the names for which a holder has a right, such as namespaces, and the reasons; None if it has not.
+        """Return the names for which a holder has a permission, such as namespaces, and the reasons; else None.
 
-        A right has alternatives. For example, `list-scaling-policies` allows to list scaling policies, and so do
+        A permission has alternatives. For example, `list-scaling-policies` allows to list scaling policies, and so do
         `list-jobs` and `read-job` together. If one policy grants `list-jobs` and another one `read-job`, both are
         reasons. There are no names for management, and in scopes without names, such as `node`.
         """
@@ -183,7 +184,7 @@ class Access:
         return (where, why) if granted else None
 
     def own_variables(self, right: RequiredRight) -> Iterator[tuple[str, str]]:
-        """Yield the workloads that have a right to a variable without a policy, and the namespace of each.
+        """Yield the workloads that may access a variable without a policy, and the namespace of each.
 
         Workloads may read and list, but not write, the variables at `nomad/jobs` and at their own path:
 
@@ -218,7 +219,7 @@ def _parse(rules: str) -> Rules | RulesError:
 
 
 def _granted_alternative(right: RequiredRight, capabilities: set[str]) -> tuple[str, ...]:
-    """Return the first alternative of a required right that is completely granted; an empty one if none is."""
+    """Return the first alternative of a required permission that is completely granted; an empty one if none is."""
     return next((each for each in right.alternatives if capabilities.issuperset(each)), ())
 
 

@@ -38,7 +38,7 @@ class HclError(ValueError):
 
 
 def parse(text: str) -> list[BodyItem]:
-    """Parse a text in HCL, or in JSON if it begins with a brace."""
+    """Parse a string in HCL, or in JSON if it begins with a brace."""
     try:
         if text.lstrip().startswith("{"):
             return _parse_json(text)
@@ -284,7 +284,7 @@ class _Tokens:
         return token
 
     def take(self) -> _Token:
-        """Return the next token, and go on to the one after it."""
+        """Return the next token, and continue to the one after it."""
         pattern = _JSON_TOKEN if self._is_json else _HCL_TOKEN
         found = pattern.match(self._text, self._at)
         while found is not None and found.lastgroup == "skipped":

@@ -29,7 +29,7 @@ _ACLS_OFF = "the snapshot has no token: ACLs were off or not bootstrapped, so an
 
 
 class Subject(NamedTuple):
-    """The kind and ID of something that has rights.
+    """The kind and ID of something that has permissions.
 
     Attributes:
         kind: `anonymous` (requests without a token), `policy`, `role`, `token` or `workload` (tasks whose job is named
@@ -85,7 +85,7 @@ class Holder:
 
 
 class Holders:
-    """Everything in a snapshot that has rights. Each table is read once, and only if it is needed."""
+    """Everything in a snapshot that has permissions. Each table is read once, and only if it is needed."""
 
     def __init__(self, snapshot: Snapshot, now: datetime | None) -> None:
         self._snapshot = snapshot

@@ -46,7 +46,7 @@ class Names:
         self.all_deciding_rules = cache(self._find_all)  # many holders have the same rules
 
     def deciding_rules(self, grants: Grants, right: RequiredRight) -> list[DecidingRule]:
-        """Return the deciding rule for each name that a required right is about."""
+        """Return the deciding rule for each name that a required permission is about."""
         if right.path is not None:
             namespaces = self._namespaces_of_variables(grants) if right.name is None else [right.name]
             return _find(grants, (variable(namespace, right.path) for namespace in namespaces))

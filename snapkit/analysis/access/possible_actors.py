@@ -1,4 +1,4 @@
-"""Finds everybody who could have used a right: at the time of a snapshot, or at any time between two snapshots."""
+"""Finds everybody who could have used a permission, at the time of a snapshot or between two snapshots."""
 
 from __future__ import annotations
 
@@ -33,13 +33,13 @@ class PossibleActor(NamedTuple):
 
 
 def possible_actors(access: Access, right: RequiredRight) -> list[PossibleActor]:
-    """Return a row for each holder and each login that has a right or may have it."""
+    """Return a row for each holder and each login that has a permission or may have it."""
     rows = [_possible_actor(access, holder, right) for holder in access.holders.all]
     return [*filter(None, rows), *_possible_logins([access], right)]
 
 
 def possible_actors_between(earlier: Access, later: Access, right: RequiredRight) -> list[PossibleActor]:
-    """Return a row for each holder and each login that had a right between two snapshots, or may have had it."""
+    """Return a row for each holder and each login that had a permission between two snapshots, or may have had it."""
     subjects = dict.fromkeys(subject for access in (later, earlier) for subject in access.holders.subjects())
     changed = _changed_between(earlier, later)
     rows = [_possible_between(earlier, later, subject, right, changed) for subject in subjects]
@@ -48,7 +48,7 @@ def possible_actors_between(earlier: Access, later: Access, right: RequiredRight
 
 
 def _possible_actor(access: Access, holder: Holder, right: RequiredRight) -> PossibleActor | None:
-    """Return the row of a holder that had a right or may have had it, else None.
+    """Return the row of a holder that had a permission or may have had it, else None.
 
     | its known policies | other reasons | Could | Why |
     | --- | --- | --- | --- |
@@ -80,7 +80,7 @@ def _possible_actor(access: Access, holder: Holder, right: RequiredRight) -> Pos
 
 
 def _possible_logins(accesses: Sequence[Access], right: RequiredRight) -> Iterable[PossibleActor]:
-    """Return a row for each binding rule that gives the right to a login. Equal rows of two snapshots appear once."""
+    """Return a row for each binding rule that grants the permission to a login, without duplicates."""
     rows: dict[tuple[str, ...], PossibleActor] = {}
     for access in accesses:
         for holder in access.holders.logins():
@@ -99,7 +99,7 @@ def _possible_logins(accesses: Sequence[Access], right: RequiredRight) -> Iterab
 
 
 def _changed_between(earlier: Access, later: Access) -> dict[Subject, str]:
-    """Return the policies, roles and tokens that may have had other rights for a while, each with the reason."""
+    """Return the policies, roles and tokens that may have had other permissions for a while, each with the reason."""
     roles = {id: role.get("Name") for access in (earlier, later) for id, role in access.holders.roles.items()}
     changed = {}
     for kind, table in ("policy", "acl_policies"), ("role", "acl_roles"), ("token", "acl_tokens"):
@@ -128,7 +128,7 @@ def _writes_between(earlier: Snapshot, later: Snapshot, table: str) -> dict[str,
 def _possible_between(
     earlier: Access, later: Access, subject: Subject, right: RequiredRight, changed: Mapping[Subject, str]
 ) -> PossibleActor | None:
-    """Return the row of a subject that had a right between two snapshots or may have had it, else None."""
+    """Return the row of a subject that had a permission between two snapshots or may have had it, else None."""
     holders = earlier.holders.find(subject), later.holders.find(subject)
     # If a token lost a role that was then deleted, only the earlier snapshot names this role.
     roles = {Subject("role", id) for holder in holders if holder is not None for id in holder.roles}

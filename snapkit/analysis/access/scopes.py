@@ -95,7 +95,7 @@ class RequiredRight:
 def required_right(
     capability: str, namespace: str | None, path: str | None, scope: str | None, name: str | None
 ) -> RequiredRight:
-    """Return the right that the arguments of `who_could()` describe, with equivalent capabilities."""
+    """Return the permission that the arguments of `who_could()` describe, with equivalent capabilities."""
     subject = f"The capability {capability!r:.60}"
     if scope is not None and scope not in SCOPES:
         raise SnapshotError(f"There is no scope {scope!r:.60}.", advice=suggest(scope, list(SCOPES)))

@@ -1,10 +1,11 @@
-"""Answers who has which rights, how rights changed, who could have done something, and who did.
+"""Answers who has which permissions, how permissions changed, who could have done something, and who did.
 
 `who_could()` lists who could have done something. `who_did()` lists who did it, but a state records the token for only
 two actions. If the rules of a policy can't be parsed, the results say so in a row of their own. Tokens appear with
 AccessorID and Name, and their secrets are not read.
 
-`combined_rights.py` finds the rights of each holder, and `possible_actors.py` everybody who could have used a right.
+`combined_rights.py` finds the permissions of each holder, and `possible_actors.py` everybody who could have used a
+permission.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ from snapkit.snapshot import Snapshot, enter_snapshot
 
 
 def subjects(snapshot: Snapshot, *, now: datetime | None = None) -> pd.DataFrame:
-    """Return all holders of rights, with a summary of their rights.
+    """Return all holders of permissions, with a summary of their permissions.
 
     Args:
         snapshot: The snapshot.
@@ -40,8 +41,8 @@ def subjects(snapshot: Snapshot, *, now: datetime | None = None) -> pd.DataFrame
 
     Returns:
         Kind, ID, Name (str), Through (str; its policies, including those of roles), Rights (str; for each block of the
-        rules, without the rights that other policies deny), May (str; the rights in words), Valid (str; `yes`,
-        `expired` or `not yet`), Problem (str).
+        rules, without the permissions that other policies deny), May (str; the permissions in words), Valid (str;
+        `yes`, `expired` or `not yet`), Problem (str).
     """
     access = Access(snapshot, now)
     rows = [
@@ -59,7 +60,7 @@ def subjects(snapshot: Snapshot, *, now: datetime | None = None) -> pd.DataFrame
 
 
 def rights(snapshot: Snapshot, kind: str = ANONYMOUS, id: str = "", *, now: datetime | None = None) -> pd.DataFrame:
-    """Return the rights of a token, role, policy or workload, or of anonymous requests.
+    """Return the permissions of a token, role, policy or workload, or of anonymous requests.
 
     Args:
         snapshot: The snapshot.
@@ -68,7 +69,7 @@ def rights(snapshot: Snapshot, kind: str = ANONYMOUS, id: str = "", *, now: date
         now: The time at which the token must be valid. The default is the time of the snapshot.
 
     Returns:
-        One row for each right and each policy that grants it. The columns:
+        One row for each permission and each policy that grants it. The columns:
 
         - Scope (str): one of `SCOPES`.
         - Name (str): the namespace, node pool or host volume. A rule with wildcards has one row for each name in the
@@ -113,13 +114,13 @@ def rights(snapshot: Snapshot, kind: str = ANONYMOUS, id: str = "", *, now: date
 def rights_changes(
     before: Snapshot, after: Snapshot, subjects: Iterable[tuple[str, str]] | None = None, *, fold: bool = False
 ) -> pd.DataFrame:
-    """Return the rights that differ between two snapshots. An expired token is not a change.
+    """Return the permissions that differ between two snapshots. An expired token is not a change.
 
     Args:
         before: The earlier snapshot.
         after: The later snapshot.
         subjects: The kind and ID of each subject to compare, as for `rights()`. The default is all subjects. A subject
-            that is missing in one snapshot has no rights there.
+            that is missing in one snapshot has no permissions there.
         fold: Whether to return fewer rows, as `folded()` does. This is faster than to fold the result.
 
     Returns:
@@ -152,7 +153,7 @@ def rights_changes(
 
 
 def _differences(sides: Sequence[Access], was: Holder | None, now: Holder | None) -> list[tuple[Any, ...]]:
-    """Return each right that a subject has in one of two snapshots only."""
+    """Return each permission that a subject has in one of two snapshots only."""
     before, after = sides
     if was is not None and now is not None and before.rights_source(was) == after.rights_source(now):
         return []
@@ -213,7 +214,7 @@ def who_could(
     `who_did()` returns who did it.
 
     Args:
-        snapshot: The snapshot to read rights from: anything that `open()` takes, or an open Snapshot (which stays
+        snapshot: The snapshot to read permissions from: anything that `open()` takes, or an open Snapshot (which stays
             open). Rights that existed only before or after it are missing.
         capability: The capability that the action needs: one of those in `SCOPES`, or `management`. Capabilities that
             allow the same action count too. For example, submit-job allows to purge a job.
@@ -223,11 +224,11 @@ def who_could(
         name: The node pool or host volume. The default is any.
         now: The time of the action. The default is the time of the snapshot, or with `since` any time between the two.
         since: An earlier snapshot of the cluster, if the action happened between the two. The result then includes
-            everybody who had the right in either snapshot. It also includes tokens whose rights may have been different
-            for a while, and tokens that were created and deleted in between.
+            everybody who had the permission in either snapshot. It also includes tokens whose permissions may have been
+            different for a while, and tokens that were created and deleted in between.
 
     Returns:
-        One row for each subject that had the right or may have had it. The columns:
+        One row for each subject that had the permission or may have had it. The columns:
 
         - AccessorID (str): the token; missing if the subject needs no token from the snapshot.
         - Name (str): the name of the token, workload or auth method.

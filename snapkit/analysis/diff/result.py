@@ -123,7 +123,7 @@ class Changes:
 
     @property
     def managed(self) -> pd.DataFrame:
-        """The objects that people manage and that differ: jobs, nodes, rights, variables and so on.
+        """The objects that people manage and that differ: jobs, nodes, permissions, variables and so on.
 
         It lacks what Nomad does itself, such as evaluations, and objects that were changed and put back. So it is empty
         after a successful recovery. It has the columns of `objects`.

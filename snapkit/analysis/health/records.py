@@ -192,7 +192,7 @@ class Alloc(msgspec.Struct, gc=False):
 
     @property
     def has_only_running_tasks(self) -> bool:
-        """Whether no task is pending or has ended. It can also be False because of a text in an event."""
+        """Whether no task is pending or has ended. It can also be False because of a string in an event."""
         states = bytes(self.TaskStates)
         return not any(state in states for state in _OTHER_STATES)
 

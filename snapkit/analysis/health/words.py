@@ -36,12 +36,12 @@ def reason(*parts: str, lead: str = "") -> str:
 
 
 def decisive(why: str) -> str:
-    """Return the first part of a text from `reason()`."""
+    """Return the first part of a string from `reason()`."""
     return why.partition("; ")[0]
 
 
 def first_words(text: str, most: int) -> str:
-    """Return the first words of a text."""
+    """Return the first words of a string."""
     words = text.split()
     if len(words) > most:
         return " ".join(words[:most]) + "…"

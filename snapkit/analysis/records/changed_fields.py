@@ -21,10 +21,10 @@ from snapkit.schema.types import ANY, BY_TABLE, Type, fields, names_set_by_serve
 
 #: A missing value, and nil, "", 0, {}, [], False and b"" as they are packed.
 _EMPTY = (None, b"\xc0", b"\xa0", b"\x00", b"\x80", b"\x90", b"\xc2", b"\xc4\x00")
-MOST_CHANGES = 3  # changes in a sentence
-MOST_TEXT = 60  # characters of a value in a sentence
-MOST_PARTS = 10  # images, commands, argument lists and variables of a new job in a sentence
-MOST_PROGRAM = 200  # characters of each of them
+MAX_CHANGES = 3  # changes in a sentence
+MAX_LENGTH = 60  # characters of a value in a sentence
+MAX_PARTS = 10  # images, commands, argument lists and variables of a new job in a sentence
+MAX_PART_LENGTH = 200  # characters of each of them
 #: The options of a driver that say what a task runs.
 _PROGRAM = ("image", "entrypoint", "command", "args")
 _CONFIG = fields("Task")["Config"].type
@@ -140,15 +140,16 @@ def noun(table: str) -> str:
 def describe_changes(table: str, before: bytes, after: bytes, mask: Mask) -> str:
     """Return the differences between two versions of an object as one line: `image 1.4.2 → 1.5.0, Count 2 → 4`."""
     parts = dict.fromkeys(_describe(change, mask) for change in changes_of(table, before, after))
-    return listed(list(parts), MOST_CHANGES)
+    return listed(list(parts), MAX_CHANGES)
 
 
 def describe_programs(job: bytes) -> str:
     """Return what the tasks of a job run as one line, with secrets: `image redis:7, args --port 6379`."""
     parts = [
-        f"{_label(path)} {shortened(' '.join(value.split()), MOST_PROGRAM)}" for path, value in programs_of(job, None)
+        f"{_label(path)} {shortened(' '.join(value.split()), MAX_PART_LENGTH)}"
+        for path, value in programs_of(job, None)
     ]
-    return listed(parts, MOST_PARTS)
+    return listed(parts, MAX_PARTS)
 
 
 def _describe(change: FieldChange, mask: Mask) -> str:
@@ -176,9 +177,9 @@ def _describe(change: FieldChange, mask: Mask) -> str:
 def _where_different(was: str, now: str) -> Iterator[str]:
     """Truncate two texts to a part that includes their first difference."""
     common = len(commonprefix([was, now]))  # noqa: RUF071
-    start = common - MOST_TEXT // 4 if common > MOST_TEXT * 3 // 4 and max(len(was), len(now)) > MOST_TEXT else 0
+    start = common - MAX_LENGTH // 4 if common > MAX_LENGTH * 3 // 4 and max(len(was), len(now)) > MAX_LENGTH else 0
     for text in (was, now):
-        yield f"{'…' if start else ''}{text[start : start + MOST_TEXT]}{'…' if len(text) > start + MOST_TEXT else ''}"
+        yield f"{'…' if start else ''}{text[start : start + MAX_LENGTH]}{'…' if len(text) > start + MAX_LENGTH else ''}"
 
 
 def _label(path: str) -> str:

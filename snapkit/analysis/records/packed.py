@@ -136,6 +136,6 @@ def went_back(was: int, now: int, since: int) -> bool:
 
 
 def copies_rights(snapshot: Snapshot) -> bool:
-    """Whether a cluster copies its rights from another region: it has tokens, but nobody ever bootstrapped ACLs."""
+    """Whether a cluster replicates its ACLs from another region: it has tokens, but nobody ever bootstrapped ACLs."""
     is_bootstrapped = ("acl_token_bootstrap",) in snapshot.records("indexes")
     return bool(snapshot.records("acl_tokens")) and not is_bootstrapped and snapshot.salvage is None

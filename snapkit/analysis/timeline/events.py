@@ -489,7 +489,7 @@ def _in_parentheses(*parts: Any) -> str:
 
 
 def _text(value: Any) -> str | None:
-    """Return a text; None if it is missing."""
+    """Return a string; None if it is missing."""
     if value is None:
         return None
     return text_field(value)

@@ -112,7 +112,7 @@ def _find_state(source: RereadableSource, limits: Limits, stack: ExitStack) -> D
 
 
 def _unwrapped(data: memoryview, limits: Limits, stack: ExitStack) -> memoryview:
-    """Return the bytes of a snapshot without what is around it, or the same bytes if that is damaged, too."""
+    """Return the bytes of a snapshot without its wrappers, or the same bytes if that is damaged, too."""
     if not wrapping.is_plain(bytes(data[:BLOCK])):
         with suppress(ArchiveError):
             # It stays in memory, because it may have been encrypted.

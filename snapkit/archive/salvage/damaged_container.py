@@ -29,7 +29,7 @@ class CompressionDamage:
     state_begin: int  # the offset of the state in the decompressed stream
 
     def intact_size(self, error: int) -> int:
-        """Return how many bytes of the state are certainly right if the damage first shows at this offset in it."""
+        """Return how many bytes of the state are certainly intact if the damage first shows at this offset in it."""
         return self.stream.intact_before(self.state_begin + error) - self.state_begin
 
 

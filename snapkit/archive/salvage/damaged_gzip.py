@@ -1,4 +1,4 @@
-"""Decompresses a damaged gzip stream as far as possible, and says how much of it is certainly right."""
+"""Decompresses a damaged gzip stream as far as possible, and says how much of it is certainly intact."""
 
 from __future__ import annotations
 

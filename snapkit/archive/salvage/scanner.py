@@ -52,7 +52,7 @@ class Scanner:
     """Finds the records of a state that may be damaged anywhere or end early."""
 
     def __init__(self, state: memoryview, total: int | None, limits: Limits, check_plausible: bool) -> None:
-        """Prepare to scan a state. If its checksum is right, its records need no check: `check_plausible` is False."""
+        """Prepare to scan a state. If its checksum is valid, its records need no check: `check_plausible` is False."""
         self._state = state
         self._missing = MAX_MISSING  # the most bytes that can be missing at the end
         if total is not None:

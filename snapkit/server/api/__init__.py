@@ -3,7 +3,7 @@
 Answers have the form of Nomad 2.0.5, with the fields that the snapshot's release has. Lists contain stubs, and requests
 for one object return all of it. The supported writes are those that restore single objects, and some that operators
 use. No allocation is ever scheduled.
-Source: Nomad's command/agent/*_endpoint.go for the paths, nomad/*_endpoint.go for the required rights.
+Source: Nomad's command/agent/*_endpoint.go for the paths, nomad/*_endpoint.go for the required permissions.
 """
 
 from snapkit.server.api.core import ApiError

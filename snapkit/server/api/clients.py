@@ -58,7 +58,7 @@ def checks(api: Api, request: Request) -> Answer:
 
 
 def _require_allocation(api: Api, request: Request, *rights: str) -> Object:
-    """Return the allocation in the path, if it exists and the caller has one of the rights."""
+    """Return the allocation in the path, if it exists and the caller has one of the permissions."""
     alloc = api.get("allocs", request.path["id"], missing=_unknown(request.path["id"]))
     request.require(*rights, namespace=alloc["Namespace"])
     return alloc

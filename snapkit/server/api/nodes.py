@@ -184,7 +184,7 @@ def _with_health(volume: Object, plugin_: Object | None) -> Object:
 def _host_volumes(api: Api, request: Request) -> Answer:
     """Return the stubs of host volumes. The prefix may match the ID or the name.
 
-    For all namespaces, Nomad checks the right in a namespace called `*`.
+    For all namespaces, Nomad checks the permission in a namespace called `*`.
     """
     namespace, prefix = request.namespace, request.query.get("prefix", "")
     matches = []

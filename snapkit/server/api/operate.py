@@ -1,7 +1,8 @@
 """The endpoints that change or delete existing objects, for example to revert or scale a job.
 
 The records change like on a real server, but nothing is scheduled.
-Source: Nomad's nomad/*_endpoint.go for rights and errors, nomad/state/state_store*.go for the changes of the state.
+Source: Nomad's nomad/*_endpoint.go for permissions and errors, nomad/state/state_store*.go for the changes of the
+state.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 The state gets the same records as on a real server: the job, its version, summary, evaluation, and so on.
 `request.require()` names some capabilities, of which the caller needs only one.
-Source: Nomad's command/agent/job_endpoint.go and nomad/job_endpoint.go for requests and rights, nomad/fsm.go and
+Source: Nomad's command/agent/job_endpoint.go and nomad/job_endpoint.go for requests and permissions, nomad/fsm.go and
 nomad/state/state_store.go (upsertJobImpl, DeleteJobTxn) for the changes of the state.
 """
 
