@@ -82,8 +82,8 @@ def triage(
 )
 def diff(
     files: Annotated[list[str], argument(f"Two or more of one cluster, the earliest first. {FILE}", "FILE")],
-    live: Annotated[bool, option("Compare with the cluster that NOMAD_ADDR names, as it is now.")] = False,
-    stale: Annotated[bool, option("With --live: read from a server without a leader.")] = False,
+    live: Annotated[bool, option("Compare with the live cluster at NOMAD_ADDR.")] = False,
+    stale: Annotated[bool, option("With --live: allow a stale read, which works without a leader.")] = False,
     log: RaftLog = None,
     all_: Annotated[bool, option("List every changed object, field by field.")] = False,
     table: Tables = None,
@@ -96,10 +96,10 @@ def diff(
     reveal: Reveal = False,
     identity: Identity = None,
 ) -> None:
-    """Show what people did between snapshots, changes of rights first.
+    """Show user actions between snapshots, permission changes first.
 
     --all lists every object that was added, removed or changed from the first file to the last. Exits 1 if jobs, nodes,
-    rights, variables or others that people manage differ, so a successful recovery exits 0. With --table, any
+    permissions, variables or other user-managed objects differ, so a successful recovery exits 0. With --table, any
     difference counts.
     """
     from snapkit.analysis.actions import find_actions_between
@@ -161,7 +161,7 @@ def _show_actions(changes: Changes, done: list[Action], snapshots: list[Snapshot
     counts = {"by people": len(by_people) - unclear, "by people or Nomad itself": unclear}
     verdict = " and ".join(f"{counted(count, 'action')} {whose}" for whose, count in counts.items() if count)
     if verdict and not different:
-        verdict = f"the same jobs, nodes, rights and variables, after {verdict}"
+        verdict = f"the same jobs, nodes, permissions and variables, after {verdict}"
     verdict = verdict or "found nothing that people did"
     print_prose(f"{plain(f'{changes.a.source} to {changes.b.source}: {verdict}')}\n")
     for finding in changes.finding_list:

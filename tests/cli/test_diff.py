@@ -43,7 +43,7 @@ def test_diff_lists_people_s_actions_first() -> None:
 def test_diff_accepts_more_than_two_snapshots() -> None:
     days = [path_of(f"v2.0.5/{day}") for day in ("tuesday", "wednesday", "thursday")]
     lines = fine("diff", *days).splitlines()
-    assert lines[0].endswith(": the same jobs, nodes, rights and variables, after 7 actions by people")
+    assert lines[0].endswith(": the same jobs, nodes, permissions and variables, after 7 actions by people")
     assert "purged job default/metrics-agent" in " ".join(lines)
     assert f"snapkit triage {days[0]}" in lines[-2]
 
