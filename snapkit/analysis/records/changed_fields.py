@@ -83,7 +83,7 @@ def content_of(record: bytes | None) -> dict[bytes, Any] | None:
     return {name: value for name, value in values.items() if is_set_by_people(text_field(name))}
 
 
-@lru_cache(maxsize=2_000)  # triage needs the same changes for its rules and for several sentences
+@lru_cache(maxsize=10_000)  # triage needs the same changes for its rules and for several sentences
 def changes_of(table: str, before: bytes, after: bytes) -> Sequence[FieldChange]:
     """Return the differences between two versions of a packed object, without the fields that servers set.
 
