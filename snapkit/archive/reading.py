@@ -82,7 +82,7 @@ def read(
         ) as stream:
             archive = _read_stream(stream, name, options)
         if layers:
-            message = f"This is around the snapshot: {' and '.join(layers)}"
+            message = f"The snapshot is wrapped in: {' and '.join(layers)}"
             wrapped = ArchiveWarning("archive.wrapped", "byte 0", message, refused=True)
             archive = replace(archive, warnings=(wrapped, *archive.warnings))
         return replace(archive, encrypted=encrypted)

@@ -96,7 +96,7 @@ def test_a_wrapped_snapshot_reads_as_the_clean_one(layer):
         assert wrapped.meta.id == clean.meta.id
         assert b"".join(wrapped.chunks()) == b"".join(clean.chunks())
         (warning,) = wrapped.archive.warnings
-    assert warning.message == f"This is around the snapshot: {layer.strip()}"
+    assert warning.message == f"The snapshot is wrapped in: {layer.strip()}"
     assert warning.refused
 
 
