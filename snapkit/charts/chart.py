@@ -131,7 +131,7 @@ def require_rows(most: int) -> None:
 
 
 def short(text: str, most: int = 36) -> str:
-    """Return a text from a snapshot as a label: one line, shortened in the middle, where names differ least."""
+    """Return a string from a snapshot as a label: one line, shortened in the middle, where names differ least."""
     text = plain(text)
     if len(text) <= most:
         return text

@@ -45,8 +45,8 @@ def browse(
 ) -> SnapshotBrowser | Browser:
     """Browse a snapshot, changes, a timeline, backups or a report in Jupyter.
 
-    For two or more snapshots, it shows what people did between them, with changes of rights first, and every object
-    that changed.
+    For two or more snapshots, it shows what people did between them, with changes of permissions first, and every
+    object that changed.
     `browse("monday.snap", client)` shows what happened in the live cluster since that backup, and
     `browse(client, "monday.snap")` what a restore of it would change. A button then compares again.
 

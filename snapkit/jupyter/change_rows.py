@@ -58,7 +58,7 @@ class ChangeRows:
 
 
 class ActionRows(ChangeRows):
-    """The actions of people; those that change rights come first."""
+    """The actions of people; those that change permissions come first."""
 
     def __init__(self, actions: ActionTable, changes: Changes) -> None:
         self._actions, self._changes = actions, changes
@@ -133,7 +133,7 @@ class ObjectRows(ChangeRows):
         return f"{name} {'/'.join(map(str, key))} {self._shown['Change'].iloc[position]}", facts
 
     def to_html(self, positions: list[int]) -> str:
-        """Return a line for each table and kind of change, such as all new jobs. All changes of rights are there."""
+        """Return a line for each table and kind of change, such as all new jobs. It omits no permission change."""
         objects = self._shown.iloc[positions]
         rights = objects["Table"].isin(RIGHTS)
         shown = pd.concat([objects[rights], objects[~rights].head(SHOWN)])
@@ -238,7 +238,7 @@ def _fields(rows: pd.DataFrame) -> str:
 
 
 def _values(row: dict[Any, Any]) -> str:
-    """Return what a field was and is, or the diff of a text with several lines."""
+    """Return what a field was and is, or the diff of a string with several lines."""
     if row["Diff"]:
         return _pre(map(_diff_line, cut(row["Diff"], MAX_TEXT).splitlines()))
     before, after = (_code(_text(row[name])) for name in ("Before", "After"))

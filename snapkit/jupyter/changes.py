@@ -255,7 +255,7 @@ class ChangesBrowser(Browser):
         actors = who_could_write(after, name, key, since=before)
         changed = escaped("/".join([name, *map(str, key)]))
         period = " and ".join(map(_taken, (before, after)))
-        heading = f"<p>With these rights, somebody could have changed <b>{changed}</b> between {period}:</p>"
+        heading = f"<p>With these permissions, somebody could have changed <b>{changed}</b> between {period}:</p>"
         table = Grid(actors[["Name", "Type", "Could", "Why", "Valid", "AccessorID"]])
         return stack([prose(heading), table.widget])
 
@@ -348,7 +348,7 @@ def _find_snapshot_with_deleted(snapshots: Sequence[Snapshot], actions: ActionTa
 
 
 def _objects(changes: Changes) -> pd.DataFrame:
-    """Return all changed objects, rights first. The column Routine says whether an object has only routine updates."""
+    """Return all changed objects, permissions first. The column Routine marks those with only routine updates."""
     both = pd.concat([changes.objects.assign(Routine=False), changes.noise.assign(Routine=True)])
     both = both.drop_duplicates(["Table", "Key"])  # an object with routine and other changes is there twice
     return both.sort_values("Table", key=lambda names: ~names.isin(RIGHTS), kind="stable", ignore_index=True)

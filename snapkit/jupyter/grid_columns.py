@@ -284,7 +284,7 @@ def _bytes(value: bytes) -> str:
 
 
 def cut(text: str, most: int) -> str:
-    """Return a text, cut after `most` characters and then with its length."""
+    """Return a string, cut after `most` characters and then with its length."""
     if len(text) <= most:
         return text
     return f"{text[:most]}… ({len(text):,} characters)"

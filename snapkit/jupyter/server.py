@@ -2,9 +2,9 @@
 
 It copies the course, and passes Nomad's web UI on, so that remote users can open it too: a served snapshot listens only
 on the machine that runs Jupyter. The UI's files may come from an agent that somebody broke into, so its page runs
-without the rights of the Jupyter session: the browser gives it an origin of its own, without cookies. `PageHandler`
-answers only users of the Jupyter server. Everything else that the page needs comes from an address that nobody else can
-guess (`ServedHandler`).
+without the permissions of the Jupyter session: the browser gives it an origin of its own, without cookies.
+`PageHandler` answers only users of the Jupyter server. Everything else that the page needs comes from an address that
+nobody else can guess (`ServedHandler`).
 """
 
 from __future__ import annotations

@@ -345,7 +345,7 @@ def _moment(value: Any, unit: str) -> Node:
 
 
 def _text(value: str, reveal: bool) -> Node:
-    """Return the node of a text, which may be long or a masked secret."""
+    """Return the node of a string, which may be long or a masked secret."""
     if not value:
         return {"text": '""'}
     if not reveal and value.startswith("masked:"):

@@ -329,7 +329,7 @@ class RestoreWizard(Browser):
         self.outcome = apply(self._client, self.plan, self._src, journal=self._journal, confirm=confirm, **options)
 
     def _resume(self, **how: Any) -> None:
-        """Go on with an interrupted restore, which may send the backup. One that has ended is only checked again."""
+        """Continue an interrupted restore, which may send the backup. One that has ended is only checked again."""
         self.outcome = resume(self._client, self._journal, **how, **self._options, **self._run_options)
 
     def _roll_back(self) -> None:

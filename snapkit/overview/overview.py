@@ -1,4 +1,4 @@
-"""Builds the overview of a cluster: the health of jobs and nodes, recent failures, and who has management rights.
+"""Builds the overview of a cluster: the health of jobs and nodes, recent failures, and who has management permissions.
 
 `snapkit FILE`, `browse()`, the viewer in JupyterLab and `snapkit report` begin with it. It can be text, HTML or data.
 """
@@ -148,7 +148,7 @@ class Overview:
 
 
 def overview(snapshot: Snapshot, *, now: datetime | None = None, workload: Workload | None = None) -> Overview:
-    """Return the overview of a cluster: jobs by health, nodes, recent failures, and who has management rights."""
+    """Return the overview of a cluster: jobs by health, nodes, recent failures, and who has management permissions."""
     meta = snapshot.meta
     facts = [
         ("Nomad", format_version_range(meta.version_range) or "unknown"),

@@ -117,9 +117,9 @@ def handout(
     """Return a page about one snapshot, or about several and the changes between them.
 
     The page has the findings of verify and triage, the SHA-256 of each file, the sizes of tables and jobs, the timeline
-    as a picture and as a table, and the holders of strong tokens. For several snapshots, it also has the actions of
-    people, the changed objects, the growth and the changed rights. For a damaged snapshot, it uses only the records
-    that are certainly intact, and says so. The same sources, `now` and `key` give the same bytes.
+    as a picture and as a table, and the holders of privileged tokens. For several snapshots, it also has the actions of
+    people, the changed objects, the growth and the changed permissions. For a damaged snapshot, it uses only the
+    records that are certainly intact, and says so. The same sources, `now` and `key` give the same bytes.
 
     Args:
         a: Anything that `snapkit.open()` takes; the earliest one of several. It is read twice.

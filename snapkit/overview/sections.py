@@ -114,15 +114,15 @@ class SectionWriter:
         for needed, id, title, write in (  # `needed`: how many snapshots must be open
             (1, "overview", "Overview", self._overview),
             (0, "verdict", "Is the backup intact?", self._verdicts),
-            (1, "triage", "What deserves a look first", self._triage),
+            (1, "triage", "Suspicious changes by priority", self._triage),
             (2, "actions", "What people did", self._actions),
             (0, "about", "About the snapshot", self._about),
             (2, "changes", "What changed", self._changes),
             (1, "tables", "Tables", self._tables),
             (1, "sizes", "What takes the space", self._sizes),
             (1, "timeline", "Timeline", self._timeline),
-            (1, "tokens", "Who holds strong tokens", self._tokens),
-            (2, "rights", "How rights changed", self._rights),
+            (1, "tokens", "Privileged tokens", self._tokens),
+            (2, "rights", "Permission changes", self._rights),
             (0, "page", "About this page", self._page),
         ):
             if len(self._opened) >= needed:
@@ -231,7 +231,7 @@ class SectionWriter:
         done = sorted(find_actions_between(self._opened, self.log), key=lambda action: not action.changes_rights)
         rows = describe_actions(done, names_of_tokens(self._opened, self.log), ActionTimes(self._opened))
         columns = ("s:When (UTC)", "s:Token", "What")
-        yield self._table("Changes of rights come first", columns, rows, len(done), self._command_about_all("diff"))
+        yield self._table("Permission changes come first", columns, rows, len(done), self._command_about_all("diff"))
 
     def _about(self) -> _Parts:
         known = [_facts(each) for each in self.checked]
@@ -316,7 +316,7 @@ class SectionWriter:
                 yield "<p>All tokens are among the lost parts.</p>"
                 return
         yield (
-            "<p>These tokens have the rights that an intruder wants. The page shows their AccessorIDs. Their secrets "
+            "<p>These tokens have permissions that attackers want. The page shows their AccessorIDs. Their secrets "
             "are in the snapshot, and not on this page.</p>"
         )
         holders = strong_holders(snapshot, self.now)
@@ -344,7 +344,7 @@ class SectionWriter:
     def _rights(self) -> _Parts:
         frame = who.rights_changes(self._opened[0], self._opened[-1], fold=True)
         if frame.empty:
-            yield "<p>No rights changed.</p>"
+            yield "<p>No permissions changed.</p>"
             return
         rows = (
             (_label(change), kind, name or id, scope, f"{where} {path}".strip(), capabilities, policy)
@@ -352,7 +352,7 @@ class SectionWriter:
         )
         columns = ("s:Change", "s:Kind", "Whose", "s:Scope", "Where", "Capability", "Policy")
         command = self._command("who", "--against", self._files[0])
-        yield self._table("Added and removed rights", columns, rows, len(frame), command)
+        yield self._table("Added and removed permissions", columns, rows, len(frame), command)
 
     def _page(self) -> _Parts:
         yield (

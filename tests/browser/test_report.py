@@ -35,8 +35,8 @@ def test_the_report_is_readable_in_light_and_dark_mode(scheme: str, report: Path
     page.goto(report.as_uri())
     assert page.get_by_role("heading", level=1).inner_text().startswith("Nomad snapshots ")
     assert page.get_by_role("navigation", name="Contents").get_by_role("link").count() == 12
-    page.get_by_role("link", name="Who holds strong tokens").click()
-    assert page.get_by_role("heading", name="Who holds strong tokens").is_visible()
+    page.get_by_role("link", name="Privileged tokens").click()
+    assert page.get_by_role("heading", name="Privileged tokens").is_visible()
     tokens = page.get_by_role("table", name="Tokens and others")
     assert tokens.get_by_role("row").filter(has_text="Bootstrap Token").get_by_role("cell").nth(1).inner_text() == (
         "everything (management)"

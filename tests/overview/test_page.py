@@ -169,7 +169,7 @@ def test_a_report_on_two_snapshots_has_the_changes() -> None:
     [policy] = [row for row in objects if row[2] == "anonymous"]
     assert '-namespace "*" { policy = "write" }' in policy[3]
     assert any(row[0] == "removed" and "svc-backup" in row[2] for row in objects)
-    rights = found.tables["Added and removed rights"][1:]
+    rights = found.tables["Added and removed permissions"][1:]
     assert ["removed", "anonymous", "Anonymous Token", "node", "", "write", "anonymous"] in rights
     grown = {row[0]: row for row in found.tables["Tables by growth"]}
     assert grown["acl_tokens"][1:3] == ["6", "5"]
