@@ -1,8 +1,8 @@
-"""Incidents on a real Nomad 2.0.5 cluster, staged by people who did not know the rules of triage.
+"""Model-written incidents on a real Nomad 2.0.5 cluster, staged without knowledge of the rules of triage.
 
-Each has about 100 ordinary writes by a dozen tokens, some harmless oddities, and an intruder who hides. `borrower` is
-shorter, and ran on a single server. All names and secrets are invented. The lists contain the intruder's actions that a
-snapshot can show. `MISSED` contains those that triage does not list.
+Each has about 100 ordinary writes by a dozen tokens, some harmless oddities, and an intruder who hides. `borrower` and
+`thief` are shorter, and ran on a single server, `thief` on Nomad 1.11.3. All names and secrets are invented. The lists
+contain the intruder's actions that a snapshot can show. `MISSED` contains those that triage does not list.
 """
 
 from __future__ import annotations
@@ -175,6 +175,16 @@ FOUND = {
         "job risk/fraud-check",
         "namespace pci",
     ],
+    "thief": [  # has an administrator's token. Held out: no rule was tuned on it
+        "policy support",  # day 3: may read variables and exec in payments
+        "job payments/gateway: version 2",  # day 4: a sidecar uploads the secrets
+        "variable payments/nomad/jobs/payouts",  # day 4: a lookalike of the bank's host
+        "binding rule 34c20ce0",  # day 4: contractors get the platform role
+        "job shop/storefront: version 4",  # day 5: an image from a lookalike registry
+        "job platform/cert-refresh",  # day 5: adds an SSH key for root
+        "scaled job platform/audit-shipper",  # day 6
+        "token Ysolde (security)",  # day 6: deleted
+    ],
 }
 MISSED = {
     "quick": ["the miner was scaled to 4"],
@@ -192,6 +202,7 @@ MISSED = {
     "engineer": ["the purge of host-baseline, which looks like a garbage collection"],
     "hijacker": ["the token of somebody on call was deleted, and created again"],
     "departure": ["a token in the name of a colleague who is away"],
+    "thief": ["day 3: the new token metrics-exporter-2, which may deploy to shop and payments"],
 }
 #: Ordinary work that looks suspicious.
 ORDINARY = {
