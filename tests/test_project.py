@@ -135,11 +135,11 @@ print(*{{name.split(".")[1] for name in sys.modules if name.startswith("snapkit.
 """
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, cwd=ROOT, check=True)
     packages = {folder.parent.name for folder in (ROOT / "snapkit").glob("*/__init__.py")}
-    assert packages & set(done.stdout.split()) == set(CORE)
+    assert packages & set(done.stdout.split()) == {*CORE, "compat"}
 
 
 def test_no_module_of_the_core_names_another_package() -> None:
-    packages = {folder.parent.name for folder in (ROOT / "snapkit").glob("*/__init__.py")} - set(CORE)
+    packages = {folder.parent.name for folder in (ROOT / "snapkit").glob("*/__init__.py")} - {*CORE, "compat"}
     modules = [path for folder in CORE for path in (ROOT / "snapkit" / folder).rglob("*.py")]
     found = {}
     for path in modules:

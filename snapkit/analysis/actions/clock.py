@@ -20,8 +20,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 import numpy as np
 
-from snapkit.analysis.log.authors import REPLICATED
-from snapkit.analysis.records.packed import MAX_SECONDS, copies_rights, moment, number
+from snapkit.analysis.records.packed import MAX_SECONDS, REPLICATED, copies_rights, moment, number
 from snapkit.errors import RecordError
 from snapkit.report.frames import TIME, typed_frame
 from snapkit.schema.codec import pick, split_list

@@ -16,11 +16,10 @@ from snapkit.analysis.access.rules import parse_rules
 from snapkit.analysis.access.scopes import summarize_acl
 from snapkit.analysis.actions.periods import Period
 from snapkit.analysis.actions.root_keys import RootKeys
-from snapkit.analysis.log.authors import REPLICATED
 from snapkit.analysis.records.changed_fields import changes_of
 from snapkit.analysis.records.excerpts import Excerpt
 from snapkit.analysis.records.field_diff import FieldChange
-from snapkit.analysis.records.packed import Key, copies_rights, index_of, moment, number
+from snapkit.analysis.records.packed import REPLICATED, Key, copies_rights, index_of, moment, number
 from snapkit.errors import SnapshotError
 from snapkit.schema.codec import EMPTY_MAP, maps, pick, text, text_field, unpack
 from snapkit.schema.types import TYPES

@@ -15,7 +15,7 @@ from contextlib import suppress
 from functools import cached_property
 from typing import Any, Literal, NamedTuple, TypeAlias
 
-from snapkit.analysis.records.packed import number
+from snapkit.analysis.records.packed import REPLICATED, number
 from snapkit.errors import SnapshotError
 from snapkit.raftlog.entries import Entry
 from snapkit.raftlog.requests import RequestType, field_of, fields_of, request_type_of
@@ -34,9 +34,6 @@ _DESCRIPTIONS_BY_PEOPLE = ("Deployment is paused", "Deployment is running", "Dep
 #: Nomad's own requests that people can send with their token.
 _ALSO_WITH_TOKENS = ("EvalDelete", "ServiceRegistrationDeleteByID")
 _REKEYING_STARTS = 60 * 10**9  # nanoseconds after a full rotation in which an ownerless secret is the leader's
-#: Tables that servers copy from the authoritative region. Only the log of that region has the authors.
-REPLICATED = ("acl_policies", "acl_tokens", "acl_roles", "acl_auth_methods", "acl_binding_rules", "namespaces",
-              "node_pools")  # fmt: skip
 #: The tables whose records have a secret -> what sends requests with it, and the field with the ID.
 _OWNERS: Mapping[str, tuple[Kind, str]] = {"acl_tokens": ("token", "AccessorID"), "nodes": ("node", "ID")}
 

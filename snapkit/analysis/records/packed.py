@@ -32,6 +32,9 @@ from snapkit.snapshot import Snapshot
 Key: TypeAlias = tuple[Any, ...]
 #: The records of a table by their keys.
 Records: TypeAlias = Mapping[Key, Buffer]
+#: Tables that servers copy from the authoritative region. Only the log of that region has the authors.
+REPLICATED = ("acl_policies", "acl_tokens", "acl_roles", "acl_auth_methods", "acl_binding_rules", "namespaces",
+              "node_pools")  # fmt: skip
 MAX_SECONDS = 10**14  # integer times up to this are in seconds, and larger ones in nanoseconds
 
 
