@@ -224,7 +224,9 @@ def _next_step(rule: Rule, action: Action, snapshots: Sequence[Snapshot], log: L
     """
     holding = [each for each in snapshots if action.key and action.key in each.records(action.table)]
     content = content_of(action.after or action.before)
-    as_left = [s for s in holding if content_of(bytes(s.records(action.table)[action.key])) == content]
+    records = [bytes(each.records(action.table)[action.key]) for each in holding]
+    same = {record for record in set(records) if content_of(record) == content}
+    as_left = [each for each, record in zip(holding, records, strict=True) if record in same]
     command = rule.next
     if log is not None and action.key and not as_left:
         command = f"snapkit history {{table}}/{{key}} {'{files} ' if holding else ''}--log {{log}}"

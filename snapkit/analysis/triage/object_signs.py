@@ -102,10 +102,14 @@ class ObjectSigns:
         if self._lasting_tokens_deleted[action.between] >= MANY_TOKENS:
             yield Indicator("bulk-deletion")
         token = json_of("acl_tokens", action.before)
-        if token.get("Type") == "management" and (action.table, action.key) not in self._cluster.created:
-            left = self._cluster.snapshots[-1].objects("acl_tokens", {"Name": None})
-            if all(other.get("Name") != token.get("Name") for other in left):
-                yield Indicator("no-successor")
+        is_administrator = token.get("Type") == "management" and (action.table, action.key) not in self._cluster.created
+        if is_administrator and str(token.get("Name")) not in self._remaining_names:
+            yield Indicator("no-successor")
+
+    @cached_property
+    def _remaining_names(self) -> set[str]:
+        """The names of the tokens in the last snapshot."""
+        return {self._tokens[key].name for key in self._cluster.snapshots[-1].records("acl_tokens")}
 
     @cached_property
     def _lasting_tokens_deleted(self) -> Counter[tuple[int, int]]:
