@@ -54,14 +54,20 @@ def has_payments(cluster: ServedCluster) -> bool:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("confirm", ["", "yes"])
+@pytest.mark.parametrize(("confirm", "objects"), [("", ["jobs/payments/*"]), ("yes", [])])
 def test_without_confirmation_it_writes_nothing_to_a_real_cluster(
-    papermill: Any, cluster: ServedCluster, tmp_path: Path, confirm: str
+    papermill: Any, cluster: ServedCluster, tmp_path: Path, confirm: str, objects: list[str]
 ) -> None:
     with pytest.raises(papermill.PapermillExecutionError, match="Nothing was written"):
-        run(papermill, tmp_path, address=cluster.address, confirm=confirm)
+        run(papermill, tmp_path, address=cluster.address, confirm=confirm, objects=objects)
     assert not has_payments(cluster)
     assert not (tmp_path / "restore.journal").exists()
+
+
+@pytest.mark.slow
+def test_without_confirmation_a_restore_waits_in_the_wizard(papermill: Any, cluster: ServedCluster, tmp_path: Path):
+    assert "Nothing was restored yet." in run(papermill, tmp_path, address=cluster.address)
+    assert cluster.changes == 0
 
 
 @pytest.mark.slow
