@@ -29,7 +29,11 @@ def functions_with_options() -> list[str]:
             for node in body:
                 if isinstance(node, ast.FunctionDef) and node.args.kwarg and takes_options(node.args.kwarg):
                     found.append(f"{module}:{prefix}{node.name}")
-    return [name for name in found if not name.startswith("snapkit.cli") and not re.search(r"[:.]_", name)]
+    return [
+        name
+        for name in found
+        if not name.startswith(("snapkit.cli", "snapkit.compat")) and not re.search(r"[:.]_", name)
+    ]
 
 
 def takes_options(parameter: ast.arg) -> bool:
