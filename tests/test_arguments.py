@@ -14,6 +14,9 @@ import snapkit
 
 from .conftest import ROOT, path_of
 
+#: These pass their options on to functions that check them.
+PASSED_ON = ("snapkit.cli", "snapkit.compat", "snapkit.report.dataframe")
+
 
 def functions_with_options() -> list[str]:
     """Return the functions and methods that users call and that have a parameter `**options`."""
@@ -29,11 +32,7 @@ def functions_with_options() -> list[str]:
             for node in body:
                 if isinstance(node, ast.FunctionDef) and node.args.kwarg and takes_options(node.args.kwarg):
                     found.append(f"{module}:{prefix}{node.name}")
-    return [
-        name
-        for name in found
-        if not name.startswith(("snapkit.cli", "snapkit.compat")) and not re.search(r"[:.]_", name)
-    ]
+    return [name for name in found if not name.startswith(PASSED_ON) and not re.search(r"[:.]_", name)]
 
 
 def takes_options(parameter: ast.arg) -> bool:
