@@ -66,7 +66,7 @@ def with_old_attributes(owner: C) -> C:
     """Give a class its old attributes, and the old arguments and results of its constructor and methods."""
     name = owner.__name__
     for old in NAMES:
-        if old.startswith(f"{name}.") and "(" not in old:  # `Catalog.growth(top)` is an argument
+        if old.startswith(f"{name}."):
             setattr(owner, old.rpartition(".")[2], _OldAttribute(old))
     methods = [old.rpartition(".")[2] for old in WRAPPERS if old.startswith(f"{name}.")]
     if any(old.startswith(f"{name}(") for old in NAMES):

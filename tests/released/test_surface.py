@@ -15,8 +15,7 @@ RELEASES = sorted(Path(__file__).parent.glob("surface-*.tsv"))
 @pytest.mark.parametrize("file", RELEASES, ids=lambda file: file.stem)
 def test_programs_written_for_a_release_work(file: Path) -> None:
     lines = [line.split("\t") for line in file.read_text(encoding="utf-8").splitlines()]
-    not_names = {"growth(top)", "to_text(most)"}  # dir() listed these old arguments by mistake
-    old = {name: [fact for fact in facts if fact not in not_names] for name, *facts in lines}
+    old = {name: facts for name, *facts in lines}
     assert len(old) > 400
     assert broken(old, surface(old)) == []
 
