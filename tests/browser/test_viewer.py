@@ -138,6 +138,7 @@ def test_one_file_leads_to_everything_by_mouse(lab: Lab, browser, week: Path) ->
         expect(viewer.get_by_role("columnheader", name="Token")).to_be_attached()
         assert viewer.get_by_role("gridcell").filter(has_text="2026-").evaluate_all(ARE_WHOLE)
         viewer.get_by_role("searchbox").fill("purged payments/payments")
+        expect(viewer.get_by_role("gridcell").filter(has_text="2026-")).to_have_count(1)  # Filtering deselects the row.
         row(viewer, "purged job payments/payments").click()
         expect(viewer.locator(".snapkit-detail")).to_be_visible()
         assert viewer.get_by_role("gridcell").filter(has_text="2026-").evaluate_all(ARE_WHOLE)

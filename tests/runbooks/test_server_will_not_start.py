@@ -68,7 +68,7 @@ def test_the_run_stops_where_a_rescue_is_the_wrong_remedy(tmp_path: Path) -> Non
 @pytest.mark.nomad
 @pytest.mark.parametrize(
     ("release", "damage", "variable", "jobs"),
-    [("1.11.3", "freelist", "three", 44), ("1.7.7", "newest-leaf", "one", 15)],
+    [("1.11.3", "freelist", "three", 44), ("1.7.7", "newest-leaf", "two", 15)],
 )
 def test_the_runbook_leads_from_a_panic_to_a_running_server(
     release: str, damage: str, variable: str, jobs: int, tmp_path: Path
