@@ -145,3 +145,12 @@ def raw() -> Iterator[Callable[..., Raw]]:
     """Call `listening()`, and stop its server when the test ends."""
     with ExitStack() as stack:
         yield lambda *args, **kwargs: stack.enter_context(listening(*args, **kwargs))
+
+
+@pytest.fixture(autouse=True, scope="module")
+def _display_options() -> Iterator[None]:
+    """Undo the settings of pandas that notebooks make when a test runs their cells in this process."""
+    yield
+    if pandas := sys.modules.get("pandas"):
+        for name in ("max_colwidth", "max_rows", "max_columns", "width"):
+            pandas.reset_option(f"display.{name}")

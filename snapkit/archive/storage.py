@@ -188,7 +188,8 @@ def storage_errors(
         advice = "Check the path and permissions."
         if "://" in address:
             advice = "Check the address, the network and your credentials."
-            if isinstance(error, FileNotFoundError):  # The storage has answered.
+            # For HTTP, fsspec raises the same error if it can't connect.
+            if isinstance(error, FileNotFoundError) and not address.startswith(("http://", "https://")):
                 advice = "Nothing is stored there. Check the bucket and the path."
         if re.fullmatch(r"https?://[^/?]+(/|/ui\b.*)?", address):  # no file, but a server
             advice = "To save a snapshot of the cluster at NOMAD_ADDR, type `snapkit save`."

@@ -177,7 +177,8 @@ def test_errors_do_not_contain_credentials(s3: Storage, reason: str, monkeypatch
         Catalog(source, storage_options=options).refresh()
     clean(str(caught.value))
     clean("".join(traceback.format_exception(caught.value)))
-    assert "Check the address, the network and your credentials" in str(caught.value)
+    advice = "Check the bucket" if reason == "bucket" else "Check the address, the network and your credentials"
+    assert advice in str(caught.value)
 
 
 def test_a_pattern_without_matches_is_an_error(s3: Storage) -> None:
