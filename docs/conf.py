@@ -132,6 +132,11 @@ def copy_outside(app: Sphinx, error: Exception | None) -> None:
             shutil.copyfile(ROOT / name, target)
 
 
+def skip_old_arguments(app: Sphinx, what: str, name: str, *_: object) -> bool | None:
+    """Leave out the entries for deprecated arguments, such as `growth(top)`."""
+    return True if "(" in name else None
+
+
 def code(app: Sphinx, what: str, name: str, found: object, options: object, lines: list[str]) -> None:
     """What docstrings have in backticks, as reStructuredText has code; before napoleon looks for colons."""
     lines[:] = re.sub(r"(?<!`)`([^`]+)`(?!`)", r"``\1``", "\n".join(lines)).split("\n")
@@ -143,5 +148,6 @@ def setup(app: Sphinx) -> None:
     for language in ("cron", "hcl"):  # the one for HCL knows Terraform alone
         app.add_lexer(language, TextLexer)
     app.connect("autodoc-process-docstring", code, priority=400)
+    app.connect("autodoc-skip-member", skip_old_arguments)
     app.connect("source-read", link_outside)
     app.connect("build-finished", copy_outside)

@@ -420,13 +420,14 @@ def _unpack(archive: Spool, name: str, members: Iterable[tuple[str, Iterable[byt
         for path, content in members:
             base = path.rpartition("/")[2]
             file = stack.enter_context(archive.another(content))
-            if not file.bytes or base.startswith("._") or base == ".DS_Store":  # folders are empty
+            head = file.open().read(BLOCK)  # A large member that is no snapshot is never mapped into memory.
+            if not head or base.startswith("._") or base == ".DS_Store":  # folders are empty
                 continue
             if base in (META, STATE, SUMS) and base not in files:
                 files[base] = file
-            elif file.bytes[:2] == GZIP_MAGIC or age.is_encrypted(file.bytes[:BLOCK]):
+            elif head[:2] == GZIP_MAGIC or age.is_encrypted(head):
                 backups.append(file)
-            elif _is_wrapping(file.bytes[:BLOCK]):
+            elif _is_wrapping(head):
                 nested.append(file)
             else:
                 has_others = True

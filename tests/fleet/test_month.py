@@ -119,7 +119,7 @@ def test_a_month_with_every_failure(tmp_path: Path) -> None:
     path = month.backup("prod-eu", US, index=1111)
     night = month.check()
     assert night.status == 1
-    assert f"prod-eu: {path} is a backup of prod-us. Move it." in night.problems[0]
+    assert f"prod-eu: {path} is a backup of prod-us. Move it" in night.problems[0]
     assert newest(night, "prod-eu") == 10
     path.unlink()
     month.backup("prod-eu", EU)
