@@ -76,9 +76,9 @@ def test_the_runbook_leads_from_a_panic_to_a_running_server(
     disk, nomad = damaged_disk(release, damage, tmp_path / "disk"), installed(release)
     with snapkit.open(states(disk)[-1]) as state:
         (token,) = (each["SecretID"] for each in state.objects("acl_tokens", reveal=True))
-    before = files_of(disk / "server" / "raft")
     with agent(tmp_path, "disk", nomad=nomad, server={"enabled": True, "bootstrap_expect": 1}) as server:
         until(lambda: server.process.poll() is not None)
+        before = files_of(disk / "server" / "raft")  # Nomad can write its term before it panics.
         message = re.search(r"^panic: .*", server.config.with_suffix(".log").read_text(), re.MULTILINE)[0]
         environment = {"NOMAD_BIN": nomad, "NOMAD_TOKEN": token}
         parameters = {"data_dir": disk, "address": server.address, "work": tmp_path / "work", "message": message}
