@@ -76,6 +76,8 @@ def test_a_double_click_shows_which_job_fails_and_why(lab: Lab, browser, week: P
 
 @pytest.mark.slow
 def test_a_person_finds_who_opened_the_cluster_and_exports_the_finding(lab: Lab, browser, week: Path) -> None:
+    for path in lab.folder.glob("case.*"):  # an export never replaces the case of an earlier test
+        path.unlink()
     with lab.page(browser, "week") as page:
         files, viewer = page.locator(".jp-DirListing-item"), page.locator(VIEWER)
         files.filter(has_text="tuesday.snap").click()
