@@ -6,6 +6,7 @@ from contextlib import suppress
 from functools import cached_property
 from typing import Any
 
+from snapkit.analysis.records.packed import REPLICATED
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError
 from snapkit.report.text import listed
@@ -15,9 +16,7 @@ from snapkit.restore.preflight_inputs import region_servers, release
 from snapkit.schema.types import BY_TABLE
 from snapkit.snapshot.release import parse
 
-#: Nomad forwards writes to these tables, and of global tokens, to the authoritative region.
-_REPLICATED = ("namespaces", "node_pools", "acl_policies", "acl_roles", "acl_auth_methods", "acl_binding_rules")
-_LOCAL_WITHOUT_ACLS_SINCE = (1, 7, 7)  # from this release on, it forwards them only with ACLs
+_LOCAL_WITHOUT_ACLS_SINCE = (1, 7, 7)  # from this release on, Nomad forwards writes to `REPLICATED` only with ACLs
 _JOB_FILES_SINCE = (1, 6)
 
 
@@ -54,7 +53,8 @@ class Target:
     def _is_replicated(self, obj: ApiObject) -> bool:
         """Whether the authoritative region of several writes this object for all of them."""
         is_global_token = obj.table == "acl_tokens" and obj.body.get("Global")
-        if not (obj.table in _REPLICATED or is_global_token) or not self._is_federated:
+        is_forwarded = is_global_token if obj.table == "acl_tokens" else obj.table in REPLICATED
+        if not is_forwarded or not self._is_federated:
             return False
         has_no_acls = (self._agent.get("ACL") or {}).get("Enabled") is False
         return not (has_no_acls and min(self.releases, default=()) >= _LOCAL_WITHOUT_ACLS_SINCE)

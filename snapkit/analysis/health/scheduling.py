@@ -25,12 +25,14 @@ def duplicate_indexes(job: Job, allocs: Sequence[Alloc]) -> JobHealth | None:
     """Return the health of a job that runs one allocation index twice and lacks another. None for other jobs."""
     if job.is_system:
         return None  # All its allocations have the index 0.
-    running = [alloc for alloc in allocs if alloc.is_live and alloc.ClientStatus == "running"]
+    live = [alloc for alloc in allocs if alloc.is_live]
+    running = [alloc for alloc in live if alloc.ClientStatus == "running"]
     counts = Counter(alloc.Name for alloc in running)
     for group in job.TaskGroups or ():
         in_group = [alloc for alloc in running if alloc.TaskGroup == group.Name]
         doubled = [alloc for alloc in in_group if counts[alloc.Name] > 1 and alloc.Name.endswith("]")]
-        if not doubled or len(in_group) != group.Count:  # With a canary or a replacement, there are more.
+        live_count = sum(alloc.TaskGroup == group.Name for alloc in live)
+        if not doubled or live_count != group.Count:  # With a canary or a replacement, there are more.
             continue
         name = doubled[0].Name
         prefix = name.rpartition("[")[0]

@@ -125,7 +125,7 @@ def _transition(values: Mapping[str, Buffer]) -> str:
         isinstance(each, dict) and each.get(b"Migrate") for each in transitions.values()
     ):
         return "stopped"
-    return "rescheduled"
+    return "asked to reschedule"
 
 
 def _detail(request: RequestType, values: Mapping[str, Buffer]) -> str:

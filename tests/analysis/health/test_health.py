@@ -328,6 +328,8 @@ def test_a_duplicate_allocation_index_is_named():
     allocs = [alloc(0), alloc(1, Name="web.app[0]")]
     assert judged(jobs=two, allocs=allocs) == ("degraded", "web.app[0] runs twice; web.app[1] is missing")
     assert judged(jobs=two, allocs=[*allocs, alloc(2, Name="web.app[1]")])[0] == "healthy", "one is being replaced"
+    starting = alloc(2, Name="web.app[1]", ClientStatus="pending")
+    assert judged(jobs=two, allocs=[*allocs, starting])[0] == "healthy", "an index that is starting is not missing"
 
 
 @pytest.mark.parametrize(("is_prohibited", "state"), [(True, "degraded"), (False, "scheduled")])
