@@ -46,6 +46,10 @@ def read_page(name: str) -> str:
     return (DOCS / f"{name}.md").read_text(encoding="utf-8")
 
 
+def read_section(page: str, heading: str) -> str:
+    return read_page(page).partition(f"\n## {heading}\n")[2].partition("\n## ")[0]
+
+
 def anchors(text: str) -> set[str]:
     """Return the anchors that code hosts give to the headings."""
     titles = re.findall(r"^#+ (.*)$", re.sub(r"^```.*?^```$", "", text, flags=re.M | re.S), re.M)
@@ -76,7 +80,7 @@ def test_the_format_page_lists_records_in_stream_order() -> None:
 
 def test_the_install_page_lists_every_optional_extra() -> None:
     extras = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]["optional-dependencies"]
-    rows = re.findall(r"^\| (`\w+`(?:, `\w+`)*) \|", read_page("install"), re.M)
+    rows = re.findall(r"^\| (`\w+`(?:, `\w+`)*) \|", read_section("install", "Extras"), re.M)
     assert set(re.findall(r"\w+", " ".join(rows))) == extras.keys() - {"all", "dev", "docs", "keys", "test"}
 
 
@@ -85,7 +89,7 @@ def sources() -> str:
 
 
 def test_every_explained_error_exists_in_the_package() -> None:
-    explained = re.findall(r"^\| `([^`]+)` \|", read_page("errors"), re.M)
+    explained = re.findall(r"^\| `([^`]+)` \|", read_section("commands", "Errors"), re.M)
     assert len(explained) > 10
     text = sources()
     assert [message for message in explained if message not in text] == []

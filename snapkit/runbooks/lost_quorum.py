@@ -126,7 +126,7 @@ class LostQuorum(Runbook):
         newest.client.save(self._saved, stale=True)
         report = verify(self._saved)
         if not report.ok:
-            advice = "Copy the data directory of each survivor, and follow docs/on-call.md by hand."
+            advice = "Copy the data directory of each survivor, and follow docs/broken-server.md."
             self.fail(f"The state of {newest.name} is damaged.", advice, self.findings("Findings", report.finding_list))
         with open_snapshot(self._saved) as saved:
             self.cluster_id, index = saved.meta.cluster_id or "", saved.meta.index

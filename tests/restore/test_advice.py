@@ -60,7 +60,7 @@ def motd(client: Client) -> str:
 
 
 def test_one_disk_brings_all_servers_back(tmp_path: Path) -> None:
-    """docs/on-call.md, with the peers.json that `snapkit export --archive` prints."""
+    """docs/broken-server.md, with the peers.json that `snapkit export --archive` prints."""
     with servers(tmp_path, 3) as running:
         left, lost, _ = running
         client, token = begin(left)

@@ -91,7 +91,7 @@ def test_each_notebook_has_the_questions_of_its_exercise(copy: Path) -> None:
 
 
 def test_the_trainer_s_answers_are_correct(copy: Path) -> None:
-    text = (ROOT / "docs" / "training-answers.md").read_text(encoding="utf-8")
+    text = (ROOT / "tests" / "training" / "solutions" / "README.md").read_text(encoding="utf-8")
     rows = re.findall(r"^\| (\d)(\w) \| (.+) \|$", text, re.M)
     answered = [(int(number), letter) for number, letter, _ in rows]
     done = [(3, "c"), (5, "c"), (6, "b")]

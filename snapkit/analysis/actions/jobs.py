@@ -2,7 +2,7 @@
 
 Each registration, stop or rollback leaves a version of the job, and each scaling an event. A purge deletes all of that,
 and leaves only an evaluation. Of a job that was registered and purged within one period, a copy may be left in its
-allocations. docs/own-writes.md says how to tell the work of people from that of Nomad.
+allocations. actions/README.md says how to tell the work of people from that of Nomad.
 """
 
 from __future__ import annotations

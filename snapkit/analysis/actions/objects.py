@@ -1,7 +1,7 @@
 """Finds what people did to objects in a period, and what Nomad did that looks like it.
 
 `Action` is one such write. `node_actions()` finds those of nodes, and `object_actions()` those of policies, tokens,
-variables, volumes and so on. The module `jobs` finds those of jobs. docs/own-writes.md has the writes that Nomad
+variables, volumes and so on. The module `jobs` finds those of jobs. actions/README.md has the writes that Nomad
 makes by itself, and how to tell them.
 """
 

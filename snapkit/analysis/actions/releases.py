@@ -1,4 +1,4 @@
-"""Recognises the writes that differ between Nomad's releases. docs/own-writes.md has the same list.
+"""Recognises the writes that differ between Nomad's releases. actions/README.md has the same list.
 
 A snapshot does not name its release, and can span an upgrade. So each function looks at the record itself.
 """
