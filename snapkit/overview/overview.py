@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 import pandas as pd
 
 from snapkit.analysis.access.acl import ANONYMOUS
-from snapkit.analysis.access.combined_rights import Access
+from snapkit.analysis.access.permissions import Access
 from snapkit.analysis.access.possible_actors import possible_actors
 from snapkit.analysis.access.scopes import MANAGEMENT, explain, required_right
 from snapkit.analysis.health.workload import Workload, headline, ranked

@@ -202,7 +202,7 @@ def test_control_characters_never_reach_the_terminal(arguments: list[str], form:
     assert [c for c in ran.out + ran.err if not c.isprintable() and c != "\n"] == []
     if arguments[:1] != ["--token"]:
         assert "unknown" in ran.out or not arguments
-        assert "understood" in ran.out
+        assert "parsed" in ran.out
 
 
 @pytest.mark.parametrize(

@@ -114,7 +114,7 @@ def test_it_starts_with_the_overview(opened: Callable[[str], snapkit.Snapshot]) 
     browser = SnapshotBrowser(opened("v2.0.5/wednesday"))
     assert browser.place == Place()
     assert browser.tables.selected == 0
-    assert "exit code 137 (4x); Nomad gave up" in browser.page.value
+    assert "exit code 137 (4x); not rescheduled" in browser.page.value
     browser._receive(None, {"ask": "open", "target": ["jobs", "payments", "payments"]}, None)
     assert shown(browser)["title"] == "payments/payments"
     assert (shown(browser)["state"], shown(browser)["tone"]) == ("degraded", "warn")
@@ -204,7 +204,7 @@ def test_jobs_have_their_health(opened: Callable[[str], snapkit.Snapshot]) -> No
     browser.filter("Health=degraded")
     assert browser.grid.frame.index[browser.grid.positions].to_list() == [("payments", "payments")]
     browser.show("nodes")
-    assert browser.grid.rows(0, 1)[0][:4:3] == ["ineligible", "it takes no new allocations"]
+    assert browser.grid.rows(0, 1)[0][:4:3] == ["ineligible", "it accepts no new allocations"]
 
 
 def test_a_record_can_be_taken_as_code(opened: Callable[[str], snapkit.Snapshot]) -> None:
@@ -261,7 +261,7 @@ def test_rows_can_be_copied_as_csv(friday: SnapshotBrowser) -> None:
     friday.filter("client1")
     head, row = friday.grid.text("csv").splitlines()
     assert head.startswith("Health,ID,Name,Why,Status")
-    assert ",client1,it takes no new allocations,ready,ineligible," in row
+    assert ",client1,it accepts no new allocations,ready,ineligible," in row
 
 
 def test_the_at_option_opens_a_table(friday: SnapshotBrowser) -> None:

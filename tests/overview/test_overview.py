@@ -34,14 +34,14 @@ def test_it_names_the_failing_job_and_the_reason(opened: Open, release: str) -> 
     jobs = rows(overview(opened(f"{release}/tuesday")), "Jobs")
     state, reason = next(job for name, job in jobs.items() if name.endswith("/payments"))
     assert state == "failed"
-    assert reason.endswith("run; ledger: exit code 137 (4x); Nomad gave up")
+    assert reason.endswith("run; ledger: exit code 137 (4x); not rescheduled")
     assert next(iter(jobs)).endswith("/payments"), "the worst is first"
 
 
 def test_it_explains_why_a_job_is_pending(opened: Open) -> None:
     jobs = rows(overview(opened("v2.0.5/monday")), "Jobs")
     assert jobs["batch/train"] == ("pending", "no node meets constraint meta.gpu=h200")
-    assert jobs["batch/encode"] == ("scheduled", "ready for dispatches; 3 runs on record, none failed")
+    assert jobs["batch/encode"] == ("scheduled", "ready for dispatch; 3 runs recorded, none failed")
     assert jobs["shop/web"] == ("running", "4 of 4 run")
 
 
@@ -60,7 +60,7 @@ def test_each_part_has_its_own_function(opened: Open, release: str) -> None:
 
 def test_it_names_nodes_that_accept_no_work(opened: Open) -> None:
     nodes = rows(overview(opened("v2.0.5/friday")), "Nodes")
-    assert nodes["client0"] == nodes["client1"] == ("ineligible", "it takes no new allocations")
+    assert nodes["client0"] == nodes["client1"] == ("ineligible", "it accepts no new allocations")
     assert nodes["client2"][0] == "ready"
 
 
@@ -130,7 +130,7 @@ def test_control_characters_and_unusual_records_are_harmless() -> None:
             assert "\x1b" not in form
             assert "\u202e" not in form
         assert "<script" not in result.to_html(links=True)
-        assert part(result, "Jobs").headline == "1 of 1 is not fine: 1 failed"
+        assert part(result, "Jobs").headline == "1 of 1 needs attention: 1 failed"
     with snapkit.open(forge.archive(forge.state())) as empty:
         assert [each.headline for each in overview(empty).parts] == [*["none"] * 3, "EVERYBODY can change the cluster"]
     with snapkit.open(forge.archive(forge.state(forge.record(1, ["no", "job"])))) as damaged:

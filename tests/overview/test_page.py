@@ -154,7 +154,7 @@ def test_a_cluster_without_acls_is_explained() -> None:
     page = Page(handout(forge.archive(forge.LITTLE)).to_html())
     [row] = page.tables["Tokens and others"][1:]
     assert row[:3] == ["Anonymous Token", "anonymous", "everything (management)"]
-    assert "ACLs were off or not bootstrapped" in row[3]
+    assert "ACLs were disabled or not bootstrapped" in row[3]
 
 
 def test_a_report_on_two_snapshots_has_the_changes() -> None:

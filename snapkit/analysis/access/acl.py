@@ -27,10 +27,10 @@ class Grants:
 
     def add(self, name: str, capabilities: Iterable[str]) -> None:
         """Add the capabilities of a rule. `deny` removes all others, unless `deny_wins` is False."""
-        have = self.by_name.setdefault(name, set())
-        have.update(capabilities)
-        if self._deny_wins and DENY in have:
-            have.intersection_update({DENY})
+        granted = self.by_name.setdefault(name, set())
+        granted.update(capabilities)
+        if self._deny_wins and DENY in granted:
+            granted.intersection_update({DENY})
 
     @cached_property
     def closest_first(self) -> list[str]:
@@ -38,7 +38,7 @@ class Grants:
         return sorted(self.by_name, key=lambda rule: ("*" not in rule, _closeness(rule)), reverse=True)
 
     def closest(self, name: str) -> str | None:
-        """Return the rule that decides about a name: the most specific one that applies to it."""
+        """Return the most specific rule that matches a name."""
         return next((rule for rule in self.closest_first if matches(rule, name)), None)
 
     def of(self, name: str) -> set[str]:
@@ -48,21 +48,21 @@ class Grants:
 def matches(rule: str, name: str) -> bool:
     """Whether a rule, which may have wildcards, applies to a name.
 
-    The first match of each piece between wildcards is used. A regular expression would try all combinations, and that
-    could take forever with many wildcards.
+    The first match of each segment between wildcards is used. A regular expression would try all combinations, and
+    that could take forever with many wildcards.
     """
-    first, *pieces = rule.split("*")
-    if not pieces:
+    first, *segments = rule.split("*")
+    if not segments:
         return rule == name
-    *pieces, last = pieces
-    at, end = len(first), len(name) - len(last)
-    if at > end or not (name.startswith(first) and name.endswith(last)):
+    *segments, last = segments
+    position, end = len(first), len(name) - len(last)
+    if position > end or not (name.startswith(first) and name.endswith(last)):
         return False
-    for piece in pieces:
-        at = name.find(piece, at, end)
-        if at < 0:
+    for segment in segments:
+        position = name.find(segment, position, end)
+        if position < 0:
             return False
-        at += len(piece)
+        position += len(segment)
     return True
 
 
@@ -91,7 +91,7 @@ class Acl:
     Attributes:
         management: Whether everything is allowed.
         grants: The capabilities in each scope. Rules for variables have names from `variable()`, and the `deny` of one
-            policy does not remove the permissions to variables that another one grants. In scopes without names, such
+            policy does not remove the variable permissions that another one grants. In scopes without names, such
             as `node`, the only name is "", and levels count as capabilities.
     """
 
@@ -126,7 +126,7 @@ class Acl:
         return self._allow("namespace", namespace, capability)
 
     def sees_namespace(self, namespace: str) -> bool:
-        """Whether anything is granted in a namespace."""
+        """Whether any capability is granted in a namespace."""
         return self.management or bool(self.grants["namespace"].of(namespace) - {DENY})
 
     def allow_variable(self, namespace: str, path: str, capability: str) -> bool:
@@ -148,7 +148,7 @@ class Acl:
 
 
 def _granted(scope: str, blocks: Sequence[Mapping[str, Any]]) -> set[str]:
-    """Return what the blocks of a scope without names grant together, such as `node { policy = "write" }`."""
+    """Return the combined capabilities of unlabelled blocks, such as `node { policy = "write" }`."""
     capabilities = {capability for block in blocks for capability in block.get("Capabilities") or ()}
     if DENY in capabilities:
         capabilities = set()

@@ -8,8 +8,8 @@ from datetime import datetime
 from functools import cache, cached_property
 
 from snapkit.analysis.access.acl import Acl
-from snapkit.analysis.access.combined_rights import Access
 from snapkit.analysis.access.holders import Subject, field_of
+from snapkit.analysis.access.permissions import Access
 from snapkit.analysis.access.rules import Rules, RulesError, parse_rules
 from snapkit.errors import SnapshotError
 from snapkit.snapshot import Snapshot
@@ -29,8 +29,8 @@ class TokenExpiredError(SnapshotError):
 class Identity:
     """The sender of a request, with its permissions."""
 
-    acl: Acl  # the rights
-    #: The token's AccessorID; None for anonymous requests, for the own token of `snapkit serve`, and if ACLs are off.
+    acl: Acl  # the permissions
+    #: The token's AccessorID. None for anonymous requests, the built-in token of `snapkit serve`, and disabled ACLs.
     accessor_id: str | None = None
     name: str = ""  # the token's name
     policies: frozenset[str] = frozenset()  # the names of the policies, including those of roles
@@ -38,7 +38,7 @@ class Identity:
 
     @classmethod
     def everyone(cls, name: str) -> Identity:
-        """Return an identity that may do everything and has no token in the snapshot."""
+        """Return a management identity that has no token in the snapshot."""
         return cls(Acl(management=True), name=name)
 
 
@@ -47,8 +47,8 @@ class Authority:
 
     def __init__(self, snapshot: Snapshot, *, now: datetime | None = None) -> None:
         self._snapshot = snapshot
-        self._access = Access(snapshot, now, strict=False)  # a damaged policy must not stop the other tokens
-        self.now = self._access.holders.now  # when tokens must be valid. None: unknown, so none counts as expired
+        self._access = Access(snapshot, now, strict=False)  # a damaged policy must not affect other tokens
+        self.now = self._access.holders.now  # the reference time for expiry. If None, no token is expired
         self._identity = cache(self._find_identity)
 
     @cached_property
@@ -58,7 +58,7 @@ class Authority:
 
     @property
     def enabled(self) -> bool:
-        """Whether ACLs are on. If the snapshot has no token, they are off, and everybody may do everything."""
+        """Whether ACLs are enabled. If the snapshot has no token, they are disabled, and every request is allowed."""
         return bool(self._accessors_by_secret)
 
     def has(self, secret: str) -> bool:
@@ -67,13 +67,13 @@ class Authority:
     def resolve(self, secret: str) -> Identity:
         """Return the identity with this secret; the anonymous identity for an empty one."""
         if not self.enabled:
-            return Identity.everyone("ACLs are off")
+            return Identity.everyone("ACLs are disabled")
         if secret and not self.has(secret):
             raise TokenNotFoundError("The snapshot has no such token.")
         return self._identity(self._accessors_by_secret[secret] if secret else None)
 
     def _find_identity(self, accessor: str | None) -> Identity:
-        """Return the identity of a token. None: the anonymous identity."""
+        """Return the identity of a token, or the anonymous identity if `accessor` is None."""
         holder = self._access.holders.find(Subject() if accessor is None else Subject("token", accessor))
         assert holder is not None
         if holder.validity(self.now) == "expired":
@@ -82,7 +82,9 @@ class Authority:
             log.warning("role %s is not in the snapshot: it grants nothing", role)
         for name in holder.policies:
             if isinstance(error := self._access.parsed_policies.get(name), RulesError):
-                log.warning("policy %s denies all permissions to its tokens, because it can't be read: %s", name, error)
+                log.warning(
+                    "policy %s denies all permissions to its tokens, because it can't be parsed: %s", name, error
+                )
         acl = Acl(management=True) if holder.management else self._access.acl(holder.policies)
         return Identity(acl, accessor, holder.name, frozenset(holder.policies), frozenset(holder.roles))
 

@@ -38,7 +38,7 @@ class HclError(ValueError):
 
 
 def parse(text: str) -> list[BodyItem]:
-    """Parse a string in HCL, or in JSON if it begins with a brace."""
+    """Parse a string as HCL, or as JSON if it begins with a brace."""
     try:
         if text.lstrip().startswith("{"):
             return _parse_json(text)
@@ -59,11 +59,11 @@ def parse(text: str) -> list[BodyItem]:
 
 
 class _ObjectEndsError(HclError):
-    """A `}` is in place of a value or an item. The object around it catches this error."""
+    """A `}` appears instead of a value or an item. The enclosing object catches this error."""
 
 
 class _TextEndsError(_ObjectEndsError):
-    """The text ends in place of a value or an item. The object around it catches this error, or else `_parse_hcl()`."""
+    """The input ends instead of a value or an item. The enclosing object or `_parse_hcl()` catches this error."""
 
 
 # -- HCL
@@ -152,7 +152,7 @@ def _parse_json(text: str) -> list[BodyItem]:
 
 
 def _json_object(tokens: _Tokens) -> Object:
-    """Read an object after its `{`. Every token that is no comma ends it."""
+    """Read an object after its `{`. Any token other than a comma ends it."""
     items: list[BodyItem] = []
     with suppress(_ObjectEndsError):  # such as `{}` and `{"a": 1,}`, where no item follows
         items.append(_json_item(tokens))
@@ -222,7 +222,7 @@ def _convert_value(value: Value) -> Value:
 
 
 class _Token(NamedTuple):
-    #: One of the groups in `_HCL_TOKEN` and `_JSON_TOKEN`, such as `string`. A mark is its own kind, such as `{`.
+    #: One of the groups in `_HCL_TOKEN` and `_JSON_TOKEN`, such as `string`. Punctuation is its own kind, such as `{`.
     kind: str
     text: str  # strings are without quotes and escapes
 
@@ -268,7 +268,7 @@ _HEREDOC = re.compile(r"<<(?P<minus>-?)(?P<word>\w+)\n")
 
 
 class _Tokens:
-    """Splits a text into tokens. It reads no further than somebody takes them."""
+    """Splits a string into tokens, lazily."""
 
     def __init__(self, text: str, *, is_json: bool) -> None:
         self._text = text
@@ -277,21 +277,21 @@ class _Tokens:
         self._at = 0  # the position after it
 
     def peek(self) -> _Token:
-        """Return the next token without taking it."""
+        """Return the next token without consuming it."""
         at = self._at
         token = self.take()
         self._at = at
         return token
 
     def take(self) -> _Token:
-        """Return the next token, and continue to the one after it."""
+        """Consume and return the next token."""
         pattern = _JSON_TOKEN if self._is_json else _HCL_TOKEN
-        found = pattern.match(self._text, self._at)
-        while found is not None and found.lastgroup == "skipped":
-            found = pattern.match(self._text, found.end())
-        assert found is not None  # `other` matches every character
-        self._start, self._at = found.span()
-        kind, text = str(found.lastgroup), found[0]
+        matched = pattern.match(self._text, self._at)
+        while matched is not None and matched.lastgroup == "skipped":
+            matched = pattern.match(self._text, matched.end())
+        assert matched is not None  # `other` matches every character
+        self._start, self._at = matched.span()
+        kind, text = str(matched.lastgroup), matched[0]
         match kind:
             case "mark":
                 return _Token(text, text)
@@ -304,27 +304,27 @@ class _Tokens:
             case "bad_zero":
                 raise self._error(f"{text} begins with 0")
             case "comment":
-                raise self._error("a comment does not end")
+                raise self._error("unterminated comment")
             case "word" if all(character in ".-" or _is_word(character) for character in text):
                 return _Token(kind, text)
             case "word" | "other":
                 raise self._error(f"{text!r:.60} is not allowed here")
         return _Token(kind, text)
 
-    def unexpected(self, token: _Token, why: str, error: type[HclError] = HclError) -> HclError:
+    def unexpected(self, token: _Token, message: str, error: type[HclError] = HclError) -> HclError:
         """Return the error for the last token."""
         shown = "the end" if token.kind == "end" else repr(token.text)
-        return self._error(f"{why}, not {shown:.60}", error)
+        return self._error(f"{message}, not {shown:.60}", error)
 
-    def _error(self, why: str, error: type[HclError] = HclError) -> HclError:
-        return error(f"line {self._text.count(chr(10), 0, self._start) + 1}: {why}")
+    def _error(self, message: str, error: type[HclError] = HclError) -> HclError:
+        return error(f"line {self._text.count(chr(10), 0, self._start) + 1}: {message}")
 
     def _string(self) -> str:
         """Return the value of a string, after its first quote."""
         parts: list[bytes] = []  # an escape can be a part of a character
         while (part := self._part()) != '"':
             if part in ("\n", "\0"):
-                raise self._error("a string does not end")
+                raise self._error("unterminated string")
             if part == "${" and not self._is_json:
                 parts.append(self._interpolation().encode())
             elif part.startswith("\\"):
@@ -335,13 +335,13 @@ class _Tokens:
 
     def _part(self) -> str:
         """Return the next part of a string, as it is written."""
-        found = _PART.match(self._text, self._at)
-        if found is None:
+        match = _PART.match(self._text, self._at)
+        if match is None:
             if self._at == len(self._text):
-                raise self._error("a string does not end")
+                raise self._error("unterminated string")
             raise self._error(f"{self._text[self._at : self._at + 2]!r} is not a valid escape")
-        self._at = found.end()
-        return found[0]
+        self._at = match.end()
+        return match[0]
 
     def _interpolation(self) -> str:
         """Return an interpolation, such as `${f("{}")}`, as it is written. Quotes and braces in it don't end it."""
@@ -373,7 +373,7 @@ class _Tokens:
         last_line = re.compile(rf"^(?P<indentation>{spaces}){opening['word']}\r*\n", re.MULTILINE)
         end = last_line.search(self._text, opening.end())
         if end is None:
-            raise self._error("a heredoc does not end")
+            raise self._error("unterminated heredoc")
         self._at = end.end()
         indentation = end["indentation"]
         text = self._text[opening.end() : end.start()] + indentation  # HCL's parser keeps that of the last line

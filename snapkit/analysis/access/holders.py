@@ -25,7 +25,7 @@ T = TypeVar("T")
 
 _TABLES = {"token": "acl_tokens", "role": "acl_roles", "policy": "acl_policies"}
 DIRECT = "token"  # the source of a policy that a token has itself, and not through a role
-_ACLS_OFF = "the snapshot has no token: ACLs were off or not bootstrapped, so anyone could do anything"
+_ACLS_OFF = "the snapshot has no token: ACLs were disabled or not bootstrapped, so anyone could do anything"
 
 
 class Subject(NamedTuple):
@@ -53,12 +53,12 @@ class Holder:
     #: directly and through a role. Other holders have no sources: `{"deploy": [""]}`.
     policies: Mapping[str, Sequence[str]] = field(default_factory=dict)
     roles: Sequence[str] = ()  # the IDs of its roles
-    lost: Sequence[str] = ()  # those of them that are missing in the snapshot
-    management: bool = False  # whether it may do everything
-    note: str = ""  # a remark that applies to all its rights
+    lost: Sequence[str] = ()  # the roles that are missing from the snapshot
+    management: bool = False  # whether it has all permissions
+    note: str = ""  # a note that applies to all its permissions
     expires: pd.Timestamp | None = None  # when the token expires; None if never
     created: pd.Timestamp | None = None  # when the token was created; None if unknown
-    doubts: Sequence[str] = ()  # why it may have other rights
+    doubts: Sequence[str] = ()  # reasons why it may have other permissions
 
     def validity(self, now: pd.Timestamp | None) -> str:
         """Return whether the token was valid at a time: `yes`, `expired` or `not yet`."""
@@ -71,7 +71,7 @@ class Holder:
     def via(self, policy: str) -> str:
         """Return the sources of a policy as text: `token`, or roles."""
         if policy not in self.policies and self.subject.kind == "token":
-            return DIRECT  # a management token may do everything without a policy, so `policy` is ""
+            return DIRECT  # a management token needs no policy, so `policy` is ""
         return ", ".join(self.policies.get(policy, []))
 
     def through(self) -> str:
@@ -90,11 +90,11 @@ class Holders:
     def __init__(self, snapshot: Snapshot, now: datetime | None) -> None:
         self._snapshot = snapshot
         moment = now or snapshot.meta.created
-        # When tokens must be valid. None: unknown
+        # The reference time for token validity, or None if unknown
         self.now = None if moment is None else pd.to_datetime(moment, utc=True)
 
     def subjects(self) -> Iterator[Subject]:
-        """Yield all subjects: anonymous, tokens from the oldest on, roles, policies and workloads."""
+        """Yield all subjects: anonymous, tokens (oldest first), roles, policies and workloads."""
         yield Subject()
         yield from (Subject("token", id) for id in self.tokens)
         yield from (Subject("role", id) for id in self.roles)
@@ -106,7 +106,7 @@ class Holders:
         return list(filter(None, map(self.find, self.subjects())))
 
     def named(self, kind: str, id: str) -> Holder:
-        """Return the holder of a kind by its ID, by the beginning of the ID, or by its name if that is unique."""
+        """Return the holder of a kind by its ID, an ID prefix, or a unique name."""
         if kind in _TABLES:
             (id,) = self._snapshot.find(_TABLES[kind], id)
         holder = self.find(Subject(kind, id))
@@ -203,13 +203,13 @@ class Holders:
         return {str(policy.get("Name", "")): [source] for policy in _members(record, "Policies", dict)}
 
     def logins(self) -> Iterator[Holder]:
-        """Yield for each binding rule the policies that it gives to a login."""
+        """Yield a holder for each binding rule, with the policies that it grants at login."""
         create_times = self._snapshot.table("acl_binding_rules", ["CreateTime"])["CreateTime"].to_dict()
         for rule in self._records("acl_binding_rules"):
             kind, name = field_of(rule, "BindType", str), field_of(rule, "BindName", str)
             policies: dict[str, list[str]] = {}
             doubts, note = [], "anyone who logs in with it"
-            if "${" in name:  # for example the team of the person who logs in
+            if "${" in name:  # for example the user's team
                 doubts = [f"the name of the {kind} depends on the login ({name})"]
             elif kind == "policy":
                 policies = {name: [""]}
@@ -232,7 +232,7 @@ class Holders:
 
 
 def _holder(subject: Subject, policies: Iterable[str], name: str | None = None) -> Holder:
-    """Return a holder that is no token. Without a name, its ID is the name."""
+    """Return a holder other than a token. The name defaults to its ID."""
     return Holder(subject, subject.id if name is None else name, subject.kind, {policy: [""] for policy in policies})
 
 

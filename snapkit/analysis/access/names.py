@@ -1,4 +1,4 @@
-"""Finds the rule that decides about each namespace, node pool, host volume and variable.
+"""Finds the rule that applies to each namespace, node pool, host volume and variable.
 
 The most specific rule decides. If the namespaces `default` and `prod-eu` exist, and policies have rules for the
 namespaces `*`, `prod-*` and `test`, these rules decide:
@@ -9,7 +9,7 @@ namespaces `*`, `prod-*` and `test`, these rules decide:
 | `prod-eu` | `prod-*` | it is more specific than `*` |
 | `test` | `test` | the rule matches no existing namespace, so it stands for itself |
 
-Variables are many, so their paths are those in the rules, such as `db/*`, and not those of existing variables.
+There can be many variables, so the paths come from the rules, such as `db/*`, and not from existing variables.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ from typing import NamedTuple
 
 from snapkit.analysis.access.acl import Grants, matches, split_name, variable
 from snapkit.analysis.access.holders import field_of
-from snapkit.analysis.access.scopes import RequiredRight
+from snapkit.analysis.access.scopes import RequiredPermission
 from snapkit.snapshot import Snapshot
 
 
 class DecidingRule(NamedTuple):
-    """The rule that decides about a namespace, node pool, host volume or variable."""
+    """The most specific rule for a namespace, node pool, host volume or variable."""
 
     name: str  # the namespace, node pool or host volume; "" in scopes without names, such as `node`
     path: str  # the path of variables; "" in other scopes
@@ -33,7 +33,7 @@ class DecidingRule(NamedTuple):
 
 
 class Names:
-    """The names in a snapshot that rules can be about.
+    """The names in a snapshot that rules can match.
 
     Attributes:
         existing: Returns the existing names in a scope.
@@ -45,14 +45,14 @@ class Names:
         self.existing = cache(self._find_existing)
         self.all_deciding_rules = cache(self._find_all)  # many holders have the same rules
 
-    def deciding_rules(self, grants: Grants, right: RequiredRight) -> list[DecidingRule]:
-        """Return the deciding rule for each name that a required permission is about."""
-        if right.path is not None:
-            namespaces = self._namespaces_of_variables(grants) if right.name is None else [right.name]
-            return _find(grants, (variable(namespace, right.path) for namespace in namespaces))
-        if right.name is not None:
-            return _find(grants, [right.name])
-        return self.all_deciding_rules(right.scope, grants)
+    def deciding_rules(self, grants: Grants, required: RequiredPermission) -> list[DecidingRule]:
+        """Return the deciding rule for each name that a required permission covers."""
+        if required.path is not None:
+            namespaces = self._namespaces_of_variables(grants) if required.name is None else [required.name]
+            return _find(grants, (variable(namespace, required.path) for namespace in namespaces))
+        if required.name is not None:
+            return _find(grants, [required.name])
+        return self.all_deciding_rules(required.scope, grants)
 
     def _find_all(self, scope: str, grants: Grants) -> list[DecidingRule]:
         if scope == "variable":

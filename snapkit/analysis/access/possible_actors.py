@@ -1,4 +1,4 @@
-"""Finds everybody who could have used a permission, at the time of a snapshot or between two snapshots."""
+"""Finds every subject that could have used a permission, at the time of a snapshot or between two snapshots."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from typing import NamedTuple
 import pandas as pd
 
 from snapkit.analysis.access.acl import ANONYMOUS
-from snapkit.analysis.access.combined_rights import Access
 from snapkit.analysis.access.holders import Holder, Subject
-from snapkit.analysis.access.scopes import UNKNOWN, RequiredRight
+from snapkit.analysis.access.permissions import Access
+from snapkit.analysis.access.scopes import UNKNOWN, RequiredPermission
 from snapkit.report.text import key_text
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.actors import ActorReference, job_registrations, node_drains, references_from_alloc_copies
@@ -32,34 +32,34 @@ class PossibleActor(NamedTuple):
     CreateTime: pd.Timestamp | None = None
 
 
-def possible_actors(access: Access, right: RequiredRight) -> list[PossibleActor]:
+def possible_actors(access: Access, required: RequiredPermission) -> list[PossibleActor]:
     """Return a row for each holder and each login that has a permission or may have it."""
-    rows = [_possible_actor(access, holder, right) for holder in access.holders.all]
-    return [*filter(None, rows), *_possible_logins([access], right)]
+    rows = [_possible_actor(access, holder, required) for holder in access.holders.all]
+    return [*filter(None, rows), *_possible_logins([access], required)]
 
 
-def possible_actors_between(earlier: Access, later: Access, right: RequiredRight) -> list[PossibleActor]:
+def possible_actors_between(earlier: Access, later: Access, required: RequiredPermission) -> list[PossibleActor]:
     """Return a row for each holder and each login that had a permission between two snapshots, or may have had it."""
     subjects = dict.fromkeys(subject for access in (later, earlier) for subject in access.holders.subjects())
     changed = _changed_between(earlier, later)
-    rows = [_possible_between(earlier, later, subject, right, changed) for subject in subjects]
+    rows = [_possible_between(earlier, later, subject, required, changed) for subject in subjects]
     short_lived = _tokens_in_between(earlier.snapshot, later.snapshot, subjects)
-    return [*filter(None, rows), *short_lived, *_possible_logins([later, earlier], right)]
+    return [*filter(None, rows), *short_lived, *_possible_logins([later, earlier], required)]
 
 
-def _possible_actor(access: Access, holder: Holder, right: RequiredRight) -> PossibleActor | None:
+def _possible_actor(access: Access, holder: Holder, required: RequiredPermission) -> PossibleActor | None:
     """Return the row of a holder that had a permission or may have had it, else None.
 
     | its known policies | other reasons | Could | Why |
     | --- | --- | --- | --- |
-    | give the right | | `yes` | these policies, and its unknown policies |
-    | do not give it | unknown policies or doubts | `unknown` | the unknown policies and the doubts |
-    | do not give it | none | no row | |
+    | grant the permission | | `yes` | these policies, and its unknown policies |
+    | do not grant it | unknown policies or doubts | `unknown` | the unknown policies and the doubts |
+    | do not grant it | none | no row | |
     """
     if holder.subject.kind not in (ANONYMOUS, "token", "workload", "login"):
         return None
     unknown_policies = [str(problem) for problem in access.problems(holder) if problem.capability == UNKNOWN]
-    known = access.could(holder, right)
+    known = access.could(holder, required)
     where, reasons = known or ((), ())
     why = [*reasons, *unknown_policies, *(() if known else holder.doubts)]
     if not why:
@@ -79,12 +79,12 @@ def _possible_actor(access: Access, holder: Holder, right: RequiredRight) -> Pos
     )
 
 
-def _possible_logins(accesses: Sequence[Access], right: RequiredRight) -> Iterable[PossibleActor]:
+def _possible_logins(accesses: Sequence[Access], required: RequiredPermission) -> Iterable[PossibleActor]:
     """Return a row for each binding rule that grants the permission to a login, without duplicates."""
     rows: dict[tuple[str, ...], PossibleActor] = {}
     for access in accesses:
         for holder in access.holders.logins():
-            row = _possible_actor(access, holder, right)
+            row = _possible_actor(access, holder, required)
             if row is not None:
                 # For management, `row.Why` is the note itself.
                 why = f"{holder.note}: {'a management token' if holder.management else row.Why}"
@@ -94,8 +94,8 @@ def _possible_logins(accesses: Sequence[Access], right: RequiredRight) -> Iterab
 
 # -- between two snapshots
 #
-# The snapshots show the rights at both ends. If a token, or one of its policies or roles, was written in between, the
-# token may have had other rights for a while. That is a doubt about its holder.
+# The snapshots show the permissions at both ends. If a token, or one of its policies or roles, was written in between,
+# the token may have had other permissions temporarily. `Holder.doubts` records that.
 
 
 def _changed_between(earlier: Access, later: Access) -> dict[Subject, str]:
@@ -105,7 +105,7 @@ def _changed_between(earlier: Access, later: Access) -> dict[Subject, str]:
     for kind, table in ("policy", "acl_policies"), ("role", "acl_roles"), ("token", "acl_tokens"):
         for id, event in _writes_between(earlier.snapshot, later.snapshot, table).items():
             name = "the token" if kind == "token" else f"{kind} {roles.get(id) or id}"
-            changed[Subject(kind, id)] = f"{name} was {event}, so its rights before that are unknown"
+            changed[Subject(kind, id)] = f"{name} was {event}, so its earlier permissions are unknown"
     return changed
 
 
@@ -114,19 +114,19 @@ def _writes_between(earlier: Snapshot, later: Snapshot, table: str) -> dict[str,
     before, after = (snapshot.table(table, ["CreateIndex", "ModifyIndex"]) for snapshot in (earlier, later))
     written = after[after["ModifyIndex"] > (earlier.meta.index or 0)]
     if table != "acl_policies":
-        # A token or role that was created in between and not changed since always had the same rights. A policy may
+        # A token or role that was created in between and never modified always had the same permissions. A policy may
         # have replaced a deleted one with the same name.
         written = written[written["CreateIndex"] != written["ModifyIndex"]]
     deleted = "deleted between the snapshots"
     if later.salvage is not None:
-        deleted += ", or lost with the damage"
+        deleted += ", or lost in the damaged part"
     return dict.fromkeys(set(before.index) - set(after.index), deleted) | {
         id: f"written between the snapshots, last at index {index}" for id, index in written["ModifyIndex"].items()
     }
 
 
 def _possible_between(
-    earlier: Access, later: Access, subject: Subject, right: RequiredRight, changed: Mapping[Subject, str]
+    earlier: Access, later: Access, subject: Subject, required: RequiredPermission, changed: Mapping[Subject, str]
 ) -> PossibleActor | None:
     """Return the row of a subject that had a permission between two snapshots or may have had it, else None."""
     holders = earlier.holders.find(subject), later.holders.find(subject)
@@ -139,21 +139,21 @@ def _possible_between(
             continue
         sources = (*(Subject("policy", name) for name in holder.policies), *sorted(roles), subject)
         doubts = [changed[source] for source in sources if source in changed]
-        rows.append(_possible_actor(access, replace(holder, doubts=doubts), right))
+        rows.append(_possible_actor(access, replace(holder, doubts=doubts), required))
     return _combined(*rows)
 
 
 def _combined(earlier: PossibleActor | None, later: PossibleActor | None) -> PossibleActor | None:
-    """Return one row for a subject, from its rows in two snapshots: the later one, unless only the earlier is sure.
+    """Return one row for a subject, from its rows in two snapshots: the later one, unless only the earlier is certain.
 
     The subject was valid in between if it was valid in either snapshot.
     """
     had, has = (row is not None and row.Could == "yes" for row in (earlier, later))
     row = later or earlier
     if later is not None and has and not had:
-        row = later._replace(Why=f"{later.Why} (by the later snapshot)")
+        row = later._replace(Why=f"{later.Why} (in the later snapshot)")
     elif earlier is not None and had and not has:
-        row = earlier._replace(Why=f"{earlier.Why} (by the earlier snapshot)")
+        row = earlier._replace(Why=f"{earlier.Why} (in the earlier snapshot)")
     if row is not None and any(each is not None and each.Valid == "yes" for each in (earlier, later)):
         row = row._replace(Valid="yes", Expired=False)
     return row
@@ -162,12 +162,12 @@ def _combined(earlier: PossibleActor | None, later: PossibleActor | None) -> Pos
 def _tokens_in_between(earlier: Snapshot, later: Snapshot, known: Collection[Subject]) -> list[PossibleActor]:
     """Return the tokens that were created and deleted between two snapshots. `known`: the subjects in the snapshots."""
     start = earlier.meta.index or 0
-    uses = dict.fromkeys(  # without repetitions
+    uses = dict.fromkeys(  # deduplicated
         (use.id, key_text(use.key))
         for use in token_uses(later)
         if use.by == "token" and use.certain and (use.index or 0) > start and Subject("token", use.id) not in known
     )
-    text = "is in neither snapshot, but {} says that it was used in between"
+    text = "is in neither snapshot, but {} shows that it was used in between"
     tokens = [_deleted_token(token, text.format(record)) for token, record in uses]
     deletion = _last_deletion(later)
     if deletion is None or deletion <= start:
@@ -177,14 +177,14 @@ def _tokens_in_between(earlier: Snapshot, later: Snapshot, known: Collection[Sub
         f"{which} token may have existed in between: the last write to acl_tokens, at index {deletion}, was a deletion"
     )
     if later.salvage is not None:
-        why += ", or its token is lost with the damage"
+        why += ", or its token was lost in the damaged part"
     return [*tokens, _deleted_token(None, why)]
 
 
 def _last_deletion(snapshot: Snapshot) -> int | None:
-    """Return the index of the last write to the tokens if it deleted one, else None. Nobody knows which one it was.
+    """Return the index of the last write to the tokens if it deleted one, else None. The deleted token is unknown.
 
-    Example: the last write is at index 120, and the tokens that are left were last written at 110 or before.
+    Example: the last write is at index 120, and the remaining tokens were last written at 110 or before.
     """
     last_write = int(snapshot.table("indexes", ["Value"])["Value"].get("acl_token", 0))
     newest = snapshot.table("acl_tokens", ["ModifyIndex"])["ModifyIndex"].max()

@@ -8,8 +8,8 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 from snapkit.analysis.access.acl import Acl
-from snapkit.analysis.access.combined_rights import Access
 from snapkit.analysis.access.holders import Holder
+from snapkit.analysis.access.permissions import Access
 from snapkit.archive import Source
 from snapkit.archive.age import Identity
 from snapkit.report.frames import typed_frame
@@ -33,7 +33,7 @@ _HOW = {
     "job": "Rotate the passwords and keys in these fields, if there are any, and submit the job again.",
     "node": "Drain and purge the client, and start it again with a new node ID and secret.",
 }
-#: Kind, name, what could be read, why, and how to rotate it.
+#: Kind, name, the exposed secret, the reason, and how to rotate it.
 _Row = tuple[str, str, str, str, str]
 
 
@@ -52,9 +52,9 @@ def secrets_to_rotate(
 
     Args:
         src: The state of the cluster, as recent as possible.
-        token: The leaked token's accessor ID, its beginning, or its name. Default: a management token or a backup.
+        token: The leaked token's accessor ID, a prefix of it, or its name. Default: a management token or a backup.
         rights_from: An earlier snapshot that has the token and its policies, if `src` no longer does.
-        now: Tokens that have expired at this time are left out. Default: the time of `src`.
+        now: Tokens that have expired at this time are omitted. Default: the time of `src`.
         identity: The age identity that decrypts `src`.
 
     Returns:
@@ -69,9 +69,9 @@ def secrets_to_rotate(
         access = Access(snapshot, now, strict=False)
         rows = _everything(access, "a management token can read it")
         if token is not None:
-            rights = access if rights_from is None else Access(rights_from, None, strict=False)
-            holder = rights.holders.named("token", token)
-            acl = rights.acl(holder.policies)
+            token_access = access if rights_from is None else Access(rights_from, None, strict=False)
+            holder = token_access.holders.named("token", token)
+            acl = token_access.acl(holder.policies)
             if not holder.management:
                 rows = _readable(access, holder, acl)
                 if acl.allow_operator("snapshot-save"):
@@ -100,13 +100,15 @@ def _everything(access: Access, why: str) -> Iterator[_Row]:
 
 
 def _readable(access: Access, holder: Holder, acl: Acl) -> Iterator[_Row]:
-    """Yield what a client token can read itself, or through the tasks that it controls."""
+    """Yield the secrets that a client token can read directly, or through the tasks that it controls."""
     yield _token(holder, "it leaked")
     namespaces = {"default", *(str(name) for (name,) in access.snapshot.records("namespaces"))}
-    controlled = {name for name in namespaces if any(acl.allow_namespace(name, right) for right in _TASK_ACCESS)}
+    controlled = {
+        name for name in namespaces if any(acl.allow_namespace(name, capability) for capability in _TASK_ACCESS)
+    }
     workloads = [each for each in access.holders.all if each.subject.kind == "workload"]
-    through = [access.acl(each.policies) for each in workloads if each.subject.id.partition("/")[0] in controlled]
-    if any(each.allow_operator("snapshot-save") for each in through):
+    workload_acls = [access.acl(each.policies) for each in workloads if each.subject.id.partition("/")[0] in controlled]
+    if any(each.allow_operator("snapshot-save") for each in workload_acls):
         rows = _everything(access, "the token controls a task that can save a snapshot")
         yield from (row for row in rows if row[:2] != _token(holder, "")[:2])
         return
@@ -115,7 +117,7 @@ def _readable(access: Access, holder: Holder, acl: Acl) -> Iterator[_Row]:
         is_for_tasks = namespace in controlled and f"{path}/".startswith("nomad/jobs/")
         if acl.allow_variable(namespace, path, "read"):
             yield "variable", key_text(key), "all items", "the token can read it", _HOW["variable"]
-        elif is_for_tasks or any(each.allow_variable(namespace, path, "read") for each in through):
+        elif is_for_tasks or any(each.allow_variable(namespace, path, "read") for each in workload_acls):
             yield "variable", key_text(key), "all items", "the token controls a task that can read it", _HOW["variable"]
     for key, fields in _job_fields(access.snapshot).items():
         if key[0] in controlled or acl.allow_namespace(key[0], "read-job"):
@@ -128,14 +130,14 @@ def _token(holder: Holder, why: str) -> _Row:
 
 
 def _job_fields(snapshot: Snapshot) -> dict[tuple[str, str], str]:
-    """Return the fields that may hold secrets, for each job with its older versions. Runs count for their parent."""
-    found: dict[tuple[str, str], set[str]] = {}
+    """Return the fields that may hold secrets, per job with its older versions and its child jobs."""
+    fields: dict[tuple[str, str], set[str]] = {}
     for table in ("jobs", "job_versions"):
         for job in snapshot.objects(table):
             if names := set(_masked_fields(job)):
                 key = str(job.get("Namespace")), str(job.get("ParentID") or job.get("ID"))
-                found.setdefault(key, set()).update(names)
-    return {key: ", ".join(sorted(names)) for key, names in sorted(found.items())}
+                fields.setdefault(key, set()).update(names)
+    return {key: ", ".join(sorted(names)) for key, names in sorted(fields.items())}
 
 
 def _masked_fields(value: Any, parent: str = "", name: str = "") -> Iterator[str]:

@@ -89,7 +89,7 @@ def parse_rules(rules: str) -> Rules:
     """Parse a policy's rules, HCL or JSON, into the shape of Nomad's `RulesJSON`.
 
     Unknown blocks are ignored. A server does the same with the rules in its state, although it rejects such rules when
-    somebody writes a policy.
+    a policy is written.
     """
     parsed: Rules = dict.fromkeys([*LABELLED, *map(str.title, UNLABELLED), "ExtraKeysHCL"])
     if rules:
@@ -155,7 +155,7 @@ def _variables(namespace: Sequence[BodyItem]) -> dict[str, Any] | None:
     contents = _contents(blocks[:1], "variables")
     for item in _contents(blocks[1:], "variables"):
         if _named([item], "path") and len(item.keys) == 1 and isinstance(item.value, Object):
-            # Only in the first block do servers refuse a path without a label. In the others, they take a label from
+            # Servers reject a path without a label only in the first block. In the others, they take a label from
             # inside: `path { "a" {…} }` is like `path "a" {…}`.
             contents += [BodyItem((*item.keys, *path.keys), path.value) for path in item.value.items]
         else:
@@ -179,12 +179,12 @@ def _variables(namespace: Sequence[BodyItem]) -> dict[str, Any] | None:
 
 
 def _named(items: Sequence[BodyItem], name: str) -> list[BodyItem]:
-    """Return the items with a name, in upper or lower case."""
+    """Return the items with a name, compared case-insensitively."""
     return [item for item in items if len(item.keys[0]) == len(name) and item.keys[0].casefold() == name]
 
 
 def _contents(items: Sequence[BodyItem], name: str) -> list[BodyItem]:
-    """Return what is in all blocks with a name.
+    """Return the merged contents of all blocks with a name.
 
     A label counts as the name of an item in the block: `path "a" {…}` has the same content as `path { "a" {…} }`.
     """

@@ -17,10 +17,10 @@ from snapkit.report import text
 #: The value in the column Capability for rules that can't be parsed, and in Could for subjects that have such rules.
 UNKNOWN = "unknown"
 MANAGEMENT = "management"
-#: Each scope in which rights are granted -> the capabilities that can be granted there.
+#: Each scope in which permissions are granted -> the capabilities that can be granted there.
 SCOPES: Mapping[str, tuple[str, ...]] = {**CAPABILITIES, **UNLABELLED, MANAGEMENT: ("all",)}
 #: A capability of a namespace or volume -> the other capabilities that allow the same action, because Nomad's endpoints
-#: accept any of them. If a text names two capabilities, both are needed together.
+#: accept any of them. If a string names two capabilities, both are needed together.
 EQUIVALENT: Mapping[str, tuple[str, ...]] = {
     **dict.fromkeys(
         (
@@ -47,7 +47,7 @@ _GROUPS: Mapping[str, Mapping[str, Sequence[str]]] = {
     "namespace": {
         "write": LEVELS["namespace"]["write"],
         "read": LEVELS["namespace"]["read"],
-        # A change of rights has only these if `read` became `write`.
+        # A permission change consists of exactly these if `read` became `write`.
         "write beyond read": [c for c in LEVELS["namespace"]["write"] if c not in LEVELS["namespace"]["read"]],
         "scale": LEVELS["namespace"]["scale"],
     },
@@ -59,7 +59,7 @@ _GROUPS: Mapping[str, Mapping[str, Sequence[str]]] = {
     **{scope: {"write": SCOPES[scope]} for scope in ("agent", "node", "quota")},
     "plugin": {"read": SCOPES["plugin"]},
 }
-#: The meaning of levels and capabilities in words. `explain()` has general words for the others.
+#: Descriptions of levels and capabilities. `explain()` has a generic fallback for the others.
 MEANINGS: Mapping[str, Mapping[str, str]] = {
     MANAGEMENT: {"all": "everything (management)"},
     "namespace": {
@@ -83,7 +83,7 @@ _VERBS = {"read": "see", "list": "see", "write": "change"}
 
 
 @dataclass(frozen=True, slots=True)
-class RequiredRight:
+class RequiredPermission:
     scope: str  # one of `SCOPES`
     #: Each of them is enough, and all capabilities in it are needed. For example, `read-scaling-policy` alone or
     #: `list-jobs` and `read-job` together: `[("read-scaling-policy",), ("list-jobs", "read-job")]`.
@@ -94,7 +94,7 @@ class RequiredRight:
 
 def required_right(
     capability: str, namespace: str | None, path: str | None, scope: str | None, name: str | None
-) -> RequiredRight:
+) -> RequiredPermission:
     """Return the permission that the arguments of `who_could()` describe, with equivalent capabilities."""
     subject = f"The capability {capability!r:.60}"
     if scope is not None and scope not in SCOPES:
@@ -107,7 +107,7 @@ def required_right(
         message = f"There is no capability {capability!r:.60} in the scope {scope}."
         raise SnapshotError(message, advice=suggest(capability, SCOPES[scope]))
     if scope == "variable" and path is None:
-        raise SnapshotError(f"{subject} is about a variable.", advice="Give its path.")
+        raise SnapshotError(f"{subject} applies to variables.", advice="Specify the variable's path.")
     for parameter, value, scopes in (
         ("path", path, ("variable",)),
         ("namespace", namespace, ("namespace", "variable")),
@@ -116,12 +116,12 @@ def required_right(
         if value is not None and scope not in scopes:
             raise SnapshotError(
                 f"{subject} belongs to the scope {scope}, which has no {parameter}.",
-                advice=f"Leave out the {parameter}.",
+                advice=f"Omit the {parameter}.",
             )
     alternatives = [capability]
     if scope in ("namespace", "host_volume"):
         alternatives += EQUIVALENT.get(capability, ())
-    return RequiredRight(
+    return RequiredPermission(
         scope, [tuple(each.split()) for each in alternatives], namespace if name is None else name, path
     )
 
@@ -134,11 +134,11 @@ def _only_scope(capability: str) -> str:
         raise SnapshotError(f"There is no capability {capability!r:.60}.", advice=suggest(capability, list(known)))
     if len(scopes) > 1:
         message = f"The capability {capability!r:.60} exists in several scopes: {', '.join(scopes)}."
-        raise SnapshotError(message, advice="Name the scope, or a variable's path.")
+        raise SnapshotError(message, advice="Specify the scope, or a variable's path.")
     return scopes[0]
 
 
-# -- the rights in an Acl
+# -- the permissions in an Acl
 
 
 def _blocks(acl: Acl) -> Iterator[tuple[str, str, str, set[str]]]:
@@ -149,14 +149,14 @@ def _blocks(acl: Acl) -> Iterator[tuple[str, str, str, set[str]]]:
 
 
 def summarize_acl(acl: Acl) -> Iterator[str]:
-    """Yield a short text for each block of an Acl: `namespace *: write`."""
+    """Yield a summary of each block of an Acl: `namespace *: write`."""
     for scope, name, path, capabilities in _blocks(acl):
         block = f"variables {path} of {name}" if scope == "variable" else f"{scope} {name}".strip()
         yield f"{block}: {short(scope, capabilities) or 'nothing'}"
 
 
 def explain_acl(acl: Acl) -> Iterator[str]:
-    """Yield what each block of an Acl allows, in words: `see jobs in all namespaces`."""
+    """Yield a description of each block of an Acl: `see jobs in all namespaces`."""
     with_variables = {split_name(rule)[0] for rule in acl.grants["variable"].by_name}
     for scope, name, path, capabilities in _blocks(acl):
         if scope == "namespace" and not capabilities and name in with_variables:
@@ -174,7 +174,7 @@ def explain_acl(acl: Acl) -> Iterator[str]:
 
 
 def explain(scope: str, capability: str) -> str:
-    """Return what a level or capability allows, in words: `drain nodes`."""
+    """Return a description of a level or capability: `drain nodes`."""
     noun = scope.replace("_", " ")
     if known := MEANINGS.get(scope, {}).get(capability):
         return known
@@ -184,7 +184,7 @@ def explain(scope: str, capability: str) -> str:
 
 
 def short(scope: str, capabilities: set[str]) -> str:
-    """Return capabilities as a short text. A level, such as `write`, replaces all capabilities that it includes."""
+    """Return a summary of capabilities. A level, such as `write`, replaces all capabilities that it includes."""
     return listed(_levels(scope, capabilities))
 
 
@@ -201,5 +201,5 @@ def _levels(scope: str, capabilities: set[str]) -> list[str]:
 
 
 def listed(texts: Sequence[str]) -> str:
-    """Return texts with commas in between. If there are more than seven, return six and the number of the others."""
+    """Join strings with commas. If there are more than seven, list six and count the rest."""
     return text.listed(texts, 6 if len(texts) > 7 else 7)

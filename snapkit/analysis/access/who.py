@@ -1,10 +1,10 @@
-"""Answers who has which permissions, how permissions changed, who could have done something, and who did.
+"""Reports who has which permissions, how they changed, who could have performed an action, and who did.
 
 `who_could()` lists who could have done something. `who_did()` lists who did it, but a state records the token for only
-two actions. If the rules of a policy can't be parsed, the results say so in a row of their own. Tokens appear with
+two actions. A policy whose rules can't be parsed gets a separate row in the results. Tokens appear with
 AccessorID and Name, and their secrets are not read.
 
-`combined_rights.py` finds the permissions of each holder, and `possible_actors.py` everybody who could have used a
+`permissions.py` finds the permissions of each holder, and `possible_actors.py` every subject that could have used a
 permission.
 """
 
@@ -18,8 +18,8 @@ from typing import Any
 import pandas as pd
 
 from snapkit.analysis.access.acl import ANONYMOUS
-from snapkit.analysis.access.combined_rights import Access
 from snapkit.analysis.access.holders import Holder, Subject
+from snapkit.analysis.access.permissions import Access
 from snapkit.analysis.access.possible_actors import PossibleActor, possible_actors, possible_actors_between, token_uses
 from snapkit.analysis.access.scopes import listed, required_right, short
 from snapkit.archive import Source
@@ -29,7 +29,7 @@ from snapkit.report.frames import TIME, typed_frame
 from snapkit.schema.types import BY_TABLE
 from snapkit.snapshot import Snapshot, enter_snapshot
 
-# -- rights
+# -- permissions
 
 
 def subjects(snapshot: Snapshot, *, now: datetime | None = None) -> pd.DataFrame:
@@ -65,7 +65,7 @@ def rights(snapshot: Snapshot, kind: str = ANONYMOUS, id: str = "", *, now: date
     Args:
         snapshot: The snapshot.
         kind: `anonymous`, `policy`, `role`, `token` or `workload`.
-        id: The ID, as in `Subject`. For tokens and roles, its beginning or a unique name works too.
+        id: The ID, as in `Subject`. For tokens and roles, an ID prefix or a unique name works too.
         now: The time at which the token must be valid. The default is the time of the snapshot.
 
     Returns:
@@ -74,12 +74,12 @@ def rights(snapshot: Snapshot, kind: str = ANONYMOUS, id: str = "", *, now: date
         - Scope (str): one of `SCOPES`.
         - Name (str): the namespace, node pool or host volume. A rule with wildcards has one row for each name in the
           snapshot that it matches.
-        - Path (str): the path of variables, with its wildcards. Paths that a more specific rule replaces are left out.
+        - Path (str): the path of variables, with its wildcards. Paths that a more specific rule overrides are omitted.
         - Rule (str): the name in the rule.
-        - Capability (str): the capability. `write` includes `read`, which has a row of its own.
+        - Capability (str): the capability. `write` includes `read`, which has its own row.
         - Policy (str): the policy.
         - Via (str): `token`, or the role.
-        - Problem (str): a remark, for example that the token has expired.
+        - Problem (str): a note, for example that the token has expired.
 
         A management token has a single row with the Scope `management`. A policy whose rules can't be parsed has a row
         with the Scope `policy` and the Capability `unknown`. A missing policy or role has a row without a Capability.
@@ -97,12 +97,12 @@ def rights(snapshot: Snapshot, kind: str = ANONYMOUS, id: str = "", *, now: date
     note = notes.get(holder.validity(access.holders.now), holder.note)
     rows = [
         (
-            *(right.scope, right.name, right.path, right.pattern, right.capability, policy),
+            *(permission.scope, permission.name, permission.path, permission.pattern, permission.capability, policy),
             holder.via(policy),
-            "; ".join(filter(None, (note, access.missing_name(right)))),
+            "; ".join(filter(None, (note, access.missing_name(permission)))),
         )
-        for right in access.rights(holder)
-        for policy in right.policies
+        for permission in access.permissions(holder)
+        for policy in permission.policies
     ]
     rows += [
         (p.scope, p.name, "", "", p.capability, p.name if p.scope == "policy" else "", ", ".join(p.via), p.text)
@@ -121,7 +121,7 @@ def rights_changes(
         after: The later snapshot.
         subjects: The kind and ID of each subject to compare, as for `rights()`. The default is all subjects. A subject
             that is missing in one snapshot has no permissions there.
-        fold: Whether to return fewer rows, as `folded()` does. This is faster than to fold the result.
+        fold: Whether to return fewer rows, as `folded()` does. This is faster than folding the result.
 
     Returns:
         Kind, ID (str; the subject), Subject (str; its name), Change (str; `added` or `removed`), Scope, Name, Path,
@@ -152,15 +152,21 @@ def rights_changes(
     return typed_frame(("Kind", "ID", "Subject", *columns), rows)
 
 
-def _differences(sides: Sequence[Access], was: Holder | None, now: Holder | None) -> list[tuple[Any, ...]]:
+def _differences(sides: Sequence[Access], old: Holder | None, new: Holder | None) -> list[tuple[Any, ...]]:
     """Return each permission that a subject has in one of two snapshots only."""
     before, after = sides
-    if was is not None and now is not None and before.rights_source(was) == after.rights_source(now):
+    if old is not None and new is not None and before.permission_inputs(old) == after.permission_inputs(new):
         return []
-    had = {} if was is None else before.rights_by_key(was)
-    has = {} if now is None else after.rights_by_key(now)
-    removed = [("removed", *right, ", ".join(policies)) for right, policies in had.items() if right not in has]
-    return removed + [("added", *right, ", ".join(policies)) for right, policies in has.items() if right not in had]
+    old_permissions = {} if old is None else before.permissions_by_key(old)
+    new_permissions = {} if new is None else after.permissions_by_key(new)
+    removed = [
+        ("removed", *key, ", ".join(policies))
+        for key, policies in old_permissions.items()
+        if key not in new_permissions
+    ]
+    return removed + [
+        ("added", *key, ", ".join(policies)) for key, policies in new_permissions.items() if key not in old_permissions
+    ]
 
 
 def _in_either(sides: Sequence[Access], kind: str, id: str = "") -> list[Subject]:
@@ -173,7 +179,7 @@ def _in_either(sides: Sequence[Access], kind: str, id: str = "") -> list[Subject
 
 
 def folded(frame: pd.DataFrame) -> pd.DataFrame:
-    """Return the result of `rights()` or `rights_changes()` with fewer rows, for people to read.
+    """Return the result of `rights()` or `rights_changes()` condensed for display.
 
     Rows that differ only in the capability are joined, and then rows that differ only in the name.
 
@@ -209,22 +215,22 @@ def who_could(
     now: datetime | None = None,
     since: Source | Snapshot | None = None,
 ) -> pd.DataFrame:
-    """Return everybody who could have done something, according to the tokens, roles and policies of a snapshot.
+    """Return the subjects that could have performed an action, according to the ACL state of a snapshot.
 
     `who_did()` returns who did it.
 
     Args:
-        snapshot: The snapshot to read permissions from: anything that `open()` takes, or an open Snapshot (which stays
-            open). Rights that existed only before or after it are missing.
+        snapshot: The snapshot to read permissions from: anything that `open()` accepts, or an open Snapshot (which
+            stays open). Permissions that existed only before or after it are missing.
         capability: The capability that the action needs: one of those in `SCOPES`, or `management`. Capabilities that
-            allow the same action count too. For example, submit-job allows to purge a job.
+            allow the same action count too. For example, submit-job allows purging a job.
         namespace: The namespace of the action. The default is any.
         path: The path of a variable.
         scope: The scope, if several have the capability, such as `read`. With a path it is `variable`.
         name: The node pool or host volume. The default is any.
         now: The time of the action. The default is the time of the snapshot, or with `since` any time between the two.
         since: An earlier snapshot of the cluster, if the action happened between the two. The result then includes
-            everybody who had the permission in either snapshot. It also includes tokens whose permissions may have been
+            every subject that had the permission in either snapshot, tokens whose permissions may have been
             different for a while, and tokens that were created and deleted in between.
 
     Returns:
@@ -232,7 +238,7 @@ def who_could(
 
         - AccessorID (str): the token; missing if the subject needs no token from the snapshot.
         - Name (str): the name of the token, workload or auth method.
-        - Type (str): `anonymous`, `client`, `management`, `workload`, or `login` for people who can get a token through
+        - Type (str): `anonymous`, `client`, `management`, `workload`, or `login` for users who can get a token through
           an auth method.
         - Could (str): `yes`, or `unknown` if rules can't be parsed or may have been different for a while.
         - Where (object): the namespaces, node pools or host volumes as a list; empty if the scope has none.
@@ -244,14 +250,14 @@ def who_could(
         SnapshotError: The capability does not exist, has several scopes, or does not fit the other arguments. Or a
             snapshot can't be opened.
     """
-    right = required_right(capability, namespace, path, scope, name)
+    required = required_right(capability, namespace, path, scope, name)
     with ExitStack() as stack:
         access = Access(enter_snapshot(stack, snapshot), now)
         if since is None:
-            rows = possible_actors(access, right)
+            rows = possible_actors(access, required)
         else:
-            rows = possible_actors_between(Access(enter_snapshot(stack, since), now), access, right)
-        for workload, where in access.own_variables(right):
+            rows = possible_actors_between(Access(enter_snapshot(stack, since), now), access, required)
+        for workload, where in access.own_variables(required):
             why = "its own variables, without a policy"
             rows.append(PossibleActor(None, workload, "workload", "yes", [where], why))
     dtypes = {"Where": "object", "Expired": "boolean", "ExpirationTime": TIME, "CreateTime": TIME}
@@ -261,7 +267,7 @@ def who_could(
 def who_could_write(
     snapshot: Snapshot, table: str, key: tuple[str, ...], *, since: Snapshot | None = None
 ) -> pd.DataFrame:
-    """Return everybody who could have written an object, such as `("jobs", ("shop", "web"))`. See `who_could()`."""
+    """Return the subjects that could have written an object, such as `("jobs", ("shop", "web"))`. See `who_could()`."""
     kind = BY_TABLE.get(table)
     if kind is None or not kind.write_right:
         raise SnapshotError(
@@ -285,10 +291,10 @@ def who_could_write(
 def who_did(snapshot: Source | Snapshot) -> pd.DataFrame:
     """Return the token that registered each version of a job, and the one that set the last drain of each node.
 
-    A state records the token for no other action. A token is not a person: it may be shared or stolen.
+    A state records the token for no other action. A token is not a user: it may be shared or stolen.
 
     Args:
-        snapshot: Anything that `open()` takes, or an open Snapshot (which stays open).
+        snapshot: Anything that `open()` accepts, or an open Snapshot (which stays open).
 
     Returns:
         One row for each write, the last write first. The columns:

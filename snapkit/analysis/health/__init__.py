@@ -1,1 +1,1 @@
-"""Judges how the jobs and nodes of a cluster are, and says why."""
+"""Determines the health of a cluster's jobs and nodes, with a reason for each."""

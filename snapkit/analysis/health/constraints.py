@@ -1,6 +1,6 @@
-"""Compares what a task group needs from a node with the nodes.
+"""Checks the constraints of a task group against the nodes.
 
-The scheduler often records only that a whole class of nodes does not fit, and not why. So its checks are repeated here.
+The scheduler often records only that a node class is infeasible, and not why. So its feasibility checks are repeated.
 Source: scheduler/feasible/feasible.go in Nomad.
 """
 
@@ -31,7 +31,7 @@ class Constraint(
     right: str = ""
 
     def __str__(self) -> str:
-        """Return it as people write it, such as `meta.gpu=h200`."""
+        """Return the short form, such as `meta.gpu=h200`."""
         left, right = (_TARGET.sub(r"\1", text) for text in (self.left, self.right))
         if left.startswith("attr.driver.") and right == "1":
             return f"driver {left.removeprefix('attr.driver.')}"
@@ -40,7 +40,7 @@ class Constraint(
         return " ".join(filter(None, (left, self.operand.replace("_", " "), right)))
 
     def fits(self, node: Node) -> bool:
-        """Whether a node meets it. What can't be judged here counts as met."""
+        """Whether a node satisfies the constraint. An unsupported operator counts as satisfied."""
         left, right = _value(self.left, node), _value(self.right, node)
         if self.operand in ("!=", "not"):
             return left != right
@@ -51,7 +51,7 @@ class Constraint(
 
 
 class TaskNeeds(msgspec.Struct, gc=False):
-    """The needs of a task that decide about its node."""
+    """The fields of a task that affect its placement."""
 
     Driver: str = ""
     Constraints: list[Constraint] | None = None
@@ -64,19 +64,19 @@ class VolumeRequest(msgspec.Struct, gc=False):
 
 
 def constraints_of(job: Job, group: JobGroup) -> list[Constraint]:
-    """Return all constraints of a task group: those of its job, its own, those of its tasks, and their drivers."""
-    found: list[Constraint] = []
-    for constraints in (job.Constraints, group.Constraints):
-        found += decoded(constraints, list[Constraint]) or ()
+    """Return all constraints of a task group: job, group and task constraints, and implicit driver constraints."""
+    constraints: list[Constraint] = []
+    for packed in (job.Constraints, group.Constraints):
+        constraints += decoded(packed, list[Constraint]) or ()
     tasks = decoded(group.Tasks, list[TaskNeeds]) or []
     for task in tasks:
-        found += task.Constraints or ()
+        constraints += task.Constraints or ()
     drivers = dict.fromkeys(task.Driver for task in tasks if task.Driver)
-    return found + [Constraint(f"${{attr.driver.{driver}}}", "=", "1") for driver in drivers]
+    return constraints + [Constraint(f"${{attr.driver.{driver}}}", "=", "1") for driver in drivers]
 
 
 def fixed_ports(group: JobGroup) -> list[int]:
-    """Return the ports that a task group always needs, because its job names their numbers."""
+    """Return the static ports of a task group."""
     networks = decoded(group.Networks, list[Network]) or []
     tasks = decoded(group.Tasks, list[TaskNeeds]) or []
     ports = [port for network in networks for port in network.ports]
@@ -85,14 +85,16 @@ def fixed_ports(group: JobGroup) -> list[int]:
 
 def unmet(constraints: Iterable[Constraint], nodes: Sequence[Node]) -> list[Constraint]:
     """Return a constraint that no node meets. If there is none, return those that together rule out all nodes."""
-    misfits = {each: sum(not each.fits(node) for node in nodes) for each in dict.fromkeys(constraints)}
-    by_none = [each for each, count in misfits.items() if count == len(nodes)]
-    if by_none:
-        return by_none[:1]
-    by_some = [each for each, count in misfits.items() if count]
-    if any(all(each.fits(node) for each in by_some) for node in nodes):
+    failures = {
+        constraint: sum(not constraint.fits(node) for node in nodes) for constraint in dict.fromkeys(constraints)
+    }
+    exclude_all = [constraint for constraint, count in failures.items() if count == len(nodes)]
+    if exclude_all:
+        return exclude_all[:1]
+    exclude_some = [constraint for constraint, count in failures.items() if count]
+    if any(all(constraint.fits(node) for constraint in exclude_some) for node in nodes):
         return []
-    return by_some
+    return exclude_some
 
 
 def lacking(group: JobGroup, nodes: Sequence[Node]) -> Iterator[str]:
@@ -101,7 +103,7 @@ def lacking(group: JobGroup, nodes: Sequence[Node]) -> Iterator[str]:
     for volume in (decoded(group.Volumes, dict[str, VolumeRequest]) or {}).values():
         if volume.Type == "host" and volume.Source not in volumes:
             yield f"host volume {volume.Source}"
-    names = set()  # those by which a job can ask for a device
+    names = set()  # the names by which a job can request a device
     for node in nodes:
         for device in (decoded(node.NodeResources, NodeResources) or NodeResources()).Devices or ():
             kind = f"{device.Vendor}/{device.Type}"
@@ -116,7 +118,7 @@ def lacking(group: JobGroup, nodes: Sequence[Node]) -> Iterator[str]:
 
 
 def _value(target: str, node: Node) -> str | None:
-    """Return the value of a target such as `${meta.gpu}` on a node. Other text stands for itself."""
+    """Resolve a target such as `${meta.gpu}` on a node. Any other string is a literal."""
     match = _TARGET.fullmatch(target)
     if match is None:
         return target
@@ -137,7 +139,7 @@ def _items(text: str) -> set[str]:
 
 
 def _matches(left: str, right: str) -> bool:
-    with suppress(re.error):  # Go's expressions differ a little
+    with suppress(re.error):  # Go's regex syntax differs slightly
         return re.search(right, left) is not None
     return True
 
@@ -147,22 +149,22 @@ def _is_version(left: str, right: str) -> bool:
     version = _numbers(left)
     for condition in right.split(","):
         match = _CONDITION.fullmatch(condition.strip())
-        wanted = _numbers(match["version"]) if match else None
-        if match is None or version is None or wanted is None:
+        required = _numbers(match["version"]) if match else None
+        if match is None or version is None or required is None:
             return True
-        numbers = list(zip_longest(version, wanted, fillvalue=0))  # 1.2 equals 1.2.0
-        have, want = [number for number, _ in numbers], [number for _, number in numbers]
-        is_met = ORDERS[match["operand"] or "="](have, want)
+        numbers = list(zip_longest(version, required, fillvalue=0))  # 1.2 equals 1.2.0
+        actual, expected = [number for number, _ in numbers], [number for _, number in numbers]
+        is_met = ORDERS[match["operand"] or "="](actual, expected)
         if match["operand"] == "~>":  # only the last number may be higher
-            fixed = max(len(wanted) - 1, 1)
-            is_met = is_met and have[:fixed] == want[:fixed]
+            fixed = max(len(required) - 1, 1)
+            is_met = is_met and actual[:fixed] == expected[:fixed]
         if not is_met:
             return False
     return True
 
 
 def _numbers(version: str) -> tuple[int, ...] | None:
-    """Return the numbers of a version. None: it has more than numbers."""
+    """Return the numeric segments of a version, or None if it has other segments."""
     parts = version.strip().removeprefix("v").split("+")[0].split(".")
     if all(part.isdecimal() for part in parts):
         return tuple(map(int, parts))
@@ -177,7 +179,7 @@ ORDERS: Mapping[str, Callable[[Any, Any], bool]] = {
 
 
 def _is_in_order(operand: str, left: str, right: str) -> bool:
-    """Compare numbers, or else texts."""
+    """Compare numerically if possible, otherwise lexically."""
     with suppress(ValueError):
         return ORDERS[operand](float(left), float(right))
     return ORDERS[operand](left, right)

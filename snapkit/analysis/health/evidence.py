@@ -1,4 +1,4 @@
-"""Reads the records of a snapshot once, and finds those that belong together."""
+"""Reads the records of a snapshot once, and indexes them by ID and by job."""
 
 from __future__ import annotations
 
@@ -87,7 +87,7 @@ class Evidence:
 
     @cached_property
     def is_paused(self) -> bool:
-        """Whether somebody paused the scheduler."""
+        """Whether the eval broker is paused."""
         return any(config.PauseEvalBroker for config in read(self.snapshot, "scheduler_config", SchedulerConfig))
 
     @cached_property
@@ -102,14 +102,14 @@ class Evidence:
         times = [alloc.ModifyTime for alloc in self.allocs]
         return max([*times, 0 if taken is None else int(taken.timestamp() * 10**9)])
 
-    def away(self, node: Node) -> str:
-        """Return since when a node is out of contact."""
+    def describe_outage(self, node: Node) -> str:
+        """Describe since when a node has been down or unreachable."""
         state = "down" if node.Status == "down" else "unreachable"
-        return f"{node.Name or node.ID[:8]} is {state} since {clock_time(node.since, self.now)}"
+        return f"{node.Name or node.ID[:8]} {state} since {clock_time(node.since, self.now)}"
 
 
 def _by_job(records: Iterable[Record]) -> Mapping[JobKey, list[Record]]:
-    found = defaultdict(list)
+    grouped = defaultdict(list)
     for record in records:
-        found[record.Namespace, record.JobID].append(record)
-    return found
+        grouped[record.Namespace, record.JobID].append(record)
+    return grouped

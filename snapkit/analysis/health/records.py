@@ -1,7 +1,7 @@
 """The records that the health of jobs depends on, with the fields that matter. All fields have Nomad's names.
 
-A large cluster has 100,000 allocations, and most of them are fine. So the nested fields stay packed (`msgspec.Raw`)
-until a job needs a closer look. `gc=False` spares the garbage collector these objects, which never refer to each other.
+A large cluster has 100,000 allocations, and most are healthy. So nested fields stay packed (`msgspec.Raw`) until they
+are needed. `gc=False` disables garbage collector tracking, which is safe because the objects have no reference cycles.
 """
 
 from __future__ import annotations
@@ -53,12 +53,12 @@ class Job(msgspec.Struct, gc=False):
 
     @property
     def path(self) -> str:
-        """The record as `snapkit show` takes it."""
+        """The object path, as `snapkit show` accepts it."""
         return f"jobs/{self.Namespace}/{self.ID}"
 
     @property
     def version(self) -> tuple[int, int]:
-        """The index at which it was created, and its version. A job that was deleted and created again begins at 0."""
+        """The job's CreateIndex and version. A job that was purged and registered again restarts at version 0."""
         return self.CreateIndex, self.Version
 
     @property
@@ -68,7 +68,7 @@ class Job(msgspec.Struct, gc=False):
 
     @property
     def is_batch(self) -> bool:
-        """Whether its tasks are meant to end."""
+        """Whether its tasks run to completion."""
         return self.Type in ("batch", "sysbatch")
 
 
@@ -119,7 +119,7 @@ class Network(msgspec.Struct, gc=False):
 
 
 class Device(msgspec.Struct, gc=False):
-    """A device of a node, or one that a task asks for. The latter has only a Name, such as `nvidia/gpu`."""
+    """A device of a node, or one that a task requests. The latter has only a Name, such as `nvidia/gpu`."""
 
     Vendor: str = ""
     Type: str = ""
@@ -127,7 +127,7 @@ class Device(msgspec.Struct, gc=False):
 
 
 class Resources(msgspec.Struct, gc=False):
-    """The resources that a task asks for, or that an allocation has."""
+    """The resources that a task requests, or that are allocated to an allocation."""
 
     Networks: list[Network] | None = None
     Ports: list[Port] | None = None
@@ -176,7 +176,7 @@ class Alloc(msgspec.Struct, gc=False):
 
     @property
     def is_lost(self) -> bool:
-        """Whether it was lost with its node. If the node returns, only the description still says so."""
+        """Whether it was lost with its node. If the node reconnects, only the description still records that."""
         return self.ClientStatus == "lost" or self.DesiredDescription == "alloc is lost since its node is down"
 
     @property
@@ -197,15 +197,15 @@ class Alloc(msgspec.Struct, gc=False):
         return not any(state in states for state in _OTHER_STATES)
 
     @property
-    def is_cut_short(self) -> bool:
-        """Whether it was told to stop before its tasks had ended."""
+    def was_interrupted(self) -> bool:
+        """Whether it was stopped before its tasks had finished."""
         if self.DesiredStatus != "stop":
             return False
         return any(event.Type == "Killing" for task in self.tasks.values() for event in task.Events or ())
 
     @property
-    def has_no_place(self) -> bool:
-        """Whether the scheduler wanted to replace it, and found no node."""
+    def reschedule_failed(self) -> bool:
+        """Whether the scheduler tried to reschedule it, and found no node."""
         tracker = decoded(self.RescheduleTracker, RescheduleTracker)
         return tracker is not None and tracker.LastReschedule == "no placement"
 
@@ -218,7 +218,7 @@ class Alloc(msgspec.Struct, gc=False):
 
     @property
     def was_healthy(self) -> bool:
-        """Whether its deployment saw it healthy."""
+        """Whether its deployment marked it healthy."""
         status = decoded(self.DeploymentStatus, AllocHealth)
         return status is not None and status.Healthy is True
 
@@ -231,7 +231,7 @@ class JobVersion(msgspec.Struct, gc=False):
 
 
 class RescheduleTracker(msgspec.Struct, gc=False):
-    """The attempts to replace an allocation."""
+    """The attempts to reschedule an allocation."""
 
     LastReschedule: str = ""
 
@@ -270,7 +270,7 @@ class Eval(msgspec.Struct, gc=False):
 
     @property
     def queued(self) -> dict[str, int] | None:
-        """The number of allocations of each group that still wait for a node. None: the scheduler did not count."""
+        """The number of queued allocations per task group, or None if the scheduler did not record it."""
         return decoded(self.QueuedAllocations, dict[str, int])  # type: ignore[no-any-return]
 
 
@@ -312,7 +312,7 @@ class Deployment(msgspec.Struct, gc=False):
 
     @property
     def total(self) -> int:
-        """The number of allocations that it starts."""
+        """The desired number of allocations."""
         return sum(group.DesiredTotal for group in self.groups)
 
     @property
@@ -322,7 +322,7 @@ class Deployment(msgspec.Struct, gc=False):
 
 
 class GroupSummary(msgspec.Struct, gc=False):
-    """How many allocations a task group has had in each state. Nomad also counts those that it has removed."""
+    """How many allocations a task group has had in each state. Nomad also counts garbage-collected ones."""
 
     Failed: int = 0
     Lost: int = 0
@@ -367,22 +367,22 @@ class Node(msgspec.Struct, gc=False):
 
     @property
     def is_draining(self) -> bool:
-        """Whether its allocations move to other nodes."""
+        """Whether it is being drained."""
         return self.Drain or self.DrainStrategy != NIL
 
     @property
-    def is_away(self) -> bool:
-        """Whether its servers don't hear from it."""
+    def is_unreachable(self) -> bool:
+        """Whether it is down or disconnected."""
         return self.Status in ("down", "disconnected")
 
     @property
-    def takes_work(self) -> bool:
+    def is_eligible(self) -> bool:
         """Whether the scheduler may place allocations there."""
         return self.Status == "ready" and self.SchedulingEligibility != "ineligible" and not self.is_draining
 
     @property
     def since(self) -> int:
-        """The time since when its servers don't hear from it, in Unix nanoseconds."""
+        """The time since which it has been unreachable, in Unix nanoseconds."""
         # A disconnected node gets an event for each heartbeat that it misses. The first one of these counts.
         newest_first = reversed(decoded(self.Events, list[NodeEvent]) or [])
         missed = takewhile(lambda event: event.Message == "Node heartbeat missed", newest_first)
@@ -395,13 +395,13 @@ def read(snapshot: Snapshot, table: str, kind: type[T]) -> list[T]:
     byte = BY_TABLE[table].byte
     decode = msgspec.msgpack.Decoder(kind).decode
     try:
-        return [decode(value) for found, value in snapshot.raw() if found == byte]
+        return [decode(value) for type_byte, value in snapshot.raw() if type_byte == byte]
     except MSGSPEC_ERRORS as error:
         raise RecordError(f"A record can't be decoded ({error}).", f"{table} records") from error
 
 
 def decoded(value: Buffer, kind: Any) -> Any:
-    """Return a packed value of a type, such as `dict[str, int]`. None: it is missing or has another type."""
+    """Decode a packed value as a type, such as `dict[str, int]`. Return None if it is nil or has another type."""
     try:
         return _decoder(kind).decode(value)
     except MSGSPEC_ERRORS:
@@ -414,5 +414,5 @@ def _decoder(kind: Any) -> Any:
 
 
 def nanoseconds(value: msgspec.Raw) -> int:
-    """Return a packed time in Unix nanoseconds. 0: it is not set."""
+    """Return a packed time in Unix nanoseconds, or 0 if it is not set."""
     return moment_field(unpack(value)) or 0

@@ -1,4 +1,4 @@
-"""Judges jobs by their deployments, with which Nomad replaces the allocations of an old version by those of a new one.
+"""Derives the health of a job from its deployment.
 
 Source: nomad/deploymentwatcher and scheduler/reconciler in Nomad.
 """
@@ -17,21 +17,21 @@ GRACE = 60 * 10**9  # nanoseconds after a deadline in which Nomad ends the deplo
 
 
 def rollout_health(evidence: Evidence, job: Job, allocs: Sequence[Alloc], slots: Sequence[Slot]) -> JobHealth | None:
-    """Return how a job is whose current version is being deployed, or failed to be.
+    """Return the health of a job whose current version has an active or unsuccessful deployment.
 
-    | what happened | example of the reason |
+    | situation | example reason |
     | --- | --- |
     | the new version fails, and the old one still runs | `version 3 failed: exit code 1; version 2 still runs` |
-    | it is too slow | `version 3 is stuck since 22:03 UTC: 1 of 3 healthy` |
-    | it goes on | `version 3 rolls out: 1 of 3 replaced` |
+    | it missed its progress deadline | `version 3 stuck since 22:03 UTC: 1 of 3 healthy` |
+    | it is in progress | `version 3 is deploying: 1 of 3 replaced` |
     | it ended, and all allocations run, but some were never healthy | `2 of 3 became healthy; the deployment failed` |
 
-    In all other cases, the slots say more, and the result is None.
+    In all other cases, return None: the slots are more informative.
     """
     deployment = current_deployment(evidence, job)
     if deployment is None or deployment.Status == "successful":
         return None
-    if any(slot.state in ("waiting", "unknown") for slot in slots):  # an allocation has no node, or its node is away
+    if any(slot.state in ("waiting", "unknown") for slot in slots):  # an allocation is unplaced or unreachable
         return None
     live = [alloc for alloc in allocs if alloc.is_live]
     new = [alloc for alloc in live if alloc.version == job.version]
@@ -46,9 +46,9 @@ def rollout_health(evidence: Evidence, job: Job, allocs: Sequence[Alloc], slots:
         if stuck := _stuck(evidence, deployment):
             return JobHealth("degraded", stuck, proof)
         return JobHealth("deploying", _next_step(deployment, new, bool(old)), proof)
-    sick = [alloc for alloc in new if alloc.DeploymentID == deployment.ID and not alloc.was_healthy]
-    if deployment.Status == "failed" and sick and all(slot.works for slot in slots):
-        why = f"{len(new) - len(sick):,} of {len(new):,} became healthy; the deployment failed"
+    unhealthy = [alloc for alloc in new if alloc.DeploymentID == deployment.ID and not alloc.was_healthy]
+    if deployment.Status == "failed" and unhealthy and all(slot.works for slot in slots):
+        why = f"{len(new) - len(unhealthy):,} of {len(new):,} became healthy; the deployment failed"
         return JobHealth("degraded", why, proof)
     return None
 
@@ -60,7 +60,7 @@ def _is_broken(slot: Slot) -> bool:
 def _fault_of_new_version(
     evidence: Evidence, job: Job, deployment: Deployment, allocs: Sequence[Alloc], slots: Sequence[Slot]
 ) -> str:
-    """Return why the new version does not work. Empty: nothing is known against it."""
+    """Return why the new version fails, or "" if no failure is known."""
     version = f"version {job.Version}"
     failed = [alloc for alloc in allocs if alloc.ClientStatus == "failed" and not alloc.NextAllocation]
     crashed = [alloc for alloc in failed if alloc.version == job.version]
@@ -81,7 +81,7 @@ def _fault_of_new_version(
 
 
 def _stuck(evidence: Evidence, deployment: Deployment) -> str:
-    """Return since when a deployment should have been further. Empty: it is in time, or waits for a person."""
+    """Describe a missed progress deadline. Return "" if there is none, or the deployment waits for an operator."""
     # The DesiredTotal of a system job can be 0.
     groups = [group for group in deployment.groups if group.HealthyAllocs < max(group.DesiredTotal, 1)]
     deadlines = [deadline for group in groups if (deadline := nanoseconds(group.RequireProgressBy))]
@@ -89,20 +89,20 @@ def _stuck(evidence: Evidence, deployment: Deployment) -> str:
     if is_waiting or not deadlines or min(deadlines) > evidence.now - GRACE:
         return ""
     since = clock_time(min(deadlines), evidence.now)
-    return f"version {deployment.JobVersion} is stuck since {since}: {deployment.progress}"
+    return f"version {deployment.JobVersion} stuck since {since}: {deployment.progress}"
 
 
 def _next_step(deployment: Deployment, new: Sequence[Alloc], has_old: bool) -> str:
-    """Return how far an active deployment is, or what it waits for."""
+    """Describe the progress of an active deployment, or the action that it requires."""
     version = f"version {deployment.JobVersion}"
     if deployment.Status == "paused":
-        return reason(f"{version} paused at {deployment.progress}", "somebody must resume it")
+        return reason(f"{version} paused at {deployment.progress}", "resume it to continue")
     if canaries := [group for group in deployment.groups if group.DesiredCanaries and not group.Promoted]:
         return _canaries(version, canaries)
     running = sum(alloc.ClientStatus == "running" for alloc in new)
     if has_old and running < deployment.total:
-        return f"{version} rolls out: {running:,} of {deployment.total:,} replaced"
-    return f"{version} rolls out: {deployment.progress}"
+        return f"{version} is deploying: {running:,} of {deployment.total:,} replaced"
+    return f"{version} is deploying: {deployment.progress}"
 
 
 def _canaries(version: str, groups: Sequence[Rollout]) -> str:
@@ -114,4 +114,4 @@ def _canaries(version: str, groups: Sequence[Rollout]) -> str:
         return f"{subject} not healthy yet"
     if all(group.AutoPromote for group in groups):
         return f"{subject} healthy; Nomad will promote {them}"
-    return f"{subject} healthy; somebody must promote {them}"
+    return f"{subject} healthy; manual promotion required"

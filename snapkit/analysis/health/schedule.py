@@ -1,6 +1,6 @@
-"""Judges jobs that start others, on a schedule or when somebody dispatches them, and calculates when one runs next.
+"""Determines the health of periodic and parameterized jobs, and the next launch of a periodic job.
 
-Nomad calls the first kind periodic and the second parameterized. The jobs that they start are called runs here.
+Their child jobs are called runs here.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from snapkit.analysis.health.records import NIL, Job, Periodic, decoded
 from snapkit.analysis.health.words import JobHealth, clock_time, decisive, reason
 from snapkit.report.text import counted
 
-#: Other words for cron expressions.
+#: Predefined schedules -> their cron expressions.
 NAMED_SCHEDULES = {
     "@hourly": "0 * * * *",
     "@daily": "0 0 * * *",
@@ -26,17 +26,17 @@ NAMED_SCHEDULES = {
     "@yearly": "0 0 1 1 *",
     "@annually": "0 0 1 1 *",
 }
-#: The state of the last run -> what the reason of its parent says.
+#: The state of the last run -> its description in the parent's reason.
 LAST_RUNS = {
     "finished": "the last run succeeded",
-    "healthy": "a run is at work",
+    "healthy": "a run is in progress",
     "deploying": "a run is starting",
-    "stopped": "somebody stopped the last run",
+    "stopped": "the last run was stopped",
 }
 
 
-def starts_others(job: Job) -> bool:
-    """Whether a job starts others, instead of running itself."""
+def is_parent(job: Job) -> bool:
+    """Whether a job is periodic or parameterized, and so launches child jobs."""
     return _is_parameterized(job) or job.Periodic != NIL
 
 
@@ -45,40 +45,40 @@ def _is_parameterized(job: Job) -> bool:
 
 
 def parent_health(job: Job, runs: Sequence[JobHealth], now: int) -> JobHealth:
-    """Return how a job is that starts others. `runs`: how each run is, the latest one last."""
+    """Return the health of a parent job. `runs` has the health of each child job, oldest first."""
     if _is_parameterized(job):  # if it has a schedule, too, the schedule applies to its runs
         return _parameterized_health(runs)
     schedule = decoded(job.Periodic, Periodic) or Periodic()
     if not schedule.Enabled:
-        return JobHealth("stopped", "its schedule is switched off")
-    then = f"schedule: {' and '.join(_specs(schedule))}"
+        return JobHealth("stopped", "its schedule is disabled")
+    upcoming = f"schedule: {' and '.join(_specs(schedule))}"
     if due := next_run(schedule, now):
-        then = f"next run at {clock_time(due, now)}"
+        upcoming = f"next run at {clock_time(due, now)}"
     if not runs:
-        return JobHealth("scheduled", reason(then, "no run is on record"))
+        return JobHealth("scheduled", reason(upcoming, "no runs recorded"))
     active = sum(run.state in ("healthy", "deploying") for run in runs)
     if active > 1 and schedule.ProhibitOverlap:
-        return JobHealth("degraded", reason(f"{active:,} runs overlap despite prohibit_overlap", then))
+        return JobHealth("degraded", reason(f"{active:,} runs overlap despite prohibit_overlap", upcoming))
     last = runs[-1]
     if last.state in ("failed", "degraded"):
-        return JobHealth(last.state, reason(f"the last run failed: {decisive(last.why)}", then))
+        return JobHealth(last.state, reason(f"the last run failed: {decisive(last.why)}", upcoming))
     if active > 1:
-        return JobHealth("scheduled", reason(then, f"{active:,} runs overlap"))
-    return JobHealth("scheduled", reason(then, LAST_RUNS.get(last.state, f"the last run is {last.state}")))
+        return JobHealth("scheduled", reason(upcoming, f"{active:,} runs overlap"))
+    return JobHealth("scheduled", reason(upcoming, LAST_RUNS.get(last.state, f"the last run is {last.state}")))
 
 
 def _parameterized_health(runs: Sequence[JobHealth]) -> JobHealth:
     failed = sum(run.state == "failed" for run in runs)
     if runs and failed == len(runs):
         return JobHealth("degraded", f"all its runs failed; the last one: {decisive(runs[-1].why)}")
-    past = f"{counted(len(runs), 'run')} on record, none failed" if runs else "no run is on record"
+    past = f"{counted(len(runs), 'run')} recorded, none failed" if runs else "no runs recorded"
     if failed:
         past = f"{failed:,} of its {len(runs):,} runs failed"
-    return JobHealth("scheduled", f"ready for dispatches; {past}")
+    return JobHealth("scheduled", f"ready for dispatch; {past}")
 
 
 def next_run(schedule: Periodic, now: int) -> int:
-    """Return when a schedule is due after `now`, both in Unix nanoseconds. 0: it can't be calculated."""
+    """Return the next launch time after `now`, both in Unix nanoseconds, or 0 if it can't be calculated."""
     runs = [_next(spec, schedule.TimeZone, now) for spec in _specs(schedule)]
     return min(runs) if all(runs) else 0
 
@@ -91,7 +91,7 @@ def _next(spec: str, zone: str, now: int) -> int:
     fields = NAMED_SCHEDULES.get(spec, spec).split()
     if len(fields) > 5:
         year = fields.pop()
-        if year != "*":  # CronSim does not know years
+        if year != "*":  # CronSim does not support years
             return 0
     # A schedule with too few fields is an IndexError, and an unknown time zone a KeyError.
     with suppress(CronSimError, LookupError, ValueError, OSError, OverflowError, StopIteration):

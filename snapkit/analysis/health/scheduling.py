@@ -1,4 +1,4 @@
-"""Finds faults of scheduling in jobs that have as many running allocations as they should."""
+"""Finds scheduling faults in jobs that have the desired number of running allocations."""
 
 from __future__ import annotations
 

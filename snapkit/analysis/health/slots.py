@@ -1,4 +1,4 @@
-"""Finds out what became of each allocation that a task group should have: it runs, it failed, it has no node.
+"""Determines the status of each desired allocation of a task group, such as running, failed or unplaced.
 
 Source: scheduler/reconciler and scheduler/generic_sched.go in Nomad.
 """
@@ -10,92 +10,92 @@ from typing import NamedTuple
 
 from snapkit.analysis.health.evidence import Evidence
 from snapkit.analysis.health.records import Alloc, Deployment, Eval, Job, JobGroup, nanoseconds
-from snapkit.analysis.health.tasks import failure, held_up, trouble
+from snapkit.analysis.health.tasks import failure, start_delay, task_problem
 from snapkit.analysis.health.words import clock_time, reason
 
-#: Nanoseconds. If an allocation did not change for so long, none of its tasks restarts all the time.
+#: Nanoseconds. An allocation that has not been modified for this long has no task in a crash loop.
 RECENT = 3_600 * 10**9
-#: The states of slots that don't work, the worst first.
+#: The states of unhealthy slots, worst first.
 SEVERITY = ("failed", "degraded", "recovering", "waiting", "unknown", "starting")
-GAVE_UP = "Nomad gave up"
-#: What the scheduler writes when a drain stops an allocation.
+NO_RESCHEDULE = "not rescheduled"
+#: The DesiredDescription of an allocation that a drain stopped.
 DRAINED = ("alloc is being migrated", "alloc not needed as node is tainted")
 
 
 class Slot(NamedTuple):
-    """One of the allocations that a task group should have."""
+    """One of the desired allocations of a task group."""
 
-    #: `running`, `finished`, `starting`, or one of the states that are not fine. `degraded`: one of its tasks runs, and
-    #: another one does not.
+    #: `running`, `finished`, or one of `SEVERITY`. `degraded` means that one of its tasks is running, and
+    #: another is not.
     state: str
     why: str = ""  # the reason
-    alloc: Alloc | None = None  # the allocation. None: there is none
+    alloc: Alloc | None = None  # None if there is no allocation
     group: str = ""  # the task group
     evals: tuple[str, ...] = ()  # the evaluation that shows why there is no allocation
 
     @property
     def works(self) -> bool:
-        """Whether it is as it should be."""
+        """Whether it is running or has finished successfully."""
         return self.state in ("running", "finished")
 
     @property
     def rank(self) -> int:
-        """Its place in an order that begins with the worst."""
+        """Its sort key, worst first."""
         return len(SEVERITY) if self.works else SEVERITY.index(self.state)
 
     @property
     def proof(self) -> tuple[str, ...]:
-        """The records that show it."""
+        """The paths of the records that support its state."""
         return self.evals if self.alloc is None else (f"allocs/{self.alloc.ID}",)
 
 
 def slots(evidence: Evidence, job: Job, group: JobGroup, allocs: Sequence[Alloc]) -> list[Slot]:
-    """Return what became of each allocation that a task group should have. `allocs`: those of the job."""
-    mine = [alloc for alloc in allocs if alloc.TaskGroup == group.Name]
-    found = [_judge_live(evidence, alloc) for alloc in mine if alloc.is_live]
+    """Return a slot for each desired allocation of a task group. `allocs` are the job's allocations."""
+    group_allocs = [alloc for alloc in allocs if alloc.TaskGroup == group.Name]
+    result = [_live_slot(evidence, alloc) for alloc in group_allocs if alloc.is_live]
     if job.is_batch:
-        found += [_judge_done(alloc) for alloc in mine if _is_done(job, alloc)]
-    found.sort(key=lambda slot: slot.rank, reverse=True)
+        result += [_completed_slot(alloc) for alloc in group_allocs if _is_done(job, alloc)]
+    result.sort(key=lambda slot: slot.rank, reverse=True)
     if job.is_system:
-        found += _missing_on_nodes(evidence, job, group, mine, found)
-    elif len(found) < group.Count:
-        found += _missing(evidence, job, group, mine, group.Count - len(found))
+        result += _missing_on_nodes(evidence, job, group, group_allocs, result)
+    elif len(result) < group.Count:
+        result += _missing(evidence, job, group, group_allocs, group.Count - len(result))
     else:
-        found = found[: group.Count]  # the best ones. There can be more while Nomad replaces some
-    return [slot._replace(group=group.Name) for slot in found]
+        result = result[: group.Count]  # the best ones. There can be more while Nomad replaces some
+    return [slot._replace(group=group.Name) for slot in result]
 
 
 def _missing(evidence: Evidence, job: Job, group: JobGroup, allocs: Sequence[Alloc], count: int) -> list[Slot]:
-    """Return a slot for each allocation that a task group lacks: some ended badly, and the others never started."""
+    """Return a slot for each missing allocation of a task group, whether it failed or was never placed."""
     evals = _since_last_start(evidence, job, allocs)
-    no_node = evidence.placement.why(job, group, evals)
-    broken = [_judge_broken(evidence, job, alloc, no_node) for alloc in _broken(job, allocs)[:count]]
-    return broken + [_judge_unplaced(evidence, job, group, evals, no_node)] * (count - len(broken))
+    unplaced_reason = evidence.placement.why(job, group, evals)
+    broken = [_broken_slot(evidence, job, alloc, unplaced_reason) for alloc in _broken(job, allocs)[:count]]
+    return broken + [_unplaced_slot(evidence, job, group, evals, unplaced_reason)] * (count - len(broken))
 
 
 def _missing_on_nodes(
-    evidence: Evidence, job: Job, group: JobGroup, allocs: Sequence[Alloc], found: Sequence[Slot]
+    evidence: Evidence, job: Job, group: JobGroup, allocs: Sequence[Alloc], existing: Sequence[Slot]
 ) -> list[Slot]:
-    """Return a slot for each node on which a system job does not run. `found`: the slots of the other nodes.
+    """Return a slot for each node on which a system job does not run. `existing`: the slots of the other nodes.
 
-    It should run on each node that fits. No record has the number of these nodes.
+    It should run on every feasible node. No record has the number of these nodes.
     """
     evals = _since_last_start(evidence, job, allocs)
-    no_node = evidence.placement.why(job, group, evals)
-    nodes = {slot.alloc.NodeID for slot in found if slot.alloc is not None}
+    unplaced_reason = evidence.placement.why(job, group, evals)
+    nodes = {slot.alloc.NodeID for slot in existing if slot.alloc is not None}
     broken = [
-        _judge_broken(evidence, job, alloc, no_node, names_node=bool(found))
+        _broken_slot(evidence, job, alloc, unplaced_reason, names_node=bool(existing))
         for alloc in _broken(job, allocs)
         if alloc.NodeID not in nodes
     ]
     unplaced = _count_queued(group, evals)
-    if not found and not broken:
-        unplaced = max(unplaced, 1)  # a slot has to say why the job runs nowhere
-    return broken + [_judge_unplaced(evidence, job, group, evals, no_node)] * unplaced
+    if not existing and not broken:
+        unplaced = max(unplaced, 1)  # one slot must report why the job runs nowhere
+    return broken + [_unplaced_slot(evidence, job, group, evals, unplaced_reason)] * unplaced
 
 
 def _count_queued(group: JobGroup, evals: Sequence[Eval]) -> int:
-    """Return how many allocations of a task group wait for a node. `evals`: the newest first, which counts."""
+    """Return the number of queued allocations of a task group. `evals` are newest first, and the newest wins."""
     counts = next((each.queued for each in evals if each.queued is not None), {})
     return max(counts.get(group.Name, 0), 0)
 
@@ -108,30 +108,30 @@ def _since_last_start(evidence: Evidence, job: Job, allocs: Sequence[Alloc]) -> 
     return [each for each in evidence.evals_of.get(job.key, ()) if each.CreateIndex >= oldest]
 
 
-def _judge_unplaced(evidence: Evidence, job: Job, group: JobGroup, evals: Sequence[Eval], no_node: str) -> Slot:
-    """Return why there is no allocation. `no_node`: why the scheduler found no node, if it says so."""
+def _unplaced_slot(evidence: Evidence, job: Job, group: JobGroup, evals: Sequence[Eval], unplaced_reason: str) -> Slot:
+    """Return the slot of an unplaced allocation. `unplaced_reason` is the scheduler's reason, if it recorded one."""
     proof = tuple(f"evals/{each.ID}" for each in evals if each.Status in ("blocked", "failed"))[:1]
-    if why := no_node or _undecided(evidence, job):
+    if why := unplaced_reason or _why_not_scheduled(evidence, job):
         return Slot("waiting", why, evals=proof)
-    if (job.key, group.Name) in evidence.failed_groups:  # Nomad removes old allocations, and keeps the count
-        return Slot("failed", "its allocation failed, and was removed", evals=proof)
+    if (job.key, group.Name) in evidence.failed_groups:  # the job summary still counts collected allocations
+        return Slot("failed", "its allocation failed, and was garbage-collected", evals=proof)
     earlier = [alloc for alloc in evidence.allocs_of.get(job.key, ()) if alloc.TaskGroup == group.Name]
     if any(alloc.version == job.version and not alloc.is_live for alloc in earlier):
-        return Slot("waiting", "no allocation replaced the stopped ones yet", evals=proof)
-    return Slot("waiting", "nothing was started yet", evals=proof)
+        return Slot("waiting", "stopped allocations are not replaced yet", evals=proof)
+    return Slot("waiting", "no allocation placed yet", evals=proof)
 
 
-def _undecided(evidence: Evidence, job: Job) -> str:
-    """Return why there is no allocation although no node was refused. Empty: nothing says it."""
+def _why_not_scheduled(evidence: Evidence, job: Job) -> str:
+    """Return why there is no allocation although no placement failed, or "" if the reason is unknown."""
     if evidence.is_paused:
-        return "somebody paused the scheduler"
+        return "the scheduler is paused"
     deployment = current_deployment(evidence, job)
     if deployment is not None and deployment.Status == "failed":
-        return "its deployment failed, so Nomad starts no more"
+        return "its deployment failed, so placements have stopped"
     if deployment is not None and deployment.Status == "paused":
-        return reason("somebody paused its deployment", deployment.progress)
+        return reason("its deployment is paused", deployment.progress)
     if any(each.Status == "pending" for each in evidence.evals_of.get(job.key, ())):
-        return "the scheduler has not decided yet"
+        return "its evaluation is pending"
     return ""
 
 
@@ -146,30 +146,32 @@ def current_deployment(evidence: Evidence, job: Job) -> Deployment | None:
 # -- allocations that should run
 
 
-def _judge_live(evidence: Evidence, alloc: Alloc) -> Slot:
-    """Return how an allocation is that should run."""
+def _live_slot(evidence: Evidence, alloc: Alloc) -> Slot:
+    """Return the slot of an allocation that should be running."""
     node = evidence.nodes.get(alloc.NodeID)
     if node is None:
         return Slot("failed", "its node no longer exists", alloc)
     if node.Status == "disconnected" or alloc.ClientStatus == "unknown":
-        contact = f"{node.Name} is back, and has not reported it yet"
-        if node.is_away:
-            contact = evidence.away(node)
+        contact = f"{node.Name} reconnected, but has not reported it yet"
+        if node.is_unreachable:
+            contact = evidence.describe_outage(node)
         return Slot("unknown", reason(contact, "it may still run"), alloc)
     if node.Status == "down":
-        return Slot("failed", evidence.away(node), alloc)
+        return Slot("failed", evidence.describe_outage(node), alloc)
     is_running = alloc.ClientStatus == "running"
     if is_running and alloc.ModifyTime < evidence.now - RECENT and alloc.has_only_running_tasks:
         return Slot("running", alloc=alloc)
     tasks = alloc.tasks
-    troubles = {name: found for name, task in tasks.items() if (found := trouble(task, evidence.now)) is not None}
-    if troubles:
-        name, worst = min(troubles.items(), key=lambda item: SEVERITY.index(item[1].state))
+    problems = {
+        name: problem for name, task in tasks.items() if (problem := task_problem(task, evidence.now)) is not None
+    }
+    if problems:
+        name, worst = min(problems.items(), key=lambda item: SEVERITY.index(item[1].state))
         why = f"{name}: {worst.why}" if len(tasks) > 1 else worst.why
-        retry = f"Nomad tries again at {clock_time(worst.retry, evidence.now)}" if worst.retry else ""
+        retry = f"next restart at {clock_time(worst.retry, evidence.now)}" if worst.retry else ""
         others_run = len(tasks) > 1 and any(task.State == "running" for task in tasks.values())
         return Slot("degraded" if others_run else worst.state, reason(why, retry), alloc)
-    if why := held_up(tasks, evidence.now):
+    if why := start_delay(tasks, evidence.now):
         return Slot("waiting", why, alloc)
     if not is_running or any(task.State == "pending" for task in tasks.values()):
         return Slot("starting", "it is starting", alloc)
@@ -177,77 +179,79 @@ def _judge_live(evidence: Evidence, alloc: Alloc) -> Slot:
 
 
 def _is_done(job: Job, alloc: Alloc) -> bool:
-    """Whether an allocation of a batch job has done the work of the job's current version."""
+    """Whether an allocation has completed the current version of a batch job."""
     is_complete = alloc.ClientStatus == "complete" and alloc.DesiredStatus != "evict" and not alloc.NextAllocation
     return is_complete and alloc.version >= job.version
 
 
-def _judge_done(alloc: Alloc) -> Slot:
-    """Return how an allocation of a batch job ended. The scheduler does not run it again after a drain."""
-    if not alloc.is_cut_short:
+def _completed_slot(alloc: Alloc) -> Slot:
+    """Return the slot of a completed batch allocation. The scheduler does not run it again after a drain."""
+    if not alloc.was_interrupted:
         return Slot("finished", alloc=alloc)
-    by = "a drain" if alloc.DesiredDescription in DRAINED else "somebody"
-    return Slot("failed", reason(f"{by} stopped it before it finished", GAVE_UP), alloc)
+    by = "a drain" if alloc.DesiredDescription in DRAINED else "a user"
+    return Slot("failed", reason(f"{by} stopped it before it finished", NO_RESCHEDULE), alloc)
 
 
-# -- allocations that ended badly
+# -- failed, lost and preempted allocations
 
 
 def _broken(job: Job, allocs: Iterable[Alloc]) -> list[Alloc]:
-    """Return the allocations that ended badly, and that nothing replaced. The newest are first."""
-    # A batch job leaves alone what an older version did. A service counts it until something replaces it.
+    """Return the failed, lost and preempted allocations that have no replacement, newest first."""
+    # A batch job ignores allocations of older versions. For a service, they count until they are replaced.
     oldest = job.version if job.is_batch else (job.CreateIndex, 0)
     newest: dict[str, Alloc] = {}  # by node for a system job, and else by name: `web.front[0]` is one of several
     for alloc in sorted(allocs, key=lambda alloc: -alloc.CreateIndex):
         is_failed = alloc.ClientStatus == "failed" and alloc.DesiredStatus == "run"
-        is_gone = alloc.is_lost or alloc.DesiredStatus == "evict"
-        if (is_failed or is_gone) and not alloc.NextAllocation and alloc.version >= oldest:
+        is_lost_or_evicted = alloc.is_lost or alloc.DesiredStatus == "evict"
+        if (is_failed or is_lost_or_evicted) and not alloc.NextAllocation and alloc.version >= oldest:
             newest.setdefault(alloc.NodeID if job.is_system else alloc.Name, alloc)
     return list(newest.values())
 
 
-def _judge_broken(evidence: Evidence, job: Job, alloc: Alloc, no_node: str, *, names_node: bool = False) -> Slot:
-    """Return why an allocation ended, and what happens next.
+def _broken_slot(evidence: Evidence, job: Job, alloc: Alloc, unplaced_reason: str, *, names_node: bool = False) -> Slot:
+    """Return the slot of a failed, lost or preempted allocation, with the cause and the next step.
 
-    `no_node`: why the scheduler found no node for another one. `names_node`: whether the reason must name its node.
+    `unplaced_reason`: why no replacement could be placed. `names_node`: whether the reason must name its node.
     """
     node = evidence.nodes.get(alloc.NodeID)
     where = f" on {node.Name}" if names_node and node is not None else ""
     if alloc.DesiredStatus == "evict":
         other = evidence.allocs_by_id.get(alloc.PreemptedByAllocation)
-        by = f"{other.Namespace}/{other.JobID}" if other is not None else "a more important job"
-        return Slot("waiting", reason(f"preempted by {by}{where}", no_node or "not replaced"), alloc)
+        by = f"{other.Namespace}/{other.JobID}" if other is not None else "a higher-priority job"
+        return Slot("waiting", reason(f"preempted by {by}{where}", unplaced_reason or "not replaced"), alloc)
     if alloc.is_lost:
-        if node is None or not node.is_away:
-            return _retried(evidence, alloc, f"its node was lost{where}", no_node)
-        return _retried(evidence, alloc, evidence.away(node), "" if node.Name in no_node else no_node)
+        if node is None or not node.is_unreachable:
+            return _retried(evidence, alloc, f"its node was lost{where}", unplaced_reason)
+        return _retried(
+            evidence, alloc, evidence.describe_outage(node), "" if node.Name in unplaced_reason else unplaced_reason
+        )
     why = f"{failure(alloc.tasks) or alloc.ClientDescription.lower() or 'it failed'}{_attempts(evidence, alloc)}{where}"
     deployment = current_deployment(evidence, job)
     if deployment is not None and deployment.Status == "failed" and alloc.DeploymentID == deployment.ID:
-        return Slot("failed", reason(why, GAVE_UP), alloc)  # nothing of a failed deployment is replaced
-    return _retried(evidence, alloc, why, no_node if alloc.has_no_place else GAVE_UP)
+        return Slot("failed", reason(why, NO_RESCHEDULE), alloc)  # a failed deployment blocks rescheduling
+    return _retried(evidence, alloc, why, unplaced_reason if alloc.reschedule_failed else NO_RESCHEDULE)
 
 
 def _retried(evidence: Evidence, alloc: Alloc, why: str, otherwise: str) -> Slot:
-    """Return the slot of an allocation that Nomad may replace. `otherwise`: what the reason says if it does not."""
+    """Return the slot of an allocation that Nomad may reschedule. If it does not, the reason has `otherwise`."""
     follow_up = evidence.evals.get(alloc.FollowupEvalID)
     if follow_up is None or follow_up.Status != "pending":
         return Slot("failed", reason(why, otherwise), alloc)
-    retry = "Nomad tries again"
+    retry = "will be rescheduled"
     if time := nanoseconds(follow_up.WaitUntil):
         retry += f" at {clock_time(time, evidence.now)}"
     return Slot("recovering", reason(why, retry), alloc)
 
 
 def _attempts(evidence: Evidence, alloc: Alloc) -> str:
-    """Return how often an allocation and its predecessors were started, such as ` (2x)`. Empty: once."""
+    """Return how often an allocation and its predecessors were started, such as ` (2x)`, or "" if only once."""
     count = 0
     seen: set[str] = set()
-    found: Alloc | None = alloc
-    while found is not None and found.ID not in seen:  # a hostile record may name itself
-        count += 1 + max((task.Restarts for task in found.tasks.values()), default=0)
-        seen.add(found.ID)
-        found = evidence.allocs_by_id.get(found.PreviousAllocation)
+    current: Alloc | None = alloc
+    while current is not None and current.ID not in seen:  # a hostile record may name itself
+        count += 1 + max((task.Restarts for task in current.tasks.values()), default=0)
+        seen.add(current.ID)
+        current = evidence.allocs_by_id.get(current.PreviousAllocation)
     if count > 1:
         return f" ({count:,}x)"
     return ""

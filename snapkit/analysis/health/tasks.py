@@ -1,4 +1,4 @@
-"""Finds out from the events of its tasks why an allocation failed, or why it does not get to work.
+"""Derives from task events why an allocation failed, or why it does not start.
 
 Nomad keeps the last ten events of each task, the oldest first, such as Started, Terminated and Restarting.
 Source: client/allocrunner/taskrunner/restarts and client/allocrunner/taskrunner/template in Nomad.
@@ -13,11 +13,11 @@ from typing import NamedTuple
 from snapkit.analysis.health.records import TaskEvent, TaskRun
 from snapkit.analysis.health.words import clock_time, first_words, reason
 
-SLOW = 300 * 10**9  # nanoseconds that a step before the start of a task may take
-LOOP = 3  # restarts after which a task is in a crash loop. Fewer can have a cause that passes
+SLOW = 300 * 10**9  # nanoseconds that a task's setup step may take
+LOOP = 3  # restarts after which a task is in a crash loop. Fewer can have a transient cause
 MAX_WORDS = 8  # of an error message
 
-#: What a template waits for, as consul-template names it -> the noun.
+#: The dependency type of a template, as consul-template names it -> the noun in messages.
 SOURCES = {
     "nomad.var": "variable",
     "nomad.service": "service",
@@ -27,39 +27,39 @@ SOURCES = {
     "vault": "Vault secret",
 }
 #: A value of `TaskRun.Paused` -> the reason.
-PAUSES = {"scheduled_pause": "paused by its schedule", "force_pause": "somebody paused it"}
+PAUSES = {"scheduled_pause": "paused by its schedule", "force_pause": "paused manually"}
 #: For example `Missing: nomad.var.block(nomad/jobs/web@default.global)`.
 _MISSING = re.compile(r"Missing: (?P<source>[\w.]+)\((?P<name>[^@|)]+)")
 _RPC = re.compile(r"rpc error: code = \w+ desc = ")
-#: The fields of an event that have an error, the most exact first.
+#: The error fields of a task event, most specific first.
 ERRORS = ("DriverError", "SetupError", "DownloadError", "ValidationError", "VaultError", "Message", "DisplayMessage")
 
 
-class Trouble(NamedTuple):
+class TaskProblem(NamedTuple):
     state: str  # of its allocation: `failed`, `recovering` or `waiting`
     why: str  # the reason
     retry: int = 0  # the time of the next start, in Unix nanoseconds. 0: unknown
 
 
 def failure(tasks: Mapping[str, TaskRun]) -> str:
-    """Return why an allocation failed, such as `exit code 137`. Empty: the events of its tasks have no reason."""
+    """Return why an allocation failed, such as `exit code 137`, or "" if its task events have no reason."""
     return next((why for task in tasks.values() if task.Failed and (why := crash(task))), "")
 
 
 def crash(task: TaskRun) -> str:
-    """Return why a task ended or could not start the last time. Empty: it did not."""
+    """Return why a task last exited or failed to start, or "" if it did neither."""
     newest_first = (task.Events or [])[::-1]
-    for event in newest_first:  # a client kills a task whose template fails, and the exit code says nothing
+    for event in newest_first:  # a template failure kills the task, so the exit code is misleading
         if event.Type == "Killing" and (event.Details or {}).get("fails_task") == "true":
-            what, _, why = event.DisplayMessage.partition(": ")
-            return f"{what.lower()}: {gist(why)}".removesuffix(": ")
+            summary, _, detail = event.DisplayMessage.partition(": ")
+            return f"{summary.lower()}: {root_cause(detail)}".removesuffix(": ")
     for event in newest_first:
         if event.Type == "Terminated":
             return _exit(event)
         if event.Type == "Failed Artifact Download":
-            return f"artifact download failed: {gist(_error(event))}".removesuffix(": ")
+            return f"artifact download failed: {root_cause(_error(event))}".removesuffix(": ")
         if "fail" in event.Type.lower() and event.Type != "Sibling Task Failed":
-            return gist(_error(event)) or event.Type.lower()
+            return root_cause(_error(event)) or event.Type.lower()
     return ""
 
 
@@ -80,22 +80,22 @@ def _error(event: TaskEvent) -> str:
     return next((text for name in ERRORS if (text := getattr(event, name))), "")
 
 
-def gist(message: str) -> str:
+def root_cause(message: str) -> str:
     """Return the end of an error message, where Go's errors have their cause."""
     parts = re.split(r": |\n", _RPC.sub("", message.strip()))
     cause = parts.pop()
-    while parts and len(cause.split()) < 2:  # a single word says little
+    while parts and len(cause.split()) < 2:  # a single word is too little context
         cause = f"{parts.pop()}: {cause}"
     return first_words(cause, MAX_WORDS)
 
 
-def trouble(task: TaskRun, now: int) -> Trouble | None:
-    """Return why a task that should run does not get to work. None: it runs, or it is about to start."""
+def task_problem(task: TaskRun, now: int) -> TaskProblem | None:
+    """Return why a task that should be running is not. Return None if it is running or about to start."""
     events = task.Events or []
     if task.Paused in PAUSES:
-        return Trouble("waiting", PAUSES[task.Paused])
+        return TaskProblem("waiting", PAUSES[task.Paused])
     if task.State == "pending" and (missing := _missing(events)):
-        return Trouble("waiting", missing)
+        return TaskProblem("waiting", missing)
     why = crash(task)
     if not why or not task.Restarts or task.State == "dead":
         return None
@@ -106,12 +106,12 @@ def trouble(task: TaskRun, now: int) -> Trouble | None:
         last = next((event for event in reversed(events) if event.Type == "Restarting"), TaskEvent())
         retry = last.Time + last.StartDelay
     if task.Restarts < LOOP:
-        return Trouble("recovering", why, retry)
-    return Trouble("failed", reason(f"crash loop: {why}", f"restarted {task.Restarts:,} times"), retry)
+        return TaskProblem("recovering", why, retry)
+    return TaskProblem("failed", reason(f"crash loop: {why}", f"restarted {task.Restarts:,} times"), retry)
 
 
 def _missing(events: Sequence[TaskEvent]) -> str:
-    """Return what the templates of a task wait for since its last start. Empty: nothing."""
+    """Describe the missing template dependency of a task since its last start, or return ""."""
     for event in reversed(events):
         if event.Type in ("Started", "Restarting"):
             return ""
@@ -122,8 +122,8 @@ def _missing(events: Sequence[TaskEvent]) -> str:
     return ""
 
 
-def held_up(tasks: Mapping[str, TaskRun], now: int) -> str:
-    """Return why a task has not started for a long time. Empty: all tasks started, or are about to."""
+def start_delay(tasks: Mapping[str, TaskRun], now: int) -> str:
+    """Return why a task has been pending for a long time, or "" if no task has."""
     for name, task in tasks.items():
         events = task.Events or []
         is_late = any(event.Type == "Alloc Unhealthy" for event in events)  # it missed the deadline of a deployment
@@ -133,7 +133,7 @@ def held_up(tasks: Mapping[str, TaskRun], now: int) -> str:
         others = [other for other, run in tasks.items() if run.State == "running"]
         if others and steps[-1].Type == "Received":
             return f"{name} waits until {others[0]} ends"
-        return f"stuck since {clock_time(steps[-1].Time, now)}: {gist(steps[-1].DisplayMessage)}"
+        return f"stuck since {clock_time(steps[-1].Time, now)}: {root_cause(steps[-1].DisplayMessage)}"
     return ""
 
 

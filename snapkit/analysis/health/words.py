@@ -1,4 +1,4 @@
-"""Writes the reasons of the health of jobs: short, and with the decisive fact first."""
+"""Formats the reasons for a job's health: short, and with the main fact first."""
 
 from __future__ import annotations
 
@@ -7,29 +7,29 @@ from typing import NamedTuple
 
 from snapkit.report.text import counted, duration_text, format_time
 
-WORDS = 12  # of a reason, so that it can be read at a glance
+MAX_WORDS = 12  # the maximum length of a reason
 
 
 class JobHealth(NamedTuple):
     state: str  # one of `STATES` in `workload.py`, such as `degraded`
     why: str  # the reason, in at most 12 words
-    proof: tuple[str, ...] = ()  # the records that show it, such as `allocs/8f3c12ab-…`
+    proof: tuple[str, ...] = ()  # the supporting records, such as `allocs/8f3c12ab-…`
     type: str = ""  # service, batch, system or sysbatch
-    parent: str = ""  # the ID of the periodic or parameterized job that started it. Empty: none
+    parent: str = ""  # the ID of its periodic or parameterized parent job, or ""
 
 
 def reason(*parts: str, lead: str = "") -> str:
-    """Join the parts of a reason with semicolons, the decisive one first. Parts that make it too long are left out.
+    """Join the parts of a reason with semicolons, most important first. Parts beyond the word limit are omitted.
 
-    `lead` is put in front if there is room for it, although it is not decisive.
+    `lead` is an optional prefix, added only if it fits.
     """
     first, *others = list(filter(None, "; ".join(parts).split("; "))) or [""]  # a part can be a whole reason itself
-    text = first_words(first, WORDS)
-    if lead and len(f"{lead} {text}".split()) > WORDS:
+    text = first_words(first, MAX_WORDS)
+    if lead and len(f"{lead} {text}".split()) > MAX_WORDS:
         return text
     text = "; ".join(filter(None, (lead, text)))
     for part in others:
-        if len(f"{text} {part}".split()) > WORDS:
+        if len(f"{text} {part}".split()) > MAX_WORDS:
             break
         text = f"{text}; {part}"
     return text
@@ -40,11 +40,11 @@ def decisive(why: str) -> str:
     return why.partition("; ")[0]
 
 
-def first_words(text: str, most: int) -> str:
+def first_words(text: str, limit: int) -> str:
     """Return the first words of a string."""
     words = text.split()
-    if len(words) > most:
-        return " ".join(words[:most]) + "…"
+    if len(words) > limit:
+        return " ".join(words[:limit]) + "…"
     return " ".join(words)
 
 
@@ -54,7 +54,7 @@ def clock_time(time: int, now: int) -> str:
         moment = datetime.fromtimestamp(time / 10**9, UTC)
     except (OverflowError, OSError, ValueError):
         return "an unknown time"
-    # With 24 hours, a time of yesterday could look like the present one.
+    # With 24 hours, a time from yesterday could be mistaken for the current time.
     is_near = abs(time - now) < timedelta(hours=20).total_seconds() * 10**9
     return f"{moment:%H:%M} UTC" if is_near else f"{format_time(moment, seconds=False)} UTC"
 

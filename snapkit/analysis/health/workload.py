@@ -1,6 +1,6 @@
-"""Judges the nodes and jobs of a snapshot.
+"""Determines the health of the nodes and jobs in a snapshot.
 
-Nomad's own status of a job says little: a job is "running" while one of its groups has failed for good. The rules here
+Nomad's job status is too coarse: a job is "running" even if one of its groups has failed permanently. The rules here
 follow what Nomad's scheduler, deployment watcher, drainer and clients write into the records.
 Source: scheduler/reconciler and nomad/deploymentwatcher in Nomad; `aggregateAllocStatus` of its web UI.
 """
@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from snapkit.analysis.health.evidence import Evidence, JobKey
 from snapkit.analysis.health.records import Alloc, Job, Node, read
 from snapkit.analysis.health.rollout import rollout_health
-from snapkit.analysis.health.schedule import parent_health, starts_others
+from snapkit.analysis.health.schedule import is_parent, parent_health
 from snapkit.analysis.health.scheduling import duplicate_indexes, unscheduled_version
 from snapkit.analysis.health.slots import Slot, slots
 from snapkit.analysis.health.words import JobHealth, clock_time, reason, waiting_time
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 #: The states of a job, the worst first.
 STATES = (
-    *("failed", "degraded", "recovering", "unknown", "waiting"),  # not fine
+    *("failed", "degraded", "recovering", "unknown", "waiting"),  # these need attention
     *("deploying", "healthy", "scheduled", "finished", "scaled down", "stopped"),
 )
 NOT_FINE = STATES[:5]
@@ -41,20 +41,20 @@ SHORT_IDENTITY_TTL = 3600 * 10**9  # nanoseconds. The default is 24 hours
 class NodeHealth(NamedTuple):
     name: str
     state: str  # such as `ready`, `ineligible`, `draining` or `down`
-    why: str  # the meaning of the state. Empty: the word says enough
+    why: str  # an explanation of the state, or "" if none is needed
     running: int  # the number of running allocations
 
 
 def health(snapshot: Source | Snapshot) -> pd.DataFrame:
-    """Return how each job is, why, and which records show it. The worst are first.
+    """Return the health of each job, with the reason and the supporting records, worst first.
 
     Args:
-        snapshot: Anything that `open()` takes, or an open Snapshot (which stays open).
+        snapshot: Anything that `open()` accepts, or an open Snapshot (which stays open).
 
     Returns:
         Index Namespace, ID; State (healthy, degraded, failed, recovering, deploying, waiting, finished, scheduled,
-        stopped, scaled down or unknown), Why (the reason, in at most 12 words), Proof (records as `snapkit show` takes
-        them, such as `allocs/8f3c12ab-…`), Type, ParentID (all str).
+        stopped, scaled down or unknown), Why (the reason, in at most 12 words), Proof (paths for `snapkit show`,
+        such as `allocs/8f3c12ab-…`), Type, ParentID (all str).
 
     Raises:
         SnapshotError: The snapshot can't be opened, or a record can't be decoded.
@@ -72,15 +72,15 @@ def ranked(jobs: Mapping[JobKey, JobHealth]) -> list[tuple[JobKey, JobHealth]]:
 
 
 def headline(states: Iterable[str]) -> str:
-    """Return how many jobs are not fine, and how many there are in each state."""
+    """Return a summary: how many jobs need attention, and how many are in each state."""
     counts = Counter(states)
-    bad = ", ".join(f"{counts[state]:,} {state}" for state in NOT_FINE if counts[state])
-    fine = ", ".join(f"{counts[state]:,} {state}" for state in STATES if counts[state] and state not in NOT_FINE)
-    if not bad:
-        return f"all fine: {fine}" if fine else "none"
+    problems = ", ".join(f"{counts[state]:,} {state}" for state in NOT_FINE if counts[state])
+    others = ", ".join(f"{counts[state]:,} {state}" for state in STATES if counts[state] and state not in NOT_FINE)
+    if not problems:
+        return f"all OK: {others}" if others else "none"
     count = sum(counts[state] for state in NOT_FINE)
-    text = f"{count:,} of {counts.total():,} {'is' if count == 1 else 'are'} not fine: {bad}"
-    return f"{text}. The rest: {fine}" if fine else text
+    text = f"{count:,} of {counts.total():,} {'needs' if count == 1 else 'need'} attention: {problems}"
+    return f"{text}. The rest: {others}" if others else text
 
 
 class Workload:
@@ -103,7 +103,7 @@ class Workload:
         return f"{len(waits):,}, the oldest for {waiting_time(max(waits))}"
 
     def forget_records(self) -> None:
-        """Free the memory of the records. What was judged stays known."""
+        """Release the decoded records. Cached results are retained."""
         self._evidence = Evidence(self.snapshot)
 
     # -- nodes
@@ -115,52 +115,54 @@ class Workload:
         return {id: NodeHealth(node.Name, *self._node(node), running[id]) for id, node in self._evidence.nodes.items()}
 
     def _node(self, node: Node) -> tuple[str, str]:
-        if node.is_away:
-            why = f"out of contact since {clock_time(node.since, self._evidence.now)}"
+        if node.is_unreachable:
+            why = f"unreachable since {clock_time(node.since, self._evidence.now)}"
             ttl = self._evidence.identity_ttls.get(node.NodePool, 0)
             if 0 < ttl < SHORT_IDENTITY_TTL:
                 why += f"; perhaps its identity expired (TTL {waiting_time(ttl)})"
             return node.Status, why
         if node.Status == "ready" and node.is_draining:
-            return "draining", "its allocations move to other nodes"
-        if node.Status == "ready" and not node.takes_work:
-            return "ineligible", "it takes no new allocations"
+            return "draining", "its allocations are migrating to other nodes"
+        if node.Status == "ready" and not node.is_eligible:
+            return "ineligible", "it accepts no new allocations"
         return node.Status or "unknown", ""
 
     # -- jobs
 
     @cached_property
     def jobs(self) -> dict[JobKey, JobHealth]:
-        """The health of each job by its namespace and ID. Jobs that are gone are there while allocations run."""
+        """The health of each job by namespace and ID. Deleted jobs are included while their allocations run."""
         jobs = {job.key: job for job in read(self.snapshot, "jobs", Job)}
-        parents = {key: job for key, job in jobs.items() if not job.Stop and starts_others(job)}
+        parents = {key: job for key, job in jobs.items() if not job.Stop and is_parent(job)}
         health = {key: self._judge(job) for key, job in jobs.items() if key not in parents}
         runs = defaultdict(list)
         for job in sorted(jobs.values(), key=lambda job: job.CreateIndex):
             if job.ParentID:
                 runs[job.Namespace, job.ParentID].append(job)
         for key, job in sorted(parents.items(), key=lambda item: not item[1].ParentID):  # a run can have runs, too
-            found = parent_health(job, [health[run.key] for run in runs[key] if run.key in health], self._evidence.now)
-            health[key] = found._replace(proof=tuple(run.path for run in runs[key][-1:]))
-        health = {key: found._replace(type=jobs[key].Type, parent=jobs[key].ParentID) for key, found in health.items()}
+            result = parent_health(job, [health[run.key] for run in runs[key] if run.key in health], self._evidence.now)
+            health[key] = result._replace(proof=tuple(run.path for run in runs[key][-1:]))
+        health = {
+            key: result._replace(type=jobs[key].Type, parent=jobs[key].ParentID) for key, result in health.items()
+        }
         for key, allocs in self._evidence.allocs_of.items():
             live = [alloc for alloc in allocs if alloc.ClientStatus == "running"]
             if key not in jobs and live:
-                health[key] = JobHealth("stopped", f"the job is gone, but {_still_run(live)}", _proof(live))
+                health[key] = JobHealth("stopped", f"the job no longer exists, but {_still_run(live)}", _proof(live))
         return health
 
     def _judge(self, job: Job) -> JobHealth:
-        """Return how a job is, from its own allocations."""
+        """Return the health of a job, based on its allocations."""
         allocs = self._evidence.allocs_of.get(job.key, [])
-        wanted = [group for group in job.TaskGroups or () if group.Count > 0]
-        if job.Stop or not wanted:
-            state, why = "scaled down", "somebody set its count to 0"
+        groups = [group for group in job.TaskGroups or () if group.Count > 0]
+        if job.Stop or not groups:
+            state, why = "scaled down", "its count is 0"
             if job.Stop:
-                state, why = "stopped", "somebody stopped it"
+                state, why = "stopped", "it was stopped"
             live = [alloc for alloc in allocs if alloc.ClientStatus == "running"]
             return JobHealth(state, reason(why, _still_run(live)), (job.path, *_proof(live)))
-        found = [slot for group in wanted for slot in slots(self._evidence, job, group, allocs)]
-        health = rollout_health(self._evidence, job, allocs, found) or _summary(job, found)
+        job_slots = [slot for group in groups for slot in slots(self._evidence, job, group, allocs)]
+        health = rollout_health(self._evidence, job, allocs, job_slots) or _summary(job, job_slots)
         if health.state in ("healthy", "finished"):
             health = unscheduled_version(self._evidence, job, allocs) or duplicate_indexes(job, allocs) or health
         return health._replace(why=mask_credentials(health.why, self.snapshot.mask, free_text=True))
@@ -186,14 +188,14 @@ def _summary(job: Job, slots: Sequence[Slot]) -> JobHealth:
 
 
 def _counted(job: Job, slots: Sequence[Slot]) -> str:
-    """Return how many of its allocations a job has: `3 of 4 run`, `runs on 3 nodes`, or `2 of 2 finished`."""
+    """Summarize the healthy allocations of a job: `3 of 4 run`, `runs on 3 nodes`, or `2 of 2 finished`."""
     count = sum(slot.works for slot in slots)
     finished = sum(slot.state == "finished" for slot in slots)
     if finished == len(slots) == 1:
-        return "finished with success"
+        return "finished successfully"
     state = ""
     if finished:
-        state = "finished" if finished == count else "fine"
+        state = "finished" if finished == count else "OK"
     if job.is_system and len({slot.group for slot in slots}) == 1:  # there is one on each node
         nodes = counted(count, "node") if count == len(slots) else f"{count:,} of {len(slots):,} nodes"
         return f"{state or 'runs'} on {nodes}"

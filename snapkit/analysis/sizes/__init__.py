@@ -1,4 +1,4 @@
-"""Measures which objects and fields take up the bytes of a state."""
+"""Measures which objects and fields use the most space in the state."""
 
 from snapkit.analysis.sizes.parts import By, duplication, growth, sizes
 

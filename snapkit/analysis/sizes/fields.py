@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 
     from snapkit.snapshot import Snapshot
 
-BATCH = 512  # records that are split at once; that many fit into the processor's cache
+BATCH = 512  # records that are split at once; this many fit in the CPU cache
 MAX_FIELDS = 1_000  # fields of a table that are missing in the schema; further ones are listed together as `*`
 
 
@@ -49,8 +49,8 @@ def records_by_type(snapshot: Snapshot) -> dict[int, list[Buffer]]:
 
 
 @contextmanager
-def errors_name(kind: RecordType) -> Iterator[None]:
-    """Add the type of records to errors in them."""
+def table_in_errors(kind: RecordType) -> Iterator[None]:
+    """Add the record type to the location of any RecordError."""
     try:
         yield
     except RecordError as error:
@@ -82,16 +82,16 @@ def by_field(snapshot: Snapshot) -> pd.DataFrame:
     for byte, records in records_by_type(snapshot).items():
         kind = record_type(byte)
         measure = _Measure()
-        with errors_name(kind):
+        with table_in_errors(kind):
             for start in range(0, len(records), BATCH):
                 batch = records[start : start + BATCH]
-                measure.add(_Column("", batch, len(batch), kind.type))  # a type byte stands before each record
+                measure.add(_Column("", batch, len(batch), kind.type))  # a type byte precedes each record
         rows += [
             (kind.table, path, count, measure.bytes[path], measure.own[path]) for path, count in measure.count.items()
         ]
     types = {"Table": "str", "Path": "str", "Count": "Int64", "Bytes": "Int64", "Own": "Int64"}
     frame = typed_frame(types, rows)
-    frame.loc[:0, ["Bytes", "Own"]] += len(snapshot.header)  # counts for the first record
+    frame.loc[:0, ["Bytes", "Own"]] += len(snapshot.header)  # attributed to the first record
     return frame.set_index(["Table", "Path"])
 
 
@@ -110,7 +110,7 @@ class _Column(NamedTuple):
 
     path: str
     values: Sequence[Buffer]
-    bytes_before: int  # the size of what stands before the values
+    bytes_before: int  # the size of the keys or type bytes that precede the values
     type: Type
 
 
@@ -142,7 +142,7 @@ class _Measure:
         return size
 
     def _inside(self, column: _Column) -> Iterator[_Column]:
-        """Yield what is in the values of a column, one level deeper."""
+        """Yield the child columns of a column."""
         path, values, _, type_ = column
         if type_.kind == "any":  # some values can be maps, and others lists
             yield from self._inside(column._replace(type=Type("map", ANY)))
@@ -171,7 +171,7 @@ class _Measure:
 
 
 def _key_bytes(keys: Sequence[str]) -> int:
-    """Return the bytes of some keys, each with a header of one byte. Long keys have more, which counts for the map."""
+    """Return the size of keys, each with a one-byte header. The rest of a longer header counts toward the map."""
     return len("".join(keys).encode()) + len(keys)
 
 
@@ -179,9 +179,9 @@ _MAPS = msgspec.msgpack.Decoder(list[dict[str, msgspec.Raw] | None])  # many map
 
 
 def _maps_with_text_keys(values: Sequence[Buffer]) -> list[Mapping[str, Buffer]]:
-    """Return the packed entries of those values that are maps with text as keys.
+    """Return the packed entries of those values that are maps with string keys.
 
-    `codec.split_maps()`, which `packed()` uses, turns other keys into text. Their sizes are then unknown.
+    `codec.split_maps()`, which `packed()` uses, converts other keys to strings. Their sizes are then unknown.
     """
     with suppress(*MSGSPEC_ERRORS):  # much faster than one by one
         return [entries for entries in _MAPS.decode(as_array(values)) if entries]

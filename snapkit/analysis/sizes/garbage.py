@@ -26,12 +26,12 @@ def collectable(snapshot: Snapshot, now: datetime | None = None, thresholds: Thr
 
     Args:
         snapshot: The open snapshot.
-        now: The time to judge by. Default: when the snapshot was taken.
+        now: The reference time. Default: when the snapshot was taken.
         thresholds: The servers' settings, which a snapshot does not contain. Default: Nomad's defaults.
 
     Returns:
         Table (str), Key (object; tuples), Namespace, Job (str; NA for nodes), Collector (str; `job`, `eval`,
-        `deployment` or `node`), Due (datetime64[ns, UTC]; from when it can be removed), Now (boolean; whether it is
+        `deployment` or `node`), Due (datetime64[ns, UTC]; when it becomes eligible), Now (boolean; whether it is
         due), Bytes (Int64).
 
     Raises:

@@ -1,7 +1,7 @@
 """Applies the rules of Nomad's garbage collection to the records of a snapshot.
 
-A server repeatedly asks whether an object is old enough. Here each object gets the time from which it can be removed,
-in Unix nanoseconds. If it waits for others, as a job waits for its evaluations, that is the latest of their times.
+A server periodically checks whether an object is old enough. Here each object gets the time at which it becomes
+eligible, in Unix nanoseconds. If it depends on others, as a job does on its evaluations, the latest time applies.
 
 Source: nomad/core_sched.go, nomad/state/schema.go (jobIsGCable) and state_store.go (DeleteJobTxn, DeleteEval) of Nomad
 2.0.5. Before 1.9.2, Nomad measured age by Raft indexes and the time table.
@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from itertools import accumulate
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
-from snapkit.analysis.sizes.fields import errors_name, records_by_type, unpacked
+from snapkit.analysis.sizes.fields import records_by_type, table_in_errors, unpacked
 from snapkit.analysis.sizes.parts import labels_of
 from snapkit.schema.codec import Buffer, as_list, number_field, text, text_field
 from snapkit.schema.types import BY_TABLE
@@ -98,7 +98,7 @@ class _Collector:
 
     def garbage(self) -> Iterator[Garbage]:
         evals_due = []
-        by_eval: dict[str, int] = {}  # by the ID of an allocation. Without an evaluation, it only goes with its job
+        by_eval: dict[str, int] = {}  # by allocation ID. One without an evaluation is only collected with its job
         for evaluation in self._rows["evals"]:
             is_batch = evaluation["Type"] == b"batch"
             threshold = self._thresholds.batch_eval_gc_threshold if is_batch else self._thresholds.eval_gc_threshold
@@ -110,7 +110,7 @@ class _Collector:
         allocs = self._dated("allocs", "eval", own, jobs_due)
         by_alloc = {text_field(alloc["ID"]): each.due for alloc, each in zip(self._rows["allocs"], allocs, strict=True)}
         services_due = [by_alloc.get(text_field(service["AllocID"]), NEVER) for service in self._rows["services"]]
-        found = {
+        by_table = {
             "allocs": allocs,
             "evals": self._dated("evals", "eval", evals_due, jobs_due),
             "deployments": self._dated("deployments", "deployment", self._deployments_due(by_alloc), jobs_due),
@@ -118,13 +118,13 @@ class _Collector:
             "services": self._dated("services", "eval", services_due, {}),
         }
         for table, rows in self._rows.items():
-            dated = found.get(table) or self._dated(table, "job", [NEVER] * len(rows), jobs_due)
+            dated = by_table.get(table) or self._dated(table, "job", [NEVER] * len(rows), jobs_due)
             yield from (each for each in dated if each.due < NEVER)
 
     def _dated(self, table: str, collector: str, own: Sequence[int], jobs_due: Mapping[JobKey, int]) -> list[Garbage]:
         """Return all records of a table. Each is due at its own time, or with its job if that is earlier."""
         kind, records = BY_TABLE[table], self._records[table]
-        with errors_name(kind):
+        with table_in_errors(kind):
             labels = labels_of(kind, records, "job")
         namespaces, jobs = (map(text_field, labels.get(name, [""] * len(records))) for name in ("Namespace", "Job"))
         dated = []
@@ -158,7 +158,7 @@ class _Collector:
                 or (job["Status"] == b"dead" and (job["Stop"] or with_job))
             ):
                 due = self._alloc_due(alloc, job, threshold)
-            else:  # without its allocations, a batch job would run again. So only those of older versions go
+            else:  # without its allocations, a batch job would run again. So only older ones are collected
                 is_older = (number_field(alloc["CreateIndex"]) or 0) < (number_field(job["JobModifyIndex"]) or 0)
                 due = self._modified(alloc) + threshold + 1 if is_older and _is_terminal(alloc) else NEVER
             allocs_due[text_field(alloc["ID"])] = max(old_enough, due)
@@ -185,7 +185,7 @@ class _Collector:
         return max(due, last_attempt + (number_field(policy.get(b"Interval")) or 0) + 1)
 
     def _jobs_due(self, evals_due: Sequence[int]) -> dict[JobKey, int]:
-        """Return when the jobs are due that have ended. They wait for all their evaluations (Nomad's jobGC)."""
+        """Return when each terminal job is due. A job waits for all its evaluations (Nomad's jobGC)."""
         threshold = self._thresholds.job_gc_threshold
         versions = (*self._rows["jobs"], *self._rows["job_versions"])
         tagged = {_job_of(version, "ID") for version in versions if version["VersionTag"] is not None}
@@ -220,7 +220,7 @@ class _Collector:
         return due
 
     def _blocked_until(self, field: str, allocs_due: Mapping[str, int]) -> dict[str, int]:
-        """Return, by the ID in a field of allocations, until when one that is not terminal refers to that object."""
+        """Return, for each ID in an allocation field, until when a non-terminal allocation refers to it."""
         blocked: dict[str, int] = defaultdict(int)
         for alloc in (alloc for alloc in self._rows["allocs"] if not _is_terminal(alloc)):
             owner = text_field(alloc[field])
@@ -231,7 +231,7 @@ class _Collector:
 def _read(table: str, records: Sequence[Buffer]) -> list[Row]:
     """Return the key and the `FIELDS` of each record, and as `record` the packed record."""
     kind = BY_TABLE[table]
-    with errors_name(kind):
+    with table_in_errors(kind):
         columns = unpacked(records, list(dict.fromkeys((*kind.key, *FIELDS.get(table, ())))))
     names = ["record", *columns]
     return [dict(zip(names, values, strict=True)) for values in zip(records, *columns.values(), strict=True)]
@@ -242,7 +242,7 @@ def _job_of(row: Row, field: str) -> JobKey:
 
 
 def _has_ended(job: Row) -> bool:
-    """Whether a job can be collected (Nomad's jobIsGCable). One that starts other jobs must be stopped."""
+    """Whether a job can be collected (Nomad's jobIsGCable). A periodic or parameterized job must be stopped."""
     if _map(job["Periodic"]).get(b"Enabled") or (job["ParameterizedJob"] is not None and not job["Dispatched"]):
         return bool(job["Stop"])
     return job["Status"] == b"dead" and bool(job["Stop"] or job["Type"] in (b"batch", b"sysbatch"))

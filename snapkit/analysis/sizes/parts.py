@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeAlias, get_args
 
 import pandas as pd
 
-from snapkit.analysis.sizes.fields import by_field, errors_name, items_of_lists, packed, records_by_type, unpacked
+from snapkit.analysis.sizes.fields import by_field, items_of_lists, packed, records_by_type, table_in_errors, unpacked
 from snapkit.errors import SnapshotError
 from snapkit.report.frames import own_frame, typed_frame
 from snapkit.schema.codec import Buffer, number_field, text
@@ -35,10 +35,10 @@ def sizes(snapshot: Snapshot, by: By = "table") -> pd.DataFrame:
             - `namespace`: Namespace; NA for records without a namespace.
             - `job`: Namespace and Job. A job includes its versions, allocations, evaluations and all other records that
               name it. NA for records without a job.
-            - `parent`: like `job`, but dispatched and periodic jobs count for the job that started them.
+            - `parent`: like `job`, but dispatched and periodic jobs count toward their parent job.
             - `version`: Namespace, Job and Version; Version is NA for records that name no version.
-            - `group`: Namespace, Job and Group (the task group). Allocations count for their group, and jobs are split
-              into their groups.
+            - `group`: Namespace, Job and Group (the task group). Allocations count toward their group, and jobs are
+              split into their groups.
             - `field`: Table and Path, such as `Job.TaskGroups[].Tasks[].Env`. `[]` stands for the items of a list, and
               `*` for the keys of a map. Complete records have the path "".
             - `object`: no index, but the columns Table and Key (object; tuples).
@@ -122,7 +122,7 @@ def duplication(snapshot: Snapshot) -> pd.DataFrame:
     for table in ("jobs", "job_versions", "allocs"):
         kind = BY_TABLE[table]
         jobs: Sequence[Buffer] = records.get(kind.byte, ())
-        with errors_name(kind):
+        with table_in_errors(kind):
             if table == "allocs":
                 jobs = [job for job in packed(jobs, ["Job"])["Job"] if len(job) > 1]  # one byte: it has no job
             columns = unpacked(jobs, ["Namespace", "ID", "Version", "CreateIndex"])
@@ -139,7 +139,7 @@ def duplication(snapshot: Snapshot) -> pd.DataFrame:
 # -- groupings
 
 
-#: How a grouping is called -> the index of the result.
+#: The name of a grouping -> the index of the result.
 _LABELS: Mapping[str, list[str]] = {
     "namespace": ["Namespace"],
     "job": ["Namespace", "Job"],
@@ -154,13 +154,13 @@ def _by_label(snapshot: Snapshot, by: str) -> pd.DataFrame:
     parts = [_frame({}, [])]  # so that a state without records has the columns, too
     for byte, records in records_by_type(snapshot).items():
         kind = record_type(byte)
-        with errors_name(kind):
+        with table_in_errors(kind):
             if by == "group" and kind.struct == "Job":
                 parts.append(_parts_of_jobs(records))
             else:
                 parts.append(_frame(labels_of(kind, records, by), [len(record) + 1 for record in records]))  # type byte
     frame = pd.concat(parts, ignore_index=True)
-    frame.loc[:0, "Bytes"] += len(snapshot.header)  # counts for the first record
+    frame.loc[:0, "Bytes"] += len(snapshot.header)  # attributed to the first record
     if by == "parent":
         frame["Job"] = frame["Job"].map(job_of_run, na_action="ignore")
     if by != "namespace":  # all records without a job are one group
@@ -169,7 +169,7 @@ def _by_label(snapshot: Snapshot, by: str) -> pd.DataFrame:
 
 
 def labels_of(kind: RecordType, records: Sequence[Buffer], by: str) -> dict[str, list[Any]]:
-    """Return the columns that a grouping needs, as far as the type has them."""
+    """Return the columns that a grouping needs, if the record type has them."""
     if kind.struct == "ScalingPolicy":
         return unpacked(packed(records, ["Target"])["Target"], ["Namespace", "Job", "Group"])
     known = fields(kind.struct)
@@ -224,7 +224,7 @@ def _by_object(snapshot: Snapshot) -> pd.DataFrame:
     for table in snapshot.tables.index:
         lengths = snapshot.record_bytes(table)
         if record_type(snapshot.type_bytes[0]).table == table:
-            lengths.iloc[0] += len(snapshot.header)  # counts for the first record
+            lengths.iloc[0] += len(snapshot.header)  # attributed to the first record
         keys = lengths.index.tolist()
         if isinstance(lengths.index, pd.RangeIndex):  # the table has no key
             keys = [()] * len(keys)

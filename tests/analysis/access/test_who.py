@@ -192,9 +192,9 @@ def test_without_acls_anonymous_can_do_everything(open_: Open) -> None:
     with open_(samples.archive({"acl_policies": [samples.struct("ACLPolicy", Name="p", Rules="")]})) as snap:
         (row,) = rights(snap).to_dict("records")
         assert (row["Scope"], row["Capability"], row["Via"]) == ("management", "all", "")
-        assert "ACLs were off" in row["Problem"]
+        assert "ACLs were disabled" in row["Problem"]
         assert could(snap, "submit-job") == {"Anonymous Token": "yes"}
-        assert "ACLs were off" in who_could(snap, "submit-job").Why[0]
+        assert "ACLs were disabled" in who_could(snap, "submit-job").Why[0]
 
 
 def test_words_for_rights_do_not_contradict_each_other(open_: Open) -> None:
@@ -244,14 +244,14 @@ def test_invalid_rules_are_reported_as_unknown_rights(open_: Open) -> None:
             ("policy", "bad", "unknown", "bad", "role on-call"),
         }, "a server refuses every request of this token"
         assert "The level 'whatever' of node does not exist" in found.Problem.iloc[-1]
-        assert "can't be understood: line 1" in rights(snap, "policy", "worse").Problem[0]
+        assert "can't be parsed: line 1" in rights(snap, "policy", "worse").Problem[0]
         assert could(snap, "submit-job") == {"both": "unknown", "worst": "unknown"}
         assert could(snap, "read", scope="agent") == {"both": "unknown", "worst": "unknown", "fine": "yes"}
         assert could(snap, "management") == {"both": "unknown", "worst": "unknown"}
         frame = who_could(snap, "submit-job")
-        assert "policy bad: its rules can't be understood" in frame[frame.Name == "both"].Why.iloc[0]
+        assert "policy bad: its rules can't be parsed" in frame[frame.Name == "both"].Why.iloc[0]
         every = subjects(snap).set_index(["Kind", "Name"])
-        assert "can't be understood" in every.Problem["policy", "worse"]
+        assert "can't be parsed" in every.Problem["policy", "worse"]
         assert every.Problem["token", "fine"] == ""
 
 
@@ -416,11 +416,11 @@ def test_the_validity_of_tokens_depends_on_the_given_time(open_: Open) -> None:
         (["read"], {"scope": "nope"}, "There is no scope"),
         (["submit-job"], {"scope": "node"}, "in the scope node. Choose one of: read, write"),
         (["submit-job", "shop", "a/b"], {}, "in the scope variable"),
-        (["destroy"], {}, "Give its path"),
-        (["snapshot-save", "shop"], {}, "Leave out the namespace"),
-        (["management", "shop"], {}, "Leave out the namespace"),
-        (["submit-job"], {"name": "gpu"}, "Leave out the name"),
-        (["submit-job"], {"scope": "namespace", "path": "a"}, "Leave out the path"),
+        (["destroy"], {}, "Specify the variable's path"),
+        (["snapshot-save", "shop"], {}, "Omit the namespace"),
+        (["management", "shop"], {}, "Omit the namespace"),
+        (["submit-job"], {"name": "gpu"}, "Omit the name"),
+        (["submit-job"], {"scope": "namespace", "path": "a"}, "Omit the path"),
         (["deny"], {}, "There is no "),
         (["all"], {}, ""),
     ],
@@ -716,7 +716,7 @@ def test_a_temporary_right_is_unknown_and_not_denied(open_: Open) -> None:
     written = [policy("ops", OPS), policy("shop", SHOP) | {"ModifyIndex": 15}]
     told = between(before, at(open_, 20, acl_tokens=tokens, acl_roles=roles, acl_policies=written))
     assert told.keys() == {"deployer", "auditor"}
-    why = "policy shop was written between the snapshots, last at index 15, so its rights before that are unknown"
+    why = "policy shop was written between the snapshots, last at index 15, so its earlier permissions are unknown"
     assert told["deployer"] == ("unknown", why)
     told = between(before, at(open_, 20, acl_tokens=tokens, acl_roles=[roles[0] | {"ModifyIndex": 16}]))
     assert told.keys() == {"auditor"}
@@ -732,9 +732,9 @@ def test_a_right_in_only_one_snapshot_names_that_snapshot(open_: Open) -> None:
     after = at(open_, 20, acl_tokens=[token("narrowed", "shop") | {"ModifyIndex": 12}, token("made", "ops")])
     told = between(before, after)
     assert {name: could for name, (could, _) in told.items()} == dict.fromkeys(("gone", "narrowed", "made"), "yes")
-    assert told["gone"][1].endswith("(by the earlier snapshot)")
-    assert told["narrowed"][1].endswith("(by the earlier snapshot)")
-    assert told["made"][1].endswith("(by the later snapshot)")
+    assert told["gone"][1].endswith("(in the earlier snapshot)")
+    assert told["narrowed"][1].endswith("(in the earlier snapshot)")
+    assert told["made"][1].endswith("(in the later snapshot)")
 
 
 def test_login_methods_of_both_snapshots_count(open_: Open) -> None:
@@ -767,7 +767,7 @@ def test_a_token_that_existed_only_between_two_snapshots_is_listed(open_: Open) 
     after = at(open_, 20, job_versions=[version | {"CreateIndex": 14, "JobModifyIndex": 14}])
     row = who_could(after, "submit-job", "ops", since=before).iloc[-1]
     assert (row.AccessorID, row.Could, row.Valid) == ("a-temp", "unknown", "unknown")
-    assert row.Why == "is in neither snapshot, but ops/x/1 says that it was used in between"
+    assert row.Why == "is in neither snapshot, but ops/x/1 shows that it was used in between"
     deleted = at(open_, 20, indexes=[{"Key": "acl_token", "Value": 18}])
     row = who_could(deleted, "submit-job", "ops", since=before).iloc[-1]
     assert pd.isna(row.AccessorID)
@@ -785,8 +785,8 @@ def test_what_a_damaged_snapshot_lacks_is_not_said_to_be_deleted(open_: Open) ->
     before = at(open_, 10, acl_tokens=[token("gone", "shop")])
     after = at(open_, 20, damaged=True, indexes=[{"Key": "acl_token", "Value": 18}])
     told = between(before, after)
-    assert told["gone"][1].startswith("the token was deleted between the snapshots, or lost with the damage")
-    assert told[""][1].endswith("at index 18, was a deletion, or its token is lost with the damage")
+    assert told["gone"][1].startswith("the token was deleted between the snapshots, or lost in the damaged part")
+    assert told[""][1].endswith("at index 18, was a deletion, or its token was lost in the damaged part")
 
 
 def test_the_output_never_claims_that_somebody_did_it(day: Day) -> None:

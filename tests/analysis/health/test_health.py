@@ -13,7 +13,7 @@ import pytest
 import snapkit
 from snapkit.analysis.health.records import Periodic
 from snapkit.analysis.health.schedule import next_run
-from snapkit.analysis.health.words import WORDS
+from snapkit.analysis.health.words import MAX_WORDS
 from snapkit.overview.health import failures
 
 from ... import samples
@@ -36,7 +36,7 @@ def test_a_real_cluster_is_judged_as_an_expert_would(moment: str) -> None:
     ours = {"/".join(key): row for key, row in table.iterrows()}
     wrong = {job: (ours[job].State, states) for job, states in STATES[moment].items() if ours[job].State not in states}
     assert wrong == {}
-    assert max(len(why.split()) for why in table.Why) <= WORDS
+    assert max(len(why.split()) for why in table.Why) <= MAX_WORDS
     assert table.State.iloc[0] == "failed", "the worst is first"
 
 
@@ -45,7 +45,7 @@ def test_jobs_with_one_fault_each_have_the_right_reason(cluster: str) -> None:
     with snapkit.open(HERE / f"{cluster}.snap") as snapshot:
         table = snapkit.health(snapshot)
     assert {job: f"{row.State}: {row.Why}" for (_, job), row in table.iterrows()} == REASONS[cluster]
-    assert max(len(why.split()) for why in table.Why) <= WORDS
+    assert max(len(why.split()) for why in table.Why) <= MAX_WORDS
 
 
 def test_the_reasons_have_the_decisive_fact() -> None:
@@ -53,11 +53,11 @@ def test_the_reasons_have_the_decisive_fact() -> None:
         why = {job: row.Why for (_, job), row in snapkit.health(snapshot).iterrows()}
         proof = snapkit.health(snapshot).Proof["shop", "mail-relay"].split("/")
         assert snapshot.get(*proof)["JobID"] == "mail-relay"
-    assert why["mail-relay"] == "exit code 75; Nomad tries again at 22:03 UTC"
-    assert why["soap-bridge"] == "1 of 3 run; port 25250 is taken by shop/soap-bridge"
+    assert why["mail-relay"] == "exit code 75; will be rescheduled at 22:03 UTC"
+    assert why["soap-bridge"] == "1 of 3 run; port 25250 is used by shop/soap-bridge"
     assert why["disk-agent"] == "no node meets constraint meta.disk=nvme"
     assert why["db-backup"] == "the last run failed: exit code 3; next run at 02:30 UTC"
-    assert why["kiosk-feed"] == "node-b is unreachable since 20:05 UTC; it may still run"
+    assert why["kiosk-feed"] == "node-b unreachable since 20:05 UTC; it may still run"
 
 
 def job(**fields: Any) -> dict[str, Any]:
@@ -87,7 +87,7 @@ def judged(**tables: Any) -> tuple[str, str]:
     content = {"nodes": [NODE], "jobs": [job()]} | tables
     with snapkit.open(samples.archive(content)) as snapshot:
         row = snapkit.health(snapshot).loc[("default", "web")]
-    assert len(row.Why.split()) <= WORDS
+    assert len(row.Why.split()) <= MAX_WORDS
     return row.State, row.Why
 
 
@@ -99,7 +99,7 @@ def test_a_retry_after_a_failed_deployment_starts_nothing() -> None:
     crashed = failed(FollowupEvalID="e1", DeploymentID="d1")
     assert judged(allocs=[crashed], evals=[RETRY])[0] == "recovering"
     tables = {"evals": [RETRY], "deployments": [DEPLOYMENT | {"Status": "failed"}]}
-    assert judged(allocs=[crashed], **tables) == ("failed", "exit code 3; Nomad gave up")
+    assert judged(allocs=[crashed], **tables) == ("failed", "exit code 3; not rescheduled")
 
 
 def test_the_newest_crash_of_a_new_version_is_the_reason() -> None:
@@ -114,10 +114,10 @@ def test_an_outdated_lack_of_memory_is_not_the_reason() -> None:
     metric = {"app": {"DimensionExhausted": {"memory": 1}}}
     known = {"Namespace": "default", "JobID": "web", "Status": "complete"}
     full = known | {"ID": "e1", "CreateIndex": 11, "FailedTGAllocs": metric}
-    assert judged(evals=[full]) == ("waiting", "too little free memory")
+    assert judged(evals=[full]) == ("waiting", "memory exhausted")
     placed = known | {"ID": "e2", "CreateIndex": 12}
     crashed = failed(EvalID="e2")
-    assert judged(jobs=[TWO], allocs=[crashed], evals=[full, placed])[1] == "exit code 3; Nomad gave up"
+    assert judged(jobs=[TWO], allocs=[crashed], evals=[full, placed])[1] == "exit code 3; not rescheduled"
 
 
 UNFIT = {"ID": "e1", "Namespace": "default", "JobID": "web", "CreateIndex": 11, "Status": "blocked"}
@@ -130,17 +130,23 @@ def refused(text: str) -> dict[str, Any]:
 
 def test_a_node_without_new_work_is_named_once() -> None:
     closed = NODE | {"SchedulingEligibility": "ineligible"}
-    assert judged(nodes=[closed], evals=[refused("missing network")]) == ("waiting", "client1 takes no new work")
+    assert judged(nodes=[closed], evals=[refused("missing network")]) == (
+        "waiting",
+        "client1 is unavailable for scheduling",
+    )
 
 
 def test_a_device_that_no_node_has_is_named() -> None:
     node = NODE | {"NodeResources": {"Devices": [{"Vendor": "nvidia", "Type": "gpu", "Name": "h200"}]}}
-    for device, why in (("nvidia/gpu", "no node fits: missing devices"), ("amd/gpu", "no node has the device amd/gpu")):
+    for device, why in (
+        ("nvidia/gpu", "no feasible node: missing devices"),
+        ("amd/gpu", "no node has the device amd/gpu"),
+    ):
         group = {"Name": "app", "Count": 1, "Tasks": [{"Name": "t", "Resources": {"Devices": [{"Name": device}]}}]}
         tables = {"jobs": [job(TaskGroups=[group])], "evals": [refused("missing devices")]}
         assert judged(nodes=[node], **tables) == ("waiting", why)
         away = node | {"ID": "n2", "Name": "client2", "Status": "down"}  # it matters only if it has the device
-        expected = "client2 is out of contact" if device == "nvidia/gpu" else why
+        expected = "client2 is unreachable" if device == "nvidia/gpu" else why
         assert judged(nodes=[node, away], **tables) == ("waiting", expected)
 
 
@@ -148,8 +154,8 @@ def test_a_device_that_no_node_has_is_named() -> None:
     ("claims", "why"),
     [
         ({"a0": None}, "volume data is in use"),
-        ({"a8": None}, "volume data is held by an allocation that no longer runs"),
-        ({"a8": None, "a9": None}, "volume data is held by 2 allocations that no longer run"),
+        ({"a8": None}, "volume data is claimed by an allocation that no longer runs"),
+        ({"a8": None, "a9": None}, "volume data is claimed by 2 allocations that no longer run"),
     ],
 )
 def test_a_volume_that_others_hold_is_named(claims: Any, why: str) -> None:
@@ -201,7 +207,7 @@ def test_constraints_are_compared_with_the_nodes(operand: str, value: str, fits:
 )
 def test_the_next_run_is_named_if_it_is_known(schedule: Any, why: str) -> None:
     periodic = job(Periodic={"Enabled": True} | schedule)
-    assert judged(jobs=[periodic]) == ("scheduled", f"{why}; no run is on record")
+    assert judged(jobs=[periodic]) == ("scheduled", f"{why}; no runs recorded")
 
 
 def test_an_hour_that_occurs_twice_has_two_runs() -> None:
@@ -218,26 +224,26 @@ def test_the_schedule_of_a_parameterized_job_applies_to_its_runs() -> None:
     """Nomad dispatches such a job, and starts each dispatched run again and again."""
     parent = job(Periodic={"Enabled": True, "Spec": "30 2 * * *"}, ParameterizedJob={"Payload": "optional"})
     run = parent | {"ID": "web/dispatch-1", "ParentID": "web", "Dispatched": True, "CreateIndex": 11}
-    assert judged(jobs=[parent, run]) == ("scheduled", "ready for dispatches; 1 run on record, none failed")
-    assert judged(jobs=[run | {"ID": "web"}]) == ("scheduled", "next run at 02:30 UTC; no run is on record")
+    assert judged(jobs=[parent, run]) == ("scheduled", "ready for dispatch; 1 run recorded, none failed")
+    assert judged(jobs=[run | {"ID": "web"}]) == ("scheduled", "next run at 02:30 UTC; no runs recorded")
 
 
 def test_a_failure_counts_after_nomad_has_removed_the_allocation() -> None:
     """It does so after an hour, so most nightly backups have only the summary of the job."""
     summary = {"Namespace": "default", "JobID": "web", "Summary": {"app": {"Failed": 1}}}
-    why = "its allocation failed, and was removed"
+    why = "its allocation failed, and was garbage-collected"
     assert judged(job_summaries=[summary]) == ("failed", why)
     assert judged(job_summaries=[summary], jobs=[TWO], allocs=[alloc()]) == ("degraded", f"1 of 2 run; {why}")
     assert judged(job_summaries=[summary | {"Summary": {"app": {"Failed": 0}}}])[0] == "waiting"
 
 
 def test_a_paused_scheduler_is_named() -> None:
-    assert judged(scheduler_config=[{"PauseEvalBroker": True}]) == ("waiting", "somebody paused the scheduler")
+    assert judged(scheduler_config=[{"PauseEvalBroker": True}]) == ("waiting", "the scheduler is paused")
 
 
 BATCH = job(Type="batch")
 NEW_BATCH = BATCH | {"Version": 1}
-DONE = "finished with success"
+DONE = "finished successfully"
 CHAIN = [failed(NextAllocation="a1"), failed(1, PreviousAllocation="a0")]
 TWO = job(TaskGroups=[{"Name": "app", "Count": 2}])
 
@@ -247,15 +253,15 @@ TWO = job(TaskGroups=[{"Name": "app", "Count": 2}])
     [
         (job(), [alloc()], "healthy", "1 of 1 runs"),
         (job(), [failed(version=0), alloc(1, version=1)], "healthy", "1 of 1 runs"),
-        (job(), [failed()], "failed", "exit code 3; Nomad gave up"),
-        (job(), CHAIN, "failed", "exit code 3 (2x); Nomad gave up"),
-        (TWO, [alloc(), failed(1)], "degraded", "1 of 2 run; exit code 3; Nomad gave up"),
+        (job(), [failed()], "failed", "exit code 3; not rescheduled"),
+        (job(), CHAIN, "failed", "exit code 3 (2x); not rescheduled"),
+        (TWO, [alloc(), failed(1)], "degraded", "1 of 2 run; exit code 3; not rescheduled"),
         (NEW_BATCH, [failed(), alloc(1, version=1, ClientStatus="complete")], "finished", DONE),
-        (NEW_BATCH, [alloc(ClientStatus="complete")], "waiting", "nothing was started yet"),
+        (NEW_BATCH, [alloc(ClientStatus="complete")], "waiting", "no allocation placed yet"),
         (BATCH, [alloc()], "healthy", "1 of 1 runs"),
-        (job(Stop=True), [], "stopped", "somebody stopped it"),
-        (job(Stop=True), [alloc(DesiredStatus="stop")], "stopped", "somebody stopped it; 1 allocation still runs"),
-        (job(TaskGroups=[{"Name": "app", "Count": 0}]), [], "scaled down", "somebody set its count to 0"),
+        (job(Stop=True), [], "stopped", "it was stopped"),
+        (job(Stop=True), [alloc(DesiredStatus="stop")], "stopped", "it was stopped; 1 allocation still runs"),
+        (job(TaskGroups=[{"Name": "app", "Count": 0}]), [], "scaled down", "its count is 0"),
         (job(NodePool="gpu"), [], "waiting", "its node pool gpu has no node"),
         (job(Datacenters=["dc2"]), [], "waiting", "no node is in dc2"),
         (job(), [alloc(NodeID="gone")], "failed", "its node no longer exists"),
@@ -281,7 +287,7 @@ def restarts(count: int, state: str, runtime: int, now: int = 0) -> dict[str, An
 @pytest.mark.parametrize(
     ("found", "state", "why"),
     [
-        (restarts(1, "pending", MINUTE), "recovering", "exit code 3; Nomad tries again at 22:08 UTC"),
+        (restarts(1, "pending", MINUTE), "recovering", "exit code 3; next restart at 22:08 UTC"),
         (restarts(9, "pending", MINUTE), "failed", "crash loop: exit code 3; restarted 9 times"),
         (restarts(9, "running", 5 * MINUTE, now=MINUTE), "failed", "crash loop: exit code 3; restarted 9 times"),
         (restarts(9, "running", MINUTE, now=30 * MINUTE), "healthy", "1 of 1 runs"),
@@ -349,5 +355,5 @@ def test_a_draining_node_is_named_as_the_cause():
 
 def test_a_paused_deployment_says_how_far_it_got():
     paused = DEPLOYMENT | {"Status": "paused", "TaskGroups": {"app": {"DesiredTotal": 3, "HealthyAllocs": 1}}}
-    why = "version 0 paused at 1 of 3 healthy; somebody must resume it"
+    why = "version 0 paused at 1 of 3 healthy; resume it to continue"
     assert judged(allocs=[alloc()], deployments=[paused]) == ("deploying", why)

@@ -20,7 +20,7 @@ from snapkit.analysis.access.scopes import (
     MANAGEMENT,
     SCOPES,
     UNKNOWN,
-    RequiredRight,
+    RequiredPermission,
     explain,
     explain_acl,
     summarize_acl,
@@ -28,17 +28,17 @@ from snapkit.analysis.access.scopes import (
 from snapkit.errors import RecordError
 from snapkit.snapshot import Snapshot
 
-_WITH_NAMES = ("namespace", "node_pool", "host_volume")  # the scopes of things that have names in a snapshot
+_WITH_NAMES = ("namespace", "node_pool", "host_volume")  # the scopes whose objects have names in a snapshot
 _OWN_VARIABLES = "nomad/jobs"  # the path of the variables that a workload can read without a policy
 
 
-class Right(NamedTuple):
+class Permission(NamedTuple):
     scope: str  # one of `SCOPES`
     name: str  # the namespace, node pool or host volume
     path: str  # the path of variables
     pattern: str  # the name in the rule, which may have wildcards
     capability: str  # the capability
-    policies: Sequence[str] = ("",)  # those that grant it. "": none is needed for management
+    policies: Sequence[str] = ("",)  # the policies that grant it. "" for a management token
 
 
 class PolicyProblem(NamedTuple):
@@ -58,7 +58,7 @@ class Access:
     """The permissions in a snapshot, and the holders that have them."""
 
     def __init__(self, snapshot: Snapshot, now: datetime | None, *, strict: bool = True) -> None:
-        """If not `strict`, rules that are no text are like rules that can't be parsed. Otherwise, they are an error."""
+        """Rules that are not a string are an error if `strict`. Otherwise, they count as unparsable."""
         self.snapshot = snapshot
         self._strict = strict
         self.holders = Holders(snapshot, now)
@@ -68,7 +68,7 @@ class Access:
         self._described = cache(_describe)
 
     def acl(self, policies: Iterable[str]) -> Acl:
-        """Return the combined permissions of policies. If one can't be parsed, a server refuses every request."""
+        """Return the combined permissions of policies. If one can't be parsed, a server rejects every request."""
         return self._combined(frozenset(policies))
 
     def _combine(self, policies: frozenset[str]) -> Acl:
@@ -90,30 +90,30 @@ class Access:
             return RulesError(error.message, error.place, error.advice)
 
     def problems(self, holder: Holder) -> Iterator[PolicyProblem]:
-        capability, lost = "", "is not in the snapshot: it grants nothing"
+        capability, message = "", "is not in the snapshot: it grants nothing"
         if self.snapshot.salvage is not None:
-            capability, lost = UNKNOWN, "is not in the snapshot, but parts of that are lost"
+            capability, message = UNKNOWN, "is not in the snapshot, but the snapshot is incomplete"
         for name, via in holder.policies.items():
             parsed = self.parsed_policies.get(name)
             if parsed is None:
-                yield PolicyProblem("policy", name, capability, via, lost)
+                yield PolicyProblem("policy", name, capability, via, message)
             elif isinstance(parsed, RulesError):
-                yield PolicyProblem("policy", name, UNKNOWN, via, f"its rules can't be understood: {parsed.message}")
+                yield PolicyProblem("policy", name, UNKNOWN, via, f"its rules can't be parsed: {parsed.message}")
         for role in holder.lost:
-            yield PolicyProblem("role", role, capability, [DIRECT], lost)
+            yield PolicyProblem("role", role, capability, [DIRECT], message)
 
     def describe(self, holder: Holder) -> tuple[str, str]:
-        """Return the permissions of a holder as a short text, such as `namespace *: read`, and in words."""
+        """Return the permissions of a holder as a summary, such as `namespace *: read`, and as a description."""
         if holder.management:
             return "all", explain(MANAGEMENT, "all")
         return self._described(self.acl(holder.policies))
 
-    # -- all rights of a holder
+    # -- all permissions of a holder
 
-    def rights(self, holder: Holder) -> Iterator[Right]:
+    def permissions(self, holder: Holder) -> Iterator[Permission]:
         """Yield each permission of a holder, with the policies that grant it."""
         if holder.management:
-            yield Right(MANAGEMENT, "", "", "", "all")
+            yield Permission(MANAGEMENT, "", "", "", "all")
             return
         for scope, grants in self.acl(holder.policies).grants.items():
             # Many names can have the same rule, so find its policies once.
@@ -121,10 +121,10 @@ class Access:
             for name, path, rule in self._names.all_deciding_rules(scope, grants):
                 pattern, _ = split_name(rule)
                 for capability, policies in policies_of[rule].items():
-                    yield Right(scope, name, path, pattern, capability, policies)
+                    yield Permission(scope, name, path, pattern, capability, policies)
 
     def _policies_by_capability(self, holder: Holder, scope: str, rule: str) -> dict[str, list[str]]:
-        """Return what a rule grants a holder: each capability, with the policies that grant it."""
+        """Return each capability that a rule grants a holder, with the policies that grant it."""
         granted = self.acl(holder.policies).grants[scope].by_name[rule]
         return {each: self._granting(holder, scope, rule, [each]) for each in SCOPES[scope] if each in granted}
 
@@ -132,21 +132,21 @@ class Access:
         """Return the policies of a holder that have a rule, and grant at least one of some capabilities in it."""
         return [name for name in holder.policies if any(self.acl([name]).has(scope, rule, c) for c in capabilities)]
 
-    def missing_name(self, right: Right) -> str:
-        """Return a remark if the namespace, node pool or host volume of a permission does not exist, else ""."""
-        scope = "namespace" if right.scope == "variable" else right.scope
-        if scope in _WITH_NAMES and right.name not in self._names.existing(scope):
+    def missing_name(self, permission: Permission) -> str:
+        """Return a note if the namespace, node pool or host volume of a permission does not exist, else ""."""
+        scope = "namespace" if permission.scope == "variable" else permission.scope
+        if scope in _WITH_NAMES and permission.name not in self._names.existing(scope):
             return f"there is no such {scope.replace('_', ' ')}"
         return ""
 
-    def rights_by_key(self, holder: Holder) -> dict[tuple[str, str, str, str], Sequence[str]]:
+    def permissions_by_key(self, holder: Holder) -> dict[tuple[str, str, str, str], Sequence[str]]:
         """Return the permissions of a holder: scope, name, path and capability -> the policies that grant it."""
         if holder.management:
             return {(MANAGEMENT, "", "", "all"): ()}
-        rights = {(r.scope, r.name, r.path, r.capability): r.policies for r in self.rights(holder)}
-        return rights | {(p.scope, p.name, "", p.capability): () for p in self.problems(holder) if p.capability}
+        permissions = {(p.scope, p.name, p.path, p.capability): p.policies for p in self.permissions(holder)}
+        return permissions | {(p.scope, p.name, "", p.capability): () for p in self.problems(holder) if p.capability}
 
-    def rights_source(self, holder: Holder) -> Any:
+    def permission_inputs(self, holder: Holder) -> Any:
         """Return everything that determines a holder's permissions.
 
         If it is equal in two snapshots, the permissions are equal too. Comparing it is faster than comparing the
@@ -156,34 +156,34 @@ class Access:
         names = [self._names.existing(scope) for scope in _WITH_NAMES]
         return holder.management, set(holder.lost), rules, names, self.snapshot.salvage is not None
 
-    # -- a required right
+    # -- a required permission
 
-    def could(self, holder: Holder, right: RequiredRight) -> tuple[Sequence[str], Sequence[str]] | None:
+    def could(self, holder: Holder, required: RequiredPermission) -> tuple[Sequence[str], Sequence[str]] | None:
         """Return the names for which a holder has a permission, such as namespaces, and the reasons; else None.
 
-        A permission has alternatives. For example, `list-scaling-policies` allows to list scaling policies, and so do
+        A permission has alternatives. For example, listing scaling policies needs either `list-scaling-policies`, or
         `list-jobs` and `read-job` together. If one policy grants `list-jobs` and another one `read-job`, both are
         reasons. There are no names for management, and in scopes without names, such as `node`.
         """
         if holder.management:
             return (), [holder.note or "a management token"]
-        if right.scope == MANAGEMENT:
+        if required.scope == MANAGEMENT:
             return None
-        grants = self.acl(holder.policies).grants[right.scope]
-        deciding = self._names.deciding_rules(grants, right)
-        granted = {}  # each rule that gives the right -> the alternative that it grants
+        grants = self.acl(holder.policies).grants[required.scope]
+        deciding = self._names.deciding_rules(grants, required)
+        granted = {}  # each rule that grants the permission -> the alternative that it satisfies
         for rule in dict.fromkeys(each.rule for each in deciding):
-            if alternative := _granted_alternative(right, grants.by_name[rule]):
+            if alternative := _granted_alternative(required, grants.by_name[rule]):
                 granted[rule] = alternative
-        where = sorted(each.name for each in deciding if each.name and each.rule in granted)
-        why = [
-            f"policy {policy}{_through(holder.policies[policy])}: {_rule_text(right.scope, rule, alternative)}"
+        names = sorted(each.name for each in deciding if each.name and each.rule in granted)
+        reasons = [
+            f"policy {policy}{_through(holder.policies[policy])}: {_rule_text(required.scope, rule, alternative)}"
             for rule, alternative in granted.items()
-            for policy in self._granting(holder, right.scope, rule, alternative)
+            for policy in self._granting(holder, required.scope, rule, alternative)
         ]
-        return (where, why) if granted else None
+        return (names, reasons) if granted else None
 
-    def own_variables(self, right: RequiredRight) -> Iterator[tuple[str, str]]:
+    def own_variables(self, required: RequiredPermission) -> Iterator[tuple[str, str]]:
         """Yield the workloads that may access a variable without a policy, and the namespace of each.
 
         Workloads may read and list, but not write, the variables at `nomad/jobs` and at their own path:
@@ -193,20 +193,20 @@ class Access:
         | `nomad/jobs` | all |
         | `nomad/jobs/a/b/c` | the job `a/b/c`, the group `c` of the job `a/b`, the task `c` in the group `b` of `a` |
         """
-        reads = right.scope == "variable" and right.alternatives[0] in (("read",), ("list",))
-        if not reads or right.path is None or not self.holders.tokens:  # without tokens, everybody may do everything
+        reads = required.scope == "variable" and required.alternatives[0] in (("read",), ("list",))
+        if not reads or required.path is None or not self.holders.tokens:  # without tokens, ACLs are disabled
             return
         jobs = self.snapshot.table("jobs", []).index
-        if right.path == _OWN_VARIABLES:
+        if required.path == _OWN_VARIABLES:
             workload, namespaces = "*", {namespace for namespace, _ in jobs}
-        elif right.path.startswith(f"{_OWN_VARIABLES}/"):
-            workload = right.path.removeprefix(f"{_OWN_VARIABLES}/")
+        elif required.path.startswith(f"{_OWN_VARIABLES}/"):
+            workload = required.path.removeprefix(f"{_OWN_VARIABLES}/")
             ids = [workload.rsplit("/", names)[0] for names in range(3)]  # without the names of a group and a task
             namespaces = {namespace for namespace, job in jobs if job in ids}
         else:
             return
         for namespace in sorted(namespaces):
-            if right.name in (None, namespace):
+            if required.name in (None, namespace):
                 yield f"{namespace}/{workload}", namespace
 
 
@@ -218,9 +218,9 @@ def _parse(rules: str) -> Rules | RulesError:
         return error
 
 
-def _granted_alternative(right: RequiredRight, capabilities: set[str]) -> tuple[str, ...]:
+def _granted_alternative(required: RequiredPermission, capabilities: set[str]) -> tuple[str, ...]:
     """Return the first alternative of a required permission that is completely granted; an empty one if none is."""
-    return next((each for each in right.alternatives if capabilities.issuperset(each)), ())
+    return next((each for each in required.alternatives if capabilities.issuperset(each)), ())
 
 
 def _describe(acl: Acl) -> tuple[str, str]:
@@ -228,7 +228,7 @@ def _describe(acl: Acl) -> tuple[str, str]:
 
 
 def _through(sources: Sequence[str]) -> str:
-    """Return the roles through which a holder has a policy, such as ` through role ci`. Empty: it has it directly."""
+    """Return the roles through which a holder has a policy, such as ` through role ci`, or "" if it is direct."""
     is_only_through_roles = all(source.startswith("role ") for source in sources)
     return f" through {' and '.join(sources)}" if is_only_through_roles else ""
 
