@@ -55,6 +55,7 @@ def verify(
     identity: Identity | None = None,
     on_input: Callable[[CheckInput], object] | None = None,
     on_records: Callable[[int, Sequence[memoryview]], object] | None = None,
+    on_snapshot: Callable[[Snapshot], object] | None = None,
     state_only: bool = False,
 ) -> Report:
     """Check in one pass whether a snapshot is valid and would restore.
@@ -77,6 +78,8 @@ def verify(
         identity: The identity that decrypts the snapshot (age): the path of an identity file, or its text.
         on_input: Called with the input of the checks before it is closed.
         on_records: Called with the type byte and consecutive records of this type while they are read.
+        on_snapshot: Called with the opened snapshot if its archive and framing have no errors. This saves a second read
+            of the source. The caller must close the snapshot.
         state_only: Of a data directory, check only the newest saved state.
 
     Raises:
@@ -100,12 +103,20 @@ def verify(
         )
         options: dict[str, object] = {"digest": digest, "against": against, "identity": identity, "progress": progress}
         options |= {"keystore": keystore or usable_keystore(directory), "on_records": on_records}
+        options["on_snapshot"] = on_snapshot
         verify_state = partial(verify, target=target, now=now, most=most, limits=limits, state_only=True)
         return _verify_directory(path, check, verify_state, options, on_input, target or "")
     with ExitStack() as stack:  # a Snapshot in `against` stays open
         content = stack.enter_context(
             read_source(
-                src, limits, progress, identity, framing="framing" in levels, decoding=decoding, on_records=on_records
+                src,
+                limits,
+                progress,
+                identity,
+                framing="framing" in levels,
+                decoding=decoding,
+                on_records=on_records,
+                on_snapshot=on_snapshot,
             )
         )
         subject = CheckInput(

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import closing, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from itertools import groupby, islice, pairwise
 from typing import NamedTuple, TypeAlias
 
@@ -13,6 +13,7 @@ from snapkit import archive
 from snapkit.archive import Archive, Limits, Progress, Source
 from snapkit.archive.age import Identity
 from snapkit.archive.records import Framer
+from snapkit.archive.spool import Spool
 from snapkit.checks.decoding import Decoding
 from snapkit.checks.registry import CHECKS
 from snapkit.checks.subject import FramedState
@@ -20,7 +21,7 @@ from snapkit.errors import ArchiveError, LimitError, RecordError
 from snapkit.report.findings import Finding
 from snapkit.schema.codec import unpack
 from snapkit.schema.types import BY_TABLE
-from snapkit.snapshot import SAMPLES
+from snapkit.snapshot import SAMPLES, Snapshot
 from snapkit.snapshot.opening import StateWriter
 from snapkit.snapshot.secrets import masker
 
@@ -45,12 +46,22 @@ def read_source(
     framing: bool,  # whether to split the state into records
     decoding: Decoding | None,  # gets all records
     on_records: OnRecords | None,  # gets them too
+    on_snapshot: Callable[[Snapshot], object] | None,  # takes ownership of the complete snapshot, if there is no error
 ) -> Iterator[SourceContent]:
     """Read a source. The records in its state can be read until the context ends."""
     findings = []
     sample = _Sample(limits)
-    reader = _StateReader(limits, sample, decoding, on_records)
-    with closing(sample.store):  # the bytes of its records
+    store = None if on_snapshot is None else Spool()
+    reader = _StateReader(limits, sample, decoding, on_records, store)
+
+    def note_encryption() -> None:
+        sample.note_encryption()
+        if store is not None:
+            store.spills = False  # decrypted content must not reach the disk
+
+    with closing(sample.store), ExitStack() as unclaimed:
+        if store is not None:
+            unclaimed.enter_context(store)
         try:
             with _short_switch_interval():
                 container = archive.read(
@@ -60,7 +71,7 @@ def read_source(
                     progress=progress,
                     survey=True,  # damage becomes a warning if the rest is readable
                     identity=identity,
-                    on_encrypted=sample.note_encryption,
+                    on_encrypted=note_encryption,
                 )
         except (LimitError, ArchiveError) as error:
             findings.append(_finding("archive.limit", error))
@@ -79,6 +90,11 @@ def read_source(
                 tallies = reader.framer.tallies
                 first_records = sample.snapshot(container, masker(), tallies=tallies)
                 state = FramedState(reader.framer.index.types, tallies, first_records, decoding)
+        has_errors = any(finding.severity == "error" for finding in findings)
+        if on_snapshot is not None and store is not None and state is not None and not has_errors:
+            sizes = {byte: tally.bytes for byte, tally in reader.framer.tallies.items()}
+            on_snapshot(Snapshot(container, reader.framer.index, sizes, store, masker()))
+            unclaimed.pop_all()
         yield SourceContent(container, state, findings)
 
 
@@ -95,9 +111,15 @@ class _StateReader:
     """
 
     def __init__(
-        self, limits: Limits, sample: _Sample, decoding: Decoding | None, on_records: OnRecords | None
+        self,
+        limits: Limits,
+        sample: _Sample,
+        decoding: Decoding | None,
+        on_records: OnRecords | None,
+        store: Spool | None,
     ) -> None:
         self.framer = Framer(limits)
+        self._store = store  # receives a copy of the state
         self._sample, self._decoding, self._on_records = sample, decoding, on_records
         self._error: RecordError | LimitError | None = None
         self._passed = 0  # the number of records that were passed on
@@ -107,6 +129,8 @@ class _StateReader:
     def write(self, chunk: bytes | memoryview) -> None:
         if self._error is None:
             self._rest.append(chunk)
+            if self._store is not None:
+                self._store.write(chunk)
             try:
                 self.framer.write(chunk)
                 self._pass_on(len(self.framer.index) - 1)  # the last record may continue in the next part

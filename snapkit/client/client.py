@@ -22,7 +22,8 @@ from typing import IO, TYPE_CHECKING, Any, Self, cast
 from snapkit import archive
 from snapkit.archive import Archive, Progress, Source, age
 from snapkit.archive.age import Identity, Recipient
-from snapkit.archive.storage import HashingReader, NamedStream, file_system
+from snapkit.archive.model import Sink
+from snapkit.archive.storage import HashingReader, file_system
 from snapkit.client.cluster_errors import (  # noqa: F401 - programs import all of these from here
     ClusterError,
     ClusterTimeoutError,
@@ -57,7 +58,7 @@ from snapkit.client.transfer import (
 )
 from snapkit.compat import with_old_attributes
 from snapkit.errors import SnapshotError, SourceError, as_sentence
-from snapkit.files import publish, refuse_existing, temporary_name
+from snapkit.files import closed_on_error, publish, refuse_existing, temporary_name
 from snapkit.progress import with_progress
 
 if TYPE_CHECKING:
@@ -310,12 +311,13 @@ class Client:
         Raises:
             SnapshotError: The cluster did not send a complete archive, or it is damaged.
         """
-        from snapkit.snapshot import open_snapshot  # not needed to save or restore
+        from snapkit.snapshot.opening import StateWriter  # not needed to save or restore
+        from snapkit.snapshot.secrets import masker
 
-        with tempfile.TemporaryFile(prefix="snapkit-") as file:
-            self._download(file, stale, progress, [])
-            file.seek(0)
-            return open_snapshot(NamedStream(file, self.address).stream, key=key, progress=progress)
+        mask, writer = masker(key), StateWriter()
+        with closed_on_error(writer.store), Path(os.devnull).open("wb") as discarded:
+            _, container = self._receive(discarded, stale, progress, [], writer)
+            return writer.snapshot(container, mask)
 
     def default_name(self, meta: Mapping[str, Any]) -> str:
         """Return a file name for a snapshot of this cluster, with its region, time (UTC) and Raft index."""
@@ -331,10 +333,21 @@ class Client:
         return name
 
     def _download(self, file: IO[bytes], stale: bool, progress: Progress | None, recipients: list[Recipient]) -> Saved:
+        saved, _ = self._receive(file, stale, progress, recipients)
+        return saved
+
+    def _receive(
+        self,
+        file: IO[bytes],
+        stale: bool,
+        progress: Progress | None,
+        recipients: list[Recipient],
+        sink: Sink | None = None,
+    ) -> tuple[Saved, Archive]:
         query, timeout = self._query({"stale": stale}, namespace=False), self._timeouts(STATE_TIMEOUT)
         try:
             with self._connection.exchange("GET", SNAPSHOT, query, timeout=timeout) as response:
-                return receive(response, file, recipients, progress, self.address)
+                return receive(response, file, recipients, progress, self.address, sink)
         except ServerError as error:
             # A restarted server applies its log only once there is a leader. Until then, it may know no token.
             if "nothing new to snapshot" in error.body:

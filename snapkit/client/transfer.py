@@ -15,6 +15,7 @@ from typing import IO, TYPE_CHECKING, Any, cast
 from snapkit import archive
 from snapkit.archive import Archive, Progress, age
 from snapkit.archive.age import Identity, Recipient
+from snapkit.archive.model import Sink
 from snapkit.archive.pipes import Consumer
 from snapkit.archive.records import Framer
 from snapkit.archive.storage import HashingReader, NamedStream, upload
@@ -51,17 +52,19 @@ def receive(
     recipients: Collection[Recipient],
     progress: Progress | None,
     place: str,
-) -> Saved:
+    sink: Sink | None = None,
+) -> tuple[Saved, Archive]:
     """Write an archive to a file, encrypted if there are recipients, and check it while it arrives.
 
-    The server's digest is that of the `received` bytes. The result has the digest of the `written` ones.
+    The server's digest is that of the `received` bytes. The result has the digest of the `written` ones. `sink`
+    receives state.bin, and must then check its framing.
     """
     written = HashingWriter(file.write)
     with ExitStack() as stack:
         received = written  # without encryption, these are the same bytes
         if recipients:
             received = HashingWriter(stack.enter_context(age.encrypted(written.stream, recipients)))
-        checking = stack.enter_context(Consumer(partial(_read_to_end, place=place), "snapkit-check"))
+        checking = stack.enter_context(Consumer(partial(_read_to_end, place=place, sink=sink), "snapkit-check"))
         for piece in _archive_of(response, progress, place):
             received.write(piece)
             checking.write(piece)
@@ -69,7 +72,7 @@ def receive(
         container = _complete(checking.result(), received, announced, place)
     file.flush()
     is_checked, sha256 = announced is not None, written.digest.hex()
-    return Saved("", written.size, sha256, is_checked, container.meta, bool(recipients))
+    return Saved("", written.size, sha256, is_checked, container.meta, bool(recipients)), container
 
 
 class HashingWriter:
@@ -96,10 +99,10 @@ class HashingWriter:
         return cast("IO[bytes]", self)
 
 
-def _read_to_end(stream: IO[bytes], place: str) -> Archive | SnapshotError:
+def _read_to_end(stream: IO[bytes], place: str, sink: Sink | None) -> Archive | SnapshotError:
     """Check an archive, and return it or the error. Read it to the end even after an error, for its digest."""
     try:
-        return check_archive(NamedStream(stream, place))
+        return check_archive(NamedStream(stream, place), sink)
     except SnapshotError as error:
         while stream.read(CHUNK):
             pass
@@ -269,12 +272,16 @@ def open_from_start(file: IO[bytes], name: str, identity: Identity | None) -> It
 # -- archives and responses
 
 
-def check_archive(source: NamedStream) -> Archive:
-    """Read an archive to its end, and check that a server would accept its container and the framing of its records."""
+def check_archive(source: NamedStream, sink: Sink | None = None) -> Archive:
+    """Read an archive to its end, and check that a server would accept its container and the framing of its records.
+
+    If there is a `sink`, it receives state.bin, and checks the framing itself.
+    """
     framer = Framer()
-    container = archive.read(source.stream, framer)
+    container = archive.read(source.stream, sink or framer)
     try:
-        framer.close()
+        if sink is None:
+            framer.close()
         for warning in container.warnings:
             if warning.refused:
                 raise ArchiveError(warning.message, warning.place, "A server refuses it. Use another copy.")

@@ -93,15 +93,26 @@ def collect_inputs(client: Client, source: RereadableSource, options: PreflightO
         inputs = PreflightInputs(client, source, options, options.get("now") or datetime.now(UTC))
         _ask_cluster(inputs, stack)
         target = inputs.target or None
+
+        def set_backup(snapshot: Snapshot) -> None:
+            inputs.backup = stack.enter_context(snapshot)
+
         inputs.verified = verify(
-            source.source, target, keystore=keystore, now=inputs.now, identity=identity, state_only=True
+            source.source,
+            target,
+            keystore=keystore,
+            now=inputs.now,
+            identity=identity,
+            on_snapshot=set_backup,
+            state_only=True,
         )
-        try:
-            inputs.backup = stack.enter_context(open_snapshot(source.source, identity=identity))
-        except SourceError:
-            raise
-        except SnapshotError:  # the report of verify says so
-            pass
+        if inputs.backup is None:  # some archives with errors can still be opened, such as wrapped ones
+            try:
+                set_backup(open_snapshot(source.source, identity=identity))
+            except SourceError:
+                raise
+            except SnapshotError:  # verify has reported it
+                pass
         yield inputs
 
 
