@@ -15,6 +15,7 @@ from typing import Any, Literal, TypeAlias
 
 from snapkit.analysis.diff.compare import compare
 from snapkit.client.result import last_writes
+from snapkit.schema.codec import Buffer, pick
 from snapkit.schema.types import TYPES
 from snapkit.snapshot import Snapshot
 
@@ -70,12 +71,13 @@ def effects(live: Snapshot, backup: Snapshot) -> list[Effect]:
         if row.Path == "Hash" or (row.Table in _RUNTIME and _RUNTIME[row.Table].match(row.Path)):
             continue  # servers compute hashes from the other fields
         fields[row.Table, row.Key].append(_texts(row.Path, row.Before, row.After))
-    children = _children(live) | _children(backup)
+    jobs = live.records("jobs"), backup.records("jobs")
     written = cache(lambda table: last_writes(live, table, LAST_WRITE.get(table, "ModifyIndex")))
     result = []
     for row in changes.objects.itertuples():
         changed = fields[row.Table, row.Key]
-        if (row.Table == "jobs" and row.Key in children) or (row.Change == "changed" and not changed):
+        is_child = row.Table == "jobs" and any(_has_parent(side[row.Key]) for side in jobs if row.Key in side)
+        if is_child or (row.Change == "changed" and not changed):
             continue
         happens, index = CHANGE_KINDS[row.Change], written(row.Table).get(row.Key)
         what, values = "; ".join(what for what, _ in changed), "; ".join(values for _, values in changed)
@@ -111,7 +113,6 @@ def _texts(path: str, before: Any, after: Any) -> tuple[str, str]:
     return what, values
 
 
-def _children(snapshot: Snapshot) -> set[Any]:
-    """Return the jobs that a periodic or parameterized job started. They come and go by themselves."""
-    parents = snapshot.table("jobs", ["ParentID"])["ParentID"]
-    return set(parents.index[parents.fillna("") != ""])
+def _has_parent(job: Buffer) -> bool:
+    """Whether a periodic or parameterized job launched this job. Nomad creates and deletes such jobs itself."""
+    return bool(pick(job, {"ParentID": None}).get(b"ParentID"))

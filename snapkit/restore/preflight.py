@@ -27,6 +27,8 @@ from snapkit.snapshot import Snapshot
 if TYPE_CHECKING:
     import os
 
+    import pandas as pd
+
 MAX_FINDINGS = 20  # of one check
 
 
@@ -51,8 +53,9 @@ def judge(inputs: PreflightInputs, changes: Iterable[Effect] | None = None) -> R
         findings.append(CHECKS["preflight.not-an-archive"].finding(inputs.source.name, f"This is a {kind}."))
     findings += [*_token(inputs), *_disk(live, Path(options.get("folder") or "."))]
     if backup is not None:
-        findings += [*_keys(backup, live, options.get("keystore")), *_region(inputs, backup)]
-        findings += _periodic(backup, inputs.now)
+        jobs = backup.table("jobs", ["Region", "Stop"])
+        findings += [*_keys(backup, live, options.get("keystore")), *_region(inputs, jobs)]
+        findings += _periodic(backup, jobs, inputs.now)
         if live is not None:
             findings += [*_recovery_point(inputs, live, backup), *_clients(live, backup), *_allocations(live, backup)]
             findings += [*_watchers(live, backup), *_unsaved(inputs)]
@@ -176,9 +179,8 @@ def _keys(backup: Snapshot, live: Snapshot | None, keystore: str | os.PathLike[s
         yield CHECKS[f"preflight.{check}"].finding(f"root key {key_id}", message)
 
 
-def _region(inputs: PreflightInputs, backup: Snapshot) -> Iterator[Finding]:
+def _region(inputs: PreflightInputs, jobs: pd.DataFrame) -> Iterator[Finding]:
     if inputs.region:
-        jobs = backup.table("jobs", ["Region", "Stop"])
         others = Counter(str(region) for region in jobs["Region"][~jobs["Stop"]] if region)
         others.pop(inputs.region, None)
         for region, count in others.items():
@@ -193,17 +195,19 @@ def _region(inputs: PreflightInputs, backup: Snapshot) -> Iterator[Finding]:
         yield CHECKS["preflight.federation"].finding("the regions", message)
 
 
-def _periodic(backup: Snapshot, now: datetime) -> Iterator[Finding]:
+def _periodic(backup: Snapshot, jobs: pd.DataFrame, now: datetime) -> Iterator[Finding]:
     """Yield the jobs that a leader starts when it gets the state (restorePeriodicDispatcher in nomad/leader.go)."""
     launches = backup.table("periodic_launches", ["Launch"])["Launch"]
+    last_launch = dict(zip(launches.index, launches, strict=True))
     fields = dict.fromkeys(("Namespace", "ID", "Stop", "Periodic", "ParameterizedJob", "Dispatched"))
-    for job in backup.objects("jobs", fields):
+    launched = [position for position, key in enumerate(jobs.index) if key in last_launch]
+    for job in backup.objects("jobs", fields, positions=launched):
         key, schedule = (job["Namespace"], job["ID"]), job["Periodic"]
         is_launched = job["Dispatched"] or not job["ParameterizedJob"]
         is_active = schedule and schedule.get("Enabled") and not job["Stop"] and is_launched
-        if not is_active or key not in launches.index:
+        if not is_active:
             continue
-        last = launches[key]
+        last = last_launch[key]
         times = {name: schedule[name] for name in ("Spec", "Specs", "TimeZone") if schedule.get(name)}
         due = next_run(Periodic(Enabled=True, **times), last.value)
         last_run = format_time(last, seconds=False)
@@ -264,22 +268,25 @@ def _unsaved(inputs: PreflightInputs) -> Iterator[Finding]:
 
 
 def _clients(live: Snapshot, backup: Snapshot) -> Iterator[Finding]:
-    columns = ["Name", "Status", "SecretID"]
-    now, then = (side.table("nodes", columns, reveal=True) for side in (live, backup))
-    for node in now.index:
-        name, status = now["Name"][node], now["Status"][node]
-        if node not in then.index:
-            if status != "down":
-                message = f"The client {name} is {status}, and not in the backup."
-                yield CHECKS["preflight.node-vanishes"].finding(f"node {node}", message)
-        elif now["SecretID"][node] != then["SecretID"][node]:
-            message = f"The client {name} has another secret than in the backup."
-            yield CHECKS["preflight.node-secret"].finding(f"node {node}", message)
-    for node in then.index[then["Status"].isin(("ready", "initializing"))]:
-        status = now["Status"].get(node, "gone")
-        if status in ("gone", "down", "disconnected"):
-            message = f"The client {then['Name'][node]} is {status}, and {then['Status'][node]} in the backup."
-            yield CHECKS["preflight.node-ghost"].finding(f"node {node}", message)
+    live_nodes, backup_nodes = _nodes_by_id(live), _nodes_by_id(backup)
+    for node_id, node in live_nodes.items():
+        if node_id not in backup_nodes:
+            if node.Status != "down":
+                message = f"The client {node.Name} is {node.Status}, and not in the backup."
+                yield CHECKS["preflight.node-vanishes"].finding(f"node {node_id}", message)
+        elif node.SecretID != backup_nodes[node_id].SecretID:
+            message = f"The client {node.Name} has another secret than in the backup."
+            yield CHECKS["preflight.node-secret"].finding(f"node {node_id}", message)
+    for node_id, node in backup_nodes.items():
+        live_status = live_nodes[node_id].Status if node_id in live_nodes else "gone"
+        if node.Status in ("ready", "initializing") and live_status in ("gone", "down", "disconnected"):
+            message = f"The client {node.Name} is {live_status}, and {node.Status} in the backup."
+            yield CHECKS["preflight.node-ghost"].finding(f"node {node_id}", message)
+
+
+def _nodes_by_id(snapshot: Snapshot) -> dict[Any, Any]:
+    nodes = snapshot.table("nodes", ["Name", "Status", "SecretID"], reveal=True)
+    return {node.Index: node for node in nodes.itertuples()}
 
 
 def _allocations(live: Snapshot, backup: Snapshot) -> Iterator[Finding]:
@@ -288,8 +295,8 @@ def _allocations(live: Snapshot, backup: Snapshot) -> Iterator[Finding]:
     running, listed = (side[side["ClientStatus"].isin(("running", "pending"))] for side in (now, then))
     clients = live.table("nodes", ["Status"])["Status"]
     connected = clients.index[clients.isin(("ready", "initializing"))]  # what other clients run is not known
-    unknown = running[~running.index.isin(then.index)]
-    gone = listed[~listed.index.isin(running.index) & listed["NodeID"].isin(connected)]
+    unknown = running[~_is_in(running.index, then.index)]
+    gone = listed[~_is_in(listed.index, running.index) & _is_in(listed["NodeID"], connected)]
     for check, allocations, message in (
         ("preflight.allocs-stop", unknown, "will be stopped."),
         ("preflight.allocs-ghost", gone, "will not run, but Nomad will list them as running."),
@@ -297,6 +304,11 @@ def _allocations(live: Snapshot, backup: Snapshot) -> Iterator[Finding]:
         lasting = allocations[allocations["DesiredStatus"] == "run"]
         for (namespace, job), count in Counter(zip(lasting["Namespace"], lasting["JobID"], strict=True)).items():
             yield CHECKS[check].finding(f"job {namespace}/{job}", f"{counted(count, 'allocation')} {message}")
+
+
+def _is_in(ids: pd.Index[str] | pd.Series[str], others: pd.Index[str]) -> Any:
+    """Return the mask of `ids.isin(others)`. On Arrow strings, pandas would create a scalar for each of the others."""
+    return ids.astype(object).isin(others.astype(object))
 
 
 _MESSAGES: Mapping[ChangeKind, str] = {

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import base64
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
-from functools import lru_cache
+from functools import cache, lru_cache
 from itertools import chain
 from typing import Any, NamedTuple, TypeAlias
 
@@ -14,6 +14,7 @@ import msgspec
 from snapkit.errors import SnapshotError
 from snapkit.schema.codec import (
     EMPTY_MAP,
+    MSGSPEC_ERRORS,
     NIL,
     Buffer,
     entries,
@@ -42,7 +43,17 @@ def index_of(record: Buffer | None, name: str = "ModifyIndex") -> int:
     """Return an index or another positive number in a packed record; 0 if it has none."""
     if record is None or not is_map(memoryview(record)[0]):
         return 0
-    return number(pick(record, {name: None}), name)
+    try:
+        return max(_index_decoder(name)(record).index, 0)
+    except MSGSPEC_ERRORS:  # not an integer, or a damaged record
+        return number(pick(record, {name: None}), name)
+
+
+@cache
+def _index_decoder(name: str) -> Callable[[Buffer], Any]:
+    """Return a function that decodes one integer field of a record as `index`, and skips all other fields."""
+    struct = msgspec.defstruct("Index", [("index", int, 0)], rename={"index": name}, gc=False)
+    return msgspec.msgpack.Decoder(struct).decode
 
 
 def number(fields: Mapping[bytes, Any], name: str) -> int:
