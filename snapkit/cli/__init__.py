@@ -9,6 +9,8 @@ from __future__ import annotations
 import sys
 from importlib import import_module
 
+from snapkit.cli.progress import terminal_progress
+
 #: Module -> its subcommands. Only the module of the given subcommand is imported, which saves time.
 SUBCOMMANDS = {
     "cluster": ("save", "serve"),
@@ -37,7 +39,8 @@ def load(subcommand: str = "") -> None:
 
 def main() -> None:
     """Run the command."""
-    load(*sys.argv[1:2])
+    with terminal_progress():  # on a busy machine, even the imports take seconds
+        load(*sys.argv[1:2])
     from snapkit.cli.app import main
 
     main()

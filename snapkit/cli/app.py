@@ -15,6 +15,7 @@ from typer.core import TyperArgument, TyperCommand, TyperGroup, TyperOption
 
 from snapkit.cli import corrections
 from snapkit.cli.output import note, say
+from snapkit.cli.progress import terminal_progress
 from snapkit.compat.options import old_command, with_new_options
 from snapkit.errors import SnapshotError
 from snapkit.version import __version__
@@ -136,7 +137,8 @@ class Command(TyperCommand):
     def invoke(self, ctx: Any) -> Any:
         arguments = [param for param in self.params if isinstance(param, TyperArgument)]
         corrections.put_in_order(arguments, ctx.params)
-        return super().invoke(ctx)
+        with terminal_progress():
+            return super().invoke(ctx)
 
 
 class App(typer.Typer):

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Annotated
 
 from snapkit.cli.app import app
-from snapkit.cli.inputs import matching, progress_bar
+from snapkit.cli.inputs import matching
 from snapkit.cli.options import FILE, Identity, Json, Keystore, Overwrite, argument, option
 from snapkit.cli.output import note, print_json, say
 from snapkit.errors import SnapshotError
@@ -35,10 +35,7 @@ def save(
 
     if json_ and dest == "-":
         raise SnapshotError("The snapshot and --json can't both go to standard output.", "", "Name a file.")
-    with progress_bar("Saving") as progress:
-        saved = Client.from_env().save(
-            dest, stale=stale, overwrite=overwrite, progress=progress, encrypt_to=encrypt_to or ()
-        )
+    saved = Client.from_env().save(dest, stale=stale, overwrite=overwrite, encrypt_to=encrypt_to or ())
     if json_:
         result = {"Path": saved.path, "Size": saved.size, "SHA256": saved.sha256, "Digest": saved.digest_checked}
         print_json(result | {"Encrypted": saved.encrypted})

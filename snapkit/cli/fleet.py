@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal
 import typer
 
 from snapkit.cli.app import App, Group, app
-from snapkit.cli.inputs import moment_of, progress_bar, require_free
+from snapkit.cli.inputs import moment_of, require_free
 from snapkit.cli.options import Identity, Json, Limit, Overwrite, Target, argument, option
 from snapkit.cli.output import deliver, note, print_json, print_prose, say
 from snapkit.cli.tables import show_frame
@@ -52,10 +52,10 @@ def catalog_of(
     identity: str | None,
     target: str | None = None,
 ) -> Iterator[Catalog]:
-    """Make the catalog of a command, with a progress bar, and print its warnings as notes."""
+    """Create the catalog of a command, and print its warnings as notes."""
     from snapkit.fleet.catalog import Catalog, LeftOutWarning
 
-    with warnings.catch_warnings(record=True) as caught, progress_bar("Reading backups") as progress:
+    with warnings.catch_warnings(record=True) as caught:
         warnings.simplefilter("always", LeftOutWarning)
         yield Catalog(
             backups,
@@ -64,7 +64,6 @@ def catalog_of(
             names=names or (),
             identity=identity,
             target=target,
-            progress=progress,
         )
     note(*dict.fromkeys(str(warning.message) for warning in caught))
 

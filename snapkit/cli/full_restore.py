@@ -14,13 +14,13 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from snapkit.cli.app import app
-from snapkit.cli.inputs import progress_bar, require_free, source_of
+from snapkit.cli.inputs import require_free, source_of
 from snapkit.cli.options import Identity, Json, Keystore, Overwrite, argument, option
-from snapkit.cli.output import deliver, print_json, print_text, say
+from snapkit.cli.output import deliver, print_json, print_text, prompt, say
 from snapkit.errors import SnapshotError, as_sentence
+from snapkit.progress import phase
 
 if TYPE_CHECKING:
-    from snapkit.archive import Progress
     from snapkit.client.client import Client
     from snapkit.report.findings import Finding
     from snapkit.restore.restore import Outcome, Plan
@@ -155,7 +155,7 @@ def restore(
             print_text(planned.to_text(), err=True)
             say(f"This replaces the whole state of {client.address}, ACL tokens included.", err=True)
             confirm = _ask_to_confirm()
-        with _advise_after_interrupt(new_journal, keys), _sending(f"Restoring {file}") as progress:
+        with _advise_after_interrupt(new_journal, keys), _exit_on_preflight_error(), phase("Restoring"):
             outcome = apply(
                 client,
                 planned,
@@ -165,7 +165,6 @@ def restore(
                 safety=safety,
                 skip_safety_save=skip_safety_save,
                 accept=accept or (),
-                progress=progress,
                 **options,
             )
     _show_outcome(outcome, json_, keys)
@@ -241,7 +240,7 @@ def _stopped(report: str, errors: Sequence[Finding]) -> typer.Exit:
 
 
 def _ask_to_confirm() -> str:
-    return str(typer.prompt("To continue, type the beginning of the cluster's ID", err=True))
+    return prompt("To continue, type the beginning of the cluster's ID")
 
 
 @contextmanager
@@ -259,13 +258,12 @@ def _advise_after_interrupt(journal: Path, keys: list[str]) -> Iterator[None]:
 
 
 @contextmanager
-def _sending(what: str) -> Iterator[Progress | None]:
-    """Show the progress of a restore. If a check refuses it, print why, and exit with 1."""
+def _exit_on_preflight_error() -> Iterator[None]:
+    """If a preflight check blocks the restore, print the findings and exit with 1."""
     from snapkit.restore.restore import PreflightError
 
     try:
-        with progress_bar(what) as progress:
-            yield progress
+        yield
     except PreflightError as error:
         raise _stopped(error.report.to_text(details=False), error.errors) from error
 
@@ -275,8 +273,8 @@ def _resume(client: Client, journal: Path, confirm: str | None, **options: Any) 
     from snapkit.restore.restore import ConfirmationError, resume
 
     try:
-        with _sending(f"Going on with {journal}") as progress:
-            return resume(client, journal, confirm=confirm, progress=progress, **options)
+        with _exit_on_preflight_error(), phase("Resuming the restore"):
+            return resume(client, journal, confirm=confirm, **options)
     except ConfirmationError as error:
         if confirm is not None or not sys.stdin.isatty():
             raise

@@ -6,22 +6,19 @@ import os
 import re
 import shlex
 import sys
-import time
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from snapkit.cli.output import note, note_warnings, pulse
+from snapkit.cli.output import note, note_warnings
 from snapkit.errors import ArchiveError, RecordError, SnapshotError, as_sentence, suggest
-from snapkit.report.html import plain
 
 if TYPE_CHECKING:
     import pandas as pd
 
     from snapkit.analysis.log import Log
-    from snapkit.archive import Progress
     from snapkit.report.findings import UnreadableSource
     from snapkit.snapshot import Snapshot
     from snapkit.snapshot.conditions import Condition
@@ -99,20 +96,16 @@ def opened(file: str, identity: str | None = None) -> Iterator[Snapshot]:
     from snapkit.snapshot import open_snapshot
 
     source = source_of(file, identity)
-    with progress_bar(f"Reading {file}") as progress, advise_salvage(source):
+    with advise_salvage(source):
         if file == os.environ.get("NOMAD_ADDR"):
             from snapkit.client.client import Client
 
-            snapshot = Client.from_env().snapshot(progress=progress)
+            snapshot = Client.from_env().snapshot()
         else:
-            snapshot = open_snapshot(source, progress=progress, identity=identity)
+            snapshot = open_snapshot(source, identity=identity)
     with snapshot:
         note_warnings(snapshot.archive)
-        pulse.start()  # says on a terminal that the command still works
-        try:
-            yield snapshot
-        finally:
-            pulse.stop()
+        yield snapshot
 
 
 @contextmanager
@@ -161,38 +154,6 @@ def advise_salvage(source: Any) -> Iterator[None]:
             salvage = f"`snapkit verify {shlex.quote(source)} --salvage OUT` saves the intact records."
             error.advice = " ".join(as_sentence(advice) for advice in (error.advice, salvage) if advice)
         raise
-
-
-@contextmanager
-def progress_bar(what: str) -> Iterator[Progress | None]:
-    """Show a progress bar on a terminal, if the work takes longer than a second."""
-    if not sys.stderr.isatty():
-        yield None
-        return
-    started = time.monotonic()
-    bar: Any = None
-    task: Any = None
-
-    def progress(done: int, total: int | None) -> None:
-        nonlocal bar, task
-        if bar is None and time.monotonic() - started > 1:
-            pulse.stop()  # both write to the last line of the terminal
-            from rich.console import Console
-            from rich.progress import BarColumn, DownloadColumn, TextColumn, TimeRemainingColumn
-            from rich.progress import Progress as Bar
-
-            columns = (TextColumn("{task.description}", markup=False), BarColumn(), DownloadColumn())
-            bar = Bar(*columns, TimeRemainingColumn(), console=Console(stderr=True), transient=True)
-            bar.start()
-            task = bar.add_task(plain(what), total=total)
-        if bar is not None:
-            bar.update(task, completed=done)
-
-    try:
-        yield progress
-    finally:
-        if bar is not None:
-            bar.stop()
 
 
 def require_free(overwrite: bool, *outputs: Path | None, inputs: Iterable[str | Path | None]) -> None:

@@ -18,6 +18,7 @@ from snapkit.cli.app import app
 from snapkit.cli.options import option
 from snapkit.cli.output import say, width
 from snapkit.errors import SnapshotError
+from snapkit.progress import paused
 
 #: What to say, and the command that follows.
 STEPS = (
@@ -107,7 +108,8 @@ def lab(
         first, message = prepare_lab(folder), f"Your notebooks are in {folder}/notebooks"
     command = lab_command(first, context.args)
     say(f"{message}. Ctrl-C twice ends JupyterLab.", err=True)
-    os.execve(command[0], command, lab_environment())
+    with paused():
+        os.execve(command[0], command, lab_environment())
 
 
 def _reset(folder: Path, which: str) -> None:

@@ -8,11 +8,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
 from snapkit.cli.app import app
-from snapkit.cli.inputs import end_of, moment_of, note_gaps, note_missing, progress_bar, require_free
+from snapkit.cli.inputs import end_of, moment_of, note_gaps, note_missing, require_free
 from snapkit.cli.options import Json, Limit, Output, Overwrite, Reveal, argument, one_namespace, option
 from snapkit.cli.output import answer, cell, note, print_json, print_prose, say
 from snapkit.cli.tables import draw, how_many, row_limit, show_frame
 from snapkit.errors import SnapshotError
+from snapkit.progress import paused
 from snapkit.report.text import counted, format_time, told_apart
 
 if TYPE_CHECKING:
@@ -77,8 +78,7 @@ def log(
         names = dict(zip(writes["Accessor"], writes["Token"], strict=True))
         _show(select(writes, **conditions), names, limit, output, overwrite, json_)
         return
-    with progress_bar("Reading snapshots") as progress:
-        opened = open_log(source, *(snapshots or ()), recovered=recovered, progress=progress)
+    opened = open_log(source, *(snapshots or ()), recovered=recovered)
     with opened:
         note(*opened.notes)
         note_gaps(opened.gaps)
@@ -97,8 +97,8 @@ def log(
         if not quiet:
             print_prose(f"{LIMITS}\n")
         while follow:
-            sys.stdout.flush()
-            time.sleep(FOLLOW_SECONDS)
+            with paused():
+                time.sleep(FOLLOW_SECONDS)
             last, opened = opened.last, opened.newer()
             rows = opened.entries if all_ else opened.writes
             rows = select(rows[rows.index > last], **conditions)  # the index has the numbers of the entries

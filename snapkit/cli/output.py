@@ -9,12 +9,14 @@ from __future__ import annotations
 import re
 import shutil
 import sys
-import threading
-import time
 from textwrap import fill
 from typing import TYPE_CHECKING, Any
 
+import typer
+
+from snapkit.cli.progress import writing_to
 from snapkit.errors import SnapshotError
+from snapkit.progress import paused
 from snapkit.report.html import brief, plain
 from snapkit.report.text import printable_json
 
@@ -24,45 +26,7 @@ if TYPE_CHECKING:
     from snapkit.archive import Archive
     from snapkit.archive.records import TypeCount
 
-DELAY = 2.0  # seconds of silence until a terminal says that the command still works
-CLEAR = "\r\x1b[K"  # removes a line of a terminal
 PIPE_WIDTH = 160  # characters of a line for a pipe or file, as far as columns are chosen to fit
-
-
-class Pulse:
-    """A line on stderr with the time that the work has taken. The first output removes it."""
-
-    def __init__(self) -> None:
-        self._ended = threading.Event()
-        self._thread: threading.Thread | None = None
-
-    def start(self) -> None:
-        """Show the line from now on, if stderr is a terminal."""
-        if self._thread is None and sys.stderr.isatty():
-            self._ended.clear()
-            self._thread = threading.Thread(target=self._run, daemon=True)
-            self._thread.start()
-
-    def stop(self) -> None:
-        """Remove the line."""
-        if self._thread is not None:
-            self._ended.set()
-            self._thread.join()
-            self._thread = None
-
-    def _run(self) -> None:
-        started = time.monotonic()
-        if self._ended.wait(DELAY):
-            return
-        while not self._ended.is_set():
-            sys.stderr.write(f"{CLEAR}Working, {time.monotonic() - started:.0f} s")
-            sys.stderr.flush()
-            self._ended.wait(1)
-        sys.stderr.write(CLEAR)
-        sys.stderr.flush()
-
-
-pulse = Pulse()
 
 
 def print_text(text: str, *, err: bool = False) -> None:
@@ -70,11 +34,20 @@ def print_text(text: str, *, err: bool = False) -> None:
 
     All text of snapshots goes through this function.
     """
-    pulse.stop()
+    if not text:
+        return
     stream = sys.stderr if err else sys.stdout
     encoding = stream.encoding or "utf-8"
-    stream.write(printable(text).encode(encoding, "replace").decode(encoding))
-    stream.flush()
+    text = printable(text).encode(encoding, "replace").decode(encoding)
+    with writing_to(stream, text):
+        stream.write(text)
+        stream.flush()
+
+
+def prompt(question: str) -> str:
+    """Prompt on stderr, and return the user's input."""
+    with paused():
+        return str(typer.prompt(question, err=True))
 
 
 def say(*lines: object, err: bool = False) -> None:

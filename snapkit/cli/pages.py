@@ -11,7 +11,7 @@ from typing import Annotated
 import typer
 
 from snapkit.cli.app import app
-from snapkit.cli.inputs import moment_of, opened, opened_log, progress_bar, require_free, source_of
+from snapkit.cli.inputs import moment_of, opened, opened_log, require_free, source_of
 from snapkit.cli.options import FILE, Identity, Json, Now, Output, Overwrite, RaftLog, argument, option
 from snapkit.cli.output import note, print_json, print_prose, print_text, say
 from snapkit.errors import SnapshotError
@@ -51,14 +51,13 @@ def report(
     rows: int | None = ROWS
     if limit is not None:
         rows = limit or None  # None: all
-    with progress_bar(f"Reading {' and '.join(files)}") as progress, opened_log(log) as raft_log:
+    with opened_log(log) as raft_log:
         page = handout(
             *map(source_of, files),
             log=raft_log,
             now=moment_of(now),
             key=os.environ.get(KEY) or None,
             rows=rows,
-            progress=progress,
             identity=identity,
         )
     if output is not None:

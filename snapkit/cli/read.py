@@ -18,7 +18,6 @@ from snapkit.cli.inputs import (
     note_namespace,
     opened,
     opened_pair,
-    progress_bar,
     require_free,
     source_of,
 )
@@ -49,6 +48,7 @@ from snapkit.cli.output import (
 )
 from snapkit.cli.tables import draw, show_frame, show_rows
 from snapkit.errors import SnapshotError
+from snapkit.progress import phase, title_of
 from snapkit.report.text import counted, format_time, size_text
 
 if TYPE_CHECKING:
@@ -88,7 +88,7 @@ def inspect(file: File, identity: Identity = None, json_: Json = False) -> None:
 
     framer = Framer()  # counts the records of state.bin, which archive.read() passes to it
     source = source_of(file, identity)
-    with progress_bar(f"Reading {file}") as progress, advise_salvage(source):
+    with phase(title_of("Reading", file)) as progress, advise_salvage(source):
         container = archive.read(source, framer, progress=progress, identity=identity)
         try:
             framer.close()

@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from snapkit.cli.app import app
-from snapkit.cli.inputs import expanded, moment_of, note_gaps, opened, progress_bar, require_free, time_taken
+from snapkit.cli.inputs import expanded, moment_of, note_gaps, opened, require_free, time_taken
 from snapkit.cli.options import File, Identity, Json, Keystore, Overwrite, argument, as_tables, option
-from snapkit.cli.output import answer, note, print_json, printable, say
+from snapkit.cli.output import answer, note, print_json, printable, prompt, say
 from snapkit.errors import NotInSnapshotError, SnapshotError
 from snapkit.report.text import counted
 from snapkit.schema.types import BY_TABLE, table_name
@@ -245,7 +245,7 @@ def _recover_live(
             return
         planned.require_writable()
         region = f" to region {client.region}" if client.region else ""
-        _require_address(client, typer.prompt(f"Type the cluster's address to write this{region}", err=True))
+        _require_address(client, prompt(f"Type the cluster's address to write this{region}"))
     try:
         _show(recover_objects(client, snapshot, requested, **options), json_, reveal)
     except RecoverError as error:
@@ -349,17 +349,15 @@ def rebuild(
     from snapkit.restore.rebuild import rebuild as rebuild_state
 
     require_free(overwrite, target, inputs=[source, base])
-    with progress_bar("Reading snapshots") as progress:
-        result = rebuild_state(
-            source,
-            target,
-            index=index,
-            until=moment_of(until),
-            base=base,
-            release=release,
-            overwrite=overwrite,
-            progress=progress,
-        )
+    result = rebuild_state(
+        source,
+        target,
+        index=index,
+        until=moment_of(until),
+        base=base,
+        release=release,
+        overwrite=overwrite,
+    )
     time, text = None, f"{result.path}: the state at entry {result.index:,}"
     if result.time is not None:
         time, text = result.time.isoformat(), f"{text}, {result.time:%Y-%m-%d %H:%M:%S} UTC"

@@ -12,7 +12,7 @@ from textwrap import wrap
 from typing import TYPE_CHECKING, Annotated, Literal
 
 from snapkit.cli.app import app
-from snapkit.cli.inputs import opened, progress_bar, require_free
+from snapkit.cli.inputs import opened, require_free
 from snapkit.cli.options import FILE, Identity, Json, Overwrite, argument, option
 from snapkit.cli.output import cell, note, print_json, say, width
 from snapkit.cli.tables import draw
@@ -93,7 +93,7 @@ def redact(
     require_free(overwrite, out, inputs=[file])
     from snapkit.redact.redactor import redact as redacted
 
-    with opened(file, identity) as snapshot, progress_bar(f"Redacting {file}") as progress:
+    with opened(file, identity) as snapshot:
         done = redacted(
             snapshot,
             out,
@@ -101,7 +101,6 @@ def redact(
             key=_read_key(key_file) if key_file is not None else os.environ.get(KEY) or None,
             token=add_token and (os.environ.get(TOKEN) or True),  # its secret, or True for a random one
             overwrite=overwrite,
-            progress=progress,
             workers=workers,
             algorithm=algorithm,
         )

@@ -12,10 +12,11 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal, NamedTuple
 import typer
 
 from snapkit.cli.app import app
-from snapkit.cli.inputs import NOTHING_TO_SALVAGE, expanded, moment_of, progress_bar, require_free, source_of
+from snapkit.cli.inputs import NOTHING_TO_SALVAGE, expanded, moment_of, require_free, source_of
 from snapkit.cli.options import FILE, Identity, Json, Keystore, Now, Output, Overwrite, Target, argument, option
 from snapkit.cli.output import answer, deliver, form_of, json_text, note, note_decrypted, print_text, say
 from snapkit.errors import SnapshotError
+from snapkit.progress import phase
 
 if TYPE_CHECKING:
     from snapkit.report.findings import Report, UnreadableSource
@@ -155,21 +156,20 @@ def _verify_each(
     from snapkit.report.findings import UnreadableSource
 
     reports, unread, rehearsals = [], [], {}
-    for number, source in enumerate(sources, 1):
-        title = f"Verifying {describe(source)}"
-        if len(sources) > 1:
-            title += f" ({number} of {len(sources)})"
-        try:
-            with progress_bar(title) as progress:
-                report = verify_snapshot(source_of(source), progress=progress, **options)
-            if rehearsal is not None and not find_damage(report):
-                from snapkit.restore.rehearse import run_rehearsal
+    with phase("Verifying") as progress:
+        for number, source in enumerate(sources):
+            if len(sources) > 1:
+                progress(number, len(sources))
+            try:
+                report = verify_snapshot(source_of(source), **options)
+                if rehearsal is not None and not find_damage(report):
+                    from snapkit.restore.rehearse import run_rehearsal
 
-                rehearsals[report.source] = run_rehearsal(source, **rehearsal)
-                report = _rehearsed(report, rehearsals[report.source])
-            reports.append(report)
-        except SnapshotError as error:
-            unread.append(UnreadableSource(describe(source), str(error)))
+                    rehearsals[report.source] = run_rehearsal(source, **rehearsal)
+                    report = _rehearsed(report, rehearsals[report.source])
+                reports.append(report)
+            except SnapshotError as error:
+                unread.append(UnreadableSource(describe(source), str(error)))
     return reports, unread, rehearsals
 
 

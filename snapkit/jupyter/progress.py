@@ -1,88 +1,81 @@
-"""Shows a progress bar in a notebook while a call takes long, and removes it afterwards.
+"""Draws the progress indicator in a notebook cell while snapkit code runs in it.
 
-Nothing of the bar is saved in the notebook, so the outputs of a slow run and a quick one are the same. IPython's own
-bar can't be removed, and those of tqdm and Rich leave a line in the file.
+The indicator is erased afterwards. IPython's own bar can't be erased, and those of tqdm and Rich leave a line in the
+saved notebook.
 """
 
 from __future__ import annotations
 
-import os
+import sys
 import threading
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
+from html import escape
 from typing import Any
 
-from snapkit.archive import Progress, describe
-from snapkit.progress import set_progress_display
-from snapkit.report.html import escaped
+from snapkit.progress import Indicator, Status
 
-DELAY = 1.0  # seconds until the bar appears
-EVERY = 0.2  # seconds between two updates of the bar
+PROMPTS = ("raw_input", "getpass")  # the methods of ipykernel that wait for the user
 
 
 def install() -> None:
-    """Show the progress of long calls in this notebook from now on."""
-    set_progress_display(bar)
+    """Run an indicator in the current cell and in each later one."""
+    from IPython.core.getipython import get_ipython
 
-
-@contextmanager
-def bar(activity: str, arguments: tuple[Any, ...] = ()) -> Iterator[Progress | None]:
-    """Show a bar for one call in a cell, and yield the function that updates it. None: there is no cell."""
-    if not _in_a_cell():
-        yield None
+    shell: Any = get_ipython()
+    if getattr(shell, "kernel", None) is None:
         return
-    from IPython.display import DisplayHandle
 
-    handle: Any = None
-    started = updated = time.monotonic()
-    ended = False
-    lock = threading.Lock()
+    def start(*_: object) -> None:
+        _stop()  # a magic such as %%capture runs a cell within a cell
+        if _is_interactive_cell(shell.kernel):
+            Indicator(_Output().draw, _is_snapkit_running, time.monotonic()).start()
 
-    def update(done: int, total: int | None) -> None:
-        nonlocal handle, updated
-        now = time.monotonic()
-        with lock:  # another thread may call this, even after the end
-            if ended or now - started < DELAY or now - updated < EVERY or (handle is None and done == total):
-                return
-            updated = now
-            if handle is None:
-                handle = DisplayHandle()  # type: ignore[no-untyped-call]
-                handle.display({}, raw=True)  # the notebook saves this empty output, and none of the updates
-            handle.update(_render(activity, arguments, done, total, now - started), raw=True)
-
-    try:
-        yield update
-    finally:
-        with lock:
-            ended = True
-            if handle is not None:
-                handle.update({}, raw=True)
+    shell.events.register("pre_run_cell", start)
+    shell.events.register("post_run_cell", _stop)
+    start()
 
 
-def _in_a_cell() -> bool:
-    try:
-        from IPython.core.getipython import get_ipython
-    except ImportError:
+def _stop(*_: object) -> None:
+    if Indicator.current is not None:
+        Indicator.current.stop()
+
+
+def _is_interactive_cell(kernel: Any) -> bool:
+    """Whether a user is watching. papermill, nbconvert and nbval disallow stdin, and would store an empty output."""
+    if threading.current_thread() is not threading.main_thread():
         return False
-    kernel = getattr(get_ipython(), "kernel", None)
-    if kernel is None or threading.current_thread() is not threading.main_thread():
-        return False
-    header = kernel.get_parent("shell").get("header") or {}
-    return bool(header.get("msg_type") == "execute_request")  # a click on a button is another type, and has no cell
+    request = kernel.get_parent("shell")
+    return bool(request.get("content", {}).get("allow_stdin"))  # a widget event has no cell, and no such key
 
 
-def _render(activity: str, arguments: tuple[Any, ...], done: int, total: int | None, seconds: float) -> dict[str, str]:
-    """Return the bar as HTML and as text."""
-    names = ", ".join(describe(part) for part in arguments if isinstance(part, str | os.PathLike))
-    title = " ".join(part for part in (activity, names) if part)
-    if total:
-        share = min(done / total, 1.0)
-        value, state = f' value="{share:.3f}"', f"{share:.0%}, {seconds:,.0f} s"
-    else:
-        value, state = "", f"{done:,} bytes, {seconds:,.0f} s"
-    html = (
-        f'<label>{escaped(title)} <progress max="1"{value} style="width:20em;vertical-align:middle"></progress> '
-        f"{state}</label> <small>(the stop button ends it)</small>"
-    )
-    return {"text/html": html, "text/plain": f"{title}: {state}"}
+def _is_snapkit_running() -> bool:
+    """Whether the main thread is inside a snapkit call, and not at a prompt."""
+    frame = sys._current_frames().get(threading.main_thread().ident or 0)
+    while frame is not None and frame.f_code.co_name not in PROMPTS:
+        if str(frame.f_globals.get("__name__")).partition(".")[0] == "snapkit":
+            return True
+        frame = frame.f_back
+    return False
+
+
+class _Output:
+    """The output of a cell that holds the indicator. It is created on first use."""
+
+    def __init__(self) -> None:
+        self._handle: Any = None
+
+    def draw(self, status: Status | None) -> None:
+        from IPython.display import display
+
+        if self._handle is None:
+            self._handle = display({}, raw=True, display_id=True)  # type: ignore[no-untyped-call]
+        self._handle.update({} if status is None else _render(status), raw=True)
+
+
+def _render(status: Status) -> dict[str, str]:
+    """Return the status as HTML and as text."""
+    bar = ""
+    if status.fraction is not None:
+        bar = f'<progress max="1" value="{status.fraction}" style="width:20em;vertical-align:middle"></progress> '
+    html = f"<label>{escape(status.title)}: {bar}{status.figures}</label> <small>(the stop button cancels)</small>"
+    return {"text/html": html, "text/plain": f"{status.title}: {status.figures}"}

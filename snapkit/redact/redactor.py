@@ -25,6 +25,7 @@ from snapkit.compat import with_old_attributes
 from snapkit.errors import RecordError, SnapshotError
 from snapkit.files import refuse_existing
 from snapkit.formats import REPLACEMENTS
+from snapkit.progress import with_progress
 from snapkit.redact.batches import Batch, RecordRedactor, Redacted
 from snapkit.redact.encrypted import EncryptedRecordRedactor
 from snapkit.redact.known_secrets import collect_secrets, decode_peers
@@ -99,6 +100,7 @@ class Redaction:
         return self.replaced
 
 
+@with_progress("Redacting")
 def redact(
     src: Source | Snapshot,
     target: str | os.PathLike[str],

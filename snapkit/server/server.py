@@ -26,6 +26,7 @@ from snapkit.arguments import check_arguments
 from snapkit.compat import with_old_attributes
 from snapkit.errors import SnapshotError, requires
 from snapkit.files import closed_on_error
+from snapkit.progress import paused
 from snapkit.report.text import format_time
 from snapkit.server.api.core import Server, Session
 from snapkit.server.cluster import NO_FAULTS, Faults, SimulatedCluster
@@ -203,6 +204,7 @@ class ServedCluster(Site):
         """Whether the server is about to stop."""
         return self._uvicorn.should_exit
 
+    @paused()
     def wait(self) -> None:
         """Wait until the server is stopped, usually by Ctrl-C."""
         # If Ctrl-C comes in join() or is_alive() of a thread, Python before 3.13 treats the thread as ended.

@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-import io
-import threading
 import uuid
 from collections.abc import Callable
 
 import pandas as pd
 import pytest
 
-from snapkit.cli.output import pulse, say
 from snapkit.cli.tables import show_frame
 from snapkit.report.text import counted
 
@@ -99,24 +96,3 @@ def test_numbers_are_formatted_for_people(show: Show) -> None:
     )
     assert show(frame, 80, columns="filled")[1].split() == ["(none)", "1,234,567", "51.5%", "1234567"]
     assert [counted(0, "row"), counted(1, "row"), counted(1024, "row")] == ["0 rows", "1 row", "1,024 rows"]
-
-
-def test_a_silent_command_shows_on_a_terminal_that_it_works(monkeypatch: pytest.MonkeyPatch) -> None:
-    class Terminal(io.StringIO):
-        has_line = threading.Event()
-
-        def isatty(self) -> bool:
-            return True
-
-        def write(self, text: str) -> int:
-            if "Working" in text:
-                self.has_line.set()
-            return super().write(text)
-
-    terminal = Terminal()
-    monkeypatch.setattr("sys.stderr", terminal)
-    monkeypatch.setattr("snapkit.cli.output.DELAY", 0)
-    pulse.start()
-    assert terminal.has_line.wait(60)
-    say("done")  # any output removes the line
-    assert terminal.getvalue().endswith("\r\x1b[K")

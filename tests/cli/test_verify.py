@@ -125,7 +125,6 @@ def test_options_are_passed_to_verify(made: list[dict[str, Any]]) -> None:
     assert second["level"] == "framing"
     assert second["now"].isoformat() == "2026-11-24T08:00:00+02:00"
     assert third == {"level": "references"}
-    assert [call["progress"] for call in made] == [None] * 3, "no terminal, no bar"
 
 
 @pytest.mark.parametrize(

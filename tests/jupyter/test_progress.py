@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from snapkit.jupyter import progress
-from snapkit.jupyter.progress import bar
+from snapkit.progress import Status
 
 from ..conftest import ROOT, path_of
 
@@ -36,7 +36,8 @@ class Slow:
 def left():
     links = [f"/proc/self/fd/{{name}}" for name in os.listdir("/proc/self/fd")]
     files = sorted(os.readlink(link) for link in links if os.path.exists(link) and "(deleted)" in os.readlink(link))
-    return sorted(thread.name for thread in threading.enumerate()), files, os.listdir(tempfile.gettempdir())
+    threads = [thread.name for thread in threading.enumerate() if thread.name != 'snapkit-progress']
+    return sorted(threads), files, os.listdir(tempfile.gettempdir())
 
 monday = {os.fspath(MONDAY)!r}
 tuesday = {os.fspath(TUESDAY)!r}
@@ -54,9 +55,9 @@ class Kernel:
         self._client.start_channels()
         self._client.wait_for_ready(60)
 
-    def run(self, code: str, *, stop_at: str = "") -> list[tuple[str, dict[str, Any]]]:
+    def run(self, code: str, *, stop_at: str = "", interactive: bool = True) -> list[tuple[str, dict[str, Any]]]:
         """Return the outputs of a cell as types and contents. The type `stop_at` interrupts the kernel."""
-        asked = self._client.execute(code)
+        asked = self._client.execute(code, allow_stdin=interactive)
         found: list[tuple[str, dict[str, Any]]] = []
         while True:
             message = self._client.get_iopub_msg(timeout=60)
@@ -80,7 +81,7 @@ class Kernel:
 def kernel(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kernel]:
     kernel = Kernel(tmp_path_factory.mktemp("kernel"))
     try:
-        assert kernel.run(SETUP) == []
+        assert kernel.run(SETUP, interactive=False) == []
         yield kernel
     finally:
         kernel.close()
@@ -91,7 +92,17 @@ def text_of(output: list[tuple[str, dict[str, Any]]]) -> str:
 
 
 def test_fast_work_shows_no_bar(kernel: Kernel) -> None:
-    assert kernel.run("snapkit.open(monday).close(); report = snapkit.verify(monday)") == []
+    assert kernel.run("time.sleep(1.5); meta = snap.meta") == [], "the user's own code does not count"
+
+
+def test_a_batch_run_gets_no_output(kernel: Kernel) -> None:
+    assert kernel.run("snapkit.open(Slow(monday, 0.02)).close()", interactive=False) == []
+
+
+def test_a_call_without_phases_shows_the_time(kernel: Kernel) -> None:
+    output = kernel.run("snap.table('jobs', (time.sleep(2) or name for name in ['Status']));")
+    assert output[1][1]["data"]["text/plain"].endswith(" s")
+    assert output[-1][1]["data"] == {}
 
 
 def test_slow_work_shows_a_bar_that_is_not_stored(kernel: Kernel) -> None:
@@ -100,8 +111,7 @@ def test_slow_work_shows_a_bar_that_is_not_stored(kernel: Kernel) -> None:
     assert place[1]["data"] == {}, "a notebook's file has the place alone"
     assert updates
     assert all(kind == "update_display_data" for kind, _ in updates)
-    assert all("<progress" in content["data"]["text/html"] for _, content in updates)
-    assert all(content["data"]["text/plain"].startswith("Reading: ") for _, content in updates)
+    assert any(content["data"]["text/plain"].startswith("Reading: ") for _, content in updates)
     assert last == ("update_display_data", place[1])
 
 
@@ -155,8 +165,7 @@ def test_the_stop_button_interrupts_the_work_and_leaves_no_file(kernel: Kernel, 
     before = text_of(kernel.run("print(left())"))
     with dripping() as address:
         output = kernel.run(WORK[work].format(address=address), stop_at="update_display_data")
-    assert output[-1][0] == "error"
-    assert output[-1][1]["ename"] == "KeyboardInterrupt"
+    assert [content["ename"] for kind, content in output if kind == "error"] == ["KeyboardInterrupt"]
     cleared = [content for kind, content in output if kind == "update_display_data"][-1]
     assert cleared["data"] == {}
     deadline = time.monotonic() + 5  # A thread may still be reading.
@@ -165,17 +174,9 @@ def test_the_stop_button_interrupts_the_work_and_leaves_no_file(kernel: Kernel, 
     assert after == before
 
 
-def test_without_a_notebook_there_is_no_bar() -> None:
-    with bar("Reading") as told:
-        assert told is None
-
-
 def test_the_bar_is_escaped_and_shows_percentage_and_time() -> None:
-    shown = progress._render("Reading", (Path("<b>.snap"), b"bytes"), 30, 40, 12.3)
+    shown = progress._render(Status("Reading <b>.snap", 0.75, "75%, 12 s"))
     assert shown["text/plain"] == "Reading <b>.snap: 75%, 12 s"
     assert "&lt;b&gt;.snap" in shown["text/html"]
-    assert 'value="0.750"' in shown["text/html"]
-    unknown = progress._render("Saving", (), 1_234_567, None, 2)
-    assert unknown["text/plain"] == "Saving: 1,234,567 bytes, 2 s"
-    url = progress._render("Reading", ("s3://user:word@bucket/key?sig=secret",), 0, None, 2)
-    assert url["text/plain"].startswith("Reading s3://bucket/key:")
+    assert 'value="0.75"' in shown["text/html"]
+    assert "<progress" not in progress._render(Status("Saving", None, "2 s"))["text/html"]

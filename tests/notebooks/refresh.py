@@ -30,9 +30,6 @@ def executed(path: Path) -> nbformat.NotebookNode:
         folder.mkdir(parents=True)
         client = NotebookClient(notebook, record_timing=False, store_widget_state=False, coalesce_streams=True)
         client.execute(cwd=str(folder))
-    for cell in notebook.cells:
-        if "outputs" in cell:  # a progress bar leaves an empty output, but only in a slow run
-            cell.outputs = [output for output in cell.outputs if output.get("data") != {}]
     notebook.metadata = nbformat.from_dict(metadata)
     return notebook
 

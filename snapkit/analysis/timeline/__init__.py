@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from numpy.typing import NDArray
 
 
-@with_progress("Dating")
+@with_progress("Building the timeline")
 def timeline(*sources: Source | Snapshot, clock: Clock | None = None, progress: Progress | None = None) -> pd.DataFrame:
     """Build the timeline of a cluster from one or more of its snapshots.
 

@@ -1,0 +1,84 @@
+"""The progress indicator on a pseudo-terminal. Each command waits for its snapshot until the test sends it."""
+
+from __future__ import annotations
+
+import os
+import pty
+import select
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+import pytest
+
+from snapkit.cli.progress import ERASE_LINE, _line
+from snapkit.progress import Status
+
+from ..conftest import ROOT, path_of
+
+
+class Terminal:
+    def __init__(self, *arguments: str) -> None:
+        self.screen, device = pty.openpty()
+        command = [sys.executable, "-m", "snapkit", *arguments]
+        self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=device, stderr=device, cwd=ROOT)
+        os.close(device)
+
+    def read(self, until: str | None = None) -> str:
+        """Return the output up to a string, or up to the end of the process."""
+        output = ""
+        while until is None or until not in output:
+            assert select.select([self.screen], [], [], 60)[0], output
+            try:
+                output += os.read(self.screen, 65536).decode(errors="replace")
+            except OSError:
+                assert until is None, output
+                break
+        return output
+
+
+@contextmanager
+def waiting_inspect() -> Iterator[Terminal]:
+    terminal = Terminal("inspect", "-")
+    with terminal.process:
+        try:
+            terminal.read(until=f"{ERASE_LINE}Reading -: ")
+            yield terminal
+        finally:
+            terminal.process.kill()
+            os.close(terminal.screen)
+
+
+def visible_lines(output: str) -> list[str]:
+    return [line.rpartition(ERASE_LINE)[2] for line in output.split("\r\n")]
+
+
+def test_the_time_ticks_without_input_and_the_output_erases_it() -> None:
+    with waiting_inspect() as terminal:
+        terminal.read(until=f"{ERASE_LINE}Reading -: ")
+        terminal.process.stdin.write(path_of("v2.0.5/monday").read_bytes())
+        terminal.process.stdin.close()
+        lines = visible_lines(terminal.read())
+    assert lines[0].startswith("Source ")
+    assert lines[-1] == ""
+
+
+def test_ctrl_c_erases_the_indicator() -> None:
+    with waiting_inspect() as terminal:
+        terminal.process.send_signal(signal.SIGINT)
+        output = terminal.read()
+    assert output.endswith(f"{ERASE_LINE}snapkit: interrupted\r\n")
+
+
+def test_a_known_total_is_a_bar() -> None:
+    assert _line(Status("Reading a\x1b", 0.25, "25%, 3 s"), 80) == "Reading a? [#####---------------] 25%, 3 s"
+
+
+@pytest.mark.parametrize("columns", [5, 40, 80])
+def test_the_line_never_wraps(columns: int) -> None:
+    from rich.cells import cell_len
+
+    for title in ("x" * 200, "Reading " + "\N{HIRAGANA LETTER A}" * 30):
+        assert cell_len(_line(Status(title, 0.5, "50%, 3 s"), columns)) < columns
