@@ -11,7 +11,7 @@ real servers of 1.8.4 and 2.0.5.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from operator import attrgetter
 from typing import Any, Literal, NamedTuple
@@ -41,14 +41,18 @@ class ActorReference:
     time: int | None  # the time of the write in Unix nanoseconds. None if it is unknown
 
 
-def job_registrations(snapshot: Snapshot) -> Iterator[ActorReference]:
-    """Yield the token that registered each job version.
+def job_registrations(
+    snapshot: Snapshot, is_selected: Callable[[tuple[Any, ...]], bool] = lambda _: True
+) -> Iterator[ActorReference]:
+    """Yield the token that registered each job version whose key `is_selected`.
 
     A run of a periodic or parameterized job is a child job with the token of its parent. It is left out if the parent
     exists. Otherwise it is the only trace of that token, and the reference is not certain.
     """
     jobs, versions = snapshot.records("jobs"), []
     for key, record in snapshot.records("job_versions").items():
+        if not is_selected(key):
+            continue
         version = _read_version(key, pick(record, dict.fromkeys(_VERSION_FIELDS)), found_in=key)
         parent_exists = version.parent is not None and (key[0], version.parent) in jobs
         if isinstance(key[2], int) and not parent_exists:

@@ -12,7 +12,7 @@ from contextlib import ExitStack
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import cached_property, partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from snapkit.analysis.access.scopes import MANAGEMENT, explain, explain_acl
 from snapkit.analysis.actions.ledger import ledger
@@ -175,12 +175,12 @@ def time_text(first: int | None, last: int | None) -> str:
 
 
 def find_actions(
-    snapshots: Sequence[Snapshot], log: Log | None = None, *, reveal: bool = False, **which: bool
+    snapshots: Sequence[Snapshot], log: Log | None = None, *, reveal: bool = False, **options: Any
 ) -> list[Action]:
-    """Return what people did, in order, with the differences in words. `which` has arguments of `ledger()`."""
+    """Return what people did, in order, with the differences in words. `options` are passed to `ledger()`."""
     require_one_cluster(snapshots, log)
     words = _Words(snapshots, reveal)
-    return [words.describe(action) for action in ledger(snapshots, log, **which)]
+    return [words.describe(action) for action in ledger(snapshots, log, **options)]
 
 
 #: Returns what people did after the first snapshot; with only one, all that it shows.
@@ -215,7 +215,9 @@ class _Words:
             return action
         words = self._items(action) if action.table == "variables" else _difference(action, self._mask)
         words = mask_credentials(words, self._mask) if action.table.startswith("acl_") else words  # names in rights
-        return replace(action, detail=", ".join(part for part in (action.detail, words) if part))
+        if not words:
+            return action
+        return replace(action, detail=f"{action.detail}, {words}" if action.detail else words)
 
     def _items(self, action: Action) -> str:
         """Return which items of a variable changed. Their values are shown only if secrets are revealed."""

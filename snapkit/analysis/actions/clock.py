@@ -17,6 +17,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import chain, groupby
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
+from weakref import WeakKeyDictionary
 
 import numpy as np
 
@@ -58,6 +59,8 @@ class Pair(NamedTuple):
     Tolerance: int = TOLERANCE  # how far the time may be off, in nanoseconds
 
 
+#: The pairs of each snapshot, because one report needs several clocks. An entry lives as long as its snapshot.
+_PAIRS: WeakKeyDictionary[Snapshot, Sequence[Pair]] = WeakKeyDictionary()
 #: A rollback, blocking an evaluation again and releasing a lock write a new index and keep these times.
 _MAY_KEEP_AN_OLD_TIME = ("job_versions.SubmitTime", "evals.ModifyTime", "variables.ModifyTime")
 
@@ -104,7 +107,10 @@ class Clock:
     @classmethod
     def of(cls, *snapshots: Snapshot) -> Clock:
         """Create a clock from all index and time pairs in snapshots of one cluster."""
-        return cls([pair for each in snapshots for pair in (*_bounds(each), *read_pairs(each, INDEX_TIME_PAIRS))])
+        for snapshot in snapshots:
+            if snapshot not in _PAIRS:
+                _PAIRS[snapshot] = (*_bounds(snapshot), *read_pairs(snapshot, INDEX_TIME_PAIRS))
+        return cls([pair for snapshot in snapshots for pair in _PAIRS[snapshot]])
 
     @property
     def contradictions(self) -> pd.DataFrame:
@@ -221,8 +227,8 @@ def longest_run(times: Integers) -> Integers:
     last: list[int] = []  # for each length of a run, the smallest value that can end it
     place_of_last: list[int] = []
     previous: dict[int, int] = {}  # the position before each one in its run; missing for the first
-    for place in range(len(times) - 1, -1, -1):
-        value = -int(times[place])
+    for place, time in reversed(list(enumerate(times.tolist()))):
+        value = -time
         length = bisect_right(last, value)
         if length:
             previous[place] = place_of_last[length - 1]

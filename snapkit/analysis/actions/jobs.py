@@ -8,6 +8,7 @@ allocations. actions/README.md says how to tell the work of people from that of 
 from __future__ import annotations
 
 import re
+from bisect import bisect_left, bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -24,11 +25,13 @@ from snapkit.analysis.records.excerpts import Excerpt, message_of
 from snapkit.analysis.records.packed import (
     Key,
     can_end,
+    differing,
     index_of,
     is_dead,
     job_of,
     moment,
     number,
+    positive,
     scaling_events,
     tagged_jobs,
     version_tag,
@@ -46,20 +49,9 @@ _COLLECTION = "garbage collection"
 KEPT_VERSIONS = 6  # of each job, by default: a revert can't go back further
 #: Fields that always differ between a job and its runs.
 _RUN_FIELDS = (b"ID", b"Name", b"ParentID", b"Periodic", b"Dispatched", b"DispatchIdempotencyToken")
-#: What is read of the allocations, evaluations and deployments of jobs.
-_OF_JOBS = dict.fromkeys(
-    (
-        "Namespace",
-        "JobID",
-        "CreateIndex",
-        "ModifyIndex",
-        "CreateTime",
-        "ModifyTime",
-        "TriggeredBy",
-        "StatusDescription",
-        "JobModifyIndex",
-    )
-)
+_EVALUATION_FIELDS = ("TriggeredBy", "CreateIndex", "CreateTime", "JobModifyIndex")
+_JOB_FIELDS = dict.fromkeys(("Namespace", "JobID"))
+_DEPLOYMENT_FIELDS = _JOB_FIELDS | dict.fromkeys(("ModifyIndex", "ModifyTime", "StatusDescription"))
 
 
 class _Evaluation(NamedTuple):
@@ -77,23 +69,37 @@ class JobActions:
 
     def __init__(self, period: Period) -> None:
         self._period = period
+        self._versions = period.series.job_versions
+        self._is_selected = period.series.selection.has_job
 
     def find(self) -> Iterator[Action]:
         """Yield the actions, each with the number of evaluations and allocations that followed until the next one."""
         purges = [*self._purges(), *self._deletions_without_evaluation(), *self._registrations_of_purged.values()]
         actions = [*self._new_versions(), *purges, *self._scalings(), *self._tags()]
         consequences = self._consequences(actions)
-        return (replace(action, consequences=consequences[action]) for action in actions)
+        for action in actions:
+            count = consequences[action]
+            yield replace(action, consequences=count) if count else action
 
     def _action(self, action: str, job: Key, detail: str = "", **more: Any) -> Action:
         return Action(action, "jobs", job, self._period.indexes, detail, **more)
+
+    def _differing(self, table: str) -> list[tuple[Key, bytes | None, bytes | None]]:
+        """Return `Period.differing()` for the selected jobs. The keys of the table must start with that of a job."""
+        states = self._period.state_before(table), self._period.state(table)
+        before, after = ({key: state[key] for key in filter(self._is_selected, state)} for state in states)
+        return list(differing(before, after))
+
+    @cached_property
+    def _changed_versions(self) -> Sequence[tuple[Key, bytes | None, bytes | None]]:
+        return self._differing("job_versions")
 
     # -- versions: registered, stopped, rolled back, or the start of a run
 
     def _new_versions(self) -> Iterator[Action]:
         """Yield the action that made each new version of a job. Later versions of a run are Nomad's work."""
-        names = dict.fromkeys(("Version", "SubmitTime", "Stop", "ParentID", "CreateIndex", "JobModifyIndex"))
-        for (namespace, name, _), old, record in self._period.differing("job_versions"):
+        names = dict.fromkeys(("SubmitTime", "Stop", "ParentID", "CreateIndex"))
+        for (namespace, name, _), old, record in self._changed_versions:
             job, index = (namespace, name), index_of(record, "JobModifyIndex")
             if record is None or index <= self._period.since or index == index_of(old, "JobModifyIndex"):
                 continue  # it is gone, a restore brought it back, or a server only marked it as stable
@@ -147,12 +153,13 @@ class JobActions:
         if (same := self._same_version(job, index, record)) not in (None, version - 1):
             detail += f" (back to version {same})"
         accessor = self._tokens.get((job, index), "")
-        action = self._action("registered", job, detail, index=index, time=time, accessor=accessor)
-        return replace(action, before=before, after=record)
+        return self._action(
+            "registered", job, detail, index=index, time=time, accessor=accessor, before=before, after=record
+        )
 
     def _same_version(self, job: Key, index: int, record: bytes) -> int | None:
         """Return the number of the last earlier version with the same content; None if no snapshot has one."""
-        versions = self._period.job_versions[job]
+        versions = self._versions[job]
         created = index_of(record, "CreateIndex")
         earlier = [versions[at] for at in sorted(versions, reverse=True) if created <= at < index][:KEPT_VERSIONS]
         content = content_of(record) if earlier else None
@@ -160,7 +167,8 @@ class JobActions:
 
     def _tags(self) -> Iterator[Action]:
         """Yield the changes of tags. A later version can have a copy of a tag, which does not count."""
-        changed = sorted(self._period.differing("job_versions"), key=lambda each: index_of(each[2], "JobModifyIndex"))
+        changed = [(key, old, new) for key, old, new in self._changed_versions if version_tag(old) or version_tag(new)]
+        changed.sort(key=lambda each: index_of(each[2], "JobModifyIndex"))
         seen = {(key[:2], version_tag(old)) for key, old, _ in changed}
         for key, old, new in changed:
             job = key[:2]
@@ -179,14 +187,14 @@ class JobActions:
 
     def _version_before(self, job: Key, index: int) -> bytes | None:
         """Return the last version of a job before an index; None if no snapshot has it."""
-        versions = self._period.job_versions.get(job, {})
+        versions = self._versions.get(job, {})
         return versions.get(max((each for each in versions if each < index), default=-1))
 
     @cached_property
     def _tokens(self) -> dict[tuple[Key, int | None], str]:
         """The token that registered a version of a job, by job and index."""
-        found = (each for each in job_registrations(self._period.after) if each.certain and each.by == "token")
-        return {(each.key[:2], each.index): each.id for each in found}
+        registrations = job_registrations(self._period.after, self._is_selected)
+        return {(each.key[:2], each.index): each.id for each in registrations if each.certain and each.by == "token"}
 
     def _start_of_run(self, job: Key, run: str, record: bytes, index: int, time: int | None) -> Action:
         """Return the action that started a run of a job, such as `/dispatch-…` or `/periodic-1766536800`.
@@ -200,8 +208,7 @@ class JobActions:
         version = self._version_before(job, index)
         request = run_as_job(record, version)
         current = version if version is not None and self._was_current(job, version, index) else None
-        has_other_values = current is not None and any(changes_of("jobs", current, request))
-        if run.startswith("/dispatch-") or has_other_values:
+        if run.startswith("/dispatch-") or (current is not None and changes_of("jobs", current, request)):
             return self._action("dispatched", job, index=index, time=time, before=current, after=request)
         planned = _planned(run)
         if version is None:
@@ -216,7 +223,7 @@ class JobActions:
     def _was_current(self, job: Key, version: bytes, index: int) -> bool:
         """Whether a version of a job was still the newest at an index. A purge may have deleted those after it."""
         created = index_of(version, "CreateIndex")
-        later = [each for at, each in self._period.job_versions[job].items() if at > index]
+        later = [each for at, each in self._versions[job].items() if at > index]
         numbers = {index_of(each, "Version") for each in later if index_of(each, "CreateIndex") == created}
         newest = self._period.state("jobs").get(job)
         is_newest = index_of(newest, "JobModifyIndex") == index_of(version, "JobModifyIndex")
@@ -225,11 +232,22 @@ class JobActions:
     def _last_launch(self, job: Key, until: int, version: bytes) -> int:
         """Return when the last known run of a periodic job before a time started, or else when the job was created."""
         launched = self._period.state_before("periodic_launches").get(job, EMPTY_MAP)
-        runs = [run.removeprefix(job[1]) for namespace, run in self._period.job_versions if namespace == job[0]]
-        first_version = self._period.job_versions[job].get(index_of(version, "CreateIndex"))
-        times = [moment(pick(launched, {"Launch": None}), "Launch") or 0, *map(_planned, runs)]
+        first_version = self._versions[job].get(index_of(version, "CreateIndex"))
+        times = [moment(pick(launched, {"Launch": None}), "Launch") or 0]
         times.append(min(index_of(first_version, "SubmitTime"), until - 1))  # The name of a run has whole seconds.
+        launches = self._launches.get(job, [])
+        if earlier := bisect_left(launches, until):
+            times.append(launches[earlier - 1])
         return max((time for time in times if time < until), default=0)
+
+    @cached_property
+    def _launches(self) -> Mapping[Key, Sequence[int]]:
+        """The sorted launch times of the known child jobs of each periodic job."""
+        launches = defaultdict(list)
+        for namespace, child in self._versions:
+            parent, separator, seconds = str(child).rpartition("/periodic-")
+            launches[namespace, parent].append(_planned(separator + seconds))
+        return {job: sorted(times) for job, times in launches.items()}
 
     def _rollback(self, job: Key, index: int, record: bytes, before: bytes | None) -> Action | None:
         """Return the action of a version that Nomad itself made of an older one. None for other versions.
@@ -239,6 +257,8 @@ class JobActions:
         registers, scales or reverts has a new time.
         """
         failure, original = self._failures.get((job, index)), self._original(job, index, record)
+        if failure is None and original is None:
+            return None
         deployment = f"the deployment of version {index_of(before, 'Version')}"
         if failure is not None:
             # Deployments have a time since Nomad 1.10.
@@ -246,7 +266,7 @@ class JobActions:
             reason = f"because {deployment} failed"
             if text_field(failure.get(b"StatusDescription")).startswith("Deployment marked as failed"):
                 reason = f"because somebody marked {deployment} as failed"
-        elif original is not None and 0 < index_of(record, "SubmitTime") < index_of(before, "SubmitTime"):
+        elif 0 < index_of(record, "SubmitTime") < index_of(before, "SubmitTime"):
             time, reason = None, f"perhaps because {deployment} failed"
         else:
             return None
@@ -256,15 +276,15 @@ class JobActions:
 
     def _original(self, job: Key, index: int, record: bytes) -> int | None:
         """Return the number of the last earlier version that was submitted at the same time; None if there is none."""
-        submitted = index_of(record, "SubmitTime")
-        earlier = [version for at, version in self._period.job_versions[job].items() if at < index]
+        earlier = [version for at, version in self._versions[job].items() if at < index]
+        submitted = index_of(record, "SubmitTime") if earlier else 0
         same = (index_of(each, "Version") for each in earlier if index_of(each, "SubmitTime") == submitted)
         return max(same, default=None)
 
     @cached_property
     def _failures(self) -> dict[tuple[Key, int], Mapping[bytes, Any]]:
         """The fields of the failed deployment behind each rollback, by the job and the index of the rollback."""
-        deployments = [pick(record, _OF_JOBS) for record in self._period.state("deployments").values()]
+        deployments = [pick(record, _DEPLOYMENT_FIELDS) for record in self._period.state("deployments").values()]
         return {
             (job_of(fields), number(fields, "ModifyIndex")): fields
             for fields in deployments
@@ -320,13 +340,15 @@ class JobActions:
 
     @cached_property
     def _tagged(self) -> set[Key]:
-        return tagged_jobs(self._period.state_before("job_versions"))
+        versions = self._period.state_before("job_versions")
+        return tagged_jobs({key: version for key, version in versions.items() if key[:2] in self._deleted})
 
     @cached_property
     def _deleted(self) -> Mapping[Key, Deletion]:
         """The deletions of known jobs. Runs are left out."""
         deletions = self._period.deletions("jobs")
-        return {each.key: each for each in deletions if each.record is not None and not RUN.search(str(each.key[1]))}
+        selected = (each for each in deletions if each.record is not None and self._is_selected(each.key))
+        return {each.key: each for each in selected if not RUN.search(str(each.key[1]))}
 
     @cached_property
     def _deregistrations(self) -> Mapping[Key, _Evaluation]:
@@ -346,7 +368,7 @@ class JobActions:
     @cached_property
     def _evaluations_left(self) -> Counter[Key]:
         """The number of evaluations of each job at the end of the period, the old ones included."""
-        return Counter(job_of(pick(each, _OF_JOBS)) for each in self._period.after.records("evals").values())
+        return Counter(job_of(pick(each, _JOB_FIELDS)) for each in self._period.after.records("evals").values())
 
     @cached_property
     def _known_jobs(self) -> set[Key]:
@@ -356,11 +378,10 @@ class JobActions:
     def _registrations_of_purged(self) -> Mapping[Key, Action]:
         """The registration of each job that survives only as a copy in an allocation."""
         found = {}
-        for record in self._new_records("allocs"):
-            fields = split_map(record)
-            job = job_of({name.encode(): unpack(fields.get(name, NIL)) for name in ("Namespace", "JobID")})
+        for job, _, record in self._allocations:
             if job in self._known_jobs or RUN.search(job[1]):
                 continue
+            fields = split_map(record)
             copy = unpack(fields.get("Job", NIL))
             if isinstance(copy, dict):
                 accessor = ""
@@ -377,7 +398,7 @@ class JobActions:
 
     def _scalings(self) -> Iterator[Action]:
         """Yield the successful scalings. Events without a count are only messages, such as those of an autoscaler."""
-        for key, _, record in self._period.differing("scaling_events"):
+        for key, _, record in self._differing("scaling_events"):
             for group, event in scaling_events(record or EMPTY_MAP):
                 index, count = number(event, "CreateIndex"), event.get(b"Count")
                 if index > self._period.since and count is not None and not event.get(b"Error"):
@@ -389,21 +410,36 @@ class JobActions:
 
     # -- evaluations and allocations
 
-    def _new_records(self, table: str) -> Iterator[Buffer]:
-        was = self._period.state_before(table)
-        return (record for key, record in self._period.state(table).items() if key not in was)
+    def _new_records(self, table: str) -> Iterator[tuple[Key, Buffer, Mapping[str, Buffer]]]:
+        """Yield the job, the record and the packed fields of each new evaluation or allocation of the selected jobs."""
+        before = self._period.state_before(table)
+        for key, record in self._period.state(table).items():
+            if key in before:
+                continue
+            fields = split_map(record)
+            job = text_field(unpack(fields.get("Namespace", NIL))), text_field(unpack(fields.get("JobID", NIL)))
+            if self._is_selected(job):
+                yield job, record, fields
+
+    @cached_property
+    def _allocations(self) -> Sequence[tuple[Key, int, Buffer]]:
+        """The job, the CreateIndex and the record of each new allocation."""
+        return [
+            (job, positive(unpack(fields.get("CreateIndex", NIL))), record)
+            for job, record, fields in self._new_records("allocs")
+        ]
 
     @cached_property
     def _evaluations(self) -> Sequence[_Evaluation]:
         """The new evaluations, in order."""
         evaluations = []
-        for record in self._new_records("evals"):
-            fields = pick(record, _OF_JOBS)
+        for job, _, packed in self._new_records("evals"):
+            fields = {name.encode(): unpack(packed.get(name, NIL)) for name in _EVALUATION_FIELDS}
             trigger, at = text_field(fields.get(b"TriggeredBy")), number(fields, "CreateIndex")
             if trigger == "job-deregister" and is_from_garbage_collection(fields):
                 trigger = _COLLECTION
             time, version_index = moment(fields, "CreateTime"), number(fields, "JobModifyIndex")
-            evaluations.append(_Evaluation(job_of(fields), trigger, at, time, version_index))
+            evaluations.append(_Evaluation(job, trigger, at, time, version_index))
         return sorted(evaluations, key=lambda each: each.at)
 
     @cached_property
@@ -426,15 +462,15 @@ class JobActions:
         for action in actions:
             if action.index:
                 known[action.key].setdefault(action.index, action)
-        allocations = (pick(record, _OF_JOBS) for record in self._new_records("allocs"))
-        results = [(job_of(fields), number(fields, "CreateIndex")) for fields in allocations]
+        indexes = {job: sorted(by_index) for job, by_index in known.items()}
+        results = [(job, created) for job, created, _ in self._allocations]
         results += [(each.job, each.at) for each in self._evaluations]
-        followed: Counter[Action] = Counter()
-        for (namespace, run), created in results:
-            on_job = known[namespace, job_of_run(run)]
-            if earlier := [index for index in on_job if index <= created]:
-                followed[on_job[max(earlier)]] += 1
-        return followed
+        counts: Counter[Action] = Counter()
+        for (namespace, name), created in results:
+            job = namespace, job_of_run(name)
+            if earlier := bisect_right(indexes.get(job, ()), created):
+                counts[known[job][indexes[job][earlier - 1]]] += 1
+        return counts
 
 
 def run_as_job(run: bytes, job: bytes | None) -> bytes:

@@ -6,18 +6,21 @@ Snapshots show the difference between two moments. A log also has the writes in 
 
 from __future__ import annotations
 
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
+from weakref import WeakKeyDictionary, ref
 
 from snapkit.analysis.actions.jobs import OR_PURGED, JobActions, run_as_job
 from snapkit.analysis.actions.objects import BY_NOMAD, ROUTINE, Action, node_actions, object_actions
 from snapkit.analysis.actions.periods import Period, periods
+from snapkit.analysis.actions.selection import ALL, Selection
 from snapkit.analysis.records.changed_fields import content_of
 from snapkit.analysis.records.packed import Key
 from snapkit.report.text import counted
+from snapkit.schema.codec import pack
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.ids import RUN, job_of_run
 
@@ -28,10 +31,18 @@ if TYPE_CHECKING:
 #: back.
 _BETTER_IN_SNAPSHOTS = (*BY_NOMAD, "forced a run of", "restored")
 SAME_TIME = 10**9  # nanoseconds between two records of one action
+#: For each snapshot, the actions in the period before it, and the series that they were last computed for. A report
+#: needs them for triage, the timeline and its charts. An entry lives as long as its snapshot.
+_CACHE: WeakKeyDictionary[Snapshot, tuple[list[ref[Snapshot]], Sequence[Action]]] = WeakKeyDictionary()
 
 
 def ledger(
-    snapshots: Sequence[Snapshot], log: Log | None = None, *, between: bool = False, routine: bool = False
+    snapshots: Sequence[Snapshot],
+    log: Log | None = None,
+    *,
+    between: bool = False,
+    routine: bool = False,
+    selection: Selection = ALL,
 ) -> list[Action]:
     """Return what people wrote, in order, and what Nomad did that looks like it.
 
@@ -40,17 +51,20 @@ def ledger(
         log: The Raft log of one of its servers.
         between: Only what was written after the first snapshot, if there are several.
         routine: Include the actions in `ROUTINE`.
+        selection: Only the actions on these objects.
     """
     ordered = sorted(snapshots, key=lambda snapshot: snapshot.meta.index or 0)
     since = (ordered[0].meta.index or 0) if between and len(ordered) > 1 else 0
-    actions = [action for period in periods(ordered) if period.until > since for action in actions_in(period)]
+    recent = (period for period in periods(ordered, selection) if period.until > since)
+    actions = [action for period in recent for action in actions_in(period)]
     if log is not None:
         actions = _with_log(actions, log, ordered)
         if routine:
             actions += _collections_only_in_log(actions, log)
+    actions = [each for each in actions if selection.has(each.table, each.key)]
     actions = [each for each in actions if each.latest_index > since and (routine or not _is_routine(each))]
     actions.sort(key=lambda action: action.latest_index)
-    return _merge_scalings(list(_mark_put_back(actions)))
+    return _merge_scalings(_mark_reverts(actions))
 
 
 def _is_routine(action: Action) -> bool:
@@ -58,9 +72,28 @@ def _is_routine(action: Action) -> bool:
     return action.action in ROUTINE and not (action.action == "launched" and action.is_unclear)
 
 
-def actions_in(period: Period) -> Iterator[Action]:
-    """Yield what people did in a period, and what Nomad did that looks like it, in no order."""
-    for action in (*object_actions(period), *JobActions(period).find(), *node_actions(period)):
+def actions_in(period: Period) -> Sequence[Action]:
+    """Return what people did in a period, and what Nomad did that looks like it, in no order.
+
+    With a selection, the result can also contain some actions on other objects.
+    """
+    if period.series.selection != ALL:
+        return tuple(_find_actions(period))
+    inputs = [ref(snapshot) for snapshot in (period.before, *period.series.snapshots) if snapshot is not None]
+    cached_inputs, actions = _CACHE.get(period.after, (None, ()))
+    if cached_inputs != inputs:
+        actions = tuple(_find_actions(period))
+        _CACHE[period.after] = inputs, actions
+    return actions
+
+
+def _find_actions(period: Period) -> Iterator[Action]:
+    actions = list(object_actions(period))
+    if period.series.selection.has_table("jobs"):
+        actions += JobActions(period).find()
+    if period.series.selection.has_table("nodes"):
+        actions += node_actions(period)
+    for action in actions:
         since, until = action.limits
         if period.restored and since < until and action.before is not None and action.after is None:
             action = replace(action, detail="perhaps lost when somebody restored the cluster", is_unclear=True)
@@ -90,11 +123,12 @@ def _with_log(actions: Sequence[Action], log: Log, snapshots: Sequence[Snapshot]
             combined.append(action)
         elif not _is_better_in_snapshots(same):
             combined.append(_with_details(action, same))
+    for indexes in written.values():
+        indexes.sort()
     for action in actions:
         in_log = written[action.table, action.key, action.after is None]
         if action.detail.endswith(OR_PURGED) and _is_in_log(action, log, in_log):
-            since, until = action.limits
-            if not any(since < index <= until for index in in_log):  # Otherwise, the log has the purge.
+            if not _has_index(in_log, *action.limits):  # Otherwise, the log has the purge.
                 combined.append(replace(action, detail=action.detail.removesuffix(OR_PURGED), is_unclear=False))
         elif _is_better_in_snapshots(action) or not _is_in_log(action, log, in_log):
             combined.append(action)
@@ -132,7 +166,12 @@ def _is_in_log(action: Action, log: Log, written: Sequence[int]) -> bool:
     first = min(since + 1, until)
     has_gap = any(first <= end and start <= until for start, end in log.gaps)
     is_covered = log.first <= first and until <= log.last and not has_gap
-    return is_covered or any(since < index <= until for index in written)
+    return is_covered or _has_index(written, since, until)
+
+
+def _has_index(indexes: Sequence[int], since: int, until: int) -> bool:
+    """Whether one of some sorted indexes is after `since`, and not after `until`."""
+    return bisect_right(indexes, since) < bisect_right(indexes, until)
 
 
 def _with_details(action: Action, same: Action) -> Action:
@@ -193,22 +232,37 @@ def _from_log(row: LogWrite, period: tuple[int, int], jobs: Mapping[Key, bytes])
 # -- several actions on one object
 
 
-def _mark_put_back(actions: Iterable[Action]) -> Iterator[Action]:
-    """Yield actions in order, with a mark on those that put a job or rights back to what they were.
+def _mark_reverts(actions: Sequence[Action]) -> list[Action]:
+    """Return the actions, with `put_back` set on those that reverted a job or an ACL object to an earlier content.
 
     Example: a policy was `read`, then `write`, and now it is `read` again.
     """
-    contents: dict[tuple[str, Key], list[Any]] = defaultdict(list)  # what each object was so far; None if unknown
-    for action in actions:
+    by_object: dict[tuple[str, Key], list[int]] = defaultdict(list)  # positions in `actions`
+    for position, action in enumerate(actions):
         if action.after is not None and (action.changes_rights or action.action == "registered"):
-            former = contents[action.table, action.key]
-            if not former:
-                former.append(content_of(action.before))  # what it was before its first action
+            by_object[action.table, action.key].append(position)
+    marked = list(actions)
+    for positions in by_object.values():
+        if len(positions) == 1:
+            continue
+        previous = content_of(actions[positions[0]].before)  # None if unknown
+        earlier: dict[int, list[Any]] = defaultdict(list)  # the contents before `previous`, by hash
+        for position in positions:
+            action = actions[position]
             content = None if action.was_overwritten else content_of(action.after)
-            is_old = content is not None and content in former and content != former[-1]
-            action = replace(action, put_back=is_old and action.action in ("changed", "registered"))
-            former.append(content)
-        yield action
+            if content == previous:
+                continue
+            if content is not None and earlier and content in earlier.get(_hash(content), ()):
+                marked[position] = replace(action, put_back=action.action in ("changed", "registered"))
+            if previous is not None and position != positions[-1]:
+                earlier[_hash(previous)].append(previous)
+            previous = content
+    return marked
+
+
+def _hash(content: Mapping[bytes, Any]) -> int:
+    """Return a hash that does not depend on the order of map keys, which Nomad does not preserve."""
+    return hash(bytes(sorted(pack(content))))
 
 
 def _merge_scalings(actions: Sequence[Action]) -> list[Action]:

@@ -127,7 +127,7 @@ def object_actions(period: Period) -> Iterator[Action]:
         if rotation.may_be_automatic:
             action = replace(action, detail="a rotation, perhaps by Nomad itself", is_unclear=True)
         yield replace(action, time=rotation.time)
-    for table in (*USER_TABLES, *USER_CREATED_TABLES):
+    for table in filter(period.series.selection.has_table, (*USER_TABLES, *USER_CREATED_TABLES)):
         actions = [*_writes(period, table, root_keys), *_deletions(period, table)]
         if table in REPLICATED and copies_rights(period.after):
             actions = list(map(_as_copy, actions))
@@ -151,6 +151,8 @@ def _writes(period: Period, table: str, root_keys: RootKeys) -> Iterator[Action]
     if table == "node_pools":  # the first node that names a pool creates it
         created_by_nodes = {index_of(node, "CreateIndex") for node in period.state("nodes").values()}
     for key, old, new in period.differing(table):
+        if not period.series.selection.has(table, key):
+            continue
         if new is None or (period.restored and index_of(new) <= period.since):
             continue  # it is gone, or a restore brought it back, and nobody wrote it
         fields = pick(new, dict.fromkeys(("CreateIndex", "ModifyIndex", "CreateTime", "ModifyTime")))
@@ -161,13 +163,13 @@ def _writes(period: Period, table: str, root_keys: RootKeys) -> Iterator[Action]
             done, time = "bootstrapped" if is_bootstrap else "created", moment(fields, "CreateTime")
             yield Action(done, table, key, period.indexes, index=created or None, time=time, after=new)
         if modified > max(created, period.since) and table not in USER_CREATED_TABLES:
-            done = routine_of(table, before, new, period.variables, period.after.meta.taken) or "changed"
+            done = routine_of(table, before, new, period.series.variables, period.after.meta.taken) or "changed"
             if table == "variables" and before is None and fields.get(b"ModifyTime", 0) == fields.get(b"CreateTime"):
                 done = "unlocked"  # Every other write sets a new time.
             time = None if done == "unlocked" else moment(fields, "ModifyTime")  # unlocking keeps the time
             action = Action(done, table, key, period.indexes, index=modified, time=time, before=before, after=new)
             if table == "variables":
-                action = _with_rekeying(action, period.variables, root_keys.may_have_reencrypted(new))
+                action = _with_rekeying(action, period.series.variables, root_keys.may_have_reencrypted(new))
             yield action
 
 
@@ -203,7 +205,7 @@ def _deletions(period: Period, table: str) -> Iterator[Action]:
             action = replace(action, detail="perhaps Nomad itself, because it had expired", is_unclear=True)
         elif table == "acl_policies" and each.record is None:  # Nomad also accepts the name of no policy
             action = replace(action, detail="perhaps it did not exist", is_unclear=True)
-        elif routine_of(table, each.record, None, period.variables, period.after.meta.taken):
+        elif routine_of(table, each.record, None, period.series.variables, period.after.meta.taken):
             action = replace(action, action="collected", detail="because it had expired")
         yield action
 
@@ -246,7 +248,7 @@ def node_actions(period: Period) -> Iterator[Action]:
     """Yield what people did with nodes: their events say it, except for changed metadata and removed nodes."""
     drains = {(each.key, each.index): each.id for each in node_drains(period.after) if each.by == "token"}
     for key, old, new in period.differing("nodes"):
-        if new is None:
+        if new is None or not period.series.selection.has("nodes", key):
             continue
         fields = pick(new, dict.fromkeys(("Events", "CreateIndex", "Meta")))
         if old is None and period.since:

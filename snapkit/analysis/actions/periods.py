@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from functools import cache, cached_property
 from typing import NamedTuple, TypeAlias
 
+from snapkit.analysis.actions.selection import ALL, Selection
 from snapkit.analysis.records.packed import Key, Records, differing, index_of, went_back
 from snapkit.schema.types import BY_TABLE, index_row
 from snapkit.snapshot import Snapshot
@@ -27,14 +28,14 @@ _RESTORE_TABLES = (
 _ROWS_OF_JOBS = ("jobs", "job_summaries", "scaling_events")
 
 
-def periods(snapshots: Sequence[Snapshot]) -> Iterator[Period]:
+def periods(snapshots: Sequence[Snapshot], selection: Selection = ALL) -> Iterator[Period]:
     """Yield the period before each snapshot. The earliest snapshot comes first."""
-    variables, job_versions = VariableReader(snapshots), _job_versions(snapshots)
+    series = Series(snapshots, selection)
     before: Snapshot | None = None
     state_before: State = lambda _: {}  # noqa: E731
     for after in snapshots:
         state = _state_of(after, state_before)
-        yield Period(before, after, state_before, state, job_versions, variables)
+        yield Period(before, after, state_before, state, series)
         before, state_before = after, state
 
 
@@ -45,13 +46,23 @@ def _state_of(snapshot: Snapshot, state_before: State) -> State:
     return cache(lambda table: {**state_before(table), **snapshot.records(table)})
 
 
-def _job_versions(snapshots: Sequence[Snapshot]) -> Mapping[Key, Mapping[int, bytes]]:
-    """Return the packed versions of each job in all snapshots, by its key and then by the index of the registration."""
-    versions: dict[Key, dict[int, bytes]] = defaultdict(dict)
-    for snapshot in snapshots:
-        for (namespace, job, _), record in snapshot.records("job_versions").items():
-            versions[namespace, job].setdefault(index_of(record, "JobModifyIndex"), bytes(record))
-    return versions
+class Series:
+    """The snapshots that some periods are between, and the objects whose actions are requested."""
+
+    def __init__(self, snapshots: Sequence[Snapshot], selection: Selection) -> None:
+        self.snapshots = snapshots
+        self.selection = selection
+        self.variables = VariableReader(snapshots)
+
+    @cached_property
+    def job_versions(self) -> Mapping[Key, Mapping[int, bytes]]:
+        """The packed versions of each selected job in all snapshots, by its key and then by JobModifyIndex."""
+        versions: dict[Key, dict[int, bytes]] = defaultdict(dict)
+        for snapshot in self.snapshots:
+            for key, record in snapshot.records("job_versions").items():
+                if self.selection.has_job(key):
+                    versions[key[:2]].setdefault(index_of(record, "JobModifyIndex"), bytes(record))
+        return versions
 
 
 class Deletion(NamedTuple):
@@ -76,8 +87,7 @@ class Period:
     after: Snapshot  # the snapshot at its end
     state_before: State  # the records at its beginning; none before the first snapshot
     state: State  # the records at its end
-    job_versions: Mapping[Key, Mapping[int, bytes]]  # see `_job_versions()`
-    variables: VariableReader
+    series: Series
 
     @cached_property
     def since(self) -> int:
@@ -150,16 +160,20 @@ class Period:
             return self.until, False
         # An event of a node, for example, changes the row of `nodes`, but not the node's ModifyIndex.
         stamped = [name for name, index in rows.items() if index == last_write and BY_TABLE[name].stamped]
-        newest = (max(map(index_of, self.state(name).values()), default=0) for name in stamped)
-        return last_write, any(index < last_write for index in newest)
+        for name in stamped:
+            if all(index_of(record) < last_write for record in self.state(name).values()):
+                return last_write, True
+        return last_write, False
 
     def _missing_records(self, table: str, last_write: int) -> Iterator[Deletion]:
         """Yield the records that the end of the period lacks, or that were created again."""
         if not BY_TABLE[table].key:
             return  # the only record of such a table is never deleted
         for key, old, new in self.differing(table):
+            if old is None:
+                continue
             created = index_of(new, "CreateIndex")
-            if old is not None and (new is None or created != index_of(old, "CreateIndex")):
+            if new is None or created != index_of(old, "CreateIndex"):
                 # A record that was created again must have been deleted before that. A restore can bring back an old
                 # index, which does not limit the time of the deletion.
                 yield Deletion(key, old, min(last_write, created - 1) if created > self.since else last_write)

@@ -106,9 +106,10 @@ class ChangedObject:
             return False
         fields_before, rewritten = split_map(self.before), set_by_server(self.kind.struct, "rewrite")
         for name, packed in split_map(self.after).items():
+            if packed == fields_before.get(name) or name == "Hash" or name in _AGE or name in rewritten:
+                continue
             was, now = bytes(fields_before.get(name, NIL)), bytes(packed)
-            may_be_noise = name == "Hash" or name in _AGE or name in rewritten
-            if was == now or may_be_noise or any(is_map(value[0]) or is_list(value[0]) for value in (was, now)):
+            if any(is_map(value[0]) or is_list(value[0]) for value in (was, now)):
                 continue
             if unpack(was) != unpack(now) and (unpack(was) or unpack(now)):
                 return True
@@ -133,6 +134,11 @@ class ChangedObject:
     def last(self) -> bytes:
         """The last known record."""
         return self.after or self.before or NIL
+
+    @cached_property
+    def modify_indexes(self) -> tuple[int, int]:
+        """The ModifyIndex of the earlier and the later record; 0 for a missing record."""
+        return index_of(self.before), index_of(self.after)
 
     @property
     def index(self) -> int:

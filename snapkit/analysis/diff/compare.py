@@ -188,7 +188,7 @@ def _find_restore(old: Meta, new: Meta, since: int, objects: Sequence[ChangedObj
     for item in objects:
         if item.after is None or item.kind.table in BOOKKEEPING:
             continue
-        was, now = index_of(item.before), index_of(item.after)
+        was, now = item.modify_indexes
         if went_back(was, now, since):
             restored.append((f"{item.kind.table} {key_text(item.key)}", was, now))
     if restored:
@@ -204,7 +204,7 @@ def _find_restore(old: Meta, new: Meta, since: int, objects: Sequence[ChangedObj
 def _find_rewritten(changed: Iterable[ChangedObject], since: int) -> Iterator[Finding]:
     """Report objects that somebody wrote with the same content. `since`: the index of the earlier snapshot."""
     for item in changed:
-        was, now = index_of(item.before), index_of(item.after)
+        was, now = item.modify_indexes
         was_written = now > max(was, since)
         if not was_written or not item.is_noise or _is_recreated(item, since):
             continue
@@ -227,15 +227,17 @@ def _find_recreated(changed: Iterable[ChangedObject], since: int) -> Iterator[Fi
 
 
 def _is_recreated(item: ChangedObject, since: int) -> bool:
-    was, now = (index_of(record, "CreateIndex") for record in (item.before, item.after))
-    return item.kind.reuses_names and now > max(was, since)
+    if not item.kind.reuses_names:
+        return False
+    created = index_of(item.after, "CreateIndex")
+    return created > since and created > index_of(item.before, "CreateIndex")
 
 
 def _find_altered(changed: Iterable[ChangedObject]) -> Iterator[Finding]:
     """Report objects that differ although nobody wrote them. Servers change the index with every write."""
     for item in changed:
-        index = index_of(item.after)
-        if item.kind.tracks_writes and index == index_of(item.before) > 0:
+        index_before, index = item.modify_indexes
+        if item.kind.tracks_writes and index == index_before > 0:
             fields = zip(item.fields, item.noise, strict=True)
             paths = [field.path for field, noise in fields if not noise and _is_alteration(field)]
             if paths:

@@ -5,16 +5,21 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
+from functools import cache
 from itertools import groupby
 from typing import TYPE_CHECKING, Any
 
 import pandas as pd
 
 from snapkit.analysis.actions import ActionTimes, describe_actions, find_actions, frame_of, mask_of, names_of_tokens
+from snapkit.analysis.actions.ledger import ledger
 from snapkit.analysis.actions.objects import Action
+from snapkit.analysis.actions.selection import ALL, Selection
 from snapkit.analysis.diff.changed_object import ChangedObject
 from snapkit.analysis.diff.result import Changes, field_html, field_lines, object_json, text_diff
 from snapkit.analysis.records.changed_fields import changes_of, programs_of
+from snapkit.analysis.records.one_cluster import require_one_cluster
+from snapkit.analysis.records.packed import Key
 from snapkit.archive import Source
 from snapkit.archive.locations import shown
 from snapkit.errors import NotInSnapshotError, SnapshotError, suggest
@@ -23,7 +28,7 @@ from snapkit.report.html import escaped, plain, table
 from snapkit.schema.codec import Mask
 from snapkit.schema.types import BY_TABLE, table_name
 from snapkit.snapshot import Snapshot, enter_snapshot, refuse_flat_table
-from snapkit.snapshot.ids import job_of_run, resolve_prefix
+from snapkit.snapshot.ids import job_of_run, match_prefix, resolve_prefix
 from snapkit.snapshot.keyring import VariableReader
 
 if TYPE_CHECKING:
@@ -51,7 +56,7 @@ def history(name: str, *snapshots: Source | Snapshot, log: Log | None = None, re
             opened += [each for each in log.snapshots if each not in opened]
         elif not opened:
             raise SnapshotError("history() needs a snapshot or a log.")
-        actions = _select_object(name, find_actions(opened, log, routine=True))
+        actions = _actions_on(name, opened, log)
         versions = ActionTable(list(_condense(actions)), opened, log, reveal)
         versions.to_frame()  # finds and keeps all changes. Those of variables can't be read from closed snapshots
         return versions
@@ -161,31 +166,49 @@ def _between(earlier: str, later: str) -> str:
     return ""
 
 
-def _select_object(name: str, actions: Sequence[Action]) -> list[Action]:
-    """Return the actions on an object, such as `jobs/shop/web`."""
+def _actions_on(name: str, snapshots: Sequence[Snapshot], log: Log | None) -> list[Action]:
+    """Return the actions on an object, such as `jobs/shop/web`. Other objects are analyzed only to suggest a name."""
     word, _, key = name.partition("/")
     if (table := table_name(word)) not in BY_TABLE:
         refuse_flat_table(table)
-        known = {"/".join((each.table, *map(str, each.key))) for each in actions if each.key}
-        meant = sorted(each for each in known if each.endswith(f"/{name}"))  # `jobs/shop/web` for `shop/web`
-        advice = f"Did you mean {', '.join(meant[:5])}?" if meant else suggest(table, list(BY_TABLE))
+        names = _names_with_actions(snapshots, log, ALL)
+        matches = [each for each in names if each.endswith(f"/{name}")]  # `jobs/shop/web` for `shop/web`
+        advice = f"Did you mean {', '.join(matches[:5])}?" if matches else suggest(table, list(BY_TABLE))
         raise NotInSnapshotError(f"There is no table {table!r:.60}.", "", advice)
-    if table == "jobs":
-        key = job_of_run(key)  # a run is in the history of its job
-    by_key: dict[tuple[str, ...], list[Action]] = {}
-    for action in actions:
-        if action.table == table:
-            by_key.setdefault(tuple(map(str, action.key)), []).append(action)
+    keys = [key]
+    if table == "jobs":  # A child job is in the history of its parent. In `shop/periodic-backup`, `shop` is no job.
+        namespace, slash, job = key.partition("/")
+        keys = [f"{namespace}{slash}{job_of_run(job)}", job_of_run(key)]
+    for each in dict.fromkeys(keys):
+        if actions := _actions_by_key(table, each, snapshots, log):
+            return actions
+    names = _names_with_actions(snapshots, log, Selection(table))
+    advice = suggest(name, names) if names else "`snapkit timeline` lists all actions."
+    raise NotInSnapshotError(f"No snapshot or log shows that somebody wrote {name!r:.100}.", "", advice)
+
+
+def _actions_by_key(table: str, key: str, snapshots: Sequence[Snapshot], log: Log | None) -> list[Action]:
+    """Return the actions on the object with a key. The key can be an ID prefix, or omit an unambiguous namespace."""
     requested = tuple(key.split("/", len(BY_TABLE[table].key) - 1)) if key else ()
+
+    def may_match(candidate: Key) -> bool:
+        parts = tuple(map(str, candidate))
+        return parts[1:] == (key,) or bool(match_prefix(requested, [parts]))
+
+    by_key: dict[tuple[str, ...], list[Action]] = {}
+    for action in find_actions(snapshots, log, routine=True, selection=Selection(table, cache(may_match))):
+        by_key.setdefault(tuple(map(str, action.key)), []).append(action)
     in_namespaces = [each for each in by_key if each[1:] == (key,)]
     if requested not in by_key and len(in_namespaces) == 1:  # `jobs/web` for `jobs/shop/web`
-        [requested] = in_namespaces
-    requested = resolve_prefix(requested, by_key, f"table {table}")
-    if requested not in by_key:
-        written = sorted("/".join((table, *each)) for each in by_key if each)
-        advice = suggest(name, written) if written else "`snapkit timeline` lists all actions."
-        raise NotInSnapshotError(f"No snapshot or log shows that somebody wrote {name!r:.100}.", "", advice)
-    return by_key[requested]
+        return by_key[in_namespaces[0]]
+    return by_key.get(resolve_prefix(requested, by_key, f"table {table}"), [])
+
+
+def _names_with_actions(snapshots: Sequence[Snapshot], log: Log | None, selection: Selection) -> list[str]:
+    """Return the sorted names of the selected objects that have a history."""
+    require_one_cluster(snapshots, log)
+    actions = ledger(snapshots, log, routine=True, selection=selection)
+    return sorted({"/".join((action.table, *map(str, action.key))) for action in actions if action.key})
 
 
 def _condense(actions: Sequence[Action]) -> Iterator[Action]:

@@ -213,6 +213,15 @@ def request_json(values: Mapping[str, Buffer], mask: Mask) -> dict[str, Any]:
 # -- the versions of each object
 
 
+def _tags_by_job(snapshot: Snapshot) -> Mapping[Key, dict[str, int]]:
+    """Return the version that each tag refers to, for each job with tags."""
+    tags: dict[Key, dict[str, int]] = {}
+    for (namespace, job, version), record in snapshot.records("job_versions").items():
+        if tag := version_tag(record):
+            tags.setdefault((namespace, job), {})[tag.name] = version
+    return tags
+
+
 class ObjectVersions:
     """Knows the last version of each object, while the writes of a log are added in order.
 
@@ -231,6 +240,7 @@ class ObjectVersions:
         self._tags: dict[Key, dict[str, int]] = {}  # since then: key of a job -> the version of each tag
         self._newest_version: dict[Key, int] = {}  # key of a job -> its newest version
         self._records = cache(Snapshot.records)
+        self._tags_by_job = cache(_tags_by_job)
 
     def add(self, index: int, write: ObjectWrite) -> tuple[ObjectWrite, bytes | None]:
         """Add a write. Return it with its action and verdict, and the object's last complete version before it."""
@@ -341,9 +351,7 @@ class ObjectVersions:
         return PERHAPS_MISSING if verdict == ACCEPTED and not exists else verdict
 
     def _tags_in_snapshot(self, job: Key) -> dict[str, int]:
-        versions = self._records(self._reached, "job_versions") if self._reached else {}
-        tags = {key[2]: version_tag(record) for key, record in versions.items() if key[:2] == job}
-        return {tag.name: version for version, tag in tags.items() if tag is not None}
+        return self._tags_by_job(self._reached).get(job, {}) if self._reached else {}
 
     # -- earlier versions
 

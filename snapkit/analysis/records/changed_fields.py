@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from functools import lru_cache
 from os.path import commonprefix
 from typing import Any
@@ -75,12 +75,18 @@ def split_path(table: str, path: str) -> tuple[str, str]:
     return ".".join(names), ""
 
 
-def content_of(record: bytes | None) -> dict[bytes, Any] | None:
+@lru_cache(maxsize=32)  # each version of a job is compared with the versions before it
+def content_of(record: bytes | None) -> Mapping[bytes, Any] | None:
     """Return an object without what servers set themselves."""
     values = None if record is None else unpack(record)
     if not isinstance(values, dict):
         return None
-    return {name: value for name, value in values.items() if is_set_by_people(text_field(name))}
+    return {name: value for name, value in values.items() if _is_content(name)}
+
+
+@lru_cache(maxsize=1_000)
+def _is_content(field: bytes) -> bool:
+    return is_set_by_people(text_field(field))
 
 
 @lru_cache(maxsize=10_000)  # triage needs the same changes for its rules and for several sentences
@@ -182,6 +188,7 @@ def _where_different(was: str, now: str) -> Iterator[str]:
         yield f"{'…' if start else ''}{text[start : start + MAX_LENGTH]}{'…' if len(text) > start + MAX_LENGTH else ''}"
 
 
+@lru_cache(maxsize=10_000)
 def _label(path: str) -> str:
     """Return a short name for the field at a path: `front Count` for `TaskGroups["front"].Count`."""
     if match := re.search(r'(TaskGroups|Tasks)\["([^"]+)"\]$', path):

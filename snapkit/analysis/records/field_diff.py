@@ -118,26 +118,26 @@ def _certainly_equal(before: bytes, after: bytes, depth: int) -> bool:
         return False
     if is_map(before[0]) and is_map(after[0]):
         old, new = split_map(before), split_map(after)
-        return old.keys() == new.keys() and all(
-            _certainly_equal(bytes(packed), bytes(new[name]), depth - 1) for name, packed in old.items()
-        )
-    if is_list(before[0]) and is_list(after[0]):
-        items = split_list(before), split_list(after)
-        return len(items[0]) == len(items[1]) and all(
-            _certainly_equal(bytes(was), bytes(now), depth - 1) for was, now in zip(*items, strict=True)
-        )
-    return False
+        if old.keys() != new.keys():
+            return False
+        differing = [(was, new[name]) for name, was in old.items() if was != new[name]]
+    elif is_list(before[0]) and is_list(after[0]):
+        old_items, new_items = split_list(before), split_list(after)
+        if len(old_items) != len(new_items):
+            return False
+        differing = [(was, now) for was, now in zip(old_items, new_items, strict=True) if was != now]
+    else:
+        return False
+    return all(_certainly_equal(bytes(was), bytes(now), depth - 1) for was, now in differing)
 
 
 def _compare_maps(before: bytes, after: bytes, place: _Place) -> Iterator[FieldChange]:
     """Compare two structs, whose fields are in the schema, or two maps with any keys."""
     known = fields(place.kind.struct)
     old, new = split_map(before), split_map(after)
-    names = dict.fromkeys([*old, *new])
+    names = [name for name in {**old, **new} if old.get(name) != new.get(name)]
     for name in names if known else sorted(names):  # Nomad writes the keys of a map in another order each time
         was, now = old.get(name), new.get(name)
-        if was == now:
-            continue
         step = f".{name}" if _WORD.fullmatch(name) else _in_brackets(name)
         if field := known.get(name):
             child = place.below(step, field.type, field.secret, field.time_unit)

@@ -58,10 +58,12 @@ def _index_decoder(name: str) -> Callable[[Buffer], Any]:
 
 def number(fields: Mapping[bytes, Any], name: str) -> int:
     """Return a positive integer of an unpacked record; 0 for anything else."""
-    value = fields.get(name.encode())
-    if isinstance(value, int) and 0 < value < 2**64:
-        return value
-    return 0
+    return positive(fields.get(name.encode()))
+
+
+def positive(value: Any) -> int:
+    """Return a value if it is a positive 64-bit integer; otherwise 0."""
+    return value if isinstance(value, int) and 0 < value < 2**64 else 0
 
 
 def moment(fields: Mapping[bytes, Any], name: str) -> int | None:
@@ -98,7 +100,7 @@ class VersionTag(NamedTuple):
 
 def version_tag(version: Buffer | None) -> VersionTag | None:
     """Return the tag of a packed version of a job, or None."""
-    tag = pick(version or EMPTY_MAP, {"VersionTag": None}).get(b"VersionTag")
+    tag = unpack(split_map(version or EMPTY_MAP).get("VersionTag", NIL))
     return VersionTag(text_field(tag.get(b"Name")), moment(tag, "TaggedTime")) if isinstance(tag, dict) else None
 
 

@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 import snapkit
+from snapkit.analysis.actions import find_actions, jobs
+from snapkit.analysis.actions.selection import Selection
+from snapkit.analysis.timeline import timeline
 from snapkit.errors import NotInSnapshotError, SnapshotError
+from tests import samples
 from tests.conftest import path_of
 from tests.raftlog.servers import data_directory, snapshot_path, tokens
 
@@ -83,3 +88,77 @@ def test_unknown_names_are_errors_with_suggestions() -> None:
         snapkit.history("shop/web", *WEEK)
     with pytest.raises(SnapshotError, match="needs a snapshot or a log"):
         snapkit.history("jobs/shop/web")
+
+
+def assert_selection_is_exact(snapshots, log=None):
+    by_object = {}
+    for action in find_actions(snapshots, log, routine=True):
+        by_object.setdefault((action.table, action.key), []).append(action)
+    assert by_object
+    for (table, key), expected in by_object.items():
+        assert find_actions(snapshots, log, routine=True, selection=Selection(table, key.__eq__)) == expected
+
+
+def sample_series():
+    weeks = [sorted(each.parent.glob("*day.snap")) for each in sorted(WEEK[0].parent.parent.glob("*/friday.snap"))]
+    own_writes = Path(__file__).parent.parent / "actions" / "own_writes"
+    directories = sorted({each.parent for each in own_writes.rglob("*.snap")})
+    return [*weeks, *(sorted(directory.glob("*.snap")) for directory in directories)]
+
+
+@pytest.mark.parametrize("paths", sample_series(), ids=lambda paths: paths[0].parent.name)
+def test_selecting_first_equals_finding_all_actions_and_then_selecting(paths):
+    with ExitStack() as stack:
+        by_cluster = {}
+        for path in paths:
+            snapshot = stack.enter_context(snapkit.open(path))
+            by_cluster.setdefault(snapshot.meta.cluster_id, []).append(snapshot)
+        for snapshots in by_cluster.values():
+            assert_selection_is_exact(snapshots)
+
+
+def test_selecting_first_is_also_exact_with_a_raft_log():
+    with snapkit.open_log(data_directory("v2.0.5"), snapshot_path("v2.0.5", "monday")) as log:
+        assert_selection_is_exact(log.snapshots, log)
+
+
+@pytest.fixture
+def analyzed_jobs(monkeypatch):
+    """The job of each registration that is analyzed during the test."""
+    analyzed, original = [], jobs.JobActions._registration
+
+    def registration(self, job, *arguments):
+        analyzed.append(job)
+        return original(self, job, *arguments)
+
+    monkeypatch.setattr(jobs.JobActions, "_registration", registration)
+    return analyzed
+
+
+def test_only_the_requested_object_is_analyzed(analyzed_jobs):
+    snapkit.history("acl_policies/anonymous", *WEEK)
+    assert analyzed_jobs == []
+    snapkit.history("jobs/web", *WEEK)
+    assert set(analyzed_jobs) == {("shop", "web")}
+
+
+def test_the_actions_of_a_series_are_found_once(analyzed_jobs):
+    with snapkit.open(WEEK[0]) as monday, snapkit.open(WEEK[-1]) as friday:
+        both = find_actions([monday, friday])
+        count = len(analyzed_jobs)
+        timeline(monday, friday)
+        assert len(analyzed_jobs) == count
+        alone = find_actions([friday])
+        assert alone != both
+    assert snapkit.actions(WEEK[-1])["Action"].tolist() == [action.action for action in alone]
+
+
+def test_a_job_whose_name_starts_like_that_of_a_child_job():
+    job = {"Namespace": "shop", "ID": "periodic-backup", "Version": 0, "CreateIndex": 5, "JobModifyIndex": 5}
+    archive = samples.archive({"jobs": [job], "job_versions": [job]})
+    assert [each["Key"] for each in versions("jobs/shop/periodic-backup", archive)] == [("shop", "periodic-backup")]
+
+
+@pytest.mark.parametrize("name", ["jobs/batch/encode/dispatch-1-abc", "jobs/encode/dispatch-1-abc"])
+def test_a_child_job_has_the_history_of_its_parent(name):
+    assert {each["Key"] for each in versions(name, *WEEK)} == {("batch", "encode")}
