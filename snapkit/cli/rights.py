@@ -8,7 +8,7 @@ import typer
 
 from snapkit.cli.app import app
 from snapkit.cli.inputs import moment_of, note_namespace, opened_pair
-from snapkit.cli.options import File, Identity, Json, Now, one_namespace, option
+from snapkit.cli.options import File, Identity, Json, Limit, Now, one_namespace, option
 from snapkit.cli.output import note, say
 from snapkit.cli.tables import show_frame
 from snapkit.errors import SnapshotError
@@ -52,6 +52,7 @@ def who(
         ),
     ] = None,
     now: Now = None,
+    limit: Limit = None,
     identity: Identity = None,
     json_: Json = False,
 ) -> None:
@@ -87,16 +88,16 @@ def who(
             namespace, path = _variable(snapshot, namespace, path)
             note_namespace(snapshot, namespace)
             actors = library.who_could(snapshot, can, namespace, path, scope=scope, now=moment, since=earlier)
-            _show_could(actors, json_)
+            _show_could(actors, json_, limit)
         elif did:
-            _show_did(library.who_did(snapshot), names_of_tokens([snapshot]), json_)
+            _show_did(library.who_did(snapshot), names_of_tokens([snapshot]), json_, limit)
         elif earlier is not None:
-            show_changes(earlier, snapshot, subjects, json_)
+            show_changes(earlier, snapshot, subjects, json_, limit)
         elif subjects:
-            show_rights(snapshot, subjects[0], moment, json_)
+            show_rights(snapshot, subjects[0], moment, json_, limit)
         else:
             every = library.subjects(snapshot, now=moment)
-            _show(every, every.drop(columns="Rights"), json_)  # the same as the column May
+            _show(every, every.drop(columns="Rights"), json_, limit)  # the same as the column May
 
 
 def in_order(a: Snapshot, b: Snapshot) -> tuple[Snapshot, Snapshot]:
@@ -108,13 +109,15 @@ def in_order(a: Snapshot, b: Snapshot) -> tuple[Snapshot, Snapshot]:
     return a, b
 
 
-def show_rights(snapshot: Snapshot, subject: tuple[str, str], now: datetime | None, json_: bool) -> None:
+def show_rights(
+    snapshot: Snapshot, subject: tuple[str, str], now: datetime | None, json_: bool, limit: int | None = 0
+) -> None:
     """Print the permissions of a subject, which is a kind such as `token`, and an ID."""
     from snapkit.analysis.access.who import folded, rights
 
     granted = rights(snapshot, *subject, now=now)
     short = folded(granted)
-    _show(granted, short.assign(May=[*map(_in_words, short["Scope"], short["Capability"])]), json_)
+    _show(granted, short.assign(May=[*map(_in_words, short["Scope"], short["Capability"])]), json_, limit)
 
 
 def _in_words(scope: str, capabilities: str) -> str:
@@ -123,7 +126,9 @@ def _in_words(scope: str, capabilities: str) -> str:
     return ", ".join(dict.fromkeys(explain(scope, capability) for capability in capabilities.split(", ")))
 
 
-def show_changes(earlier: Snapshot, later: Snapshot, subjects: list[tuple[str, str]], json_: bool) -> None:
+def show_changes(
+    earlier: Snapshot, later: Snapshot, subjects: list[tuple[str, str]], json_: bool, limit: int | None = 0
+) -> None:
     """Print how permissions changed. If they did, exit with 1."""
     from snapkit.analysis.access.who import rights_changes
     from snapkit.analysis.actions import names_of_tokens
@@ -131,7 +136,7 @@ def show_changes(earlier: Snapshot, later: Snapshot, subjects: list[tuple[str, s
     changes = rights_changes(earlier, later, subjects or None, fold=not json_)
     names = told_apart(names_of_tokens((earlier, later)))
     subjects_shown = [names.get(id_, name) for id_, name in zip(changes["ID"], changes["Subject"], strict=True)]
-    _show(changes, _as_rights(changes.assign(Subject=subjects_shown)), json_)
+    _show(changes, _as_rights(changes.assign(Subject=subjects_shown)), json_, limit)
     if len(changes):
         raise typer.Exit(1)
 
@@ -145,7 +150,7 @@ def _as_rights(changes: pd.DataFrame) -> pd.DataFrame:
     return changes[["Change", "Kind", "Subject"]].assign(Right=rights, Policy=changes["Policy"])
 
 
-def _show_could(frame: pd.DataFrame, json_: bool) -> None:
+def _show_could(frame: pd.DataFrame, json_: bool, limit: int | None) -> None:
     from snapkit.analysis.access.scopes import listed
 
     where = [listed(names) for names in frame["Where"]]
@@ -153,26 +158,26 @@ def _show_could(frame: pd.DataFrame, json_: bool) -> None:
         Where=where, Valid=frame["Valid"], Expires=frame["ExpirationTime"].dt.floor("s")
     )
     alike = [column for column in ("Could", "Valid") if set(short[column]) == {"yes"}]
-    _show(frame, short.drop(columns=alike), json_)
+    _show(frame, short.drop(columns=alike), json_, limit)
     if not json_:
         say("This lists permissions, not actions. To see which tokens were used, add --did.")
 
 
-def _show_did(frame: pd.DataFrame, tokens: Mapping[str, str], json_: bool) -> None:
+def _show_did(frame: pd.DataFrame, tokens: Mapping[str, str], json_: bool, limit: int | None) -> None:
     objects = [f"{table}/{'/'.join(map(str, key))}" for table, key in zip(frame["Table"], frame["Key"], strict=True)]
     known = told_apart(tokens)  # without those that were deleted
     names = [known.get(id_) or id_ or kind for id_, kind in zip(frame["ID"], frame["By"], strict=True)]
     certain = ["yes" if certain else "probably" for certain in frame["Certain"]]
     short = frame[["Did"]].assign(Object=objects, Token=names, Certain=certain)
     short.insert(0, "Time", frame["Time"].dt.floor("s"))
-    _show(frame, short, json_)
+    _show(frame, short, json_, limit)
     if not json_:
         say("Snapshots record the token for these two actions only. A Raft log has all: see `snapkit log`")
 
 
-def _show(frame: pd.DataFrame, short: pd.DataFrame, json_: bool) -> None:
+def _show(frame: pd.DataFrame, short: pd.DataFrame, json_: bool, limit: int | None) -> None:
     """Print all columns as JSON, or the short form as a table."""
-    show_frame(frame if json_ else short, json_, 0, columns="filled")
+    show_frame(frame if json_ else short, json_, limit, columns="filled")
 
 
 def _variable(snapshot: Snapshot, namespace: str | None, path: str | None) -> tuple[str | None, str | None]:

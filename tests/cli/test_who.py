@@ -231,3 +231,9 @@ def test_records_of_the_wrong_type_are_explained_in_one_line(
     path.write_bytes(samples.archive(made | {table: [*made.get(table, []), samples.struct(struct, **values)]}))
     ran = [run("who", path, *more) for more in ([], ["--policy", "p"])]
     assert [failed(one) for one in ran if one.status], "One of the two needs it"
+
+
+def test_limit_shortens_the_list_and_says_so() -> None:
+    total = len(rows(MONDAY))
+    assert f"{total} rows, 2 shown (--limit 0 for all)" in fine("who", MONDAY, "--limit", "2")
+    assert "shown" not in fine("who", MONDAY), "a pipe gets all rows"
