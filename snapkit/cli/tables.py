@@ -191,7 +191,8 @@ def _lines_for_terminal(names: Sequence[str], rows: list[Sequence[str]], right: 
     for row in rows:
         table.add_row(*row)
     # On a dumb terminal, rich ignores a width without a height.
-    console = Console(width=width(), height=24, highlight=False, markup=False)
+    # No styles: `print_text()` would replace their escape characters.
+    console = Console(width=width(), height=24, color_system=None, highlight=False, markup=False)
     with console.capture() as drawn:  # rich would end the process if the pipe is closed
         console.print(table)
     return drawn.get().splitlines()

@@ -23,20 +23,23 @@ class Terminal:
     def __init__(self, *arguments: str) -> None:
         self.screen, device = pty.openpty()
         command = [sys.executable, "-m", "snapkit", *arguments]
-        self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=device, stderr=device, cwd=ROOT)
+        environment = os.environ | {"TERM": "xterm", "PYTHONIOENCODING": "utf-8"}
+        self.process = subprocess.Popen(
+            command, stdin=subprocess.PIPE, stdout=device, stderr=device, cwd=ROOT, env=environment
+        )
         os.close(device)
 
     def read(self, until: str | None = None) -> str:
         """Return the output up to a string, or up to the end of the process."""
-        output = ""
-        while until is None or until not in output:
+        output = b""
+        while until is None or until.encode() not in output:
             assert select.select([self.screen], [], [], 60)[0], output
             try:
-                output += os.read(self.screen, 65536).decode(errors="replace")
+                output += os.read(self.screen, 65536)
             except OSError:
                 assert until is None, output
                 break
-        return output
+        return output.decode()
 
 
 @contextmanager
@@ -63,6 +66,7 @@ def test_the_time_ticks_without_input_and_the_output_erases_it() -> None:
         lines = visible_lines(terminal.read())
     assert lines[0].startswith("Source ")
     assert lines[-1] == ""
+    assert all(line.isprintable() and "\N{REPLACEMENT CHARACTER}" not in line for line in lines)
 
 
 def test_ctrl_c_erases_the_indicator() -> None:
