@@ -23,7 +23,7 @@ from snapkit.analysis.records.one_cluster import require_one_cluster
 from snapkit.archive import Source
 from snapkit.report.frames import TIME, typed_frame
 from snapkit.report.text import counted, format_time, key_text, told_apart
-from snapkit.schema.codec import NIL, Mask, as_list, pack, pick, text_field, unpack
+from snapkit.schema.codec import NIL, Mask, as_list, is_map, pack, pick, text_field, unpack
 from snapkit.schema.credentials import mask_credentials
 from snapkit.snapshot import Snapshot, enter_snapshot
 from snapkit.snapshot.keyring import VariableReader
@@ -117,8 +117,8 @@ def name_of(action: Action, tokens: Mapping[str, str]) -> str:
         return f"job {key}"
     if action.table == "acl_tokens":
         return f"token {tokens.get(key) or key[:8]}"
-    record = unpack(action.after or action.before or NIL)
-    name = record.get(b"Name") if isinstance(record, dict) else None
+    record = action.after or action.before or NIL
+    name = pick(record, {"Name": None}).get(b"Name") if is_map(record[0]) else None
     return str(Excerpt(f"{noun(action.table)} {{}}", text_field(name) or key, public=True))
 
 

@@ -296,7 +296,7 @@ def _pairs_in_table(snapshot: Snapshot, table: str, kinds: Sequence[IndexTimePai
     for key, record in records:
         values = pick(record, requested)
         for name in numbers:
-            if not isinstance(value := values.get(name), int | None):
+            if (value := values.get(name)) is not None and not isinstance(value, int):
                 place = f"{BY_TABLE[table].name} records, field {name.decode()}"
                 raise RecordError(f"The value is not a number: {value!r:.60}", place)
         for kind in kinds:

@@ -24,12 +24,12 @@ from snapkit.archive.locations import shown
 from snapkit.errors import RecordError
 from snapkit.report.text import counted
 from snapkit.schema.codec import go_duration, go_time, moment_field, number_field, pick, text_field
-from snapkit.schema.credentials import mask_credentials
+from snapkit.schema.credentials import Mask, mask_credentials
 from snapkit.schema.types import BY_TABLE, TYPES, RecordType, fields
 from snapkit.snapshot import Snapshot
 
 
-class Event(msgspec.Struct, frozen=True):
+class Event(msgspec.Struct, frozen=True, gc=False):
     """Something that happened, before it is dated."""
 
     kind: str  # one word, such as `acl_token.created`
@@ -62,24 +62,28 @@ class Event(msgspec.Struct, frozen=True):
 
 def events_of(snapshots: Sequence[Snapshot], progress: Progress | None) -> list[Event]:
     """Return each event that has an index or a time. If several snapshots have an event, the last one counts."""
-    events: dict[tuple[Any, ...], Event] = {}
+    events: dict[tuple[Any, ...], tuple[Event, Mask]] = {}  # each with the mask that it still needs
     actions: dict[tuple[Any, ...], Action] = {}
     recorded: list[Event] = []  # those in the records of one snapshot
     for place, period in enumerate(periods(snapshots)):
-        mask = period.after.mask  # for secrets in URLs
         deletions = list(_deletions(period, recorded))  # named as in the snapshot before
         recorded = []
         for step, read in enumerate(_READERS, 1):
-            for each in read(period.after):
-                if each.index or each.time:
-                    subject = mask_credentials(each.subject, mask)
-                    predicate = mask_credentials(each.predicate, mask, free_text=True)
-                    recorded.append(replace(each, subject=subject, predicate=predicate))
+            recorded += [event for event in read(period.after) if event.index or event.time]
             if progress is not None:
                 progress(place * len(_READERS) + step, len(snapshots) * len(_READERS))
         actions |= {(each.table, each.key, each.index): each for each in actions_in(period)}
-        events |= {event.identity: _explained(event, actions) for event in [*recorded, *deletions]}
-    return list(events.values())
+        events |= {event.identity: (_explained(event, actions), period.after.mask) for event in recorded}
+        events |= {event.identity: (_explained(event, actions), None) for event in deletions}
+    # Masking is slow, and most events are in several snapshots, so it comes last.
+    return [_masked(event, mask) for event, mask in events.values()]
+
+
+def _masked(event: Event, mask: Mask) -> Event:
+    """Return an event with the credentials in its message masked, such as those in URLs."""
+    subject = mask_credentials(event.subject, mask)
+    predicate = mask_credentials(event.predicate, mask, free_text=True)
+    return replace(event, subject=subject, predicate=predicate)
 
 
 #: What Nomad itself did to an object -> what its event says.
@@ -167,7 +171,7 @@ def _created_and_modified(
     """Yield the creation of a record, and its last modification if there was one. `record` has `_COMMON_FIELDS`."""
     word = BY_TABLE[table].event
     index, time = number(record, "CreateIndex"), _time(record.get(b"CreateTime"))
-    namespace, job, node = (_text(record.get(name.encode())) for name in ("Namespace", "JobID", "NodeID"))
+    namespace, job, node = _text(record.get(b"Namespace")), _text(record.get(b"JobID")), _text(record.get(b"NodeID"))
     created = Event(
         f"{word}.created", table, key, subject, "was created", index, time, namespace, job, node, time_may_be_older
     )
@@ -416,9 +420,9 @@ def _deletion(kind: RecordType, deletion: Deletion, earlier: Event | None, perio
     event = Event(word, kind.table, key, "", predicate, deletion.likely_index or 0, between=between)
     if kind.table == "jobs":
         return replace(event, subject=_job(*key), namespace=key[0], job=key[1])
-    if earlier is None:
+    if earlier is None or period.before is None:
         return replace(event, subject=f"{kind.name} {'/'.join(map(str, key))}")
-    subject = earlier.subject.removesuffix(":")  # which that of a node's event has
+    subject = _masked(earlier, period.before.mask).subject.removesuffix(":")  # that of a node event ends with a colon
     return replace(event, subject=subject, namespace=earlier.namespace, job=earlier.job, node=earlier.node)
 
 
@@ -433,10 +437,13 @@ def _records(snapshot: Snapshot, table: str, *names: str) -> Iterator[tuple[tupl
     kind, subset = BY_TABLE[table], dict.fromkeys(names)
     types = {name: field.type for name, field in fields(kind.struct).items() if name in subset}
     scalars = {name.encode(): type_.kind for name, type_ in types.items() if not type_.nested}
+    expected = {name: None if type_ == "time" else _UNPACKED.get(type_, int) for name, type_ in scalars.items()}
     for key, packed in snapshot.records(table).items():
         record = pick(packed, subset)
         for name, value in record.items():
-            if value is not None and name in scalars and not _has_type(value, scalars[name]):
+            if value is None or name not in expected or type(value) is expected[name]:
+                continue
+            if scalars[name] != "time" or not _is_time(value):
                 place = f"{kind.name} records, field {name.decode()}"
                 raise RecordError(f"A value is not a {scalars[name]}.", place)
         yield key, record
@@ -446,14 +453,11 @@ def _records(snapshot: Snapshot, table: str, *names: str) -> Iterator[tuple[tupl
 _UNPACKED = {"string": bytes, "bool": bool}
 
 
-def _has_type(value: Any, kind: str) -> bool:
-    """Whether an unpacked value has a type of Go that is not nested."""
-    if kind == "time":
-        try:
-            return go_time(value) is not None
-        except RecordError:
-            return False
-    return type(value) is _UNPACKED.get(kind, int)
+def _is_time(value: Any) -> bool:
+    try:
+        return go_time(value) is not None
+    except RecordError:
+        return False
 
 
 def _map(value: Any, field: str) -> Mapping[Any, Any]:
@@ -497,6 +501,8 @@ def _text(value: Any) -> str | None:
 
 def _time(value: Any) -> int | None:
     """Return a time in Unix nanoseconds. The value is a time, or an integer of seconds or nanoseconds."""
+    if value is None:
+        return None
     time = number_field(value)
     if time is None:
         return moment_field(value)
