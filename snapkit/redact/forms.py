@@ -6,18 +6,22 @@ import re
 from functools import lru_cache, partial
 
 from snapkit.redact.letters import looks_replaced
-from snapkit.schema.credentials import PASSWORDS, RANDOM, SETTINGS, TOKENS, URL, Form
+from snapkit.schema.credentials import HINT, PASSWORDS, RANDOM, SETTINGS, TOKENS, URL, Form
 
 #: `redact` replaces these forms first, in this order, and then `SETTINGS`. Another order would change replacements.
 _FIRST = (URL, *TOKENS, *PASSWORDS, *RANDOM)
 #: The names of the forms other than URLs.
 PATTERNS = tuple(dict.fromkeys(form.name for form in (*_FIRST, *SETTINGS) if form.name != URL.name))
 _PUBLIC_KEY = re.compile(r"-----BEGIN (?:[A-Z ]{0,20}PUBLIC KEY|CERTIFICATE)-----[^-]*")
+#: No form matches a string without this. Beyond `HINT`, it covers random strings and ``Header(`Token`,`…`)``.
+_CANDIDATE = re.compile(HINT + r"|[A-Za-z0-9]{20}|,")
 
 
 @lru_cache(maxsize=50_000)  # most texts occur in many records
 def secrets_by_form(value: str, settings: bool = True) -> tuple[tuple[str, bytes], ...]:
     """Return each part of a string that looks like a secret with the name of its form, the longest first."""
+    if not _CANDIDATE.search(value):  # such as all UUIDs
+        return ()
     found: dict[str, str] = {}  # the name of the first form that finds a secret
 
     def take(form: Form, secret: str) -> str:

@@ -15,7 +15,8 @@ from snapkit.errors import RecordError
 from snapkit.redact.letters import looks_replaced
 from snapkit.redact.profiles import all_fields
 from snapkit.redact.pseudonyms import UUID, WORDS
-from snapkit.schema.codec import MSGSPEC_ERRORS, Buffer, pack, text, unpack, walk
+from snapkit.redact.scanner import Scanner
+from snapkit.schema.codec import MSGSPEC_ERRORS, Buffer, pack, text
 from snapkit.schema.types import BY_BYTE, SENSITIVE, TYPES, Type, fields, type_name
 from snapkit.snapshot import Snapshot
 
@@ -77,6 +78,7 @@ def decode_peers(peers: Any) -> bytes:
 
 def collect_secrets(snapshot: Snapshot) -> KnownSecrets:
     """Return the values of all fields in a snapshot that always contain secrets."""
+    scanner = Scanner(lambda plan, value: (value,) if plan.field in _SECRETS else ())
     collected: set[bytes] = set()
     seen: set[bytes] = set()  # the secrets of each record, still packed
     for number, (byte, packed) in enumerate(snapshot.raw()):
@@ -91,10 +93,10 @@ def collect_secrets(snapshot: Snapshot) -> KnownSecrets:
         except MSGSPEC_ERRORS:  # a value has an unexpected type
             record = packed
         try:
-            leaves = walk(unpack(record), BY_BYTE[byte].type)
+            matches = scanner.scan_record(record, BY_BYTE[byte].type)
         except RecordError as error:
             raise error.at(f"state.bin record {number + 1:,} ({type_name(byte)})") from error
-        collected.update(leaf.value for leaf in leaves if leaf.field in _SECRETS and isinstance(leaf.value, bytes))
+        collected.update(secret for _, secret in matches)
     return KnownSecrets(secret for secret in collected if len(secret) >= SHORTEST and not _is_harmless(secret))
 
 

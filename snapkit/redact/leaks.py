@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
-from functools import partial
+from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from snapkit.archive import Source
@@ -17,10 +17,11 @@ from snapkit.redact.forms import secrets_by_form
 from snapkit.redact.keywords import CHECKSUM, DEFAULTS
 from snapkit.redact.known_secrets import KnownSecrets, collect_secrets, decode_peers
 from snapkit.redact.letters import LONG, looks_replaced
+from snapkit.redact.scanner import MAX_CACHED_STRINGS, Plan, Scanner, format_path
 from snapkit.redact.values import is_time
 from snapkit.report.frames import typed_frame
-from snapkit.schema.codec import Leaf, decompress_payload, text, unpack, walk
-from snapkit.schema.types import ANY, BY_BYTE, SENSITIVE, Type, record_type
+from snapkit.schema.codec import decompress_payload, text
+from snapkit.schema.types import ANY, BY_BYTE, SENSITIVE, record_type
 from snapkit.snapshot import Snapshot, enter_snapshot
 from snapkit.snapshot.keys import keys
 from snapkit.snapshot.secrets import masker
@@ -75,23 +76,25 @@ def find_leaks(snapshot: Snapshot, known: KnownSecrets) -> Iterator[Leak]:
     """Yield the secrets in a snapshot, record by record. `known` has the secrets of its original."""
     mask = snapshot.mask or masker()  # the result is always masked
     assert mask is not None
-    shown = partial(_without_secrets, known=KnownSecrets([*known.values, *collect_secrets(snapshot).values]), mask=mask)
+    all_secrets = KnownSecrets([*known.values, *collect_secrets(snapshot).values])
+    shown = lru_cache(MAX_CACHED_STRINGS, typed=True)(partial(_without_secrets, known=all_secrets, mask=mask))
+    scanner = Scanner(lambda plan, value: tuple(_secrets_in(plan, value, known)))
     meta = dict(snapshot.archive.meta or {})
     if "Peers" in meta:
         meta["Peers"] = text(decode_peers(meta["Peers"]))
-    for path, detector, secret in _secrets_in(meta, ANY, known):
-        yield Leak("meta.json", (), shown(path), detector, mask(secret))
+    for steps, (detector, secret) in scanner.scan_value(meta, ANY):
+        yield Leak("meta.json", (), shown(format_path(steps)), detector, mask(secret))
     for number, (byte, packed) in enumerate(snapshot.raw()):
         kind = record_type(byte)
         try:
-            found = list(_secrets_in(unpack(packed), kind.type, known))
+            matches = scanner.scan_record(packed, kind.type)
             key: tuple[Any, ...] = ()
-            if found and byte in BY_BYTE and kind.key:
+            if matches and byte in BY_BYTE and kind.key:
                 key = tuple(map(shown, keys(kind, [packed])[0]))
         except RecordError as error:
             raise error.at(f"state.bin record {number + 1:,} ({kind.name})") from error
-        for path, detector, secret in found:
-            yield Leak(kind.table, key, shown(path), detector, mask(secret))
+        for steps, (detector, secret) in matches:
+            yield Leak(kind.table, key, shown(format_path(steps)), detector, mask(secret))
 
 
 def _without_secrets(value: Any, known: KnownSecrets, mask: Callable[[bytes], str]) -> Any:
@@ -104,33 +107,20 @@ def _without_secrets(value: Any, known: KnownSecrets, mask: Callable[[bytes], st
     return value
 
 
-def _secrets_in(value: Any, type_: Type, known: KnownSecrets) -> Iterator[tuple[str, str, bytes]]:
-    """Yield the path, the detector and the text of each secret in an unpacked record or in meta.json."""
-    for leaf in walk(value, type_):
-        if isinstance(leaf.value, bytes):
-            found = _secrets_in_text(leaf, leaf.value, known)
-        elif isinstance(leaf.value, str):  # in meta.json
-            found = _secrets_in_text(leaf, leaf.value.encode(), known)
-        else:
-            continue
-        for detector, secret in found:
-            yield leaf.path, detector, secret
-
-
-def _secrets_in_text(leaf: Leaf, value: bytes, known: KnownSecrets) -> Iterator[tuple[str, bytes]]:
+def _secrets_in(plan: Plan, value: bytes, known: KnownSecrets) -> Iterator[tuple[str, bytes]]:
     """Yield each secret in the text of a field, with its detector."""
-    if not value or (leaf.type.kind == "time" and is_time(value)):
+    if plan.type.kind == "time" and is_time(value):
         return
-    if leaf.field == "Job.Payload":
+    if plan.field == "Job.Payload":
         value = decompress_payload(value) or value
     for index, _, _ in known.find(value):
         yield COPY, known.values[index]
-    if leaf.field == "TaskArtifact.GetterOptions" and (checksum := CHECKSUM.fullmatch(value)):
+    if plan.field == "TaskArtifact.GetterOptions" and (checksum := CHECKSUM.fullmatch(value)):
         value = checksum[2] or checksum[4]  # `redact` keeps its type
-    if leaf.secret:
+    if plan.secret:
         # Short pseudonyms are recognisable only in fields that always contain secrets. Elsewhere they look like text.
-        is_recognisable = SENSITIVE.get(leaf.field) == "always" or sum(map(str.isalnum, text(value))) >= LONG
+        is_recognisable = SENSITIVE.get(plan.field) == "always" or sum(map(str.isalnum, text(value))) >= LONG
         if is_recognisable and not looks_replaced(text(value)) and not DEFAULTS.fullmatch(text(value)):
             yield SECRET_FIELD, value
-    elif leaf.type.kind != "bytes":  # fields of bytes have hashes and ciphertexts
+    elif plan.type.kind != "bytes":  # fields of bytes have hashes and ciphertexts
         yield from secrets_by_form(text(value))
