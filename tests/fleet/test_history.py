@@ -444,6 +444,17 @@ def test_a_copied_backup_counts_once(tmp_path: Path, store: str | None) -> None:
     assert catalog.growth("job").set_index("Name").Last["shop/web"] == 145_751
 
 
+def test_a_cluster_without_jobs_has_no_growth_by_job(tmp_path: Path) -> None:
+    job = {("jobs", ("default", "web")): {"Namespace": "default", "ID": "web"}}
+    write(tmp_path / "busy", [job, job], [1, 2], HERE)
+    write(tmp_path / "idle", [{}, {}], [1, 2], THERE)
+    catalog = Catalog(str(tmp_path))
+    busy, idle = catalog.growth("job", cluster="busy"), catalog.growth("job", cluster="idle")
+    assert (len(busy), len(idle)) == (1, 0)
+    assert idle.dtypes.to_dict() == busy.dtypes.to_dict()
+    assert Catalog(str(tmp_path / "idle")).growth("job", cluster="idle").empty
+
+
 def test_growth_names_the_job_that_grows(tmp_path: Path) -> None:
     """It grows by a factor of 50 in a hundred nights, next to a larger job that does not grow."""
     for cluster in ("one", "two"):
