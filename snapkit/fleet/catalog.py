@@ -47,7 +47,8 @@ if TYPE_CHECKING:
     from snapkit.fleet.growth import By, Measure
     from snapkit.fleet.history import History
 
-SMALL = 64 << 20  # bytes of backups whose tables are all extracted at once, also without a store
+#: The store lists a snapshot only if it has one of its tables, as `FROM snapshots` needs. This one has a single record.
+BASE_TABLE = "cluster_metadata"
 SOON = 5.0  # seconds that a question waits for another process that writes
 
 
@@ -115,7 +116,7 @@ class Catalog:
         self._store = Store(Path(store), key.encode() if isinstance(key, str) else key)
         self.folder = self._store.folder  #: The folder of the store
         self._access = BackupAccess(self._store.key, identity, dict(storage_options or {}), limits)
-        self._asked: frozenset[str] = frozenset()  # the tables that questions were about
+        self._queried: frozenset[str] = frozenset()  # the tables that queries have needed so far
         self._inventory = Inventory(self._sources)  # the backups, as far as they are known
         self._is_current = False  # whether `refresh()` has succeeded, and no cluster was forgotten since
 
@@ -130,6 +131,8 @@ class Catalog:
     def refresh(self, *, again: bool = False, timeout: float | None = None, progress: Progress | None = None) -> Self:
         """List the backups again, and read those that are new or changed.
 
+        A persistent store gets all their tables, including those that earlier queries did not need.
+
         Args:
             again: Read all of them: a disk may have damaged them.
             timeout: Seconds to wait for another process that writes to the store. If the store can't be written then,
@@ -139,33 +142,33 @@ class Catalog:
         Raises:
             SourceError: The backups can't be listed, or there are none and never were.
         """
+        tables = self._queried.union(EXTRACTED) if self._has_store else self._queried
+        self._refresh(tables, timeout, progress or self._progress, again=again)
+        return self
+
+    def _refresh(
+        self, tables: frozenset[str], timeout: float | None, progress: Progress | None, *, again: bool = False
+    ) -> None:
+        """List the backups again, and read those that are new or changed, or of which the store lacks some tables."""
         self._is_current = False
-        progress = progress or self._progress
         self._inventory = Inventory(self._sources, self._names, self._target, self._workers, progress)
         self._inventory.load(self._store, self._access)
         if timeout is None:
-            self._inventory.update(self._store, self._tables(), TIMEOUT, again=again)
+            self._inventory.update(self._store, tables, TIMEOUT, again=again)
         else:
-            self._inventory.update(self._store, self._tables(), timeout, again=again, for_question=True)
+            self._inventory.update(self._store, tables, timeout, again=again, for_question=True)
         self._is_current = True
-        return self
+
+    @with_progress("Reading backups")
+    def _extract_queried(self, *, progress: Progress | None = None) -> None:
+        """Refresh for a query: extract only the tables that queries have needed so far."""
+        self._refresh(self._queried, SOON, progress or self._progress)
 
     def as_known(self) -> Self:
         """Return a copy that answers with what was known when `refresh()` failed, and does not call it again."""
         known = copy(self)
         known._is_current = True
         return known
-
-    def _tables(self) -> frozenset[str]:
-        """Return the tables whose records are stored.
-
-        A store that the user keeps has all tables. A temporary one has none until the first question. Then it has all
-        if the backups are small, because people soon ask about others, too. Else it has only those that were asked for.
-        """
-        is_small = sum(file.size or 0 for file in self._inventory.by_path.values()) < SMALL
-        if self._has_store or (self._asked and is_small):
-            return self._asked.union(EXTRACTED)
-        return self._asked
 
     def forget(self, name: str) -> None:
         """Forget a cluster whose backups are all gone, so that it is not reported any more.
@@ -278,15 +281,16 @@ class Catalog:
     def _select(self, *tables: str) -> list[tuple[Backup, str]]:
         """Return the backups that a question about some tables can use, and their clusters. Warn of all others.
 
-        Of copies, only the first is returned. If no question needed tables so far, `_tables()` may be empty. Then it is
-        enough that the backups were verified.
+        Of identical files, only the first is returned. Without tables, it is enough that the backups were verified.
         """
-        self._asked |= {require_table(table).table for table in tables}
+        required = {require_table(table).table for table in tables}
+        if required or self._has_store:  # a persistent store also caches the results of verification
+            self._queried |= {BASE_TABLE, *required}
         self._inventory.read_now.clear()  # so that files are tried again which could not be read
-        if not self._is_current or self._inventory.to_read(self._tables()):
-            self.refresh(timeout=SOON)
+        if not self._is_current or self._inventory.to_read(self._queried):
+            self._extract_queried()
         names = cluster_names(self.known.backups.values(), self.known.names)
-        links, stored, now = self.links, self._tables(), datetime.now(UTC)
+        links, now = self.links, datetime.now(UTC)
         mine = [backup for backup in self.mine if not backup.gone and backup.path not in links]
         is_our_clock_wrong = all(from_future(backup, now) for backup in mine)
         left_out = self._files_left_out()
@@ -296,7 +300,7 @@ class Catalog:
                 left_out.append(f"{backup.file}: {backup.skipped or backup.error}")
             elif from_future(backup, now) and not is_our_clock_wrong:
                 left_out.append(f"{backup.file}: Its time is in the future")
-            elif not self.known.has_records(backup, stored):
+            elif not self.known.has_records(backup, required):
                 left_out.append(self._not_stored(backup.file))
             else:
                 selected.setdefault(backup.sha256, (backup, names[backup.path]))
@@ -309,8 +313,7 @@ class Catalog:
     @contextmanager
     def _ask(self, *tables: str) -> Iterator[Connection]:
         """Connect to the store, with the backups that can be asked about some tables in the table `selected`."""
-        # `FROM snapshots` needs no table, but the store only has snapshots of which it has one. So take a small one.
-        selected = self._select(*(tables or ("cluster_metadata",)))
+        selected = self._select(*(tables or (BASE_TABLE,)))
         with self._store.reader() as connection:
             select_snapshots(connection, selected)
             yield connection

@@ -115,7 +115,7 @@ class Inventory:
 
     def _refresh(self, again: bool, tables: Collection[str] = (), writer: Writer | None = None) -> None:
         """Read the files to read, and forget removed ones. A writer stores the records of some tables."""
-        self._read(self.to_read(tables, again), tables, writer)
+        self._read(self.to_read(tables, again), tables, writer, again)
         self._forget_removed()
         self.known.names.update(parse_names(self._names, self.known.backups.values()))
 
@@ -149,7 +149,7 @@ class Inventory:
             if cluster_id and cluster_id not in alive:
                 backups[backup.path] = replace(backup, gone=True)
 
-    def _read(self, files: Sequence[Location], tables: Collection[str], writer: Writer | None) -> None:
+    def _read(self, files: Sequence[Location], tables: Collection[str], writer: Writer | None, again: bool) -> None:
         """Find out what some files are. A writer stores their records of some tables."""
         backups = self.known.backups
         clusters = {backup.folder: backup.cluster_id for backup in backups.values() if backup.cluster_id}
@@ -165,9 +165,10 @@ class Inventory:
             Backups of one cluster share most records. Those of its newest backup in the store are not decoded again.
             """
             cluster_id = clusters.get(file.path.rpartition("/")[0], "")
-            ids = writer.known_ids(cluster_id, tables) if writer is not None else {}
+            missing = tuple(tables) if again else self._missing_tables(file, tables)
+            ids = writer.known_ids(cluster_id, missing) if writer is not None else {}
             on_bytes = report if self._workers == 1 else None  # other processes can't call it
-            return Task(file, self._target, tuple(tables), ids, on_bytes)
+            return Task(file, self._target, missing, ids, on_bytes)
 
         failures = 0  # of the storage in a row
         readings = run(read_backup, map(task, files), failed=unread, workers=self._workers)
@@ -192,6 +193,14 @@ class Inventory:
                 if failures == FAILURES:
                     self._give_up([file for file in files if file.path not in self.read_now], backup.error)
                     break
+
+    def _missing_tables(self, file: Location, tables: Collection[str]) -> tuple[str, ...]:
+        """Return those of the tables that the store lacks for a file."""
+        backup = self.known.backups.get(file.path)
+        if backup is None or not backup.describes(file, self._target):
+            return tuple(tables)
+        stored = self.known.extracted.get(backup.sha256, frozenset())
+        return tuple(table for table in tables if table not in stored)
 
     def _keeps_verdict(self, path: str) -> bool:
         """Note that a file is in an archive storage class. Return whether it was read before it was moved there."""

@@ -17,7 +17,7 @@ from __future__ import annotations
 import os
 import shutil
 import time
-from collections.abc import Collection, Iterable
+from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
@@ -117,13 +117,14 @@ class Writer:
 
     # -- records
 
-    def known_ids(self, cluster_id: str, tables: Iterable[str]) -> dict[str, Ids]:
-        """Return the IDs of the records in the newest snapshot of a cluster: the next has most of them, too."""
+    def known_ids(self, cluster_id: str, tables: Collection[str]) -> dict[str, Ids]:
+        """Return each table's record IDs in a cluster's newest snapshot with that table. The next shares most."""
         rows = self.connection.execute(
-            "SELECT series, max(number) FROM snapshots WHERE cluster_id = ? GROUP BY ALL", [cluster_id]
+            "SELECT name, series, max(number), max(number) = (SELECT max(number) FROM snapshots WHERE cluster_id = $c) "
+            "FROM snapshots, unnest(tables) AS each(name) WHERE cluster_id = $c GROUP BY name, series",
+            {"c": cluster_id},
         ).fetchall()
-        places = [_SeriesPlace(series, number, is_newest=True) for series, number in rows]  # one, or none
-        return {table: self._ids(place, table) for place in places for table in tables}
+        return {table: self._ids(_SeriesPlace(*place), table) for table, *place in rows if table in tables}
 
     def add_records(self, table: str, rows: pa.Table) -> None:
         """Add those records that are new. No view has them until a snapshot does, so they can be committed before."""
@@ -211,6 +212,7 @@ class Writer:
         | lacks | 2 to 5 | 2 to 3, and 4 to 5 |
         | lacks, if 3 is the newest | 2 to `FOREVER` | 2 to 3 |
         | has | none | 3 to 4 |
+        | has | 1 to 3 | 1 to 4 |
         | has, if 3 is the newest | none | 3 to `FOREVER` |
         """
         before = self._ids(place, table)
@@ -224,9 +226,16 @@ class Writer:
                 run_with(self.connection, rows, f"INSERT INTO spans {later}", values)
             run_with(self.connection, rows, f"UPDATE spans SET until = $n WHERE {theirs}", values)
         if len(new):
-            until = FOREVER if place.is_newest else place.number + 1
-            insert = "INSERT INTO spans SELECT $s, $t, record_id, $n, $u FROM new"
-            run_with(self.connection, pa.table({"record_id": new}), insert, values | {"u": until})
+            rows = pa.table({"record_id": new})
+            values["u"] = FOREVER if place.is_newest else place.number + 1
+            # Without extending spans, a table that is extracted later would get a span per record and snapshot.
+            adjacent = 'series = $s AND "table" = $t AND first < $n AND until = $n'
+            unseen = f"record_id NOT IN (SELECT record_id FROM spans WHERE {adjacent})"
+            for statement in (
+                f"INSERT INTO spans SELECT $s, $t, record_id, $n, $u FROM new WHERE {unseen}",
+                f"UPDATE spans SET until = $u WHERE {adjacent} AND record_id IN (FROM new)",
+            ):
+                run_with(self.connection, rows, statement, values)
         if place.is_newest:
             self._newest_ids[place.series, table] = ids
 

@@ -10,6 +10,7 @@ import subprocess
 import sys
 import tarfile
 import time
+from collections import Counter
 from pathlib import Path
 from typing import Any
 
@@ -27,6 +28,7 @@ from snapkit.fleet.backup import Backup
 from snapkit.fleet.backup_reader import Reading
 from snapkit.fleet.catalog import LeftOutWarning
 from snapkit.fleet.store import FILE, Store, StoreError
+from snapkit.snapshot import extract
 from snapkit.snapshot.extract import EXTRACTED
 
 from ..conftest import ARCHIVES, path_of
@@ -102,6 +104,53 @@ def test_the_store_can_be_opened_with_duckdb(tmp_path: Path) -> None:
             "indexes",
             *EXTRACTED,
         }
+
+
+@pytest.fixture
+def decoded(monkeypatch: pytest.MonkeyPatch) -> Counter[str]:
+    """Count the records that are decoded for the store, by table."""
+    counts: Counter[str] = Counter()
+    decode = extract._decode_records
+
+    def counting(kind: Any, records: Any, mask: Any) -> Any:
+        counts[kind.table] += len(records)
+        return decode(kind, records, mask)
+
+    monkeypatch.setattr(extract, "_decode_records", counting)
+    return counts
+
+
+@pytest.mark.parametrize("store", ["store", None])
+def test_a_query_extracts_only_its_tables(store: str | None, tmp_path: Path, decoded: Counter[str]) -> None:
+    catalog = Catalog(WEEK, store=store and tmp_path / store)
+    assert len(catalog.history("jobs", "shop/web")) == 3
+    assert set(decoded) == {"jobs", "cluster_metadata"}
+    catalog.sql("FROM snapshots")
+    assert catalog.read_now == []
+    decoded.clear()
+    counts = catalog.sql("SELECT File, count(*) FROM allocs GROUP BY 1")
+    assert set(decoded) == {"allocs"}
+    assert len(counts) == 5
+    for file, count in counts.itertuples(index=False):
+        with snapkit.open(file) as snapshot:
+            assert count == len(snapshot.allocs)
+
+
+def test_a_refresh_completes_a_store_without_extra_work_or_spans(tmp_path: Path, decoded: Counter[str]) -> None:
+    def spans(name: str) -> list[Any]:
+        with Store(tmp_path / name, b"key").reader() as connection:
+            return connection.execute("FROM spans ORDER BY ALL").fetchall()
+
+    for number, day in enumerate(("monday", "tuesday", "wednesday")):
+        written(tmp_path / "snaps", f"{number}.snap", path_of(f"v2.0.5/{day}").read_bytes())
+    source = str(tmp_path / "snaps")
+    Catalog(source, store=tmp_path / "at once", key="key").refresh()
+    at_once = decoded.copy()
+    decoded.clear()
+    Catalog(source, store=tmp_path / "later", key="key").history("jobs", "shop/web")
+    Catalog(source, store=tmp_path / "later", key="key").refresh()
+    assert decoded == at_once
+    assert spans("later") == spans("at once") != []
 
 
 def test_queries_work_while_another_process_writes(tmp_path: Path) -> None:

@@ -58,7 +58,7 @@ def extract(catalog: Catalog, tables: Sequence[str] | None = None, *, progress: 
     """Store the records of all backups now, and not at the first question. Return the Status of each backup."""
     names = list(tables or EXTRACTED)
     before = catalog._store.load()
-    catalog._asked |= {require_table(name).table for name in names}
+    catalog._queried |= {require_table(name).table for name in names}
     catalog.refresh(progress=progress)
     with catalog._ask(*names) as connection:
         counts = {file: numbers for file, *numbers in connection.execute(_COUNTS, {"t": names}).fetchall()}
