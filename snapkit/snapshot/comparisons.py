@@ -247,8 +247,8 @@ def _descend(value: Any, quoted: str, number: str, name: str) -> list[Any]:
 # text, but some patterns take it years. So it only gets short texts, and simple patterns that both understand alike.
 
 MAX_LENGTH_FOR_RE = 1_000  # characters
-#: A part of a simple pattern: a character, a set such as `[a-z]`, or a parenthesis.
-_PART = r"(?:[\w ./|^$:,')?-]|\((?!\?)|\[\^?(?:\w-\w|[\w /;*])+\])"
+#: A part of a simple pattern: a character, a set such as `[a-z]`, a word boundary, or a parenthesis.
+_PART = r"(?:[\w ./|^$:,')?-]|\\b|\((?!\?)|\[\^?(?:\w-\w|[\w /;*])+\])"
 #: A simple pattern, such as `^web-.*[0-9]$` or `(?i)web|api`. Each `*`, `+`, `?` and group can multiply the time that
 #: `re` takes. So there is at most one `*` or `+`, which does not repeat a group, and `_MAX_CHOICES` limits the others.
 _SIMPLE = re.compile(rf"(?:\(\?i\))?{_PART}*(?:(?<![)?])[*+]{_PART}*)?")
@@ -275,7 +275,8 @@ def _compile_simple(pattern: str) -> re.Pattern[str] | None:
     choices = re.findall(r"[(?]", pattern.removeprefix("(?i)"))
     if len(choices) <= _MAX_CHOICES and _SIMPLE.fullmatch(pattern):
         with suppress(re.error, RecursionError):
-            return re.compile(pattern.replace("$", r"\Z"))  # in RE2, `$` never matches before a line break
+            # In RE2, `$` never matches before a line break, and words consist of ASCII characters.
+            return re.compile(pattern.replace("$", r"\Z").replace(r"\b", r"(?a:\b)"))
     return None
 
 

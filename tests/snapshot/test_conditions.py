@@ -209,7 +209,7 @@ def test_a_slow_regular_expression_ends(pattern: str, length: int) -> None:
 
 @settings(max_examples=150, deadline=None)
 @given(
-    st.lists(st.sampled_from([*"aK1 /|()?*+.^$", "[^a]", "[0-9]", "(?i)"]), min_size=1, max_size=6).map("".join),
+    st.lists(st.sampled_from([*"aK1 /|()?*+.^$", "[^a]", "[0-9]", "(?i)", r"\b"]), min_size=1, max_size=6).map("".join),
     st.lists(st.text(alphabet="abkK1 /\n\u212a", max_size=4), min_size=1, max_size=4),
 )
 def test_a_record_and_a_column_match_alike(pattern: str, names: list[str]) -> None:
