@@ -37,6 +37,7 @@ from snapkit.analysis.triage.trails import Trails
 from snapkit.archive import Source
 from snapkit.compat.rule_ids import with_old_ids
 from snapkit.errors import SnapshotError
+from snapkit.progress import phase
 from snapkit.report.findings import Severity
 from snapkit.report.text import key_text, listed
 from snapkit.schema.codec import pack
@@ -53,6 +54,7 @@ _REVERTS = ("setting-reverted", "variable-reverted")
 _IDENTITY = (b"ID", b"Name", b"Namespace", b"AccessorID", b"SecretID", b"Hash")  # fields that differ in any two objects
 
 
+@phase("Ranking suspicious actions")
 def triage(
     *snapshots: Source | Snapshot, log: Log | None = None, rules: Sequence[Rule] | None = None, reveal: bool = False
 ) -> Triage:

@@ -150,14 +150,14 @@ class JobSigns:
     def _by_strangers(self) -> set[Action]:
         """The versions by a new token, as if `ci` registered the versions 0 to 4 of a job, and `bob` version 5."""
         found = set()
-        authors: dict[Key, list[str]] = defaultdict(list)  # of the versions of each job
+        authors: dict[Key, Counter[str]] = defaultdict(Counter)  # the number of versions by each token
         for action in self._cluster.all_actions:
             if action.action == "registered" and action.accessor:
                 known = authors[action.key]
-                if action.accessor not in known and len(set(known)) == 1 and len(known) >= SEVERAL:
+                if action.accessor not in known and len(known) == 1 and known.total() >= SEVERAL:
                     found.add(action)
                 else:
-                    known.append(action.accessor)
+                    known[action.accessor] += 1
         return found
 
     @cached_property
@@ -185,18 +185,17 @@ class JobSigns:
     def _of_run(self, action: Action) -> Iterator[Indicator]:
         """Yield the parameters of a run that are ten times as large as usual."""
         for name, value in _numbers_given(action):
-            usual = self._numbers_of_runs[action.key, name]
-            if len(usual) >= SEVERAL and value >= 10 * median(usual) > 0:
+            if value >= 10 * self._parameter_medians.get((action.key, name), 0) > 0:
                 yield Indicator("outlier-parameter", f"Meta.{name}")
 
     @cached_property
-    def _numbers_of_runs(self) -> Mapping[tuple[Key, str], list[float]]:
-        """The numbers that the runs of each job were given, by job and name."""
+    def _parameter_medians(self) -> Mapping[tuple[Key, str], float]:
+        """The median of each numeric dispatch parameter that several runs have, by job and name."""
         numbers = defaultdict(list)
         for action in self._cluster.judged:
             for name, value in _numbers_given(action):
                 numbers[action.key, name].append(value)
-        return numbers
+        return {parameter: median(values) for parameter, values in numbers.items() if len(values) >= SEVERAL}
 
     def _contradicts_job_file(self, action: Action, was: str, now: str) -> bool:
         """Whether the job file that was submitted has lines of the old value, and none that are new."""
@@ -254,8 +253,11 @@ class JobSigns:
 
     def _others_keep_old_value(self, job: Key, name: str, was: str, now: str) -> bool:
         """Whether other jobs have the old value of a variable in their environment, and none has the new one."""
-        with_old, with_new = (self._environments.get((name, value), set()) - {job} for value in (was, now))
-        return len(was) >= MIN_TEXT and bool(with_old) and not with_new
+
+        def other_job_has(value: str) -> bool:
+            return any(other != job for other in self._environments.get((name, value), ()))
+
+        return len(was) >= MIN_TEXT and other_job_has(was) and not other_job_has(now)
 
     @cached_property
     def _environments(self) -> Mapping[tuple[str, str], set[Key]]:

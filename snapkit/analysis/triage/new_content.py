@@ -10,6 +10,7 @@ from functools import cached_property
 from itertools import chain
 
 from snapkit.analysis.actions import Action
+from snapkit.analysis.records.excerpts import Excerpt
 from snapkit.analysis.records.packed import Key
 from snapkit.analysis.triage.changed_values import without_numbers
 from snapkit.analysis.triage.context import ClusterActions
@@ -19,6 +20,7 @@ from snapkit.analysis.triage.traits import traits_of_job
 from snapkit.schema.codec import Buffer, pick, text_field
 from snapkit.snapshot.ids import job_of_run
 
+MIN_SIMILARITY = 0.8  # of a lookalike domain, as a ratio of difflib
 MIN_COMPANY = 5  # characters; shorter company names are not searched for in other domains
 #: The middle of a token's secret, which is a UUID. A search for a hyphen is faster than one for a digit.
 _MIDDLE = re.compile(rb"-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-")
@@ -77,14 +79,19 @@ class NewContent:
             return
         if len(name) > 253 or name.partition(".")[0] in self._job_names:
             return  # DNS allows 253 characters, and `web.service.consul` is the job `web`
-        for known in (each.value for each in self._traits_at_first if each.id == "host" and "." in each.value.value):
+        for known in self._known_domains:
             company = known.value.partition(".")[0]
             if without_numbers(name) == without_numbers(known.value):
                 continue
-            if SequenceMatcher(None, name, known.value).ratio() >= 0.8:
+            matcher = SequenceMatcher(None, name, known.value)
+            if matcher.quick_ratio() >= MIN_SIMILARITY and matcher.ratio() >= MIN_SIMILARITY:
                 yield Indicator("lookalike-domain", trait.path, known)
             elif len(company) >= MIN_COMPANY and company in name:
                 yield Indicator("company-in-domain", trait.path, known)
+
+    @cached_property
+    def _known_domains(self) -> list[Excerpt]:
+        return [each.value for each in self._traits_at_first if each.id == "host" and "." in each.value.value]
 
     @cached_property
     def _job_names(self) -> set[str]:

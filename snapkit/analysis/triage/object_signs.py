@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping
-from functools import cached_property
+from collections.abc import Callable, Iterator, Mapping
+from functools import cache, cached_property
 from typing import NamedTuple
 
 from snapkit.analysis.access.acl import Acl
@@ -23,6 +23,7 @@ _NUMBER = re.compile(r"\d+(?:\.\d+)? ?[a-zA-Z%]{0,3}")
 _PASSWORD = re.compile(r"(?i)pass|secret|key|token|pin|credential")
 #: The path of a variable that a template reads.
 _VARIABLE_READ = re.compile(rb'nomadVar "([^"]+)"')
+_META_REFERENCE = re.compile(rb"\$\{meta\.([^{}]*)\}")
 
 
 class TokenTraits(NamedTuple):
@@ -38,6 +39,8 @@ class ObjectSigns:
 
     def __init__(self, cluster: ClusterActions) -> None:
         self._cluster = cluster
+        self._older_tokens = cache(self._find_older_tokens)
+        self._tokens_by_name = cache(self._group_tokens)
 
     def of(self, action: Action) -> Iterator[Indicator]:
         """Yield the indicators of an action."""
@@ -85,17 +88,26 @@ class ObjectSigns:
 
     def _of_bootstrap(self, action: Action) -> Iterator[Indicator]:
         """Yield whether ACLs were bootstrapped for a second time. The first bootstrap creates the first local token."""
-        tokens = self._cluster.newest("acl_tokens").items()
-        older = [key for key, token in tokens if 0 < index_of(token, "CreateIndex") < action.latest_index]
-        if not older or not action.key:
+        older_tokens = self._older_tokens(action.latest_index)
+        if older_tokens is None or not action.key:
             return
         yield Indicator(
             "bootstrap-reset", value=public(f"index {action.latest_index}, creating token {action.key[0]!s:.8}")
         )
+        yield from older_tokens
+
+    def _find_older_tokens(self, index: int) -> list[Indicator] | None:
+        """Return an indicator for each valid management token from before an index. None if no token is that old."""
+        tokens = self._cluster.newest("acl_tokens").items()
+        older = [key for key, token in tokens if 0 < index_of(token, "CreateIndex") < index]
+        if not older:
+            return None
         remaining = self._cluster.snapshots[-1].records("acl_tokens")
-        for key in older:
-            if key[0] in self._cluster.management and key in remaining and not self._tokens[key].expires:
-                yield Indicator("older-token-valid", value=public(f"{key[0]!s:.8}"))
+        return [
+            Indicator("older-token-valid", value=public(f"{key[0]!s:.8}"))
+            for key in older
+            if key[0] in self._cluster.management and key in remaining and not self._tokens[key].expires
+        ]
 
     def _of_deleted_token(self, action: Action) -> Iterator[Indicator]:
         """Yield what is special about the deletion of a token that would never have expired."""
@@ -120,10 +132,8 @@ class ObjectSigns:
     def _of_new_token(self, action: Action) -> Iterator[Indicator]:
         """Yield how a token differs from others with the same name, or with another number in it."""
         token = _traits_of_token(action.after)
-        others = self._namesakes[without_numbers(token.name)]
-        if action.key in self._tokens:  # it still exists, so it is among them
-            others = others - Counter([self._tokens[action.key]])
-        same = [other for other in others if other.name == token.name]
+        others = self._other_tokens(action.key, token.name, without_numbers)
+        same = self._other_tokens(action.key, token.name, str)
         if same:
             yield Indicator("duplicate-name")
         has_more = others and all(other.rights < token.rights for other in others)
@@ -136,13 +146,21 @@ class ObjectSigns:
     def _tokens(self) -> Mapping[Key, TokenTraits]:
         return {key: _traits_of_token(bytes(record)) for key, record in self._cluster.newest("acl_tokens").items()}
 
-    @cached_property
-    def _namesakes(self) -> Mapping[str, Counter[TokenTraits]]:
-        """The number of tokens with the same traits, by their names without numbers: `pipeline-run-#`."""
-        named: dict[str, Counter[TokenTraits]] = defaultdict(Counter)
+    def _other_tokens(self, key: Key, name: str, normalize: Callable[[str], str]) -> list[TokenTraits]:
+        """Return the distinct traits of the other tokens whose normalized name equals that of this token."""
+        own = self._tokens.get(key)
+        if own is not None:
+            own = own._replace(name=normalize(own.name))
+        counts = self._tokens_by_name(normalize).get(normalize(name), {})
+        return [traits for traits, count in counts.items() if count > 1 or traits != own]
+
+    def _group_tokens(self, normalize: Callable[[str], str]) -> Mapping[str, Mapping[TokenTraits, int]]:
+        """Count the tokens with equal traits by normalized name, such as `pipeline-run-#`."""
+        groups: dict[str, Counter[TokenTraits]] = defaultdict(Counter)
         for token in self._tokens.values():
-            named[without_numbers(token.name)][token] += 1
-        return named
+            name = normalize(token.name)
+            groups[name][token._replace(name=name)] += 1
+        return groups
 
     # -- variables
 
@@ -202,9 +220,14 @@ class ObjectSigns:
         if action.action == "changed":
             was, now = (json_of("nodes", record).get("Meta") or {} for record in (action.before, action.after))
             for name in sorted(name for name in {*was, *now} if was.get(name) != now.get(name)):
-                selector = f"${{meta.{name}}}".encode()  # as in a constraint of a job
-                if any(selector in bytes(job) for job in last.records("jobs").values()):
+                if name in self._referenced_meta_keys:
                     yield Indicator("selector-changed", f"Meta.{name}")
+
+    @cached_property
+    def _referenced_meta_keys(self) -> set[str]:
+        """The node metadata keys that jobs in the last snapshot interpolate, for example in a constraint."""
+        jobs = self._cluster.snapshots[-1].records("jobs").values()
+        return {text(key) for job in jobs for key in _META_REFERENCE.findall(bytes(job))}
 
 
 def _expires(token: bytes | None) -> bool:

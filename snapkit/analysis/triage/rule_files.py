@@ -60,7 +60,7 @@ FACTS: Mapping[str, Callable[[Action, FactFinder], Any]] = {
     "Table": lambda action, _: action.table,
     "Key": lambda action, _: key_text(action.key),
     "Name": lambda action, find: name_of(action, find.cluster.tokens),
-    "Indicators": lambda action, find: [each.id for each in find.indicators(action)],
+    "Indicators": lambda action, find: list({each.id: None for each in find.indicators(action)}),
     "Changed": lambda action, _: [split_path(action.table, change.path)[0] for change in action.changes],
     "Message": lambda action, _: action.message.value if action.message else "",
     "Unclear": lambda action, _: action.is_unclear or bool(action.doubt),

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import cProfile
+
 import pytest
 
+from snapkit.analysis.triage import triage
 from snapkit.analysis.triage.traits import traits
+from tests.analysis.triage.stories import job, node, snapshots, token
 
 LONG = 300_000
 
@@ -31,3 +35,26 @@ def test_suspicious_scripts_are_recognised() -> None:
 )
 def test_fields_of_the_wrong_type_are_ignored(odd: object) -> None:
     assert {each.id for each in traits({"TaskGroups": odd, "Meta": odd, "Payload": odd})} <= {"driver"}
+
+
+def function_calls(count: int, writes) -> int:
+    archives = snapshots(*writes(count))
+    profile = cProfile.Profile()
+    profile.runcall(triage, *archives)
+    return sum(entry.callcount for entry in profile.getstats())
+
+
+def numbered_tokens(count):
+    return [], [token(f"pipeline-{number}", "deploy") for number in range(count)]
+
+
+def relabelled_nodes(count):
+    jobs = [job(f"web-{number}") for number in range(count)]
+    nodes = [[node(ID=f"n{number}", Meta={"rack": rack}) for number in range(count)] for rack in "ab"]
+    return jobs + nodes[0], nodes[1]
+
+
+@pytest.mark.parametrize("writes", [numbered_tokens, relabelled_nodes])
+def test_the_work_grows_linearly(writes) -> None:
+    function_calls(1, writes)  # fills the caches of the rules and the schema
+    assert function_calls(400, writes) < 4.4 * function_calls(100, writes)
