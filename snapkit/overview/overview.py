@@ -18,12 +18,11 @@ import pandas as pd
 
 from snapkit.analysis.access.acl import ANONYMOUS
 from snapkit.analysis.access.permissions import Access
-from snapkit.analysis.access.possible_actors import possible_actors
+from snapkit.analysis.access.possible_actors import possible_actors, possible_anonymous
 from snapkit.analysis.access.scopes import MANAGEMENT, explain, required_right
 from snapkit.analysis.health.workload import Workload, headline, ranked
 from snapkit.errors import SnapshotError
 from snapkit.overview.health import OLDER, TONES, Tone, failed_allocs, why_failed
-from snapkit.overview.timeline_svg import utc
 from snapkit.report.html import AMBER, GREEN, RED, brief, plain, render
 from snapkit.report.text import aligned, counted, duration_text, format_time, listed
 from snapkit.schema.types import format_version_range
@@ -235,7 +234,7 @@ def _failures(workload: Workload) -> OverviewPart:
         why = why_failed(workload, alloc)
         if why in MEANINGS:
             why += f": {MEANINGS[why]}"
-        changed = utc(alloc.ModifyTime) if alloc.ModifyTime else ""
+        changed = format_time(pd.Timestamp(alloc.ModifyTime, unit="ns")) if alloc.ModifyTime else ""
         cells = (f"{alloc.Namespace}/{alloc.JobID} {alloc.TaskGroup}", changed, why)
         rows.append(OverviewRow("failed", cells, ("allocs", alloc.ID)))
     summary = counted(len(failed), "allocation") if failed else "none"
@@ -246,7 +245,7 @@ def _failures(workload: Workload) -> OverviewPart:
 def _managers(snapshot: Snapshot, now: datetime | None) -> OverviewPart:
     rows: list[OverviewRow] = []
     summary = "nobody"
-    for holder in strong_holders(snapshot, now):
+    for holder in strong_holders(snapshot, now, only_management=True):
         link: tuple[str, ...] = ()
         if holder.kind == ANONYMOUS:
             reason = "no token is needed: ACLs were off, or not set up yet"
@@ -280,12 +279,13 @@ class StrongHolder(NamedTuple):
         return EVERYTHING in self.rights
 
 
-def strong_holders(snapshot: Snapshot, now: datetime | None) -> list[StrongHolder]:
-    """Return everybody who has some of the `STRONG_RIGHTS`."""
+def strong_holders(snapshot: Snapshot, now: datetime | None, *, only_management: bool = False) -> list[StrongHolder]:
+    """Return all holders of `STRONG_RIGHTS`. `only_management` checks the lesser ones for anonymous requests only."""
     access = Access(snapshot, now)
     holders: dict[tuple[str, str, str], StrongHolder] = {}
     for scope, capability in STRONG_RIGHTS:
-        for actor in possible_actors(access, required_right(capability, None, None, scope, None)):
+        find_actors = possible_anonymous if only_management and scope != MANAGEMENT else possible_actors
+        for actor in find_actors(access, required_right(capability, None, None, scope, None)):
             kind, id = actor.Type, ""
             if kind == "workload":
                 id = actor.Name

@@ -27,6 +27,7 @@ from snapkit.errors import SnapshotError, as_sentence
 from snapkit.overview.overview import LONGEST, overview, strong_holders
 from snapkit.overview.pictures import overview_charts
 from snapkit.overview.timeline_svg import timeline_svg, utc
+from snapkit.progress import phase
 from snapkit.report.findings import Report
 from snapkit.report.html import AMBER, BLUE, COLOURS, GREEN, RED, brief, escaped, label, plain, render
 from snapkit.schema.types import format_version_range
@@ -133,7 +134,8 @@ class SectionWriter:
         parts: list[str | _HtmlTable] = []
         problem = ""
         try:
-            parts = list(write())
+            with phase(f"Writing the report: {title}"):
+                parts = list(write())
         except SnapshotError as error:
             problem = str(error)
         tables = [part for part in parts if isinstance(part, _HtmlTable)]

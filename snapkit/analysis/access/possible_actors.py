@@ -38,6 +38,12 @@ def possible_actors(access: Access, required: RequiredPermission) -> list[Possib
     return [*filter(None, rows), *_possible_logins([access], required)]
 
 
+def possible_anonymous(access: Access, required: RequiredPermission) -> list[PossibleActor]:
+    """Return the row of `possible_actors()` for anonymous requests, if there is one."""
+    row = _possible_actor(access, access.holders.named(ANONYMOUS, ""), required)
+    return [] if row is None else [row]
+
+
 def possible_actors_between(earlier: Access, later: Access, required: RequiredPermission) -> list[PossibleActor]:
     """Return a row for each holder and each login that had a permission between two snapshots, or may have had it."""
     subjects = dict.fromkeys(subject for access in (later, earlier) for subject in access.holders.subjects())
