@@ -1,7 +1,7 @@
 """Encrypts and decrypts archives with age.
 
 The format is age-encryption.org/v1, read and written by pyrage. A header contains the file's key, wrapped for each
-recipient. Chunks of 64 KiB follow. Each is authenticated and the last one is marked, so any alteration or cut is
+recipient. Chunks of 64 KiB follow. Each is authenticated and the last one is marked, so any alteration or truncation is
 detected.
 """
 
@@ -54,17 +54,17 @@ def is_encrypted(head: bytes) -> bool:
 
 @contextmanager
 def decrypted(stream: IO[bytes], head: bytes, identity: Identity | None) -> Iterator[IO[bytes]]:
-    """Yield the decrypted content of a stream that begins with `head`. It is authentic only at its end."""
+    """Yield the decrypted content of a stream that begins with `head`. It is fully authenticated only at EOF."""
     if identity is None:
-        advice = "Give the identity that opens it: `--identity FILE`, SNAPKIT_IDENTITY, or identity= in Python."
+        advice = "Provide the identity that decrypts it: `--identity FILE`, SNAPKIT_IDENTITY, or identity= in Python."
         raise IdentityMissingError("The snapshot is encrypted with age.", "", advice)
     if b"\n-> scrypt " in head:  # the line of the header that has a passphrase's key
         raise WrongIdentityError("The snapshot is encrypted with a passphrase.", "", "Decrypt it with `age -d` first.")
     pyrage, keys = _pyrage(), _identities(identity)
-    source = _ErrorKeepingStream(stream)
+    source = _ErrorRecordingStream(stream)
 
     def decrypt(out: IO[bytes]) -> None:
-        sink = _ErrorKeepingStream(out)
+        sink = _ErrorRecordingStream(out)
         try:
             pyrage.decrypt_io(source, sink, keys)
         except BaseException as error:  # a panic in pyrage is a BaseException
@@ -74,34 +74,34 @@ def decrypted(stream: IO[bytes], head: bytes, identity: Identity | None) -> Iter
         yield plain
 
 
-def _translate_error(error: BaseException, source: _ErrorKeepingStream, sink: _ErrorKeepingStream) -> SnapshotError:
+def _translate_error(error: BaseException, source: _ErrorRecordingStream, sink: _ErrorRecordingStream) -> SnapshotError:
     """Translate an error of pyrage. It raises DecryptError for the header and OSError for the rest."""
-    again = "Fetch the file again, or use another copy."
+    refetch = "Fetch the file again, or use another copy."
     if str(error).startswith("No matching keys"):
         advice = "Use the identity of one of its recipients, or another copy if its header was altered."
-        return WrongIdentityError("The snapshot is encrypted, and the identity does not open it.", "", advice)
+        return WrongIdentityError("The snapshot is encrypted, and the identity does not decrypt it.", "", advice)
     if not isinstance(error, OSError):
         reason = str(error).partition("\n")[0].rstrip(".")
         damage = "was altered"
-        # An invalid header is an altered one, also if the file is so short that pyrage has read all of it.
+        # An invalid header counts as altered, even if the file is so short that pyrage has read all of it.
         if source.ended and "header is invalid" not in reason.lower():
-            damage = "is cut short"
-        return ArchiveError(f"The age header {damage} ({reason}).", "byte 0", again)
+            damage = "is truncated"
+        return ArchiveError(f"The age header {damage} ({reason}).", "byte 0", refetch)
     damage = "altered"
     if source.ended:
-        damage = "altered or cut short"
+        damage = "altered or truncated"
     message = f"The encrypted file was {damage}. Only its first {sink.done:,} bytes can be decrypted."
-    return ArchiveError(message, "", again)
+    return ArchiveError(message, "", refetch)
 
 
 @contextmanager
 def encrypted(file: IO[bytes], recipients: Iterable[Recipient] | Recipient) -> Iterator[Callable[[bytes], object]]:
     """Yield a function that encrypts bytes into a file. The file is complete when the context ends without an error."""
     pyrage, keys = _pyrage(), parse_recipients(recipients)
-    sink = _ErrorKeepingStream(file)
+    sink = _ErrorRecordingStream(file)
 
     def encrypt(stream: IO[bytes]) -> None:
-        source = _ErrorKeepingStream(stream)
+        source = _ErrorRecordingStream(stream)
         try:
             pyrage.encrypt_io(source, sink, keys)
         except Exception as error:
@@ -112,13 +112,13 @@ def encrypted(file: IO[bytes], recipients: Iterable[Recipient] | Recipient) -> I
         consumer.result()
 
 
-class _ErrorKeepingStream:
-    """A stream that remembers its own errors, because pyrage replaces them."""
+class _ErrorRecordingStream:
+    """A stream that records its errors, because pyrage replaces them."""
 
     def __init__(self, stream: IO[bytes]) -> None:
         self._stream = stream
         self.error: BaseException | None = None
-        self.ended = False  # whether everything was read
+        self.ended = False  # whether EOF was reached
         self.done = 0  # the bytes that were read or written
 
     def read(self, size: int) -> bytes:
@@ -152,7 +152,7 @@ def _identities(identity: Identity) -> list[Any]:
     pyrage = _pyrage()
     name = "the identity"
     text = os.fspath(identity)
-    # Without these signs of an identity, the text is the path of one.
+    # Without one of these markers, the string is the path of an identity file.
     if not (text.lstrip().startswith((_SECRET, _PEM, "#")) or "\n" in text):
         name = text
         text = _read_text(text, IdentityError, "Use an identity file from age-keygen, or an SSH private key.")
@@ -163,7 +163,7 @@ def _identities(identity: Identity) -> list[Any]:
             return [pyrage.ssh.Identity.from_buffer(text.encode())]
         except pyrage.IdentityError as error:
             advice = "Use an unencrypted ed25519 or RSA key."
-            raise IdentityError(f"The SSH key can't open age files ({error}).", name, advice) from error
+            raise IdentityError(f"The SSH key can't decrypt age files ({error}).", name, advice) from error
     keys = []
     advice = "Use a file that age-keygen wrote (AGE-SECRET-KEY-1…), or an SSH private key."
     for number, line in _lines(text):
@@ -185,18 +185,18 @@ def recipients_of(identity: Identity) -> list[str]:
 
 
 def parse_recipients(recipients: Iterable[Recipient] | Recipient) -> list[Any]:
-    """Return recipients as pyrage takes them."""
+    """Parse recipients into pyrage objects."""
     keys = []
     for recipient in [recipients] if isinstance(recipients, str | os.PathLike) else recipients:
         text = os.fspath(recipient).strip()
         if not text:
             raise RecipientError("The recipient is empty.", "", RECIPIENTS)
-        if text.startswith(("age1", "ssh-", _SECRET)):  # _recipient() refuses a secret
+        if text.startswith(("age1", "ssh-", _SECRET)):  # _recipient() rejects a secret
             keys.append(_recipient(text, "the recipient"))
             continue
         lines = list(_lines(_read_text(text, RecipientError, RECIPIENTS)))
         if not lines:
-            raise RecipientError("The file names no recipient.", text, RECIPIENTS)
+            raise RecipientError("The file contains no recipient.", text, RECIPIENTS)
         keys += [_recipient(line, f"{text}: line {number}") for number, line in lines]
     if not keys:
         raise RecipientError("No recipient given.", "", RECIPIENTS)
@@ -207,7 +207,7 @@ def _recipient(text: str, place: str) -> Any:
     pyrage = _pyrage()
     if text.startswith(_SECRET):
         advice = "Use its public recipient, which `age-keygen -y` prints."
-        raise RecipientError("This is a secret identity and not a recipient.", place, advice)
+        raise RecipientError("This is a secret identity, not a recipient.", place, advice)
     if re.match(r"age1[a-z][a-z0-9.-]*1[a-z0-9]{20}", text):  # the data of a plain recipient has no "1"
         message = "Plugin and post-quantum recipients, such as age1yubikey1… and age1pq1…, are not supported."
         raise RecipientError(message, place, "Use a key from `age-keygen`, or run `snapkit save - | age -r … -o FILE`.")

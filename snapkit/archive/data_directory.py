@@ -25,20 +25,20 @@ from snapkit.files import open_regular, read_errors
 from snapkit.raftlog.entries import RAFT_DB, WAL
 
 RETAINED = 2  # the number of saved states that a server tries at startup
-MAX_SMALL_FILE = 4 << 20  # bytes that are read of node-id, peers.json or Serf's journal
+MAX_SMALL_FILE = 4 << 20  # the maximum bytes read from node-id, peers.json or Serf's journal
 
 
 @dataclass(frozen=True, slots=True)
 class SavedState:
-    """A folder in raft/snapshots."""
+    """A directory in raft/snapshots."""
 
     path: Path
-    meta: Mapping[str, Any]  # the content of meta.json; empty if it can't be read, so that a server ignores the folder
-    damage: str  # what is wrong; empty if its checksum is right
+    meta: Mapping[str, Any]  # the content of meta.json. Empty if unreadable; a server then ignores the state
+    damage: str  # a description of the damage. Empty if the checksum matches
 
     @property
     def index(self) -> int:
-        """The last entry that it contains, by the folder's name `<term>-<index>-<milliseconds>` if need be."""
+        """Its last Raft index. For a damaged state, it comes from the name `<term>-<index>-<milliseconds>`."""
         named = re.fullmatch(r"\d+-(\d{1,20})-\d+", self.path.name)
         if named and self.damage:
             return int(named[1])
@@ -49,7 +49,7 @@ class SavedState:
 class DataDirectory:
     """The files of a server. Each of them can be missing."""
 
-    raft: Path  # the folder server/raft
+    raft: Path  # the directory server/raft
 
     @property
     def server(self) -> Path:
@@ -61,22 +61,22 @@ class DataDirectory:
 
     @property
     def logs(self) -> list[Path]:
-        """The WAL and the raft.db, as far as they exist and are not empty."""
+        """The WAL and the raft.db, if they exist and are not empty."""
         wal, bolt = self.raft / WAL, self.raft / RAFT_DB
-        with read_errors(self.raft, "folder"):
+        with read_errors(self.raft, "directory"):
             is_empty = bolt.is_file() and bolt.stat().st_size == 0
             present = {wal: any(wal.glob("*.wal")), bolt: os.path.lexists(bolt) and not is_empty}
         return [path for path, is_present in present.items() if is_present]
 
     def saved_states(self, limits: Limits = DEFAULT_LIMITS) -> list[SavedState]:
         """Check the finished states against their checksums. Return them in the order in which a server tries them."""
-        with read_errors(self.raft, "folder"):
+        with read_errors(self.raft, "directory"):
             folders = [path for path in (self.raft / "snapshots").glob("*") if path.is_dir() and path.suffix != ".tmp"]
         states = [_saved_state(folder, ReadOptions(None, limits)) for folder in folders]
         return sorted(states, key=lambda state: (state.meta.get("Term", 0), state.index, state.path), reverse=True)
 
     def gossip_addresses(self) -> dict[str, list[str]]:
-        """Return the addresses under which this server has seen each server, by name. The last one is the newest."""
+        """Return the addresses that this server has seen for each server, by name, oldest first."""
         addresses: dict[str, list[str]] = {}
         journal = read_small_file(self.server / "serf" / "snapshot") or ""
         for name, address in re.findall(r"^alive: (.+) (\S+:\d{1,5})\n", journal, re.MULTILINE):
@@ -85,24 +85,24 @@ class DataDirectory:
 
 
 def find_data_directory(path: Path) -> DataDirectory | None:
-    """Return the server of a data directory, or of its folder server or raft. None for anything else."""
+    """Locate a server's files, given its data directory, server/ or raft/. Return None for any other path."""
     for raft in (path / "server" / "raft", path / "raft", path):
-        marks = [raft / RAFT_DB, raft / WAL / "wal-meta.db", raft / PEERS_INFO]
+        markers = [raft / RAFT_DB, raft / WAL / "wal-meta.db", raft / PEERS_INFO]
         if raft != path:
-            marks.append(raft.parent / "node-id")
-        if any(map(os.path.lexists, marks)):
+            markers.append(raft.parent / "node-id")
+        if any(map(os.path.lexists, markers)):
             return DataDirectory(raft)
     return None
 
 
 def loaded_state(states: list[SavedState]) -> SavedState | None:
-    """Return the state with which a server starts, of those from `saved_states()`."""
+    """Return the state that a server loads at startup, from the result of `saved_states()`."""
     tried = [state for state in states if state.meta][:RETAINED]
     return next((state for state in tried if not state.damage), None)
 
 
 def read_small_file(path: Path) -> str | None:
-    """Return the text of a file. None if it does not exist."""
+    """Return the text of a file, or None if it does not exist."""
     if not os.path.lexists(path):
         return None
     with read_errors(path), open_regular(path, follow_links=False) as file:
@@ -122,10 +122,10 @@ def _saved_state(folder: Path, options: ReadOptions) -> SavedState:
         return SavedState(folder, meta, error.message if is_named else f"{error.place}: {error.message}")
     except SourceError as error:
         if not isinstance(error.__cause__, FileNotFoundError):
-            raise  # such as missing permissions, which say nothing about the state
+            raise  # such as a permission error, which does not mean that the state is damaged
         return SavedState(folder, meta, f"{Path(error.__cause__.filename).name} is missing.")
     if "CRC" not in meta:
         return SavedState(folder, meta, "Its meta.json has no CRC.")
     if meta.get("ID") != folder.name or not folder.name.startswith(f"{meta.get('Term')}-{meta.get('Index')}-"):
-        return SavedState(folder, meta, "The ID, Term or Index in its meta.json differs from the name of the folder.")
+        return SavedState(folder, meta, "The ID, Term or Index in its meta.json differs from the directory name.")
     return SavedState(folder, meta, "")

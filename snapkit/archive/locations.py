@@ -1,4 +1,4 @@
-"""Finds backups in folders and object storage, and opens them without showing credentials."""
+"""Finds backups in directories and object storage, and opens them without showing credentials."""
 
 from __future__ import annotations
 
@@ -26,15 +26,15 @@ from snapkit.errors import SnapshotError, SourceError
 from snapkit.files import open_regular
 from snapkit.schema.codec import parse_time
 
-SUFFIXES = (".snap", ".snap.age")  # of the backups in a folder, as `snapkit save` names them, in any letter case
-_SNAP_PATTERN = "*.[sS][nN][aA][pP]*"  # finds them, and some other files
-_SCHEMES = {"s3a": "s3", "az": "abfs", "abfss": "abfs", "gcs": "gs", "local": "file"}  # aliases, and their main names
-_ARCHIVE_CLASSES = ("GLACIER", "DEEP_ARCHIVE")  # of S3: an object must be restored before it can be read
+SUFFIXES = (".snap", ".snap.age")  # backup file suffixes, case-insensitive, as `snapkit save` writes them
+_SNAP_PATTERN = "*.[sS][nN][aA][pP]*"  # matches backups, and some other files
+_SCHEMES = {"s3a": "s3", "az": "abfs", "abfss": "abfs", "gcs": "gs", "local": "file"}  # alias -> canonical scheme
+_ARCHIVE_CLASSES = ("GLACIER", "DEEP_ARCHIVE")  # S3 classes whose objects must be restored before reading
 
 
 @dataclass(frozen=True, slots=True)
 class BackupAccess:
-    """The secrets and limits for opening backups. The repr hides the secrets, so they don't get into logs."""
+    """The secrets and limits for opening backups. The repr hides the secrets, so they don't leak into logs."""
 
     key: bytes = field(repr=False)  # the key of the fingerprints that replace secrets
     identity: Identity | None = field(default=None, repr=False)  # the identity that decrypts backups (age)
@@ -46,10 +46,10 @@ class BackupAccess:
 class Location:
     """One listed file. Any process that reaches the storage can open it.
 
-    | it is written | in folders, as | in object storage, as |
+    | attribute | local file | object storage |
     | --- | --- | --- |
     | `file` in messages | `prod/a.snap` | `s3a://backups/a.snap` |
-    | `path` to know it again | `/srv/prod/a.snap` | `s3://backups/a.snap` |
+    | `path` to identify it | `/srv/prod/a.snap` | `s3://backups/a.snap` |
     | `address` to open it, maybe with secrets | `prod/a.snap` | `s3a://user:secret@backups/a.snap` |
     """
 
@@ -59,9 +59,9 @@ class Location:
     access: BackupAccess = field(repr=False)  # the secrets that open it
     size: int | None = None  # its size in bytes; None if unknown
     modified: int | None = None  # when it was modified, in nanoseconds since 1970; None if unknown
-    etag: str = ""  # the ETag that object storage gives the content; empty for local files
+    etag: str = ""  # the object's ETag; empty for local files
     archived: bool = False  # whether it is in an archive storage class, such as Glacier
-    versioned: bool = False  # whether the storage says that it keeps deleted versions. Listings do not say so
+    versioned: bool = False  # whether the storage retains deleted versions. Listings do not report this
 
     @property
     def remote(self) -> bool:
@@ -87,17 +87,17 @@ class Location:
             yield StorageStream(file, self.address, options, self.file).stream
 
     def current(self) -> Location:
-        """Return the location with the size, time and ETag that the file has now."""
+        """Return the location with the file's current size, modification time and ETag."""
         with self.errors("read"):
             if not self.remote:
-                about = Path(self.address).stat()
-                return replace(self, size=about.st_size, modified=about.st_mtime_ns)
+                stat = Path(self.address).stat()
+                return replace(self, size=stat.st_size, modified=stat.st_mtime_ns)
             system, path = file_system(self.address, self.access.storage_options)
             system.invalidate_cache()
             return _remote_location(self.address, system.info(path), self.access)
 
     def remove(self) -> bool:
-        """Delete the file, unless it changed since it was listed. Return whether the storage keeps a version."""
+        """Delete the file, unless it changed since it was listed. Return whether the storage retains a version."""
         try:
             current = self.current()
         except GoneError:  # another process deleted it
@@ -119,7 +119,7 @@ class Location:
 
 
 def version_of(size: int | None, modified: int | None, etag: str) -> tuple[int | None, int | None, str]:
-    """Return what stays the same as long as the content of a file does: its size, and its ETag or else its time.
+    """Return a value that identifies a file's content: its size, and its ETag or else its modification time.
 
     MinIO and Ceph list times in milliseconds, but return seconds for a single object.
     """
@@ -138,9 +138,9 @@ def list_backups(sources: Sequence[str], access: BackupAccess) -> list[Location]
             list_source = _list_remote
         for location in list_source(source, access):
             other = locations.setdefault(location.path, location)
-            # The path lacks the user and the query, so nobody knows whether this is the same file.
+            # The path omits the user and the query, so this may or may not be the same file.
             if location.remote and _without_alias(other.address) != _without_alias(location.address):
-                advice = "Name one of them"
+                advice = "Specify only one of them"
                 raise SnapshotError("Two sources differ only in user or query", location.file, advice)
     return list(locations.values())
 
@@ -150,7 +150,7 @@ def is_backup(path: str) -> bool:
 
 
 def backups_in(folder: Path) -> list[Path]:
-    """Return the backups in a local folder, without those of its subfolders."""
+    """Return the backups in a local directory, without those of its subdirectories."""
     return sorted(path for path in folder.glob(_SNAP_PATTERN) if is_backup(path.name))
 
 
@@ -170,13 +170,13 @@ def covers(sources: Sequence[str], path: str) -> bool:
 
 
 def _without_alias(url: str) -> str:
-    """Return a URL with the main name of its scheme: `s3://` for `s3a://`."""
+    """Return a URL with its canonical scheme: `s3://` for `s3a://`."""
     scheme, _, rest = url.partition("://")
     return f"{_SCHEMES.get(scheme, scheme)}://{rest}"
 
 
 def _remote_path(url: str) -> str:
-    """Return the `Location.path` of a URL, which is the same for all ways to write it."""
+    """Return the `Location.path` of a URL, which is the same for all its spellings."""
     if azure := AZURE_CONTAINER.match(url):
         url = f"abfs://{azure[1]}{url[azure.end() :]}"
     return _without_alias(describe(url))
@@ -188,35 +188,35 @@ def shown(path: str) -> str:
 
 
 def _list_local(source: str, access: BackupAccess) -> Iterable[Location]:
-    """Return the files that a local source names.
+    """Return the files that a local source refers to.
 
-    - A folder, such as `/backups`: the backups in it and its subfolders.
+    - A directory, such as `/backups`: the backups in it and its subdirectories.
     - A path, such as `/backups/a.old`: this file, whatever its name is. It may contain `*` if there is such a file.
     - A pattern, such as `/backups/prod-*`: all files that match, whatever their names are.
     """
     advice = "Check the path and permissions"
     try:
         if Path(source).is_dir():
-            found = _matching_files(str(Path(glob.escape(source)) / "**" / _SNAP_PATTERN), access)
-            return [location for location in found if is_backup(location.address)]
+            candidates = _matching_files(str(Path(glob.escape(source)) / "**" / _SNAP_PATTERN), access)
+            return [location for location in candidates if is_backup(location.address)]
         if os.path.lexists(source) or not glob.has_magic(source):
             return [_local_location(source, access)]
         return _matching_files(source, access)
     except (OSError, ValueError) as error:
         place = shown(getattr(error, "filename", None) or source)
-        raise SourceError(f"It can't be read ({getattr(error, 'strerror', error)})", place, advice) from error
+        raise SourceError(f"The path can't be read ({getattr(error, 'strerror', error)})", place, advice) from error
 
 
 def matching_paths(pattern: str) -> list[str]:
-    """Return the paths that match a pattern. Raise OSError for a folder that can't be listed, which glob leaves out."""
+    """Return the paths that match a pattern. Raise OSError for an unlistable directory, which glob would skip."""
     folder, slash, name = pattern.removesuffix("/").rpartition("/")
     folders = [folder + slash or "."]
     if glob.has_magic(folder):
-        folders = matching_paths(folder + slash)  # with a slash at its end, a pattern only matches folders
+        folders = matching_paths(folder + slash)  # with a trailing slash, a pattern only matches directories
     if name == "**" and not pattern.endswith("/"):
         folders += matching_paths(f"{pattern}/")
     for each in folders:
-        if Path(each).name != "lost+found":  # of the file system, and only for root
+        if Path(each).name != "lost+found":  # belongs to the file system, and only root can read it
             os.scandir(each).close()
     return sorted(glob.glob(pattern, recursive=True))  # noqa: PTH207 - Path.glob takes no absolute pattern
 
@@ -233,17 +233,17 @@ def _matching_files(pattern: str, access: BackupAccess) -> list[Location]:
 
 
 def _local_location(path: str, access: BackupAccess) -> Location:
-    about = Path(path).stat()
-    return Location(shown(path), _absolute(path), path, access, about.st_size, about.st_mtime_ns)
+    stat = Path(path).stat()
+    return Location(shown(path), _absolute(path), path, access, stat.st_size, stat.st_mtime_ns)
 
 
 def _absolute(path: str) -> str:
-    return shown(os.path.abspath(path))  # noqa: PTH100 - links stay as they are
+    return shown(os.path.abspath(path))  # noqa: PTH100 - symlinks are not resolved
 
 
 def linked_files(locations: Iterable[Location]) -> frozenset[str]:
-    """Return the paths of links, such as `latest.snap`, whose target is listed as well, if only by another link."""
-    by_target: dict[str, list[str]] = {}  # the real path of a file -> the listed paths that lead to it
+    """Return the paths of symlinks, such as `latest.snap`, whose target is also listed, directly or by a link."""
+    by_target: dict[str, list[str]] = {}  # the real path of a file -> the listed paths that resolve to it
     for location in locations:
         if not location.remote:
             by_target.setdefault(shown(os.path.realpath(location.address)), []).append(location.path)
@@ -252,7 +252,7 @@ def linked_files(locations: Iterable[Location]) -> frozenset[str]:
 
 
 def _list_remote(source: str, access: BackupAccess) -> Iterator[Location]:
-    """Yield the files of a URL, which can be a folder or a pattern."""
+    """Yield the files of a URL, which can be a directory or a pattern."""
     with storage_errors("listed", source, access.storage_options, describe(source)):
         system, path = file_system(source, access.storage_options)
         system.invalidate_cache()
@@ -262,30 +262,30 @@ def _list_remote(source: str, access: BackupAccess) -> Iterator[Location]:
             if not files:
                 _require_bucket(system, re.split(r"[*\[]", path)[0].rpartition("/")[0])
         else:
-            about = _info(system, path)
-            is_one_file = about.get("type") != "directory"
-            files = [about]
+            info = _info(system, path)
+            is_one_file = info.get("type") != "directory"
+            files = [info]
             if not is_one_file:
-                found = system.glob(f"{path.rstrip('/')}/**/{_SNAP_PATTERN}", detail=True)
-                files = [about for name, about in found.items() if is_backup(name)]
-        files = sorted((about for about in files if about.get("type") != "directory"), key=lambda about: about["name"])
-        # The names lack the alias of the scheme, and the account or host. The folder in the source has them.
+                matches = system.glob(f"{path.rstrip('/')}/**/{_SNAP_PATTERN}", detail=True)
+                files = [info for name, info in matches.items() if is_backup(name)]
+        files = sorted((info for info in files if info.get("type") != "directory"), key=lambda info: info["name"])
+        # The names lack the alias of the scheme, and the account or host. The directory in the source has them.
         folder = source.partition("?")[0].rstrip("/")
         if "*" in path or "[" in path:
             folder = re.split(r"[*\[]", source)[0].rpartition("/")[0]
         prefix = system._strip_protocol(folder).rstrip("/") + "/"
-    for about in files:
+    for info in files:
         if is_one_file:
             address = source
-        elif "://" in folder and about["name"].startswith(prefix):
-            address = f"{folder}/{about['name'].removeprefix(prefix)}"
+        elif "://" in folder and info["name"].startswith(prefix):
+            address = f"{folder}/{info['name'].removeprefix(prefix)}"
         else:
-            address = system.unstrip_protocol(about["name"])
-        yield _remote_location(address, about, access)
+            address = system.unstrip_protocol(info["name"])
+        yield _remote_location(address, info, access)
 
 
 def _info(system: Any, path: str) -> Mapping[str, Any]:
-    """Return fsspec's description of a path. In object storage, a folder disappears with its last file."""
+    """Return the fsspec info of a path. In object storage, a directory disappears with its last file."""
     try:
         return dict(system.info(path))
     except FileNotFoundError:
@@ -299,13 +299,13 @@ def _require_bucket(system: Any, folder: str) -> None:
     """Raise FileNotFoundError if the bucket does not exist. A pattern in such a bucket matches nothing, silently."""
     try:
         system.ls(folder)
-    except FileNotFoundError:  # also if the bucket exists, and has nothing in this folder
+    except FileNotFoundError:  # also if the bucket exists, and has nothing in this directory
         system.ls(folder.partition("/")[0])
 
 
-def _remote_location(address: str, about: Mapping[str, Any], access: BackupAccess) -> Location:
-    """Return the location of a file in object storage, from fsspec's description of it."""
-    size, etag = about.get("size"), about.get("ETag") or about.get("etag") or about.get("md5Hash") or ""
+def _remote_location(address: str, info: Mapping[str, Any], access: BackupAccess) -> Location:
+    """Return the location of a file in object storage, from its fsspec info."""
+    size, etag = info.get("size"), info.get("ETag") or info.get("etag") or info.get("md5Hash") or ""
     if size is not None:
         size = int(size)
     return Location(
@@ -314,17 +314,17 @@ def _remote_location(address: str, about: Mapping[str, Any], access: BackupAcces
         address,
         access,
         size,
-        _modified(about),
+        _modified(info),
         str(etag).strip('"'),
-        archived=about.get("StorageClass") in _ARCHIVE_CLASSES,
-        versioned=(about.get("VersionId") or about.get("version_id")) not in (None, "", "null"),
+        archived=info.get("StorageClass") in _ARCHIVE_CLASSES,
+        versioned=(info.get("VersionId") or info.get("version_id")) not in (None, "", "null"),
     )
 
 
-def _modified(about: Mapping[str, Any]) -> int | None:
+def _modified(info: Mapping[str, Any]) -> int | None:
     """Return when a file was modified, in nanoseconds since 1970."""
     for name in ("LastModified", "last_modified", "updated", "mtime"):
-        value = about.get(name)
+        value = info.get(name)
         if isinstance(value, int | float):
             return int(value * 10**9)
         if value is not None:

@@ -1,4 +1,4 @@
-"""Says what an archive is: its members, its limits and its metadata. Parses and checks meta.json."""
+"""Defines an archive's members, limits and metadata. Parses and validates meta.json."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ CHUNK = 1 << 20  # bytes of the decompressed stream that are processed at once
 BLOCK = 512  # bytes of a tar block
 STATE_HEADER = b"\x80"  # the beginning of state.bin: an empty msgpack map
 GZIP_MAGIC = b"\x1f\x8b"  # the beginning of a gzip stream
-GZIP_WBITS = 31  # tells zlib to expect and write the gzip format (16), with the largest window (15)
+GZIP_WBITS = 31  # selects the gzip format (16) with the largest window (15) in zlib
 GZIP_HEADER = 10  # bytes of a gzip header
 GO_GZIP = b"\x1f\x8b\x08\0\0\0\0\0\0\xff"  # the header that Go writes
 
-# The beginnings of a server's error messages when it refuses an archive.
+# The prefixes of a server's error messages when it rejects an archive.
 READING = "failed to read snapshot file: "
 INTEGRITY = f"{READING}failed checking integrity of snapshot: "
 RAFT = "Raft error when restoring snapshot: "
@@ -38,25 +38,25 @@ Progress: TypeAlias = Callable[[int, int | None], None]
 
 
 class Sink(Protocol):
-    """A writer that receives state.bin in pieces."""
+    """A writer that receives state.bin in chunks."""
 
     def write(self, chunk: bytes | memoryview, /) -> object: ...
 
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """The limits for an archive. They protect from hostile files.
+    """The limits for an archive, with sizes in bytes. They protect against hostile files.
 
     Attributes:
-        members: The number of members of the tar, and of lines in SHA256SUMS.
-        name: The bytes of a member's name.
-        document: The bytes of meta.json or SHA256SUMS.
-        total: The bytes of the decompressed archive.
-        ratio: The compression ratio of an archive that has more than 64 MiB decompressed. Nomad's archives have a ratio
-            of 5 to 30, and 1,032 is possible.
-        record: The bytes of one record in state.bin.
-        records: The number of records in state.bin.
-        values: The number of lists and maps in one record. Each takes at least 1 byte in the file and 70 in memory.
+        members: The maximum number of tar members, and of lines in SHA256SUMS.
+        name: The maximum length of a member's name, in bytes.
+        document: The maximum size of meta.json or SHA256SUMS.
+        total: The maximum size of the decompressed archive.
+        ratio: The maximum compression ratio of an archive larger than 64 MiB decompressed. Nomad's archives have a
+            ratio of 5 to 30, and 1,032 is possible.
+        record: The maximum size of one record in state.bin.
+        records: The maximum number of records in state.bin.
+        values: The maximum number of lists and maps in one record. Each takes at least 1 byte, and 70 in memory.
     """
 
     members: int = 64
@@ -73,10 +73,10 @@ class Limits:
 class ReadOptions:
     """How to read a container."""
 
-    sink: Sink | None  # gets state.bin in pieces
+    sink: Sink | None  # receives state.bin in chunks
     limits: Limits
     progress: Progress | None = None
-    survey: bool = False  # whether damage that leaves the rest readable becomes a warning, and not an error
+    survey: bool = False  # whether damage that leaves the rest readable is a warning instead of an error
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,10 +84,10 @@ class ArchiveWarning:
     """A problem that did not prevent reading. It becomes a finding of `verify`."""
 
     check: str  # the ID of the check, `archive.…`. It never changes
-    place: str  # the place in the archive
+    place: str  # the location in the archive
     message: str  # what is unusual, as a sentence
     advice: str = ""  # what to do, as a sentence
-    refused: bool = False  # whether a server refuses the archive because of it
+    refused: bool = False  # whether a server rejects the archive because of it
 
     @classmethod
     def of(cls, error: ArchiveError) -> ArchiveWarning:
@@ -133,11 +133,11 @@ _META_TYPES: dict[str, type] = {
 
 
 def parse_meta(data: bytes) -> dict[str, Any]:
-    """Return the content of meta.json. Raises ArchiveError if it is not as Nomad needs it."""
+    """Return the content of meta.json. Raises ArchiveError if it is invalid."""
     advice = "Nomad does not write such a file. Use another copy."
     try:
-        # Python would take other encodings, and constants that JSON does not have.
-        meta = _replace_surrogates(json.loads(data.decode(), parse_constant=_refuse_constant, parse_float=_finite))
+        # Python would accept other encodings, and constants that JSON does not have.
+        meta = _replace_surrogates(json.loads(data.decode(), parse_constant=_reject_constant, parse_float=_finite))
     except (ValueError, RecursionError) as error:
         raise ArchiveError(f"The file is not JSON ({error}).", META, advice, check="archive.meta") from error
     if not isinstance(meta, dict):
@@ -154,19 +154,19 @@ def parse_meta(data: bytes) -> dict[str, Any]:
     return meta
 
 
-def _refuse_constant(name: str) -> None:
+def _reject_constant(name: str) -> None:
     raise ValueError(f"{name} is not a number")
 
 
 def _finite(number: str) -> float:
     value = float(number)
     if math.isinf(value):  # it could not be written as JSON again
-        raise ValueError(f"{number:.20} is too large a number")
+        raise ValueError(f"{number:.20} is out of range")
     return value
 
 
 def _replace_surrogates(value: Any, depth: int = MAX_META_DEPTH) -> Any:
-    """Replace each lone surrogate by U+FFFD, as Go does. Files can't contain them."""
+    """Replace each lone surrogate with U+FFFD, as Go does. Files can't contain them."""
     if depth == 0:
         raise ValueError(f"it is nested more than {MAX_META_DEPTH} deep")
     if isinstance(value, str):
@@ -181,18 +181,18 @@ def _replace_surrogates(value: Any, depth: int = MAX_META_DEPTH) -> Any:
 
 
 def check_size(meta: Mapping[str, Any], size: int) -> None:
-    """Raise ArchiveError if state.bin does not have the size that meta.json gives."""
+    """Raise ArchiveError if state.bin does not have the size that meta.json declares."""
     if meta.get("Size", size) != size:
         message = f"state.bin has {size:,} bytes, but meta.json's Size is {meta['Size']:,}."
-        advice = "A server notices it only after the upload. Use another copy."
+        advice = "A server detects this only after the upload. Use another copy."
         nomad = f"{RAFT}failed to write snapshot, size didn't match ({size} != {meta['Size']})"
         raise ArchiveError(message, META, advice, nomad, "archive.size")
 
 
 def check_ratio(size: int, compressed: int, limits: Limits, place: str = "") -> None:
-    """Raise LimitError if so many decompressed bytes are those of a decompression bomb."""
+    """Raise LimitError if the compression ratio indicates a decompression bomb."""
     if size > max(64 << 20, compressed * limits.ratio):
-        message = f"The file inflates to more than {limits.ratio:g} times its size, as a decompression bomb does."
+        message = f"The file expands to more than {limits.ratio:g} times its size, like a decompression bomb."
         raise LimitError(message, place, "Raise Limits.ratio if the file is genuine.")
 
 

@@ -1,4 +1,4 @@
-"""Says what a file is that is no snapshot, and how to get the snapshot."""
+"""Identifies a file that is not a snapshot, and advises how to get the snapshot."""
 
 from __future__ import annotations
 
@@ -11,21 +11,21 @@ from snapkit.archive.model import BLOCK, GZIP_HEADER, GZIP_MAGIC, GZIP_WBITS
 from snapkit.errors import ArchiveError, SnapshotError
 from snapkit.files import open_regular
 from snapkit.raftlog.boltdb import MAGIC, BoltFile
-from snapkit.raftlog.other_folders import BRING, CLIENT_STATE, DEBUG_BUNDLE, is_client_state
+from snapkit.raftlog.other_directories import CLIENT_STATE, DEBUG_BUNDLE, SOURCE_ADVICE, is_client_state
 from snapkit.schema.credentials import mask_credentials
 
 ADVICE = "A snapshot is a gzipped tar archive, as `nomad operator snapshot save` writes it."
 _BUNDLE_MEMBER = re.compile(rb"(?:\./)?nomad-debug-\d{4}-[\w-]+/")
 _BOLT_MAGIC = slice(16, 20)
-_AS_BYTES = "Save it again with `nomad operator snapshot save FILE` or `curl -o FILE`, which keep all bytes."
+_AS_BYTES = "Save it again with `nomad operator snapshot save FILE` or `curl -o FILE`, which preserve all bytes."
 
-#: The beginning of a file, what it is, and what to do.
+#: The signature of a file, its description, and the advice.
 _FORMATS: tuple[tuple[bytes, str, str], ...] = (
     (rb"7z\xbc\xaf\x27\x1c", "a 7-Zip archive", "Unpack it: `7z x FILE`."),
-    (rb"PK\x03\x04", "a zip file with other files", "Unpack it, and name the snapshot in it: `unzip FILE`."),
+    (rb"PK\x03\x04", "a zip file with other files", "Unpack it, and use the snapshot in it: `unzip FILE`."),
     (rb"Rar!", "a RAR archive", "Unpack it: `unrar x FILE`."),
     (
-        # A text, or a packet with a session key: for a passphrase (version 4) or for a public key (version 3).
+        # ASCII armor, or a packet with a session key: for a passphrase (version 4) or for a public key (version 3).
         rb"-----BEGIN PGP|[\x8c\xc3].\x04|[\x84\xc1].\x03|\x85..\x03",
         "encrypted with GnuPG",
         "Decrypt it: `gpg -o backup.snap -d FILE`.",
@@ -40,7 +40,7 @@ _FORMATS: tuple[tuple[bytes, str, str], ...] = (
     (rb"\x1f\xc2\x8b", "an archive as UTF-8", "Convert it back: `iconv -f UTF-8 -t LATIN1 FILE > backup.snap`."),
     (rb"(?i:1f8b08)", "an archive in hexadecimal", "Convert it back: `xxd -r -p FILE > backup.snap`."),
     (rb"[0-9a-f]{8}: 1f8b 08", "a hex dump of an archive", "Convert it back: `xxd -r FILE > backup.snap`."),
-    (rb"version https://git-lfs", "a pointer of Git LFS, and not the file", "Get the file: `git lfs pull`."),
+    (rb"version https://git-lfs", "a Git LFS pointer, not the file itself", "Get the file: `git lfs pull`."),
     (
         rb'\s*\{\s*"ACLPolicies"\s*:',
         "the JSON that `nomad operator snapshot state` prints, which lacks variables and other tables",
@@ -50,17 +50,17 @@ _FORMATS: tuple[tuple[bytes, str, str], ...] = (
     (rb"SQLite format 3", "an SQLite database", ADVICE),
 )
 
-#: What a server, a proxy or a client says in place of a snapshot, and what to do.
-_ANSWERS: tuple[tuple[str, str], ...] = (
+#: An error message from a server, proxy or client that was saved instead of a snapshot, and the advice.
+_SAVED_ERRORS: tuple[tuple[str, str], ...] = (
     (r"permission denied|\b403\b", "Set NOMAD_TOKEN to a management token, and save it again."),
     (r"acl token|\b401\b", "Set NOMAD_TOKEN to a token of this cluster, and save it again."),
-    (r"no cluster leader|not ready to serve", "Wait for an election, and save it again."),
+    (r"no cluster leader|not ready to serve", "Wait until a leader is elected, and save it again."),
     (r"curl: \(\d+\)|connection refused", "Check NOMAD_ADDR, and save it again."),
     (r"^HTTP/\S+ 3\d\d|sign in|log ?in", "Use the address of a Nomad server, without a login page in front of it."),
-    (r"written to", "This is what the command printed. The snapshot is in the file that it names."),
+    (r"written to", "This is the command's output. The snapshot is in the file that it names."),
 )
 
-#: Only a text with one of these words is quoted. Other text may be a secret, such as a key in the wrong place.
+#: Only text with one of these words is quoted. Other text may be a secret, such as a key in the wrong place.
 _ERROR = re.compile(
     r"error|denied|fail|refused|forbidden|unauthori[sz]ed|unavailable|invalid|not found|no cluster leader|not ready"
     r"|time[d ]*out|gateway|curl:|HTTP/|sign in|log ?in|written to",
@@ -70,30 +70,32 @@ _LONG_WORD = re.compile(r"[\w+/=-]{24,}")  # a token or a key
 
 
 def not_a_snapshot(head: bytes) -> ArchiveError:
-    """Return the error for a file that is no snapshot."""
-    return _refusal(head, *_describe(head))
+    """Return the error for a file that is not a snapshot."""
+    return _rejection(head, *_describe(head))
 
 
-def _refusal(head: bytes, what: str, advice: str) -> ArchiveError:
+def _rejection(head: bytes, description: str, advice: str) -> ArchiveError:
     go_error = "gzip: invalid header"
     if len(head) < GZIP_HEADER:
         go_error = "unexpected EOF"
     if not head:
         go_error = "EOF"
     nomad = f"failed to decompress snapshot: {go_error}"
-    return ArchiveError(f"This is not a Nomad snapshot ({what}).", "byte 0", advice, nomad, "archive.not-a-snapshot")
+    return ArchiveError(
+        f"This is not a Nomad snapshot ({description}).", "byte 0", advice, nomad, "archive.not-a-snapshot"
+    )
 
 
-def refuse_other_file_of_nomad(head: bytes, path: Path | None) -> None:
+def reject_other_nomad_file(head: bytes, path: Path | None) -> None:
     """Raise the error for a debug bundle or a BoltDB file. A bundle has gzip files that look like backups."""
     tar = head
     if head.startswith(GZIP_MAGIC):
         with suppress(zlib.error):
             tar = zlib.decompressobj(GZIP_WBITS).decompress(head, 3 * BLOCK)
     if any(_BUNDLE_MEMBER.match(tar, start) for start in (0, 2 * BLOCK)):  # a PAX header can come first
-        raise _refusal(head, DEBUG_BUNDLE, BRING)
+        raise _rejection(head, DEBUG_BUNDLE, SOURCE_ADVICE)
     if head[_BOLT_MAGIC] == MAGIC.to_bytes(4, "little"):
-        raise _refusal(head, *_describe_boltdb(path))
+        raise _rejection(head, *_describe_boltdb(path))
 
 
 def _describe_boltdb(path: Path | None) -> tuple[str, str]:
@@ -101,27 +103,27 @@ def _describe_boltdb(path: Path | None) -> tuple[str, str]:
         with suppress(OSError, SnapshotError), open_regular(path, follow_links=True) as file:
             buckets = BoltFile(file).buckets
             if isinstance(buckets, dict) and is_client_state(buckets):
-                return CLIENT_STATE, BRING
+                return CLIENT_STATE, SOURCE_ADVICE
             if isinstance(buckets, dict) and b"logs" in buckets:
-                return "the Raft log of a server", "Name the server's data directory, or read it with `snapkit log`."
-    return "a BoltDB file, such as a server's raft.db or a client's state.db", BRING
+                return "the Raft log of a server", "Pass the server's data directory, or read it with `snapkit log`."
+    return "a BoltDB file, such as a server's raft.db or a client's state.db", SOURCE_ADVICE
 
 
 def _describe(head: bytes) -> tuple[str, str]:
-    """Return what a file is, and what to do."""
+    """Return a description of a file, and the advice."""
     if not head.strip():
         return "the file is empty", ADVICE
     if not head.strip(b"\0"):
         return "it begins with zeros", ADVICE
     if head[257:262] == b"ustar":
         return "a tar that is not gzipped", ADVICE
-    for beginning, what, advice in _FORMATS:
-        if re.match(beginning, head, re.DOTALL):
-            return what, advice
+    for signature, description, advice in _FORMATS:
+        if re.match(signature, head, re.DOTALL):
+            return description, advice
     text = one_line(head)
     if not text:
         return f"it begins with {head[:4].hex(' ')} and not with gzip's 1f 8b", ADVICE
-    advice = next((advice for answer, advice in _ANSWERS if re.search(answer, text, re.IGNORECASE)), ADVICE)
+    advice = next((advice for pattern, advice in _SAVED_ERRORS if re.search(pattern, text, re.IGNORECASE)), ADVICE)
     if text.startswith("<"):
         return f"it looks like HTML, perhaps a proxy's page{_quoted_error(_without_tags(text))}", advice
     if text.startswith(("{", "[")):
@@ -130,14 +132,14 @@ def _describe(head: bytes) -> tuple[str, str]:
 
 
 def _quoted_error(text: str) -> str:
-    """Return an error message that a program saved, or nothing."""
+    """Return the text as a quotation if it looks like an error message, or else ""."""
     if _ERROR.search(text):
         return f": {quoted(text)}"
     return ""
 
 
 def one_line(head: bytes) -> str:
-    """Return the beginning of a text file on one line. Empty if it is no text."""
+    """Return the start of a text file as one line, or "" for a binary file."""
     text = head.removeprefix(b"\xef\xbb\xbf").decode("utf-8", "ignore")
     if re.search(r"[\x00-\x08\x0e-\x1a\x1c-\x1f]", text) or len(text.encode()) < len(head) * 0.9:
         return ""

@@ -1,7 +1,7 @@
-"""Runs the steps of reading and writing in threads of their own, and connects them.
+"""Runs the stages of reading and writing in separate threads, and connects them.
 
 `Consumer` is for a function that reads from a stream, and `stream_from()` for one that writes to a stream. `prefetch()`
-and `in_background()` hand over pieces of bytes without copying them.
+and `in_background()` pass chunks of bytes without copying them.
 
 Hashing and compression release the GIL, so they run at the same time. All threads are daemons. So a thread that hangs
 in a read can't block the exit after an error or Ctrl-C.
@@ -72,11 +72,11 @@ class Consumer(Generic[T]):
             self._close()
             self._thread.join(EXIT_TIMEOUT)
 
-    def write(self, piece: bytes | memoryview) -> int:
+    def write(self, chunk: bytes | memoryview) -> int:
         """Write to the pipe. Raises the reading function's error if that ended early."""
         try:
-            return self._out.write(piece)
-        except BrokenPipeError as error:  # a command would take it for its own closed stdout
+            return self._out.write(chunk)
+        except BrokenPipeError as error:  # the CLI would mistake it for a closed stdout
             self._thread.result()
             raise RuntimeError("The reading function ended before everything was written.") from error
 
@@ -110,7 +110,7 @@ class _CheckedReader:
 
 @contextmanager
 def stream_from(produce: Callable[[IO[bytes]], Any], name: str = "snapkit-producer") -> Iterator[IO[bytes]]:
-    """Run a function that writes to a stream in a thread, and yield that stream. At its end, it raises the error."""
+    """Run a function that writes to a stream in a thread, and yield that stream. Its errors are raised at EOF."""
     receiving, sending = os.pipe()
 
     def run() -> None:
@@ -125,21 +125,21 @@ def stream_from(produce: Callable[[IO[bytes]], Any], name: str = "snapkit-produc
         thread.join(EXIT_TIMEOUT)
 
 
-# -- pieces in a queue
+# -- chunks in a queue
 
-QUEUE_LENGTH = 4  # the number of pieces that can wait between two threads
+QUEUE_LENGTH = 4  # the number of chunks that can wait between two threads
 
 
 @contextmanager
-def prefetch(pieces: Iterator[bytes]) -> Iterator[Iterator[bytes]]:
-    """Yield the same pieces, produced in another thread a few steps ahead."""
+def prefetch(chunks: Iterator[bytes]) -> Iterator[Iterator[bytes]]:
+    """Yield the same chunks, produced in another thread a few steps ahead."""
     queue: Queue[bytes | BaseException | None] = Queue(QUEUE_LENGTH)
     ended = threading.Event()
 
     def produce() -> None:
         try:
-            for piece in pieces:
-                queue.put(piece)
+            for chunk in chunks:
+                queue.put(chunk)
                 if ended.is_set():
                     return
             queue.put(None)
@@ -156,28 +156,28 @@ def prefetch(pieces: Iterator[bytes]) -> Iterator[Iterator[bytes]]:
 
 
 def _taken_from(queue: Queue[bytes | BaseException | None]) -> Iterator[bytes]:
-    """Yield the pieces in a queue until a None, or raise the error that it has."""
-    while (piece := queue.get()) is not None:
-        if isinstance(piece, BaseException):
-            raise piece
-        yield piece
+    """Yield the chunks in a queue until None. Raise an exception that is in the queue."""
+    while (chunk := queue.get()) is not None:
+        if isinstance(chunk, BaseException):
+            raise chunk
+        yield chunk
 
 
 @contextmanager
 def in_background(consume: Callable[[bytes | memoryview], object]) -> Iterator[Callable[[bytes | memoryview], None]]:
-    """Yield a function that passes pieces to `consume` in another thread, and waits if that is far behind.
+    """Yield a function that passes chunks to `consume` in another thread, and blocks while the queue is full.
 
-    `consume` must not raise an error: nobody would take the next pieces, and the function would wait for ever.
+    `consume` must not raise: the queue would no longer be drained, and the function would block forever.
     """
-    pieces: Queue[bytes | memoryview | None] = Queue(QUEUE_LENGTH)
+    chunks: Queue[bytes | memoryview | None] = Queue(QUEUE_LENGTH)
 
     def run() -> None:
-        while (piece := pieces.get()) is not None:
-            consume(piece)
+        while (chunk := chunks.get()) is not None:
+            consume(chunk)
 
     thread = _BackgroundCall(run, "snapkit-writer")
     try:
-        yield pieces.put
+        yield chunks.put
     finally:
-        pieces.put(None)
+        chunks.put(None)
     thread.join()

@@ -1,6 +1,6 @@
 """Reads a state.bin outside an archive: a single file, or a server's raft directory.
 
-A server keeps its newest snapshots in `<data directory>/server/raft/snapshots/<term>-<index>-<milliseconds>/`, as the
+A server stores its newest snapshots in `<data directory>/server/raft/snapshots/<term>-<index>-<milliseconds>/`, as the
 files meta.json and state.bin.
 """
 
@@ -35,30 +35,30 @@ from snapkit.archive.source import PeekedStream
 from snapkit.errors import ArchiveError, LimitError, SnapshotError, SourceError
 from snapkit.files import open_regular
 from snapkit.raftlog.entries import RAFT_DB, find_log, index_range
-from snapkit.raftlog.other_folders import BRING, describe_folder
+from snapkit.raftlog.other_directories import SOURCE_ADVICE, describe_directory
 
-PEERS_INFO = "peers.info"  # a server writes it to its raft folder at its first start
+PEERS_INFO = "peers.info"  # a server writes this file to raft/ at its first start
 
 
-def read_state(pieces: Iterable[bytes], name: str, kind: str, meta: dict[str, Any], options: ReadOptions) -> Archive:
+def read_state(chunks: Iterable[bytes], name: str, kind: str, meta: dict[str, Any], options: ReadOptions) -> Archive:
     """Read a state.bin outside an archive, and check its size and its CRC if meta.json has them."""
     size, crc, digest = 0, 0, hashlib.sha256()
     warnings: list[ArchiveWarning] = []
     with in_background(digest.update) as update:
-        for piece in pieces:
-            update(piece)
+        for chunk in chunks:
+            update(chunk)
             if "CRC" in meta:
-                crc = fastcrc.crc64.xz(piece, crc)  # Go calls this polynomial ECMA
-            size += len(piece)
-            if size > (most := options.limits.total):
-                raise LimitError(f"The state has more than {most:,} bytes.", STATE, "Raise Limits.total.")
+                crc = fastcrc.crc64.xz(chunk, crc)  # Go calls this polynomial ECMA
+            size += len(chunk)
+            if size > (max_size := options.limits.total):
+                raise LimitError(f"The state has more than {max_size:,} bytes.", STATE, "Raise Limits.total.")
             if options.sink is not None:
-                options.sink.write(piece)
+                options.sink.write(chunk)
     try:
         check_size(meta, size)
         checksum = base64.b64encode(crc.to_bytes(8, "big")).decode()
         if meta.get("CRC", checksum) != checksum:
-            message = f"The CRC is {checksum}, but meta.json says {meta['CRC']!r:.60}."
+            message = f"The CRC is {checksum}, but meta.json has {meta['CRC']!r:.60}."
             raise ArchiveError(message, STATE, "Use another copy.", check="archive.crc")
     except ArchiveError as error:
         if not options.survey:
@@ -77,11 +77,11 @@ def read_copy_meta(copy: Path, limits: Limits) -> dict[str, Any]:
 
 
 def read_copy(copy: Path, options: ReadOptions) -> Archive:
-    """Read one of a server's snapshots: a folder with meta.json and state.bin."""
+    """Read one of a server's snapshots: a directory with meta.json and state.bin."""
     meta = read_copy_meta(copy, options.limits)
     with open_regular(copy / STATE) as file:
-        pieces = PeekedStream(file, (copy / STATE).stat().st_size, options.progress).pieces()
-        return read_state(pieces, str(copy), "raft directory", meta, options)
+        chunks = PeekedStream(file, (copy / STATE).stat().st_size, options.progress).chunks()
+        return read_state(chunks, str(copy), "raft directory", meta, options)
 
 
 def read_raft_directory(folder: Path, options: ReadOptions) -> Archive:
@@ -93,8 +93,8 @@ def read_raft_directory(folder: Path, options: ReadOptions) -> Archive:
         if copy == folder:
             raise
         if isinstance(error, ArchiveError) and (older := _older_intact_copy(copy, options.limits)):
-            rebuild = f"`snapkit rebuild {shlex.quote(str(folder))} OUT.snap` adds what the Raft log still has."
-            error.advice = f"An older state is intact: name {older} instead. {rebuild}"
+            rebuild = f"`snapkit rebuild {shlex.quote(str(folder))} OUT.snap` also replays the Raft log."
+            error.advice = f"An older state is intact: use {older} instead. {rebuild}"
         raise error.at(copy.name) from error.__cause__
     ignored = "the server never finished this snapshot, and it is ignored"
     warnings = [ArchiveWarning("archive.unfinished-copy", str(path), ignored) for path in unfinished]
@@ -118,7 +118,7 @@ def _later_entries(copy: Path, index: int) -> Iterator[ArchiveWarning]:
         log = find_log(raft)
         first, last = index_range(log)
     except SourceError:
-        # Without peers.info, somebody moved the snapshot out of the data directory.
+        # If peers.info is missing too, the snapshot was moved out of the data directory.
         if os.path.lexists(raft / PEERS_INFO) and not os.path.lexists(raft / RAFT_DB):
             message = f"The Raft log is missing, and with it all writes after index {index:,}"
             yield ArchiveWarning("archive.raft-log", str(raft), message, "Use the directory of another server.")
@@ -139,7 +139,7 @@ def _later_entries(copy: Path, index: int) -> Iterator[ArchiveWarning]:
 
 
 def copies(folder: Path) -> dict[int, Path]:
-    """Return the finished states that a server keeps in a folder, by index: 155 for `2-155-1797490449000`."""
+    """Return the finished states that a server stores in a directory, by index: 155 for `2-155-1797490449000`."""
     matches = [(re.fullmatch(r"\d+-(\d+)-\d+", path.name), path) for path in folder.glob("*")]
     finished = [each for each in matches if (each[1] / META).exists() and (each[1] / STATE).exists()]
     return {int(match[1]): path for match, path in finished if match}
@@ -160,22 +160,22 @@ def find_raft_snapshot(folder: Path) -> tuple[Path, list[Path]]:
 
 
 def _no_snapshot(folder: Path, unfinished: list[Path]) -> SourceError:
-    """Return the error for a directory without a finished snapshot, with advice that fits what it has."""
-    if what := describe_folder(folder):
-        return SourceError(f"This is {what}.", "", BRING)
+    """Return the error for a directory without a finished snapshot, with advice based on its contents."""
+    if description := describe_directory(folder):
+        return SourceError(f"This is {description}.", "", SOURCE_ADVICE)
     message = "The directory has no snapshot."
     if unfinished:
         names = ", ".join(path.name for path in unfinished)
         message = f"The directory has no snapshot, only unfinished ones ({names})."
-    # The last advice that fits is the best.
-    advice = f"Name a directory with {META} and {STATE}."
+    # The last matching advice is the most specific.
+    advice = f"Specify a directory with {META} and {STATE}."
     with suppress(SnapshotError):
-        advice = f"The whole state is in {find_log(folder)}. To get it, type `snapkit rebuild {folder} OUT.snap`"
+        advice = f"The whole state is in {find_log(folder)}. To extract it, run `snapkit rebuild {folder} OUT.snap`"
     if (folder / STATE).exists():
-        advice = f"Without {META}, name the file: {folder / STATE}"
+        advice = f"Without {META}, specify the file: {folder / STATE}"
     for pattern in ("*/*.snap", "*.snap"):
         if archive := min(folder.glob(pattern), default=None):
-            advice = f"It has archives. Name one of them, such as {archive}"
+            advice = f"It contains archives. Specify one of them, such as {archive}"
     return SourceError(message, "", advice)
 
 

@@ -1,7 +1,7 @@
 """Reads a container in one pass, and checks it.
 
 `read()` opens the source, and unwraps the snapshot. Then an `_ArchiveReader` decompresses the archive,
-reads the tar, passes state.bin on, and compares the members with their hashes in SHA256SUMS, the last member.
+reads the tar, streams state.bin to a sink, and compares the members with SHA256SUMS, the last member.
 """
 
 from __future__ import annotations
@@ -97,7 +97,7 @@ def read_meta(stream: IO[bytes]) -> dict[str, Any]:
     peeked = PeekedStream(stream)
     if peeked.head[:2] != GZIP_MAGIC:
         raise not_a_snapshot(peeked.head)
-    return read_first_meta(peeked.pieces(BLOCK))
+    return read_first_meta(peeked.chunks(BLOCK))
 
 
 def read_unwrapped(stream: IO[bytes]) -> Archive:
@@ -106,7 +106,7 @@ def read_unwrapped(stream: IO[bytes]) -> Archive:
 
 
 def _advice(name: str) -> str:
-    """Return where a broken link leads, or the name of a similar file if there is no file with this name."""
+    """Return advice for an unreadable path: the target of a broken symlink, or a similar file name."""
     path = Path(name)
     others: list[str] = []
     with suppress(OSError, ValueError):
@@ -124,7 +124,7 @@ def _read_stream(stream: IO[bytes], name: str, options: ReadOptions) -> Archive:
     """Read an archive or a bare state.bin from a decrypted stream."""
     peeked = PeekedStream(stream)
     if peeked.head[:1] == STATE_HEADER:
-        return read_state(peeked.pieces(), name, "state file", {}, options)
+        return read_state(peeked.chunks(), name, "state file", {}, options)
     return _ArchiveReader(name, options).read(peeked)
 
 
@@ -139,14 +139,14 @@ class _ArchiveReader:
         self._sizes: dict[str, int] = {}
         self._warnings: list[ArchiveWarning] = []
         self._unreadable: RecordError | None = None  # the first error of the sink
-        self._is_joined = False  # whether another backup follows. Only of a pipe: `wrapping` finds the newest in a file
+        self._is_joined = False  # whether another backup follows. Only in pipes: `wrapping` handles files
 
     def read(self, stream: PeekedStream) -> Archive:
         if stream.head[:2] != GZIP_MAGIC:
             raise not_a_snapshot(stream.head)
         if self._options.survey and stream.head[:GZIP_HEADER] != GO_GZIP:
-            self._warn("archive.gzip-header", "byte 0", "the gzip header is not as Nomad writes it")
-        inflater = Inflater(stream.pieces(), self._options.limits)
+            self._warn("archive.gzip-header", "byte 0", "the gzip header differs from Nomad's")
+        inflater = Inflater(stream.chunks(), self._options.limits)
         with prefetch(inflater.chunks()) as chunks:
             self._read_tar(chunks)
         if inflater.trailing:
@@ -158,31 +158,33 @@ class _ArchiveReader:
         if inflater.members > 1:
             message = f"{inflater.members} gzip members, Nomad writes one"
             if self._is_joined:
-                message += ". Another backup follows, and was not read. To read the newest one, save all as a file"
+                message += (
+                    ". Another backup follows, and was not read. To read the newest one, save the stream to a file"
+                )
             self._warn("archive.gzip-members", "gzip", message)
-        for wrong in self._wrong_hashes():
-            self._refuse(wrong)
+        for mismatch in self._checksum_errors():
+            self._reject(mismatch)
         meta: dict[str, Any] = {}
         try:
             if META in self._sizes:
                 meta = parse_meta(bytes(self._documents[META]))
-                check_size({"Size": 0, **meta}, self._sizes.get(STATE, 0))  # a server takes a missing Size as 0
+                check_size({"Size": 0, **meta}, self._sizes.get(STATE, 0))  # a server treats a missing Size as 0
         except ArchiveError as error:
-            self._refuse(error)
+            self._reject(error)
         if self._unreadable is not None:
             raise self._unreadable
         members = tuple(Member(name, size, self._hashes[name].hexdigest()) for name, size in self._sizes.items())
         return Archive(self._name, "archive", meta, members, tuple(self._warnings))
 
     def _read_tar(self, chunks: Iterator[bytes]) -> None:
-        """Read all members, and what follows them."""
+        """Read all members, and any trailing data."""
         tar = TarReader(chunks, self._options.limits, self._warn if self._options.survey else None)
         for name, size, content in tar.members():
             self._read_member(name, size, content)
         try:
             unread, head = tar.read_rest()
         except ArchiveError as error:  # all members have been read
-            self._refuse(error)
+            self._reject(error)
         else:
             if unread:
                 message = f"{unread} unread uncompressed bytes remain"
@@ -192,19 +194,19 @@ class _ArchiveReader:
     def _warn(self, check: str, place: str, message: str, *, refused: bool = False) -> None:
         self._warnings.append(ArchiveWarning(check, place, message, refused=refused))
 
-    def _refuse(self, error: ArchiveError) -> None:
-        """Raise an error, or keep it as a warning in a survey."""
+    def _reject(self, error: ArchiveError) -> None:
+        """Raise an error, or with `survey` record it as a warning."""
         if not self._options.survey:
             raise error
         self._warnings.append(ArchiveWarning.of(error))
 
     def _read_member(self, name: str, size: int, content: Iterator[memoryview]) -> None:
-        """Read a member: hash it, keep small ones, and pass state.bin to the sink."""
+        """Read a member: hash it, buffer small ones, and pass state.bin to the sink."""
         if name not in (META, STATE, SUMS):
             message = f"The archive has an unexpected file {name!r:.200}."
-            advice = "A server refuses it. Use the original archive if this one was repacked."
+            advice = "A server rejects it. Use the original archive if this one was repacked."
             nomad = f"{READING}unexpected file {json.dumps(name)} in snapshot"
-            self._refuse(ArchiveError(message, "tar", advice, nomad, "archive.member-unexpected"))
+            self._reject(ArchiveError(message, "tar", advice, nomad, "archive.member-unexpected"))
             for _ in content:
                 pass
             return
@@ -212,29 +214,29 @@ class _ArchiveReader:
             # A server joins members with the same name, but decodes each meta.json, and fails on an empty one.
             message = "The archive has this member more than once."
             self._warn("archive.member-twice", name, message, refused=name == META)
-        most = self._options.limits.document
-        if name != STATE and size + len(self._documents[name]) > most:
-            raise LimitError(f"The file has {size:,} bytes, more than the {most:,} allowed.", name)
+        max_size = self._options.limits.document
+        if name != STATE and size + len(self._documents[name]) > max_size:
+            raise LimitError(f"The file has {size:,} bytes, more than the {max_size:,} allowed.", name)
         self._sizes[name] = self._sizes.get(name, 0) + size
         # Members with the same name share one hash, as on a server.
         digest = self._hashes.setdefault(name, hashlib.sha256())
         with in_background(digest.update) as update:
-            for piece in content:
-                update(piece)
+            for chunk in content:
+                update(chunk)
                 if name != STATE:
-                    self._documents[name] += piece
+                    self._documents[name] += chunk
                 elif self._options.sink is not None and self._unreadable is None:
-                    self._pass_on(self._options.sink, piece)
+                    self._write_to_sink(self._options.sink, chunk)
 
-    def _pass_on(self, sink: Sink, piece: memoryview) -> None:
+    def _write_to_sink(self, sink: Sink, chunk: memoryview) -> None:
         try:
-            sink.write(piece)
+            sink.write(chunk)
         except RecordError as error:
-            if error.check == "state.foreign":  # of Consul or Vault, so that nothing else matters
+            if error.check == "state.foreign":  # a Consul or Vault snapshot, so nothing else matters
                 raise
             self._unreadable = error  # raised at the end, because damage of the container would explain it better
 
-    def _wrong_hashes(self) -> Iterator[ArchiveError]:
+    def _checksum_errors(self) -> Iterator[ArchiveError]:
         """Yield the errors in the members and their hashes, in the order in which a server reports them."""
         sums = self._documents[SUMS].decode("utf-8", "replace")
         yield from (_missing_member(name, sums) for name in (META, STATE, SUMS) if name not in self._sizes)
@@ -244,26 +246,26 @@ class _ArchiveReader:
             raise LimitError(message, SUMS, "Nomad writes two lines. Use another copy.")
         listed = set()
         for number, line in enumerate(lines, 1):
-            error = self._wrong_line(number, line)
+            error = self._line_error(number, line)
             if error is not None:
                 yield error
-            if error is None or error.check == "archive.hash":  # the line has a hash, if only a wrong one
+            if error is None or error.check == "archive.hash":  # the line has a hash, even if it does not match
                 listed.add(line.split()[1])
         for name in (META, STATE):
             if name not in listed and name in self._sizes and SUMS in self._sizes:
-                advice = "Nothing proves that it is undamaged. Use another copy."
+                advice = "Its integrity can't be verified. Use another copy."
                 nomad = f'{INTEGRITY}file missing for "{name}"'
                 yield ArchiveError(f"The file has no hash for {name}.", SUMS, advice, nomad, "archive.sums")
 
-    def _wrong_line(self, number: int, line: str) -> ArchiveError | None:
-        """Return what is wrong with a line of SHA256SUMS: its form, its name or its hash."""
+    def _line_error(self, number: int, line: str) -> ArchiveError | None:
+        """Return the error in a line of SHA256SUMS, if any: in its format, file name or hash."""
         digest, name, *_ = [*line.split(), "", ""]
         digest = digest.lower()
         if not name or set(digest) - set(string.hexdigits):
             message = f"Line {number} is not a hash and a name."
             return ArchiveError(message, SUMS, "Fetch the file again.", check="archive.sums")
         if name not in self._hashes or name == SUMS:
-            message = f"The file names {name!r:.200}, which the archive lacks."
+            message = f"The file lists {name!r:.200}, which the archive lacks."
             advice = "Use the original archive if this one was repacked."
             nomad = f"{INTEGRITY}list missing hash for {json.dumps(name)}"
             return ArchiveError(message, SUMS, advice, nomad, "archive.sums")
@@ -278,10 +280,10 @@ class _ArchiveReader:
 
 def _missing_member(name: str, sums: str) -> ArchiveError:
     """Return the error for a missing member. A server treats it as empty, so its hash is wrong."""
-    answer = f'file missing for "{name}"'
+    server_error = f'file missing for "{name}"'
     if name == SUMS:
-        answer = f'file missing for "{META}"'  # or for state.bin: a server names one of them at random
+        server_error = f'file missing for "{META}"'  # or for state.bin: a server names one of them at random
     elif name in sums:
-        answer = f'hash check failed for "{name}"'
+        server_error = f'hash check failed for "{name}"'
     advice = "The archive is incomplete. Fetch it again."
-    return ArchiveError(f"{name} is missing.", "tar", advice, f"{INTEGRITY}{answer}", "archive.member-missing")
+    return ArchiveError(f"{name} is missing.", "tar", advice, f"{INTEGRITY}{server_error}", "archive.member-missing")

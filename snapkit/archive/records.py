@@ -20,7 +20,7 @@ from snapkit.errors import LimitError, RecordError
 from snapkit.schema.codec import is_map
 from snapkit.schema.types import type_name
 
-FEED_BYTES = 1 << 20  # bytes that msgpack gets at once
+FEED_BYTES = 1 << 20  # bytes fed to msgpack at once
 
 
 @dataclass(slots=True)
@@ -68,7 +68,7 @@ class RecordOffsets:
             record = self.types.find(byte, record + 1)
 
     def tallies(self) -> dict[int, TypeCount]:
-        """Count the records of each type, in order of appearance. The header's bytes count with the first record."""
+        """Count the records of each type, in order of appearance. The header's bytes count toward the first record."""
         tallies: dict[int, TypeCount] = {}
         number, start = 0, 0
         for byte, run in groupby(self.types):
@@ -98,7 +98,7 @@ def has_more_values(record: memoryview, limit: int) -> bool:
 
 
 class Framer:
-    """Takes a state.bin in pieces with `write()`, and finds its records. After `close()`, `index` has all of them."""
+    """Finds the records of a state.bin that is passed to `write()` in chunks. After `close()`, `index` is complete."""
 
     def __init__(self, limits: Limits = DEFAULT_LIMITS) -> None:
         self.index = RecordOffsets()
@@ -115,25 +115,25 @@ class Framer:
         self._start = 0  # the offset of the last record
 
     def write(self, chunk: bytes | memoryview) -> None:
-        """Take the next part of state.bin. Raises an error that names the record if one can't be read."""
+        """Parse the next chunk of state.bin. Raises an error that names the record if one can't be read."""
         view = memoryview(chunk)
         if view and not self._fed:
-            _refuse_other_products(bytes(view[:64]))
+            _reject_other_products(bytes(view[:64]))
             if not is_map(view[0]):
                 message = "The header is not a map, so this is not a Nomad state."
                 raise RecordError(message, self._place(), check="state.header")
         for i in range(0, len(view), FEED_BYTES):
-            piece = view[i : i + FEED_BYTES]
-            self._fed += len(piece)
+            part = view[i : i + FEED_BYTES]
+            self._fed += len(part)
             try:
-                self._unpacker.feed(piece)
+                self._unpacker.feed(part)
                 self._read_records()
-            except msgpack.OutOfData:  # the record goes on in the next piece
+            except msgpack.OutOfData:  # the record continues in the next part
                 self._check_length(self._fed)
             except ValueError as error:
                 reason, check = "not msgpack", self._check_id()
                 if isinstance(error, msgpack.StackError):
-                    reason, check = "nested too deep", "state.depth"
+                    reason, check = "nested too deeply", "state.depth"
                 message = f"The record can't be read ({reason} at byte {self._unpacker.tell():,})."
                 advice = "The state is damaged here or before. Fetch the file again, or use an earlier copy."
                 raise RecordError(message, self._place(), advice, check) from error
@@ -177,7 +177,7 @@ class Framer:
             raise LimitError(message, self._place(), "Raise Limits.record if the file is genuine.")
 
     def close(self) -> None:
-        """End the state. Raises RecordError if its last record is incomplete."""
+        """Finish parsing. Raises RecordError if its last record is incomplete."""
         end = self._unpacker.tell()
         if not self._header_read or self._in_record:
             advice = "The state is truncated. Fetch the file again, or use an earlier copy."
@@ -198,8 +198,8 @@ class Framer:
         return f"state.bin record {len(self.index):,} ({type_name(self.index.types[-1])}), byte {self._start:,}"
 
 
-def _refuse_other_products(head: bytes) -> None:
-    """Raise RecordError if the state is of another product that uses the same kind of archive as Nomad.
+def _reject_other_products(head: bytes) -> None:
+    """Raise RecordError if the state is from another product that uses Nomad's archive format.
 
     Consul's header is a map with LastIndex, and Nomad's is empty. Vault has no header. Its entries are protobuf: their
     length, then a key, which is a path.
@@ -210,5 +210,5 @@ def _refuse_other_products(head: bytes) -> None:
         product, command = "Vault", "vault operator raft snapshot restore"
     else:
         return
-    message = f"This is a snapshot of {product}, and not of Nomad."
+    message = f"This is a snapshot of {product}, not of Nomad."
     raise RecordError(message, advice=f"Restore it with `{command}`.", check="state.foreign")

@@ -14,7 +14,7 @@ from typing import IO, Self
 from snapkit.archive import age, wrapping
 from snapkit.archive.age import Identity
 from snapkit.archive.model import BLOCK, CHUNK, DEFAULT_LIMITS, Limits, Progress, Source
-from snapkit.archive.other_files import refuse_other_file_of_nomad
+from snapkit.archive.other_files import reject_other_nomad_file
 from snapkit.archive.spool import Spool
 from snapkit.archive.storage import NamedStream, describe, open_remote
 from snapkit.errors import SnapshotError, SourceError
@@ -34,18 +34,18 @@ def open_decrypted(
     """Open a source that is not a directory: decrypt it, and unwrap the snapshot.
 
     A plain snapshot is read as a stream, also while it is decrypted. A wrapped one is copied first, because all of its
-    bytes must be searched. Large copies go to a temporary file, but what was encrypted stays in memory.
+    bytes must be searched. Large copies go to a temporary file, but decrypted content stays in memory.
 
-    A stream that was passed in stays open. `on_wrapped` gets the name of each thing that was taken off.
+    A stream that was passed in stays open. `on_wrapped` receives the name of each wrapper that was removed.
     """
     with ExitStack() as stack:  # closes all streams and copies
         raw, size = stack.enter_context(open_source(source)), _size(source)
-        # Meanwhile `progress` gets 0 bytes, and can raise an error to end this.
-        on_piece = partial(progress, 0, size) if progress is not None else None
-        only_looks_plain = wrapping.is_converted_or_joined(raw, on_piece)  # then `raw` is at its start again
+        # During the scan, `progress` receives 0 bytes, and can raise an exception to cancel.
+        on_chunk = partial(progress, 0, size) if progress is not None else None
+        needs_unwrapping = wrapping.is_converted_or_joined(raw, on_chunk)  # rewinds `raw` afterwards
         stream = PeekedStream(raw, size, progress)
-        refuse_other_file_of_nomad(stream.head, Path(source) if isinstance(source, str | os.PathLike) else None)
-        if only_looks_plain or not wrapping.is_plain(stream.head):
+        reject_other_nomad_file(stream.head, Path(source) if isinstance(source, str | os.PathLike) else None)
+        if needs_unwrapping or not wrapping.is_plain(stream.head):
             copy = Spool(limits.total)
             stream = _unwrapped(stream, copy, limits, stack, on_wrapped)
         for _ in range(wrapping.MAX_LAYERS):  # it can be encrypted more than once
@@ -64,7 +64,7 @@ def _unwrapped(
     stream: PeekedStream, copy: Spool, limits: Limits, stack: ExitStack, on_wrapped: Callable[[str], object]
 ) -> PeekedStream:
     """Copy a stream, and return the content of the copy without its wrappers."""
-    stack.enter_context(copy.fill(stream.pieces()))
+    stack.enter_context(copy.fill(stream.chunks()))
     content, names = wrapping.unwrap(copy, limits, stack)
     for name in names:
         on_wrapped(name)
@@ -78,7 +78,7 @@ def open_source(source: Source) -> Iterator[IO[bytes]]:
         yield io.BytesIO(source)
     elif not isinstance(source, str | os.PathLike):
         if not hasattr(source, "read"):
-            message = f"An object of type {type(source).__name__} can't be read from."
+            message = f"An object of type {type(source).__name__} is not a readable source."
             raise SourceError(message, "", "Use a path, a URL, bytes or a binary stream.")
         yield source
     elif "://" in os.fspath(source):
@@ -87,7 +87,7 @@ def open_source(source: Source) -> Iterator[IO[bytes]]:
     else:
         try:
             local = open(source, "rb")  # noqa: PTH123, SIM115 - also a pipe or /dev/stdin
-        except ValueError as error:  # a zero byte or a lone surrogate
+        except ValueError as error:  # a null byte or a lone surrogate
             raise SourceError(f"This is not a valid path ({error}).", "", "Check the path.") from error
         with local:
             yield local
@@ -103,7 +103,7 @@ def _size(source: Source) -> int | None:
 
 
 class PeekedStream:
-    """A stream that reports its progress. `head` has its first 512 bytes, which `read()` and `pieces()` return too."""
+    """A stream that reports its progress. `head` has its first 512 bytes, which `read()` and `chunks()` return too."""
 
     def __init__(self, stream: IO[bytes], size: int | None = None, progress: Progress | None = None) -> None:
         self._stream = stream
@@ -111,33 +111,33 @@ class PeekedStream:
         self._progress = progress
         self._done = 0
         self.head = b""
-        while len(self.head) < BLOCK and (piece := stream.read(BLOCK - len(self.head))):
-            if not isinstance(piece, bytes):
+        while len(self.head) < BLOCK and (chunk := stream.read(BLOCK - len(self.head))):
+            if not isinstance(chunk, bytes):
                 raise SourceError("The stream does not return bytes.", "", "Open it in binary mode.")
-            self.head += piece
+            self.head += chunk
         self._unread = self.head
 
     def read(self, size: int) -> bytes:
         if self._unread:
-            piece, self._unread = self._unread[:size], self._unread[size:]
+            chunk, self._unread = self._unread[:size], self._unread[size:]
         else:
-            piece = self._stream.read(size)
-        self._done += len(piece)
-        if self._progress is not None and piece:
+            chunk = self._stream.read(size)
+        self._done += len(chunk)
+        if self._progress is not None and chunk:
             self._progress(self._done, self._size)
-        return piece
+        return chunk
 
-    def pieces(self, size: int = CHUNK // 4) -> Iterator[bytes]:
-        """Yield all bytes in pieces of at most this size."""
-        while piece := self.read(size):
-            yield piece
+    def chunks(self, size: int = CHUNK // 4) -> Iterator[bytes]:
+        """Yield all bytes in chunks of at most this size."""
+        while chunk := self.read(size):
+            yield chunk
 
 
 class RereadableSource:
-    """A source that can be read more than once. A copy is in memory or in a temporary file, encrypted as the source.
+    """A source that can be read more than once. A copy is in memory or in a temporary file, and is not decrypted.
 
     - `source` is for functions that open it themselves, such as `snapkit.open()` and `verify()`.
-    - `open()` is for reading the file's own bytes in pieces, for example to hash them.
+    - `open()` is for reading the file's own bytes in chunks, for example to hash them.
     - `view()` is for searching all bytes at once, as salvage does.
     """
 
@@ -150,11 +150,11 @@ class RereadableSource:
         if isinstance(source, bytes | bytearray | memoryview) or _is_local(source):
             return
         with self._errors(), open_source(source) as stream:
-            self._copy = Spool(limits.total).fill(PeekedStream(stream).pieces())
+            self._copy = Spool(limits.total).fill(PeekedStream(stream).chunks())
 
     @property
     def source(self) -> Source:
-        """The source at its start, as `snapkit.open()` takes it."""
+        """The source, rewound, in a form that `snapkit.open()` accepts."""
         if self._copy is None:
             return self._source
         return NamedStream(self._copy.open(), self.name).stream
@@ -171,7 +171,7 @@ class RereadableSource:
 
     @cached_property
     def sha256(self) -> str:
-        """The SHA-256 of its bytes in hex. Empty for a folder."""
+        """The SHA-256 of its bytes in hex. Empty for a directory."""
         if isinstance(self._source, str | os.PathLike) and self._copy is None and Path(self._source).is_dir():
             return ""
         with self.open() as file, self._errors():
@@ -193,12 +193,12 @@ class RereadableSource:
         elif isinstance(self._source, bytes | bytearray | memoryview):
             yield memoryview(self._source)
         else:
-            with self.open() as file, Spool(self._limits.total).fill(PeekedStream(file).pieces()) as copy:
+            with self.open() as file, Spool(self._limits.total).fill(PeekedStream(file).chunks()) as copy:
                 yield memoryview(copy.bytes)
 
     @contextmanager
     def _errors(self) -> Iterator[None]:
-        """Let errors say which source they are about."""
+        """Add the name of the source to errors."""
         try:
             with read_errors(self.name):
                 yield
@@ -217,7 +217,7 @@ class RereadableSource:
 
 
 def _is_local(source: Source) -> bool:
-    """Whether this is the path of a file or folder, and not of a pipe."""
+    """Whether this is the path of a file or directory, and not of a pipe."""
     if not isinstance(source, str | os.PathLike):
         return False
     return os.path.isfile(source) or os.path.isdir(source)  # noqa: PTH112, PTH113 - no error for an impossible name

@@ -1,4 +1,4 @@
-"""Keeps bytes in memory, or in a temporary file if there are many.
+"""Buffers bytes in memory, and spills to a temporary file above a size limit.
 
 The file has no name, so a crash leaves nothing behind. The state of an encrypted snapshot always stays in memory.
 """
@@ -16,11 +16,11 @@ from typing import IO, Self
 from snapkit.errors import LimitError, SnapshotError
 
 IN_MEMORY = 64 << 20  # bytes; more go to a file
-PIECE = 1 << 20  # bytes that are passed on at once
+CHUNK = 1 << 20  # bytes yielded at once
 
 
 class Spool:
-    """Stores bytes that arrive in pieces. Write all of them before you use the content, and use it before close()."""
+    """Stores bytes that arrive in chunks. Write all of them before you use the content, and use it before close()."""
 
     def __init__(self, max_size: int = sys.maxsize, *, spills: bool = True) -> None:
         self.spills = spills  # whether large content goes to a temporary file. Never let decrypted content do so
@@ -41,25 +41,25 @@ class Spool:
             self._memory = io.BytesIO()
         (self._file or self._memory).write(chunk)
 
-    def fill(self, pieces: Iterable[bytes | memoryview]) -> Self:
-        """Write all pieces, and return the spool. After an error it is closed."""
+    def fill(self, chunks: Iterable[bytes | memoryview]) -> Self:
+        """Write all chunks, and return the spool. After an error it is closed."""
         try:
-            for piece in pieces:
-                self.write(piece)
+            for chunk in chunks:
+                self.write(chunk)
         except BaseException:
             self.close()
             raise
         return self
 
-    def another(self, pieces: Iterable[bytes | memoryview]) -> Spool:
-        """Return a new spool with these pieces. Its limits are the same."""
-        return Spool(self._max_size, spills=self.spills).fill(pieces)
+    def derive(self, chunks: Iterable[bytes | memoryview]) -> Spool:
+        """Return a new spool with these chunks and the same limits."""
+        return Spool(self._max_size, spills=self.spills).fill(chunks)
 
-    def pieces(self, begin: int = 0, end: int | None = None) -> Iterator[memoryview]:
+    def chunks(self, begin: int = 0, end: int | None = None) -> Iterator[memoryview]:
         """Yield the content, or a part of it."""
         content = memoryview(self.bytes)[begin:end]
-        for at in range(0, len(content), PIECE):
-            yield content[at : at + PIECE]
+        for offset in range(0, len(content), CHUNK):
+            yield content[offset : offset + CHUNK]
 
     def open(self) -> IO[bytes]:
         """Return the complete content as a seekable file, at its start."""

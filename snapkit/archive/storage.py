@@ -21,7 +21,7 @@ _SECRET_NAMES = re.compile(r"KEY|SECRET|TOKEN|PASSWORD|CREDENTIAL|CONNECTION_STR
 _PUBLIC_OPTIONS = ("endpoint_url", "region_name")
 #: Azure's URLs have the container where others have a user: `abfs://container@account.dfs.core.windows.net/path`.
 AZURE_CONTAINER = re.compile(r"(?:abfss?|az)://([a-z0-9$-]+)@[\w.-]+\.core\.[\w.]+(?=/|$)")
-#: How S3 and Azure refuse to read an object in an archive storage class.
+#: The errors of S3 and Azure for reading an object in an archive storage class.
 _ARCHIVED = re.compile(r"InvalidObjectState|object's (storage class|access tier)|BlobArchived|archived blob")
 #: The scheme of a URL -> the optional package that opens it.
 PACKAGES = {
@@ -37,7 +37,7 @@ _NO_OPTIONS: Mapping[str, Any] = {}
 
 
 class StorageError(SourceError):
-    """The storage does not answer, so all of its files probably fail."""
+    """The storage does not respond, so all of its files probably fail."""
 
 
 class GoneError(SourceError):
@@ -88,8 +88,8 @@ class NamedStream:
         self.name = name
         self._stream = stream
 
-    def read(self, most: int = -1) -> bytes:
-        return self._stream.read(most)
+    def read(self, size: int = -1) -> bytes:
+        return self._stream.read(size)
 
     @property
     def stream(self) -> IO[bytes]:
@@ -105,14 +105,14 @@ class HashingReader(NamedStream):
         self.done = 0
         self._sha256 = hashlib.sha256()
 
-    def read(self, most: int = -1) -> bytes:
-        data = super().read(most)
+    def read(self, size: int = -1) -> bytes:
+        data = super().read(size)
         self.done += len(data)
         self._sha256.update(data)
         return data
 
     def drain(self) -> None:
-        """Hash the rest of the stream. `verify()` stops at the first damage, and the hash is that of the whole file."""
+        """Hash the rest of the stream. `verify()` stops at the first error, but the hash must cover the whole file."""
         while self.read(1 << 20):
             pass
 
@@ -128,18 +128,18 @@ class StorageStream(NamedStream):
         self, stream: IO[bytes], address: str, options: Mapping[str, Any] = _NO_OPTIONS, name: str = ""
     ) -> None:
         super().__init__(stream, name or describe(address))
-        self._about = address, options, name
+        self._error_context = address, options, name
 
-    def read(self, most: int = -1) -> bytes:
-        with storage_errors("read", *self._about):
-            return super().read(most)
+    def read(self, size: int = -1) -> bytes:
+        with storage_errors("read", *self._error_context):
+            return super().read(size)
 
 
 @contextmanager
 def open_remote(
     address: str, options: Mapping[str, Any] = _NO_OPTIONS, name: str = "", size: int | None = None
 ) -> Iterator[IO[bytes]]:
-    """Open a URL for reading from its beginning to its end. With its `size`, the storage need not be asked for it."""
+    """Open a URL for sequential reading. Passing `size` saves a request."""
     with storage_errors("opened", address, options, name):
         system, path = file_system(address, options)
         opened = system.open(path, "rb", block_size=REQUEST_BYTES, cache_type="readahead", size=size)
@@ -150,7 +150,7 @@ def open_remote(
 def upload(system: Any, path: str, file: IO[bytes], *, exclusive: bool = False) -> None:
     """Copy a file to an fsspec file system. After an error or Ctrl-C, the path has its previous content.
 
-    `exclusive`: let the storage refuse the upload if the path exists.
+    `exclusive`: let the storage reject the upload if the path exists.
     """
     from fsspec.spec import AbstractBufferedFile
 
@@ -174,7 +174,7 @@ def storage_errors(
 ) -> Iterator[None]:
     """Turn any error of a file system into a SourceError that shows no credentials.
 
-    `action`: what can't be done to the file, such as `opened`. `name`: how messages call the file.
+    `action`: the operation for the message, such as `opened`. `name`: the name of the file in messages.
     """
     try:
         yield
@@ -192,15 +192,15 @@ def storage_errors(
             if isinstance(error, FileNotFoundError) and not address.startswith(("http://", "https://")):
                 advice = "Nothing is stored there. Check the bucket and the path."
         if re.fullmatch(r"https?://[^/?]+(/|/ui\b.*)?", address):  # no file, but a server
-            advice = "To save a snapshot of the cluster at NOMAD_ADDR, type `snapkit save`."
+            advice = "To save a snapshot of the cluster at NOMAD_ADDR, run `snapkit save`."
         # Not `from error`: a traceback would show credentials.
         raise _error_type(error, address)(f"The file can't be {action} ({reason}).", name, advice) from None
 
 
 def _error_type(error: Exception, address: str) -> type[SourceError]:
-    """Return the type that says whether the file is gone, the storage does not answer, or only this file fails."""
+    """Return the exception class for a missing file, an unresponsive storage, or an error in this file only."""
     if isinstance(error, FileNotFoundError):
-        if "://" not in address and Path(address).is_symlink():  # the link is still there
+        if "://" not in address and Path(address).is_symlink():  # a dangling symlink
             return SourceError
         return GoneError
     if isinstance(error, PermissionError | ValueError) or getattr(error, "errno", None) == errno.EINVAL:
@@ -212,7 +212,7 @@ def reason_without_credentials(error: Exception, address: str, options: Mapping[
     """Return the reason of an error as one line, without secrets from the address, the options or the environment."""
     text = str(getattr(error, "strerror", None) or str(error) or type(error).__name__)
     text = text.replace(address, describe(address))
-    secrets = {*_texts(options)}
+    secrets = {*_secret_strings(options)}
     secrets |= {value for name, value in os.environ.items() if _SECRET_NAMES.search(name)}
     secrets = {value for value in secrets if len(value) > 3}  # shorter ones are in many words
     path, _, query = address.partition("://")[2].partition("?")
@@ -226,14 +226,14 @@ def reason_without_credentials(error: Exception, address: str, options: Mapping[
     return " ".join(text.split())[:500]
 
 
-def _texts(value: Any) -> Iterator[str]:
-    """Yield all texts in storage options that may be secret."""
+def _secret_strings(value: Any) -> Iterator[str]:
+    """Yield all strings in storage options that may be secret."""
     if isinstance(value, Mapping):
         for name, inner in value.items():
             if name not in _PUBLIC_OPTIONS:
-                yield from _texts(inner)
+                yield from _secret_strings(inner)
     elif isinstance(value, list | tuple):
         for inner in value:
-            yield from _texts(inner)
+            yield from _secret_strings(inner)
     elif isinstance(value, str):
         yield value

@@ -1,6 +1,6 @@
 """Reads the gzip layer and the tar layer of an archive as Go does, and writes tar headers as Go does.
 
-Python's own modules accept other files than Go, and do not say where a file is damaged.
+Python's own modules accept different files than Go's, and do not report where a file is damaged.
 """
 
 from __future__ import annotations
@@ -26,13 +26,13 @@ from snapkit.archive.model import (
 )
 from snapkit.errors import ArchiveError, LimitError
 
-MAX_EXTENSION_BYTES = 1 << 20  # bytes of extension headers; Go refuses longer ones
+MAX_EXTENSION_BYTES = 1 << 20  # bytes of extension headers; Go rejects longer ones
 
 
 class TarReader:
     """Reads a tar stream. Each header is checked, so that a damaged one is not mistaken for the end.
 
-    `warn` is called for what is not as Nomad writes it, with the fields of an `ArchiveWarning`.
+    `warn` is called for each deviation from Nomad's format, with the fields of an `ArchiveWarning`.
     """
 
     def __init__(
@@ -49,7 +49,7 @@ class TarReader:
         self.offset = 0  # bytes that were read
 
     def members(self) -> Iterator[tuple[str, int, Iterator[memoryview]]]:
-        """Yield the name, size and content of each member. Read the content before you ask for the next member."""
+        """Yield the name, size and content of each member. Read the content before advancing to the next member."""
         count = 0
         extension: dict[bytes, str] = {}
         while True:
@@ -90,7 +90,7 @@ class TarReader:
             raise _damaged_header("There is an empty block between tar headers.", start)
 
     def _warn_of_differences(self, header: tarfile.TarInfo, block: bytes, start: int) -> None:
-        """Warn if a header is not as Nomad writes it."""
+        """Warn if a header differs from Nomad's."""
         if self._warn is None:
             return
         place = f"tar byte {start:,}"
@@ -98,20 +98,20 @@ class TarReader:
             refused = header.type != tarfile.CONTTYPE  # Go treats this type as a regular file
             self._warn("archive.member-type", place, f"{header.name!r:.60} is not a regular file", refused=refused)
         elif block != go_header(header.name, header.size, int(header.mtime)):
-            self._warn("archive.tar-format", place, "the tar header is not as Nomad writes it")
+            self._warn("archive.tar-format", place, "the tar header differs from Nomad's")
 
     def _header(self, block: bytes, start: int) -> tarfile.TarInfo:
         try:
             header = tarfile.TarInfo.frombuf(block, "utf-8", "replace")
         except tarfile.HeaderError as error:
-            answer = f"{READING}failed reading snapshot: archive/tar: invalid tar header"
-            raise _damaged_header(f"The tar header is damaged ({error}).", start, answer) from error
+            nomad = f"{READING}failed reading snapshot: archive/tar: invalid tar header"
+            raise _damaged_header(f"The tar header is damaged ({error}).", start, nomad) from error
         if header.size < 0:
             raise _damaged_header("A tar member has a negative size.", start)
         return header
 
     def _extension(self, header: tarfile.TarInfo, start: int) -> dict[bytes, str]:
-        """Return the path and size that a PAX or GNU extension header gives for the next member."""
+        """Return the path and size that a PAX or GNU extension header sets for the next member."""
         self._extended += BLOCK + header.size
         if self._extended > min(MAX_EXTENSION_BYTES, self._limits.document):
             message = f"The archive has {self._extended:,} bytes of tar extension headers."
@@ -136,39 +136,39 @@ class TarReader:
         return records
 
     def _content(self, name: str, size: int) -> Iterator[memoryview]:
-        left = size
-        while left:
+        remaining = size
+        while remaining:
             with nomad_error_prefix(f"{READING}failed to read or write snapshot data"):
-                piece = self._read(left)
-            if not piece:
-                message = f"The tar archive ends inside {name}, {left:,} bytes early."
+                chunk = self._read(remaining)
+            if not chunk:
+                message = f"The tar archive ends inside {name}, {remaining:,} bytes early."
                 advice = "The archive is truncated. Fetch it again."
                 nomad = f"{READING}failed to read or write snapshot data: unexpected EOF"
                 raise ArchiveError(message, f"tar byte {self.offset:,}", advice, nomad, "archive.truncated")
-            left -= len(piece)
-            yield piece
+            remaining -= len(chunk)
+            yield chunk
 
     def read_rest(self) -> tuple[int, bytes]:
         """Return the number of bytes after the end of the tar, and the first of them."""
         head = self._read_exactly(BLOCK)
         count = len(head)
-        while piece := self._read(CHUNK):
-            count += len(piece)
+        while chunk := self._read(CHUNK):
+            count += len(chunk)
         return count, head
 
     def _read(self, max_size: int) -> memoryview:
         """Return the next bytes, at most `max_size`. Empty at the end."""
         if not self._chunk:
             self._chunk = memoryview(next(self._chunks, b""))
-        piece, self._chunk = self._chunk[:max_size], self._chunk[max_size:]
-        self.offset += len(piece)
-        return piece
+        chunk, self._chunk = self._chunk[:max_size], self._chunk[max_size:]
+        self.offset += len(chunk)
+        return chunk
 
     def _read_exactly(self, size: int) -> bytes:
         """Return the next `size` bytes, or fewer at the end."""
         data = bytearray()
-        while len(data) < size and (piece := self._read(size - len(data))):
-            data += piece
+        while len(data) < size and (chunk := self._read(size - len(data))):
+            data += chunk
         return bytes(data)
 
 
@@ -194,8 +194,8 @@ def go_header(name: str, size: int, stamp: int) -> bytes:
 class Inflater:
     """Decompresses a gzip stream. Like Go, it accepts several gzip members."""
 
-    def __init__(self, pieces: Iterator[bytes], limits: Limits) -> None:
-        self._pieces = pieces
+    def __init__(self, compressed: Iterator[bytes], limits: Limits) -> None:
+        self._input = compressed
         self._limits = limits
         self.compressed = 0  # the number of bytes that were read
         self.inflated = 0
@@ -211,7 +211,7 @@ class Inflater:
             while not member.eof:
                 data = data or self._next()
                 if not data:
-                    message, advice = "The gzip stream ends too early.", "The file was cut short. Fetch it again."
+                    message, advice = "The gzip stream ends unexpectedly.", "The file is truncated. Fetch it again."
                     place = f"byte {self.compressed:,}"
                     raise ArchiveError(message, place, advice, "unexpected EOF", "archive.truncated")
                 chunk = self._inflate(member, data)
@@ -229,9 +229,9 @@ class Inflater:
 
     def _next(self) -> bytes:
         """Return the next compressed bytes. Empty at the end."""
-        piece = next(self._pieces, b"")
-        self.compressed += len(piece)
-        return piece
+        data = next(self._input, b"")
+        self.compressed += len(data)
+        return data
 
     def _inflate(self, member: Any, data: bytes) -> bytes:
         place = f"before byte {self.compressed:,}"
@@ -242,14 +242,14 @@ class Inflater:
             raise ArchiveError(message, place, "Fetch the file again.", check="archive.gzip") from error
         self.inflated += len(chunk)
         if self.inflated > self._limits.total:
-            raise LimitError(f"The file inflates to more than {self._limits.total:,} bytes.", "", "Raise Limits.total.")
+            raise LimitError(f"The file expands to more than {self._limits.total:,} bytes.", "", "Raise Limits.total.")
         check_ratio(self.inflated, self.compressed, self._limits, place)
         return chunk
 
 
 @contextmanager
 def nomad_error_prefix(step: str) -> Iterator[None]:
-    """Put the step that failed before the message in `ArchiveError.nomad`, as a real server does."""
+    """Prefix `ArchiveError.nomad` with the step that failed, as a real server does."""
     try:
         yield
     except ArchiveError as error:
@@ -257,13 +257,15 @@ def nomad_error_prefix(step: str) -> Iterator[None]:
         raise
 
 
-def read_first_meta(pieces: Iterator[bytes]) -> dict[str, Any]:
+def read_first_meta(compressed: Iterator[bytes]) -> dict[str, Any]:
     """Return the content of meta.json, the first member of an archive. Its hash is in the last member, and not read."""
-    chunks = Inflater(pieces, DEFAULT_LIMITS).chunks()
+    chunks = Inflater(compressed, DEFAULT_LIMITS).chunks()
     for name, size, content in TarReader(chunks, DEFAULT_LIMITS).members():
         if name != META:
-            raise ArchiveError(f"The archive begins with {name!r:.60} and not with {META}.", "tar", "Read all of it.")
-        if size > (most := DEFAULT_LIMITS.document):
-            raise LimitError(f"The file has {size:,} bytes, more than the {most:,} allowed.", META)
+            raise ArchiveError(
+                f"The archive begins with {name!r:.60}, not with {META}.", "tar", "Read the whole archive."
+            )
+        if size > (max_size := DEFAULT_LIMITS.document):
+            raise LimitError(f"The file has {size:,} bytes, more than the {max_size:,} allowed.", META)
         return parse_meta(b"".join(content))
     raise ArchiveError("The archive is empty.", "tar", "Fetch it again.")

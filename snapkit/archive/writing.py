@@ -26,7 +26,7 @@ def write(
     *,
     overwrite: bool = False,
 ) -> None:
-    """Write an archive that a real server restores. `state`: state.bin in pieces. `size`: its bytes, if known."""
+    """Write an archive that a real server restores. `state`: state.bin in chunks. `size`: its bytes, if known."""
     with atomic(target, overwrite) as file:
         write_to(file, meta, state, size)
 
@@ -37,7 +37,7 @@ def write_to(
     """Write an archive to an open binary file. See `write()`."""
     if size is None:  # meta.json comes first and contains the size, so store the state to count its bytes
         with Spool().fill(state) as copy:
-            write_to(file, meta, copy.pieces(), len(copy.bytes))
+            write_to(file, meta, copy.chunks(), len(copy.bytes))
         return
     # Only the meta.json in a server's data directory has a CRC.
     fields = {name: value for name, value in meta.items() if name != "CRC"} | {"Size": size}
@@ -47,18 +47,18 @@ def write_to(
     file.write(deflate.compress(_member(META, document, time) + go_header(STATE, size, time)))
     digest, written = hashlib.sha256(), 0
     with in_background(digest.update) as update:
-        for piece in state:
-            written += len(piece)
-            update(piece)
-            file.write(deflate.compress(piece))
+        for chunk in state:
+            written += len(chunk)
+            update(chunk)
+            file.write(deflate.compress(chunk))
     if written != size:
-        raise ArchiveError(f"The state has {written:,} bytes, not the {size:,} announced.", STATE)
+        raise ArchiveError(f"The state has {written:,} bytes, not the declared {size:,}.", STATE)
     sums = f"{hashlib.sha256(document).hexdigest()}  {META}\n{digest.hexdigest()}  {STATE}\n"
-    # Two zero blocks end the tar. Nomad refuses more, such as tarfile's padding to 10,240 bytes.
+    # Two zero blocks end the tar. Nomad rejects more, such as tarfile's padding to 10,240 bytes.
     file.write(deflate.compress(bytes(-size % BLOCK) + _member(SUMS, sums.encode(), time) + bytes(2 * BLOCK)))
     file.write(deflate.flush())
 
 
 def _member(name: str, content: bytes, time: int) -> bytes:
-    """Return a small file as it is in the tar."""
+    """Return a small file as a tar member, with header and padding."""
     return go_header(name, len(content), time) + content + bytes(-len(content) % BLOCK)

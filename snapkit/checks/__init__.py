@@ -34,8 +34,8 @@ from snapkit.snapshot.release import KNOWN, parse
 
 __all__ = ["CHECKS", "LEVELS", "Check", "find_damage", "verify"]
 
-MAX_FINDINGS = 20  # findings of one check that are listed
-MAX_COUNTED = 1_000_000  # further findings of one check that are counted
+MAX_FINDINGS = 20  # the maximum findings listed per check
+MAX_COUNTED = 1_000_000  # the maximum further findings counted per check
 
 
 @with_old_arguments
@@ -60,19 +60,19 @@ def verify(
 ) -> Report:
     """Check in one pass whether a snapshot is valid and would restore.
 
-    Of a server's data directory, the last level also checks the Raft log, all saved states, the keystore and the peers.
-    `Report.server` then says whether Nomad will start on it.
+    For a server's data directory, the last level also checks the Raft log, saved states, keystore and peers.
+    `Report.server` then reports whether Nomad will start on it.
 
     Args:
-        src: Anything that `snapkit.open()` takes.
+        src: Anything that `snapkit.open()` accepts.
         target: The release to restore into, such as `1.6.2`, or `2.0.5+ent` for an Enterprise server. Default: the
             release that wrote the snapshot.
-        keystore: A copy of a server's keystore folder, for root keys that are not in the snapshot.
+        keystore: A copy of a server's keystore directory, for root keys that are not in the snapshot.
         digest: The expected SHA-256 of the file: hex, or the value of a Digest header.
         against: An earlier snapshot of the same cluster.
         level: The last level to check: `archive`, `framing`, `records` or `references`.
         now: The current time, for a note on the snapshot's age.
-        most: The number of findings of one check to list. One more finding then has the total.
+        most: The maximum number of findings to list per check. A final finding has the total.
         limits: Limits against hostile input.
         progress: Called with the number of bytes that were read, and their total.
         identity: The identity that decrypts the snapshot (age): the path of an identity file, or its text.
@@ -80,7 +80,7 @@ def verify(
         on_records: Called with the type byte and consecutive records of this type while they are read.
         on_snapshot: Called with the opened snapshot if its archive and framing have no errors. This saves a second read
             of the source. The caller must close the snapshot.
-        state_only: Of a data directory, check only the newest saved state.
+        state_only: For a data directory, check only the newest saved state.
 
     Raises:
         SourceError: The source can't be read or decrypted.
@@ -167,14 +167,14 @@ def _verify_directory(
     def check_state(source: Path, newest: bool = False) -> CheckedState:
         facts: list[tuple[str, frozenset[str]]] = []
 
-        def note(subject: CheckInput) -> None:
+        def record_facts(subject: CheckInput) -> None:
             if subject.framed is not None:
                 keys = frozenset(map(str, subject.column("root_key_meta", "KeyID")))
                 facts.append((subject.meta.cluster_id or "", keys))
             if newest and on_input is not None:
                 on_input(subject)
 
-        report = verify_state(source, on_input=note, **(options if newest else {}))
+        report = verify_state(source, on_input=record_facts, **(options if newest else {}))
         return CheckedState(report, *next(iter(facts), ("", frozenset())))
 
     checked: dict[Path, CheckedState] = {}
@@ -194,13 +194,13 @@ def _verify_directory(
 
 
 def find_damage(report: Report) -> set[str]:
-    """Return the checks that found the file damaged, so that records may be missing or cut off.
+    """Return the checks that found the file damaged, so that records may be missing or truncated.
 
-    An error about the target release is no damage.
+    An error about the target release is not damage.
     """
     errors = {finding.check for finding in report.finding_list if finding.severity == "error"}
-    about_file = (id for id, check in CHECKS.items() if check.level in ("archive", "framing"))
-    return {id for id in about_file if id in errors and not id.startswith("target.")}
+    file_checks = (id for id, check in CHECKS.items() if check.level in ("archive", "framing"))
+    return {id for id in file_checks if id in errors and not id.startswith("target.")}
 
 
 def _sort_key(finding: Finding) -> tuple[int, int, bool]:
@@ -215,19 +215,19 @@ def _can_run(check: Check, subject: CheckInput, levels: tuple[str, ...]) -> bool
     return check.level in levels and (check.level == "archive" or subject.framed is not None)
 
 
-def _run(subject: CheckInput, levels: tuple[str, ...], most: int) -> list[Finding]:
-    """Run the checks of some levels. Each lists up to `most` findings, and counts the others."""
+def _run(subject: CheckInput, levels: tuple[str, ...], limit: int) -> list[Finding]:
+    """Run the checks of some levels. Each lists up to `limit` findings, and counts the others."""
     findings: list[Finding] = []
     for check in CHECKS.values():
         if check.run is None or not _can_run(check, subject, levels):
             continue
         results = iter(check.run(subject))
-        findings += [check.finding(place, message) for place, message in islice(results, most)]
+        findings += [check.finding(place, message) for place, message in islice(results, limit)]
         if more := sum(1 for _ in islice(results, MAX_COUNTED)):
-            times = f"{most + more:,}"
+            times = f"{limit + more:,}"
             if more == MAX_COUNTED:
-                times = f"over {most + more - 1:,}"
-            findings.append(check.finding(MORE_FINDINGS, f"found {times} times; the first {most:,} are listed"))
+                times = f"over {limit + more - 1:,}"
+            findings.append(check.finding(MORE_FINDINGS, f"found {times} times; the first {limit:,} are listed"))
     return findings
 
 
@@ -242,9 +242,9 @@ def parse_target(target: str | None) -> tuple[tuple[int, ...] | None, bool]:
         )
     version = parse(match[1])
     if version[:2] not in KNOWN:
-        message = f"This snapkit does not know Nomad {match[1]}, and can't tell whether it would restore"
+        message = f"This version of snapkit does not know Nomad {match[1]}, so it can't predict the restore"
         newest = releases()[-1]
-        raise SnapshotError(message, advice=f"Name a release up to {newest.rpartition('.')[0]}, such as {newest}")
+        raise SnapshotError(message, advice=f"Specify a release up to {newest.rpartition('.')[0]}, such as {newest}")
     return (*version, 0)[:3], match[2] is not None  # 1.6 means 1.6.0
 
 

@@ -1,4 +1,4 @@
-"""Checks meta.json, digest, mode and age of an archive, and an earlier one. `docs/checks.md` describes each."""
+"""Checks an archive's meta.json, digest, file permissions, age and order. `docs/checks.md` describes each check."""
 
 from __future__ import annotations
 
@@ -14,7 +14,9 @@ from snapkit.checks.subject import CheckInput
 @check("archive.member-missing")
 def member_missing(subject: CheckInput) -> Iterator[PlaceAndMessage]:
     if subject.archive.kind == "state file":
-        message = "This is only the state.bin of a snapshot. `snapkit verify FILE --salvage OUT` writes a whole one"
+        message = (
+            "This is only the state.bin of a snapshot. `snapkit verify FILE --salvage OUT` writes a complete archive"
+        )
         yield str(subject.path or "byte 0"), message
 
 
@@ -47,7 +49,7 @@ def digest(subject: CheckInput) -> Iterator[PlaceAndMessage]:
         actual = "unknown, because it was not read from a file"
         if subject.digest is not None:
             actual = subject.digest.hex()
-        yield "", f"The SHA-256 of the file is {actual}. You gave {subject.expected_digest.hex()}"
+        yield "", f"The SHA-256 of the file is {actual}. Expected: {subject.expected_digest.hex()}"
 
 
 @check("archive.mode")
@@ -63,7 +65,7 @@ def mode(subject: CheckInput) -> Iterator[PlaceAndMessage]:
 @check("archive.age")
 def age(subject: CheckInput) -> Iterator[PlaceAndMessage]:
     created = subject.created
-    # `now` is known only if the user gave a time to judge by.
+    # `now` is known only if the user specified a reference time.
     if subject.now is not None and created is not None and subject.now > created:
         days = (subject.now - created).total_seconds() / 86_400
         yield "", f"The snapshot is {days:.1f} days old"

@@ -1,6 +1,6 @@
-"""Decodes each record once. Keeps the columns that checks need, and the errors that a server would make.
+"""Decodes each record once. Stores the columns that checks need, and the errors that a server would raise.
 
-The decoders refuse the same records as a 2.0.5 server (tests/oracles/verdicts.json). The server accepts nil for any
+The decoders reject the same records as a 2.0.5 server (tests/oracles/verdicts.json). The server accepts nil for any
 field, ignores unknown fields, and crashes on a value of the wrong type.
 """
 
@@ -45,7 +45,7 @@ _ERRORS = (*MSGSPEC_ERRORS, RecordError)
 
 
 class Decoding:
-    """Decodes the records of a state, and keeps the columns that checks read."""
+    """Decodes the records of a state, and stores the columns that checks read."""
 
     def __init__(self, needed_columns: Mapping[str, Iterable[str]], max_findings: int) -> None:
         #: The columns by table and name. Times are Unix nanoseconds, or seconds where Nomad uses them. Nested values
@@ -53,7 +53,7 @@ class Decoding:
         self.columns: dict[str, dict[str, list[Any]]] = {}
         self.findings: dict[str, list[PlaceAndMessage]] = {}  # of damaged records, by the ID of the check
         self.more: Counter[str] = Counter()  # the number of further damaged records, by the ID of the check
-        self.refused: set[str] = set()  # the tables with a record that Nomad's decoder refuses
+        self.rejected: set[str] = set()  # the tables with a record that Nomad's decoder rejects
         self._needed_columns = needed_columns
         self._max_findings = max_findings
         self._tables: dict[int, _Table] = {}
@@ -61,8 +61,8 @@ class Decoding:
     def take(self, byte: int, number: int, records: Sequence[memoryview]) -> None:
         """Decode consecutive records of one type. `number` is the position of the first one, from 0."""
         if byte == TIME_TABLE:
-            for at, record in enumerate(records, number):
-                self._take_time_table(at, record)
+            for position, record in enumerate(records, number):
+                self._take_time_table(position, record)
             return
         if byte not in BY_BYTE:
             return
@@ -73,11 +73,11 @@ class Decoding:
         table = self._tables[byte]
         # The values of all rows, one after the other: a list of tuples would slow down Python's garbage collector.
         values: list[Any] = []
-        for at, record in enumerate(records, number):
+        for position, record in enumerate(records, number):
             try:
                 values.extend(table.row(record))
             except _ERRORS as error:
-                values.extend(self._damaged_row(table, at, record, error))
+                values.extend(self._damaged_row(table, position, record, error))
         table.add(values)
 
     def _take_time_table(self, number: int, record: memoryview) -> None:
@@ -87,12 +87,12 @@ class Decoding:
             for entry in split_list(record):
                 decoder(kind.struct, entry).decode(entry)
         except _ERRORS as error:
-            self._refuse(kind, number, error)
+            self._reject(kind, number, error)
 
     def _damaged_row(self, table: _Table, number: int, record: memoryview, error: Exception) -> tuple[Any, ...]:
-        """Return the row of a record that can't be decoded, and keep a finding if it is damaged.
+        """Return the row of a record that can't be decoded, and add a finding if it is damaged.
 
-        | what is wrong | the row has | finding |
+        | problem | the row has | finding |
         | --- | --- | --- |
         | bytes of the newer msgpack type, which servers accept | all fields | none |
         | text that is not UTF-8, which they accept too | all fields, with U+FFFD in the text | `state.text` |
@@ -101,31 +101,31 @@ class Decoding:
         try:
             row = table.row(_repaired(record, table.kind.type))
         except _ERRORS as other_error:
-            self._note_damage(table.kind, number, record, other_error)
+            self._record_damage(table.kind, number, record, other_error)
             return table.readable(record)
         if isinstance(error, UnicodeDecodeError):
-            self._note_damage(table.kind, number, record, error)
+            self._record_damage(table.kind, number, record, error)
         return row
 
-    def _note_damage(self, kind: RecordType, number: int, record: memoryview, error: Exception) -> None:
-        """Keep a finding for a record that can't be decoded."""
+    def _record_damage(self, kind: RecordType, number: int, record: memoryview, error: Exception) -> None:
+        """Add a finding for a record that can't be decoded."""
         if isinstance(error, RecursionError):
-            self._add("state.depth", kind, number, "it is nested too deep")
+            self._add("state.depth", kind, number, "it is nested too deeply")
         elif isinstance(error, UnicodeDecodeError):
             self._add("state.text", kind, number, _not_utf8(unpack(record), kind))
         elif not is_map(record[0]):
-            self.refused.add(kind.table)
+            self.rejected.add(kind.table)
             self._add("state.not-a-map", kind, number, "it has no fields")
         else:
-            self._refuse(kind, number, error)
+            self._reject(kind, number, error)
 
-    def _refuse(self, kind: RecordType, number: int, error: Exception) -> None:
-        """Keep a finding for a value on which servers crash."""
-        self.refused.add(kind.table)
+    def _reject(self, kind: RecordType, number: int, error: Exception) -> None:
+        """Add a finding for a value on which servers crash."""
+        self.rejected.add(kind.table)
         self._add("state.field-type", kind, number, str(error).replace("`", "'"))
 
     def _add(self, check: str, kind: RecordType, number: int, message: str) -> None:
-        """Keep a finding, or count it if there are too many."""
+        """Add a finding, or count it if there are too many."""
         findings = self.findings.setdefault(check, [])
         if len(findings) < self._max_findings:
             findings.append((f"state.bin record {number + 1:,} ({type_name(kind.byte)})", message))
@@ -151,16 +151,16 @@ class _Table:
         for name in self._times:
             packed = getattr(decoded, name)
             if packed is not None:
-                setattr(decoded, name, _moment(name, bytes(packed)))
+                setattr(decoded, name, _unix_nanoseconds(name, bytes(packed)))
         return self._values(decoded)
 
     def add(self, values: Sequence[Any]) -> None:
         """Add the values of complete rows, which follow each other, to the columns."""
-        for at, column in enumerate(self.columns.values()):
-            column.extend(values[at :: len(self.columns)])
+        for position, column in enumerate(self.columns.values()):
+            column.extend(values[position :: len(self.columns)])
 
     def readable(self, record: Buffer) -> tuple[Any, ...]:
-        """Return the row of a damaged record, with None for damaged fields. A record that is no map has no row."""
+        """Return the row of a damaged record, with None for damaged fields. A record that is not a map has no row."""
         try:
             packed = split_map(record)
         except RecordError:
@@ -176,7 +176,7 @@ def _tuple_getter(names: Sequence[str]) -> Callable[[Any], tuple[Any, ...]]:
     return lambda record: (get(record),)
 
 
-def _moment(name: str, raw: bytes) -> int | None:
+def _unix_nanoseconds(name: str, raw: bytes) -> int | None:
     """Return a Go time as Unix nanoseconds, or None if it is not set."""
     if raw == _NOT_SET:  # the most frequent value
         return None
@@ -184,7 +184,7 @@ def _moment(name: str, raw: bytes) -> int | None:
         seconds = int.from_bytes(raw[2:10], "big", signed=True) - UNIX_EPOCH
         return seconds * 1_000_000_000 + int.from_bytes(raw[10:14], "big", signed=True)
     if raw[:1] in EXTENSIONS:
-        raise RecordError(f"The value is a msgpack extension, which servers do not take - at '$.{name}'")
+        raise RecordError(f"The value is a msgpack extension, which servers do not accept - at '$.{name}'")
     try:
         time = go_time(unpack(raw))
     except RecordError as error:
@@ -195,10 +195,10 @@ def _moment(name: str, raw: bytes) -> int | None:
 
 
 def _readable(packed: Buffer, type_: Type) -> Any:
-    """Return a value that has the right type and is not nested, or None for any other value."""
+    """Return a value that has the expected type and is not nested, or None for any other value."""
     try:
         if type_.kind == "time":
-            return _moment("", bytes(packed))
+            return _unix_nanoseconds("", bytes(packed))
         if type_.kind == "string":
             return unpack_texts(as_array([packed]))[0]
         return msgspec.msgpack.decode(packed, type=_SCALARS.get(type_.kind))
@@ -207,7 +207,7 @@ def _readable(packed: Buffer, type_: Type) -> Any:
 
 
 def _repaired(record: Buffer, type_: Type) -> Buffer:
-    """Return a record with valid UTF-8 in texts, and with the older msgpack type for bytes."""
+    """Return a record with valid UTF-8 in strings, and with the older msgpack type for bytes."""
     value = _in_utf8(unpack(record), type_)
     try:
         return pack(value)
@@ -216,7 +216,7 @@ def _repaired(record: Buffer, type_: Type) -> Buffer:
 
 
 def _in_utf8(value: Any, type_: Type) -> Any:
-    """Return the value with valid UTF-8 in texts and map keys: U+FFFD replaces each invalid byte."""
+    """Return the value with valid UTF-8 in strings and map keys: U+FFFD replaces each invalid byte."""
     if isinstance(value, bytes) and type_.kind == "string":
         return text(value).encode()
     if type_.kind not in ("struct", "map", "list") or not isinstance(value, dict | list):
@@ -228,7 +228,7 @@ def _in_utf8(value: Any, type_: Type) -> Any:
 
 
 def _not_utf8(value: Any, kind: RecordType) -> str:
-    """Return which text of a record is not UTF-8."""
+    """Return a message that names the string in a record that is not UTF-8."""
     try:
         for leaf in walk(value, kind.type):
             if leaf.type.kind == "string" and isinstance(leaf.value, bytes) and text(leaf.value).encode() != leaf.value:
@@ -245,7 +245,7 @@ def _integer(lowest: int, highest: int | None) -> Any:
     return Annotated[int, msgspec.Meta(ge=lowest, le=highest)] | None
 
 
-#: The Python types to which msgspec decodes Go's scalar types. It takes no limits above 63 bits.
+#: The Python types to which msgspec decodes Go's scalar types. It supports no bounds above 63 bits.
 _SCALARS: Mapping[str, Any] = {
     "string": str | None,
     "bool": bool | None,
@@ -271,17 +271,17 @@ def decoder(struct: str, first: Buffer) -> msgspec.msgpack.Decoder[Any]:
     if struct not in _decoders:
         order: _Names = {}
         with suppress(RecordError, RecursionError):  # decoding this record raises it again
-            _note_order(unpack(first), Type("struct", struct=struct), order)
+            _record_order(unpack(first), Type("struct", struct=struct), order)
         _decoders[struct] = msgspec.msgpack.Decoder(_struct(struct, (), order))
     return _decoders[struct]
 
 
-def _note_order(value: Any, type_: Type, order: _Names) -> None:
+def _record_order(value: Any, type_: Type, order: _Names) -> None:
     """Add the fields of each struct in a value to `order`."""
     for item in items_of(value, type_):
         if item.field is not None:
             order.setdefault(type_.struct, {})[item.name] = None
-        _note_order(item.value, item.type, order)
+        _record_order(item.value, item.type, order)
 
 
 def _struct(name: str, enclosing: tuple[str, ...], order: _Names) -> Any:
@@ -299,7 +299,7 @@ def _annotation(type_: Type, enclosing: tuple[str, ...], order: _Names) -> Any:
     element = type_.element or ANY
     match type_.kind:
         case "list" if element.kind not in ("uint8", "any"):
-            return list[_annotation(element, enclosing, order)] | None  # type: ignore[misc] # made at run time
+            return list[_annotation(element, enclosing, order)] | None  # type: ignore[misc] # built at run time
         case "map" if element.kind != "any":
             return dict[str, _annotation(element, enclosing, order)] | None  # type: ignore[misc]
         case "map":

@@ -36,7 +36,7 @@ WAL_SINCE = (2, 0)
 
 
 class CheckedState(NamedTuple):
-    """The result of the checks of a snapshot for a saved state."""
+    """The result of the snapshot checks on a saved state."""
 
     report: Report
     cluster_id: str = ""
@@ -44,7 +44,7 @@ class CheckedState(NamedTuple):
 
 
 class TargetRelease(NamedTuple):
-    """The release that is to start on the directory."""
+    """The release that will start on the directory."""
 
     name: str  # "" for the release that wrote the directory
     version: tuple[int, ...] | None
@@ -54,8 +54,8 @@ class TargetRelease(NamedTuple):
 class DirectoryCheck:
     """The checks of one data directory."""
 
-    def __init__(self, directory: DataDirectory, name: str, target: TargetRelease, limits: Limits, most: int) -> None:
-        self._directory, self._name, self._target, self._most = directory, name, target, most
+    def __init__(self, directory: DataDirectory, name: str, target: TargetRelease, limits: Limits, limit: int) -> None:
+        self._directory, self._name, self._target, self._limit = directory, name, target, limit
         self.states = directory.saved_states(limits)
         self._loaded = loaded_state(self.states)
         self._start = self._loaded.index if self._loaded else 0
@@ -64,7 +64,7 @@ class DirectoryCheck:
         self._findings: list[Finding] = []
         self._counts: Counter[str] = Counter()
         self._verdicts: set[Starts] = set()
-        self._steps: list[str] = []  # the advice of the findings that keep Nomad from starting
+        self._steps: list[str] = []  # the advice of the findings that prevent Nomad from starting
         self._needs_rescue = False
 
     def run(self, check_state: Callable[[Path], CheckedState]) -> tuple[list[Finding], ServerStatus]:
@@ -77,18 +77,18 @@ class DirectoryCheck:
         node_id = self._check_node_id()
         peers = self._check_peers(node_id)
         for check, count in self._counts.items():
-            if count > self._most:
-                message = f"found {count:,} times; the first {self._most:,} are listed"
+            if count > self._limit:
+                message = f"found {count:,} times; the first {self._limit:,} are listed"
                 self._findings.append(CHECKS[check].finding(MORE_FINDINGS, message))
         return self._findings, self._status(node_id, state.cluster_id or self._log.cluster_id, peers)
 
     def _report(
         self, check: str, place: Path, message: str, starts: Starts, advice: str = "", severity: Severity | None = None
     ) -> None:
-        """Add a finding. `starts` says whether Nomad starts in spite of it."""
+        """Add a finding. `starts` is whether Nomad starts despite it."""
         finding = CHECKS[check].finding(str(place), message, advice, severity)
         self._counts[check] += 1
-        if self._counts[check] <= self._most:
+        if self._counts[check] <= self._limit:
             self._findings.append(finding)
         self._verdicts.add(starts)
         if check in ("directory.log", "directory.log-missing", "directory.gap", "directory.state"):
@@ -130,7 +130,7 @@ class DirectoryCheck:
             self._report("directory.unchecked", path, log.unread, "unknown")
         if len(self._logs) > 1:
             message = f"There is a {RAFT_DB} too, which was not checked. With the WAL backend, Nomad refuses to start"
-            self._report("directory.unchecked", path, message, "unknown", "Move the log that is not in use away.")
+            self._report("directory.unchecked", path, message, "unknown", "Move the unused log aside.")
         elif path.is_dir() and self._target.version and self._target.version < WAL_SINCE:
             self._report("directory.release", path, f"Nomad {self._target.name} ignores a WAL", "unknown")
         for message, effect, last in log.damage:
@@ -157,7 +157,7 @@ class DirectoryCheck:
                 self._report("directory.release", self._logs[0], message, "no", "Start Nomad Enterprise on it.")
                 break
             if release is None or request is None:
-                message = f"Entry {index:,} has a type of request that snapkit does not know"
+                message = f"Entry {index:,} has a request type that snapkit does not know"
                 self._report("directory.release", self._logs[0], message, "unknown" if version is None else "no")
                 break
             if version is not None and version < parse(release):
@@ -188,8 +188,8 @@ class DirectoryCheck:
                 self._report("directory.unchecked", file, error.message, "unknown")
         for file, damage in damaged.items():
             has_other_file = file.name.partition(".")[0] in intact
-            is_refused = isinstance(damage, WrongKeyError | AlteredError) or not _is_json(file)
-            starts: Starts = "no" if is_refused and not has_other_file else "unknown"
+            is_rejected = isinstance(damage, WrongKeyError | AlteredError) or not _is_json(file)
+            starts: Starts = "no" if is_rejected and not has_other_file else "unknown"
             self._report("directory.keystore", file, damage.message, starts)
         needed = dict.fromkeys(keys_of_state, True) | self._log.root_keys
         for key_id in sorted(needed):
@@ -236,7 +236,7 @@ class DirectoryCheck:
                 except SourceError as error:
                     self._report("directory.unchecked", Path(error.place), error.message, "unknown")
         if moved := [f"{peer.address} has moved to {peer.new_address}" for peer in peers if peer.new_address]:
-            message = f"The servers look for each other at old addresses: {', '.join(moved)}"
+            message = f"The Raft configuration has stale addresses: {', '.join(moved)}"
             self._report("directory.peers", place, message, "yes")
         has_ids = any(peer.id != peer.address for peer in peers)
         if node_id and has_ids and node_id not in {peer.id for peer in peers}:
@@ -251,18 +251,18 @@ class DirectoryCheck:
         if text is None:
             return []
         if not path.with_name(PEERS_INFO).exists():
-            message = f"Nomad deletes this file unread, because {PEERS_INFO} is missing"
+            message = f"Nomad deletes this file without reading it, because {PEERS_INFO} is missing"
             self._report("directory.file", path, message, "yes", f"Create an empty {PEERS_INFO} beside it.", "warning")
             return []
         try:
             peers = parse_peers_file(text, protocol)
         except ValueError as error:
             self._report(
-                "directory.file", path, f"Nomad refuses the file: {error}", "no", "Correct or delete peers.json."
+                "directory.file", path, f"Nomad rejects the file: {error}", "no", "Correct or delete peers.json."
             )
             return []
         if not self._log.runs and self._loaded is None:
-            message = "Nomad refuses a peers.json without a state"
+            message = "Nomad rejects a peers.json without a state"
             self._report("directory.file", path, message, "unknown" if self._logs else "no", "Delete peers.json.")
         return peers
 
@@ -271,26 +271,26 @@ class DirectoryCheck:
     def _status(self, node_id: str, cluster_id: str, peers: list[RaftPeer]) -> ServerStatus:
         base = max((state for state in self.states if not state.damage), key=lambda state: state.index, default=None)
         newest = max((state.index for state in self.states), default=0)
-        found = continuity(self._log.runs, base.index if base else 0, self._log.lost_end, newest)
-        term = self._log.terms.get(found.reached) or (int(base.meta["Term"]) if base else 0)
-        loss = "The log was not checked, so it is unknown what it adds." if self._log.unread else found.loss()
+        coverage = continuity(self._log.runs, base.index if base else 0, self._log.lost_end, newest)
+        term = self._log.terms.get(coverage.reached) or (int(base.meta["Term"]) if base else 0)
+        loss = "The log was not checked, so its newer writes are unknown." if self._log.unread else coverage.loss()
         steps = list(dict.fromkeys(self._steps))
-        if self._needs_rescue or not (found.is_complete or self._log.unread):
+        if self._needs_rescue or not (coverage.is_complete or self._log.unread):
             rescue = f"`snapkit rebuild {shlex.quote(self._name)} rescued.snap`, and restore that into a new server."
-            if not found.reached:
+            if not coverage.reached:
                 rescue = "Restore a backup into a new server."
-            if found.stranded:
+            if coverage.stranded:
                 rescue += (
-                    f" With a backup of index {found.lost[-1][1]:,} or later, use `snapkit rebuild --base BACKUP`."
+                    f" With a backup of index {coverage.lost[-1][1]:,} or later, use `snapkit rebuild --base BACKUP`."
                 )
             if len(peers) > 1:
-                rejoin = "If the other servers have a leader, move this directory away and start Nomad: it catches up."
+                rejoin = "If the other servers have a leader, move this directory aside and start Nomad: it catches up."
                 rescue = f"{rejoin} Otherwise: {rescue}"
             steps.insert(0, rescue)
         if not steps and any(peer.new_address for peer in peers):
             steps.append(CHECKS["directory.peers"].advice)
         starts: Starts = "no" if "no" in self._verdicts else "unknown" if "unknown" in self._verdicts else "yes"
-        progress = found.reached, term, found.lost, loss
+        progress = coverage.reached, term, coverage.lost, loss
         return ServerStatus(starts, self._target.name, *progress, " ".join(steps), node_id, cluster_id, tuple(peers))
 
 
@@ -307,7 +307,7 @@ def usable_keystore(directory: DataDirectory) -> Path | None:
 
 def _read_key(file: Path) -> None:
     """Raise KeyringError if a key file is damaged, and SourceError if it can't be read."""
-    read_small_file(file)  # refuses a pipe or a link
+    read_small_file(file)  # rejects a pipe or a link
     key = key_in_file(file)
     if key.provider == AEAD:
         key.data_key()

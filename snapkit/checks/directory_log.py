@@ -1,4 +1,4 @@
-"""Reads the log of a data directory once, and keeps what the checks of the directory need."""
+"""Reads the log of a data directory once, and summarizes it for the directory checks."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _KEY_TABLES = ("root_keys", "root_key_meta")
 
 @dataclass
 class LogSummary:
-    """A log without its entries. From `first_of_type` on, the fields are about the entries after the saved state."""
+    """A log without its entries. From `first_of_type` on, the fields describe the entries after the saved state."""
 
     runs: list[Run] = field(default_factory=list)  # the intact entries
     terms: dict[int, int] = field(default_factory=dict)  # the term of the last entry of each run, by its index
@@ -50,7 +50,7 @@ def summarize_log(path: Path, start: int) -> LogSummary:
                     summary.damage.append(Damage(reason, "unknown", entry.index))
                     summary.lost_end = entry.index
                     continue
-                _note(summary, entry)
+                _add_entry(summary, entry)
             summary.lost_end = None
             add_to_runs(summary.runs, entry.index)
             summary.terms.pop(entry.index - 1, None)
@@ -67,7 +67,7 @@ def summarize_log(path: Path, start: int) -> LogSummary:
     return summary
 
 
-def _note(summary: LogSummary, entry: Entry) -> None:
+def _add_entry(summary: LogSummary, entry: Entry) -> None:
     if entry.type == CONFIGURATION:
         with suppress(RecordError):
             summary.configuration = to_json(unpack(entry.data), ANY)
@@ -85,7 +85,7 @@ def _note(summary: LogSummary, entry: Entry) -> None:
 
 
 def malformed(entry: Entry) -> str:
-    """Say why Nomad can't have written a request, which is valid msgpack, like this. Empty if it can have."""
+    """Return why a request is malformed although it is valid msgpack, or "" if it is well-formed."""
     request = request_type_of(entry)
     if request is None:
         return ""

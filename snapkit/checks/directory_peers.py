@@ -11,7 +11,7 @@ from snapkit.report.server_status import RaftPeer
 
 
 def peers_in(configuration: Any) -> list[RaftPeer]:
-    """Return the servers of a Raft configuration, as meta.json and the log have it."""
+    """Return the servers of a Raft configuration, from meta.json or the log."""
     servers = configuration.get("Servers") if isinstance(configuration, dict) else None
     return [
         RaftPeer(str(server.get("ID")), str(server.get("Address")), not server.get("Suffrage"))
@@ -21,7 +21,7 @@ def peers_in(configuration: Any) -> list[RaftPeer]:
 
 
 def parse_peers_file(text: str, protocol: int) -> list[RaftPeer]:
-    """Return the servers in a peers.json. Raise ValueError with the reason if Nomad refuses it.
+    """Return the servers in a peers.json. Raise ValueError with the reason if Nomad rejects it.
 
     Source: hashicorp/raft, peersjson.go and checkConfiguration().
     """
@@ -42,7 +42,7 @@ def parse_peers_file(text: str, protocol: int) -> list[RaftPeer]:
             raise ValueError("non_voter is not true or false")
         peers.append(RaftPeer(id_, address, not non_voter))
     if min(len({peer.id for peer in peers}), len({peer.address for peer in peers})) < len(peers):
-        raise ValueError("it has an id or an address twice")
+        raise ValueError("it has a duplicate id or address")
     if not any(peer.voter for peer in peers):
         raise ValueError("it has no voter")
     return peers
@@ -51,7 +51,7 @@ def parse_peers_file(text: str, protocol: int) -> list[RaftPeer]:
 def with_new_addresses(peers: Sequence[RaftPeer], gossip: Mapping[str, Sequence[str]]) -> list[RaftPeer]:
     """Add the new address to each peer that has since joined the gossip from another one.
 
-    Raft knows a server by its ID and RPC address, and the gossip by its name and Serf address. The host connects the
+    Raft identifies a server by its ID and RPC address, and Serf by its name and gossip address. The host links the
     two. If peers share a host, the Serf port has to follow the RPC port, as it does by default.
     """
     hosts = [_split(peer.address)[0] for peer in peers]

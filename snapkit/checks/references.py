@@ -1,4 +1,4 @@
-"""Checks references: whether the objects that a record names exist. `docs/checks.md` describes each."""
+"""Checks references: whether the objects that a record refers to exist. See `docs/checks.md`."""
 
 from __future__ import annotations
 
@@ -17,16 +17,16 @@ from snapkit.snapshot.root_keys import KeyringError
 
 
 class Reference(NamedTuple):
-    """Columns of one table that name a row of another table."""
+    """Columns of one table that refer to a row of another table."""
 
     table: str  # the table with the reference
-    columns: tuple[str, ...]  # its columns that name the other row
+    columns: tuple[str, ...]  # its columns that refer to the other row
     other: str  # the other table
     key: tuple[str, ...]  # the columns of the other table that have the same values
     noun: str  # the name of the other object, for messages
 
     def check(self, subject: CheckInput) -> Iterator[PlaceAndMessage]:
-        """Yield a finding for each row that names a missing row. If its last column is empty, it names none."""
+        """Yield a finding for each row that refers to a missing row. An empty last column is no reference."""
         keys = subject.keys(self.other, self.key)
         if all(map(keys.__contains__, subject.rows(self.table, self.columns))):
             return
@@ -81,7 +81,7 @@ def _periodic_jobs(subject: CheckInput) -> list[Any]:
     return [
         key
         for key, stopped, periodic, parameterized, dispatched in subject.keyed("jobs", _LAUNCH)
-        # Of a parameterized job, Nomad launches only dispatched runs.
+        # For a parameterized job, Nomad launches only dispatched runs.
         if periodic is not None and periodic.Enabled and not stopped and (parameterized is None or dispatched)
     ]
 
@@ -101,7 +101,7 @@ def job_namespace(subject: CheckInput) -> Iterator[PlaceAndMessage]:
 
 @check("refs.running-job-namespace", {"jobs": (*_LAUNCH, "Status")})
 def running_job_namespace(subject: CheckInput) -> Iterator[PlaceAndMessage]:
-    """Nomad lets people delete a namespace whose jobs have all ended, so these jobs are no finding."""
+    """Nomad allows deleting a namespace whose jobs are all dead, so dead jobs are not reported."""
     periodic = set(_periodic_jobs(subject))
     jobs = subject.keyed("jobs", ("Status",))
     return _without_namespace(subject, (key for key, status in jobs if status != "dead" and key not in periodic))
@@ -124,7 +124,7 @@ def job_summary(subject: CheckInput) -> Iterator[PlaceAndMessage]:
 
 
 def _missing_items(subject: CheckInput, table: str, column: str, other: str, noun: str) -> Iterator[PlaceAndMessage]:
-    """Yield a finding for each item of a list that names a missing row of another table."""
+    """Yield a finding for each item of a list that refers to a missing row of another table."""
     keys = subject.keys(other)
     [key_field] = BY_TABLE[other].key
     for key, items in subject.keyed(table, (column,)):
@@ -155,7 +155,7 @@ def scaling_policy_job(subject: CheckInput) -> Iterator[PlaceAndMessage]:
 
 
 def _unusable_keys(subject: CheckInput, key_ids: Iterable[str]) -> dict[str, str]:
-    """Return those of the root keys that can't be decrypted, with the reason."""
+    """Return the root keys that can't be decrypted, with the reason."""
     try:
         keyring = subject.keyring
     except (KeyringError, RecordError) as error:
@@ -186,35 +186,35 @@ def identity_key(subject: CheckInput) -> Iterator[PlaceAndMessage]:
         yield f"root key {key_id}", f"the identities of {count} need it. {as_sentence(reason)}"
 
 
-# -- what ended allocations leave behind
+# -- leftovers of terminal allocations
 
-ENDED = ("complete", "failed", "lost")
+TERMINAL = ("complete", "failed", "lost")
 
 
-def _ended(subject: CheckInput) -> set[str]:
-    """Return the IDs of the allocations that have ended."""
-    return {key for key, status in subject.keyed("allocs", ("ClientStatus",)) if status in ENDED}
+def _terminal_allocs(subject: CheckInput) -> set[str]:
+    """Return the IDs of the terminal allocations."""
+    return {key for key, status in subject.keyed("allocs", ("ClientStatus",)) if status in TERMINAL}
 
 
 @check("refs.volume-claim", {"csi_volumes": ("ReadAllocs", "WriteAllocs"), "allocs": ("ClientStatus",)})
 def volume_claim(subject: CheckInput) -> Iterator[PlaceAndMessage]:
     if not subject.has("csi_volumes"):
         return
-    live = subject.keys("allocs") - _ended(subject)
+    live = subject.keys("allocs") - _terminal_allocs(subject)
     for key, readers, writers in subject.keyed("csi_volumes", ("ReadAllocs", "WriteAllocs")):
-        gone = {*(readers or ()), *(writers or ())} - live
-        if gone:
-            yield place_of("csi_volumes", key), f"{counted(len(gone), 'allocation')} that no longer run claim it"
+        stale = {*(readers or ()), *(writers or ())} - live
+        if stale:
+            yield place_of("csi_volumes", key), f"{counted(len(stale), 'allocation')} that no longer run claim it"
 
 
 @check("refs.service-ended", {"services": ("AllocID",), "allocs": ("ClientStatus",)})
 def service_ended(subject: CheckInput) -> Iterator[PlaceAndMessage]:
     if not subject.has("services"):
         return
-    ended = _ended(subject)
+    terminal = _terminal_allocs(subject)
     for key, alloc in subject.keyed("services", ("AllocID",)):
-        if alloc in ended:
-            yield place_of("services", key), f"Its allocation {alloc} has ended"
+        if alloc in terminal:
+            yield place_of("services", key), f"Its allocation {alloc} is terminal"
 
 
 @check("refs.summary-count", {"job_summaries": ("Children", "Summary")})
@@ -224,4 +224,4 @@ def summary_count(subject: CheckInput) -> Iterator[PlaceAndMessage]:
             for name in ("Pending", "Running", "Dead", "Queued", "Complete", "Failed", "Starting", "Lost", "Unknown"):
                 count = getattr(counts, name, 0)
                 if isinstance(count, int) and count < 0:
-                    yield place_of("job_summaries", key), f"its count {name} is {count:,}"
+                    yield place_of("job_summaries", key), f"its {name} count is {count:,}"

@@ -1,4 +1,4 @@
-"""Registers the checks of verify. Their texts are in checks.toml."""
+"""Registers the checks of verify. Their titles and advice are in checks.toml."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from snapkit.report.findings import PlaceAndMessage as PlaceAndMessage
 if TYPE_CHECKING:
     from snapkit.checks.subject import CheckInput
 
-#: A function that yields the place and the message of each finding.
+#: A function that yields the location and the message of each finding.
 Run: TypeAlias = "Callable[[CheckInput], Iterator[PlaceAndMessage]]"
 #: The names of columns, by table.
 Columns: TypeAlias = Mapping[str, Sequence[str]]

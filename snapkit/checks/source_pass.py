@@ -1,4 +1,4 @@
-"""Reads a source once. Meanwhile, it splits the state into records, and passes these to everybody who needs them."""
+"""Reads a source once, splits the state into records, and passes them to each consumer."""
 
 from __future__ import annotations
 
@@ -105,7 +105,7 @@ def _finding(limit_check: str, error: LimitError | ArchiveError | RecordError) -
 
 
 class _StateReader:
-    """Takes a state.bin in parts, and passes its records on.
+    """Receives a state.bin in chunks, and dispatches its records.
 
     After an error, it ignores the rest, so that the other members of the archive are still read.
     """
@@ -122,9 +122,9 @@ class _StateReader:
         self._store = store  # receives a copy of the state
         self._sample, self._decoding, self._on_records = sample, decoding, on_records
         self._error: RecordError | LimitError | None = None
-        self._passed = 0  # the number of records that were passed on
-        self._rest: list[bytes | memoryview] = []  # the parts of the state after these records
-        self._rest_offset = 0  # where the rest begins in the state
+        self._passed = 0  # the number of records dispatched
+        self._rest: list[bytes | memoryview] = []  # the buffered chunks after these records
+        self._rest_offset = 0  # the offset of the buffer in the state
 
     def write(self, chunk: bytes | memoryview) -> None:
         if self._error is None:
@@ -133,21 +133,21 @@ class _StateReader:
                 self._store.write(chunk)
             try:
                 self.framer.write(chunk)
-                self._pass_on(len(self.framer.index) - 1)  # the last record may continue in the next part
+                self._dispatch(len(self.framer.index) - 1)  # the last record may continue in the next part
             except (RecordError, LimitError) as error:
                 self._error = error.with_traceback(None)  # a traceback would keep this object in memory
 
     def close(self) -> None:
-        """End the state. Raises the error, if there was one."""
+        """Finish parsing. Raises the error, if there was one."""
         if self._error is not None:
             raise self._error
         self.framer.close()
-        self._pass_on(len(self.framer.index))
+        self._dispatch(len(self.framer.index))
 
-    def _pass_on(self, count: int) -> None:
-        """Pass on the first `count` records of the state, except for those that were passed on before.
+    def _dispatch(self, count: int) -> None:
+        """Dispatch the first `count` records of the state, except for those already dispatched.
 
-        Consecutive records of one type are passed on together: of 3 nodes and 2 jobs, first the nodes, then the jobs.
+        Consecutive records of one type are dispatched together: of 3 nodes and 2 jobs, first the nodes, then the jobs.
         """
         if count <= self._passed:
             return
@@ -167,7 +167,7 @@ class _StateReader:
         return [rest[start + 1 : after] for start, after in pairwise(bounds)]  # without the type bytes
 
     def _take(self, byte: int, first: int, records: Sequence[memoryview]) -> None:
-        """Give consecutive records of one type to everybody who needs them. `first`: the number of the first one."""
+        """Pass consecutive records of one type to each consumer. `first`: the number of the first one."""
         # The framer lists the long records, which may have too many values. It keeps no bytes, so it can't count them.
         for large in self.framer.large:
             if first <= large < first + len(records):
@@ -180,7 +180,7 @@ class _StateReader:
 
 
 class _Sample(StateWriter):
-    """Keeps the first records of each type and all root keys, to find out the release and to decrypt variables.
+    """Keeps the first records of each type and all root keys, to detect the release and to decrypt variables.
 
     A StateWriter gets a state.bin with `write()`, and opens it with `snapshot()`. This one gets only these records.
     """
@@ -191,10 +191,10 @@ class _Sample(StateWriter):
         self.write(b"\x80")  # the header of a state: an empty map
 
     def take(self, byte: int, records: Iterable[memoryview]) -> None:
-        room = None  # for all records
+        remaining = None  # for all records
         if byte != _ROOT_KEYS:
-            room = SAMPLES - self._counts[byte]
-        for record in islice(records, room):
+            remaining = SAMPLES - self._counts[byte]
+        for record in islice(records, remaining):
             with suppress(RecordError):  # a damaged record
                 if isinstance(unpack(record), dict):
                     self.write(bytes([byte]) + record)
@@ -209,7 +209,7 @@ def _short_switch_interval() -> Iterator[None]:
     interval of 5 ms, they would be too slow, and the decoder would wait for data.
     """
     before = sys.getswitchinterval()
-    if before <= SWITCH_INTERVAL:  # set by the caller, or by another thread that also sets it back
+    if before <= SWITCH_INTERVAL:  # set by the caller, or by another thread that will restore it
         yield
         return
     sys.setswitchinterval(SWITCH_INTERVAL)

@@ -17,7 +17,7 @@ STAMPED: Mapping[str, str] = {index_row(kind.table): kind.table for kind in TYPE
 #: The rows that normally have a higher index than all records, because of heartbeats and client updates.
 AHEAD: Mapping[str, str] = {"nodes": "nodes", "allocs": "allocs"}
 
-MAX_CLOCK_DIFFERENCE = 5 * 60 * 1000  # milliseconds between the clocks of servers and clients
+MAX_CLOCK_SKEW = 5 * 60 * 1000  # milliseconds between the clocks of servers and clients
 
 
 @check("state.unknown-type")
@@ -49,7 +49,7 @@ def order(subject: CheckInput) -> Iterator[PlaceAndMessage]:
             yield f"table {record_type(later).table}", f"{type_name(later)} records follow {type_name(earlier)} records"
 
 
-# -- problems that came up while the records were decoded
+# -- problems found during decoding
 
 
 def _found_in_decoding(check_id: str) -> Run:
@@ -66,7 +66,7 @@ for _id in ("state.field-type", "state.not-a-map", "state.depth", "state.text"):
     check(_id)(_found_in_decoding(_id))
 
 
-# -- tables. Most checks look at whole columns, which is fast, and at single rows only if there is a problem.
+# -- tables. Most checks scan whole columns, which is fast, and single rows only if there is a problem.
 
 
 def name_of(key: object) -> str:
@@ -89,7 +89,7 @@ def place_of(table: str, key: object) -> str:
 @check("state.key")
 def no_key(subject: CheckInput) -> Iterator[PlaceAndMessage]:
     for kind in TYPES:
-        if kind.table in subject.decoded.refused:
+        if kind.table in subject.decoded.rejected:
             continue
         for name in kind.key:
             column = subject.column(kind.table, name)
@@ -153,7 +153,7 @@ def _highest(subject: CheckInput, table: str) -> int:
 
 #: A table -> another row of the Index table that can have its last write. A client creates the node pool that it joins.
 #: A server from 1.9 on moves the root keys of an older backup to their new table.
-_ALSO_NOTED_AS = {"node_pools": "nodes", "root_keys": "root_key_meta"}
+_OTHER_INDEX_ROW = {"node_pools": "nodes", "root_keys": "root_key_meta"}
 
 
 @check("state.index-table", _INDEX_TABLE)
@@ -163,7 +163,7 @@ def index_table(subject: CheckInput) -> Iterator[PlaceAndMessage]:
         return
     for row, table in {**STAMPED, **AHEAD}.items():
         highest = _highest(subject, table)
-        if highest > max(last.get(row, 0), last.get(_ALSO_NOTED_AS.get(table, row), 0)):
+        if highest > max(last.get(row, 0), last.get(_OTHER_INDEX_ROW.get(table, row), 0)):
             yield (
                 f"table indexes, {row}",
                 f"the last write to {table} is {last.get(row, 'unknown')}, but a record has {highest}",
@@ -175,8 +175,8 @@ def deletion(subject: CheckInput) -> Iterator[PlaceAndMessage]:
     last = _last_indexes(subject)
     for row, table in STAMPED.items():
         highest = _highest(subject, table)
-        if last.get(row, 0) > highest and table not in subject.decoded.refused:
-            yield f"table {table}", f"Something was deleted from {table} (at index {last[row]})"
+        if last.get(row, 0) > highest and table not in subject.decoded.rejected:
+            yield f"table {table}", f"At least one record was deleted from {table} (at index {last[row]})"
 
 
 @check("state.time-future", {kind.table: kind.past_times for kind in TYPES if kind.past_times})
@@ -188,7 +188,7 @@ def time_future(subject: CheckInput) -> Iterator[PlaceAndMessage]:
         table = kind.table
         for name in kind.past_times:
             per_second = 1 if fields(kind.struct)[name].time_unit == "s" else 10**9
-            latest = (created + MAX_CLOCK_DIFFERENCE) * per_second // 1000
+            latest = (created + MAX_CLOCK_SKEW) * per_second // 1000
             if any(value > latest for value in subject.column(table, name) if value is not None):
                 for key, value in subject.keyed(table, (name,)):
                     if (value or 0) > latest:
@@ -205,11 +205,11 @@ def missing_table(subject: CheckInput) -> Iterator[PlaceAndMessage]:
         if since and subject.release >= since and not subject.has(kind.table):
             yield (
                 f"table {kind.table}",
-                f"it has no records, and always has some since Nomad {'.'.join(map(str, since))}",
+                f"it is empty, but always has records since Nomad {'.'.join(map(str, since))}",
             )
     last = _last_indexes(subject)
     if last.get("acl_token_bootstrap") and not subject.has("acl_tokens"):
-        yield "table acl_tokens", "there are no tokens, though ACLs are in use: nobody could log in"
+        yield "table acl_tokens", "there are no tokens, although ACLs are enabled: all users would be locked out"
 
 
 @check("state.missing-root-key")

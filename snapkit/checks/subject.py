@@ -38,7 +38,7 @@ class CheckInput:
     #: The release to restore into, such as (1, 6, 2). None for the one that wrote the snapshot.
     target: tuple[int, ...] | None = None
     enterprise: bool = False  # whether the target is an Enterprise server
-    keystore: str | os.PathLike[str] | None = None  # a folder of keyring files
+    keystore: str | os.PathLike[str] | None = None  # a directory of keyring files
     digest: bytes | None = None  # the SHA-256 of the file, if it is checked
     expected_digest: bytes | None = None  # the expected SHA-256
     against: Snapshot | None = None  # an earlier snapshot of the same cluster
@@ -68,7 +68,7 @@ class CheckInput:
 
     @cached_property
     def release(self) -> tuple[int, ...]:
-        """The lower bound of the releases that can have written the snapshot."""
+        """The lower bound of the releases that could have written the snapshot."""
         low = self.meta.version_range.partition(",")[0].lstrip(">=")
         if low[:1].isdigit():  # otherwise the range is empty, or begins with `<`
             return parse(low)

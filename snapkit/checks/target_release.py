@@ -21,16 +21,16 @@ DROPPED = {"vault_accessors": (1, 10), "si_token_accessors": (1, 10)}  # table -
 def unknown_type(subject: CheckInput) -> Iterator[PlaceAndMessage]:
     if subject.target is None:
         return
-    shown = ".".join(map(str, subject.target))
+    target = ".".join(map(str, subject.target))
     for table, (name, count) in subject.tables.items():
         kind = table_type(table)
         assert kind is not None
         if kind.byte not in BY_BYTE:
             if not (subject.enterprise and kind.byte >= ENTERPRISE):
-                yield f"table {table}", f"{count:,} records of type {name}, which Nomad {shown} does not know"
+                yield f"table {table}", f"{count:,} records of type {name}, which Nomad {target} does not know"
         elif not _knows(subject.target, kind.table, kind.since):
             since = " and ".join(filter(None, (kind.since, ALSO_SINCE.get(kind.table))))
-            yield f"table {table}", f"{name} records exist since Nomad {since}, and the target is {shown}"
+            yield f"table {table}", f"{name} records exist since Nomad {since}, and the target is {target}"
 
 
 def _knows(target: tuple[int, ...], table: str, since: str) -> bool:

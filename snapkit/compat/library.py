@@ -1,4 +1,4 @@
-"""Gives classes their old attributes, and functions their old arguments and results."""
+"""Adds deprecated attributes to classes, and deprecated arguments and results to functions."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def resolve(name: str) -> Any:
 
 
 def deprecation(old: str, new: str) -> str:
-    """Return the sentence about a deprecated name."""
+    """Return the warning message for a deprecated name."""
     old = old.replace(":", ".")
     if new == IGNORED:
         return f"{old} is deprecated, and has no effect."
@@ -80,7 +80,7 @@ def with_old_attributes(owner: C) -> C:
 
 
 def with_old_arguments(function: F, name: str = "") -> F:
-    """Let a function take its old keyword arguments too. `name` is its name in `NAMES`, if it has another one there."""
+    """Let a function accept its deprecated keyword arguments. `name` is its name in `NAMES`, if that differs."""
     name = name or function.__qualname__.removesuffix(".__init__")
     # The old argument -> its key in `NAMES`, such as "patience" -> "apply(patience)".
     known = {old[len(name) + 1 : -1]: old for old in NAMES if old.startswith(f"{name}(")}

@@ -13,7 +13,7 @@ from snapkit.compat.old_names import NAMES
 
 
 class OldModules:
-    """Finds modules by their old names. Python asks it only for modules that do not exist.
+    """Finds modules by their old names. Python consults it only for modules that do not exist.
 
     `importlib.abc` has the classes for this, but takes as long to import as the rest of `snapkit`.
     """
@@ -49,9 +49,9 @@ def with_moved_names(module: str) -> Callable[[str], Any]:
             new = f"{NAMES[module]}:{name}"
         else:
             raise AttributeError(f"module {module!r} has no attribute {name!r}")
-        found = resolve(new)
+        value = resolve(new)
         warn(old, new)
-        return found
+        return value
 
     return find
 

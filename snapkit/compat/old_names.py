@@ -1,8 +1,8 @@
-"""Lists what programs for earlier releases use under another name, or in another form. All of it works, and warns."""
+"""Lists the deprecated modules, attributes, arguments, options and commands. Each still works, with a warning."""
 
 from __future__ import annotations
 
-IGNORED = ""  # the new name of an argument, or of an option with a value, that has no effect today
+IGNORED = ""  # marks a deprecated argument, or option with a value, that has no effect
 _ARGUMENTS = "snapkit.compat.adapters.arguments"
 _BACKUPS = "snapkit.compat.adapters.backups"
 _EVIDENCE = "snapkit.compat.adapters.evidence"
@@ -11,9 +11,9 @@ _BUNDLED = ("IN_LAB", "notebook_for_this_python", "notebook_metadata", "shared")
 _COURSE = ("answers", "drill_timer", "exercises", "learner", "live", "results", "setup", "story")
 _FLEET = ("anomalies", "check", "extract", "growth", "history", "list", "sql", "when")
 
-#: Each old name -> today's name, or its adapter.
+#: Each deprecated name -> the current name, or its adapter.
 NAMES = {
-    # modules, and names in them that are different
+    # modules, and renamed names in them
     "snapkit.analysis.action_texts": "snapkit.analysis.triage.action_texts",
     "snapkit.analysis.changed_fields": "snapkit.analysis.records.changed_fields",
     "snapkit.analysis.changed_object": "snapkit.analysis.diff.changed_object",
@@ -114,7 +114,7 @@ NAMES = {
     "SnapshotError.what": "message",
     "SnapshotError.where": "place",
     "Step.piece": "obj",
-    # arguments. A star: it is one of several now
+    # arguments. A star marks a variadic positional argument
     "Catalog(client)": f"{_ARGUMENTS}:client",
     "Catalog(level)": IGNORED,
     "Catalog.growth(top)": f"{_RECORDS}:growth",
@@ -143,7 +143,7 @@ NAMES = {
     "resume(patience)": "timeout",
     "rollback(patience)": "timeout",
     "verify(look)": "on_input",
-    # options. Two options: the first has another name, and the second is left out
+    # options. If a key has two options, the first is renamed, and the second is dropped
     **{f"snapkit fleet {name} --dask": "--workers" for name in _FLEET},
     "snapkit fleet growth --top": "--limit",
     "snapkit fleet list --level": IGNORED,
@@ -174,7 +174,7 @@ WRAPPERS = {
     "_matching": "snapkit.compat.adapters.pandas_conditions:matching",  # of `show --where`
 }
 
-#: Commands, and options that make a command another one -> their function in `adapters/commands.py`.
+#: Commands, and options that select another command -> their function in `adapters/commands.py`.
 COMMANDS = {
     "snapkit fleet anomalies": "anomalies",
     "snapkit fleet extract": "extract",

@@ -13,7 +13,7 @@ from snapkit.errors import SnapshotError
 
 
 def old_command(parent: str, words: Sequence[str]) -> tuple[Any, str] | None:
-    """Return the adapter that runs the words after `snapkit` or `snapkit fleet`, and a note. None if they need none."""
+    """Return the adapter for the arguments after `snapkit` or `snapkit fleet` and a warning, or None if unneeded."""
     name, options = words[0], [word.partition("=")[0] for word in words if word.startswith("--")]
     for old in (f"{parent} {name}", *(f"{parent} {name} {option}" for option in options)):
         if old in COMMANDS:
@@ -22,7 +22,7 @@ def old_command(parent: str, words: Sequence[str]) -> tuple[Any, str] | None:
 
 
 def with_new_options(command: str, arguments: Sequence[str], stack: ExitStack) -> tuple[list[str], list[str]]:
-    """Return the words after a command with today's options, and a note for each old one.
+    """Return a command's arguments with deprecated options replaced, and a warning for each.
 
     For example, `--evidence FILE --check` after `snapkit verify` becomes `--check-evidence FILE`. The stack must stay
     open while the command runs.
@@ -33,7 +33,7 @@ def with_new_options(command: str, arguments: Sequence[str], stack: ExitStack) -
         if not old.startswith(f"{command} --"):
             continue
         option, *flags = old.removeprefix(f"{command} ").split()
-        # A flag is only an old one if it has no value: today it can mean something else.
+        # A flag is only deprecated if it has no value: with a value, it can be a current option.
         # The "-" makes the last word one without a value.
         without_value = {word for word, after in pairwise([*words, "-"]) if after.startswith("-")}
         if option not in {word.partition("=")[0] for word in words} or not without_value.issuperset(flags):
@@ -51,12 +51,12 @@ def with_new_options(command: str, arguments: Sequence[str], stack: ExitStack) -
 
 
 def _take_value(words: list[str], option: str) -> str:
-    """Remove an option and its value from the words, and return the value. If it is repeated, the last one counts."""
+    """Remove an option and its value from the arguments, and return the value. If it is repeated, the last one wins."""
     value = ""
-    while places := [place for place, word in enumerate(words) if word.partition("=")[0] == option]:
-        _, has_value, value = words.pop(places[0]).partition("=")
+    while positions := [position for position, word in enumerate(words) if word.partition("=")[0] == option]:
+        _, has_value, value = words.pop(positions[0]).partition("=")
         if not has_value:
-            if places[0] == len(words):
+            if positions[0] == len(words):
                 raise SnapshotError(f"Option {option} requires an argument.")
-            value = words.pop(places[0])
+            value = words.pop(positions[0])
     return value

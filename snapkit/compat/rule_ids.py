@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-#: Today's rule, a table and an action -> the ID under which an earlier release reported the same.
+#: A current rule, a table and an action -> the ID under which an earlier release reported the same.
 _OLD_IDS = {("rights-in-whole-cluster", "acl_policies", "created"): "policy-new-and-wide"}
 
 

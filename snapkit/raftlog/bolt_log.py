@@ -1,7 +1,7 @@
 """Finds the entries in a raft.db, also if it is damaged, and checks the structure of the file.
 
-The leaves below a damaged branch are still in the file. The freelist tells them from the obsolete copies that every
-write leaves behind. Without a freelist they can't be told apart, so such entries are marked as copies.
+The leaves below a damaged branch are still in the file. The freelist distinguishes them from the stale copies that
+every write leaves behind. Without a freelist they are indistinguishable, so such entries are marked as copies.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ KEY_SIZE = 8  # bytes of an index
 
 
 class StoredEntry(NamedTuple):
-    """An entry as the file has it."""
+    """An entry as stored in the file."""
 
     key: int  # its index
     value: memoryview
@@ -39,8 +39,8 @@ class BoltLog:
     """One pass over a raft.db. The attributes are complete when `stored()` has ended.
 
     Attributes:
-        damage: What is damaged.
-        lost_end: None if the end of the log is intact. Otherwise the highest index that the file shows to have existed.
+        damage: The damaged parts.
+        lost_end: None if the end of the log is intact. Otherwise the highest index that is known to have existed.
     """
 
     def __init__(self, file: BoltFile, term_of: Callable[[memoryview], int | None]) -> None:
@@ -60,7 +60,7 @@ class BoltLog:
             elif all(len(key) == KEY_SIZE for key, _ in leaf.pairs):
                 entries = (StoredEntry(_index(key), value) for key, value in leaf.pairs)
             else:
-                raise ArchiveError("The keys of the log are not Raft indexes.", "", "Name a Nomad server's raft.db.")
+                raise ArchiveError("The keys of the log are not Raft indexes.", "", "Specify a Nomad server's raft.db.")
             for entry in entries:
                 last = entry.key
                 yield entry
@@ -72,15 +72,15 @@ class BoltLog:
             self._check_freelist()
 
     def _salvage(self, damaged: DamagedPage) -> Iterator[StoredEntry]:
-        """Note a damaged page, and yield the entries in its range that other pages have."""
+        """Record a damaged page, and yield the entries in its range that other pages have."""
         if self._file.has_changed():  # a running server has reused the page
             raise ArchiveError(damaged.message)
         page, low_key, high_key = damaged.subtree
         low, high = _index(low_key), None if high_key is None else _index(high_key)
         self.damage.append(Damage(damaged.message, "unreadable", None if high is None else high - 1))
-        free, found = self._file.free, self._found_leaves
-        end = len(found) if high is None else bisect_left(found, (high,))
-        leaves = found[bisect_left(found, (low,)) : end]
+        free, all_leaves = self._file.free, self._found_leaves
+        end = len(all_leaves) if high is None else bisect_left(all_leaves, (high,))
+        leaves = all_leaves[bisect_left(all_leaves, (low,)) : end]
         if free is not None:
             leaves = [leaf for leaf in leaves if not free[leaf.page] and not self._file.used[leaf.page]]
             yield from self._entries_of(leaves, high)
@@ -90,12 +90,12 @@ class BoltLog:
         was_branch = free is not None and leaves and self._unreadable <= {page} and not is_truncated
         if high is None and not was_branch:
             # A leaf that begins before the damaged one was split, which only a further entry causes.
-            ends = (leaf.last + (leaf.first < low <= leaf.last) for leaf in found if leaf.is_plausible)
+            ends = (leaf.last + (leaf.first < low <= leaf.last) for leaf in all_leaves if leaf.is_plausible)
             self.lost_end = max([low, *ends])
 
     @cached_property
     def _found_leaves(self) -> list[_FoundLeaf]:
-        """All leaves with entries, also free ones, ordered by their first index."""
+        """All leaves with entries, including free ones, ordered by their first index."""
         leaves, number, free = [], 2, self._file.free
         while number < len(self._file.used):
             node = self._file.node(number)
@@ -118,7 +118,7 @@ class BoltLog:
                 yield from (StoredEntry(_index(key), value) for key, value in node.pairs)
 
     def _newest_copies(self, leaves: list[_FoundLeaf], high: int | None) -> Iterator[StoredEntry]:
-        """Yield an intact copy of each entry in some leaves. A later leader replaces entries, so its term counts."""
+        """Yield an intact copy of each entry in some leaves. Leaders replace entries, so the highest term wins."""
         best: dict[int, tuple[int, memoryview]] = {}  # the term and the value, of indexes that later leaves may have
         last_term = 0
         for leaf, following in zip(leaves, [*leaves[1:], None], strict=False):
@@ -144,16 +144,16 @@ class BoltLog:
             self.damage.append(Damage(message, "unknown"))
 
     def _check_term(self) -> None:
-        """Check the bucket in which Raft keeps its current term and its last vote."""
+        """Check the bucket in which Raft stores its current term and its last vote."""
         buckets = self._file.buckets
         if isinstance(buckets, DamagedPage):
-            return  # noted with the entries
+            return  # reported with the entries
         if b"conf" not in buckets:
             self.damage.append(Damage("The bucket with the current term is missing.", "unknown"))
             return
         for leaf in self._file.bucket(b"conf"):
             if isinstance(leaf, DamagedPage):
-                self.damage.append(Damage(f"{leaf.message} It has the current term.", "fatal"))
+                self.damage.append(Damage(f"{leaf.message} It contains the current term.", "fatal"))
             elif any(key.endswith(b"Term") and len(value) != KEY_SIZE for key, value in leaf.pairs):
                 self.damage.append(Damage("The current term is damaged.", "unknown"))
 

@@ -1,8 +1,8 @@
 """Reads and checks the pages of a BoltDB file, even while a server writes to it, and writes new BoltDB files.
 
-A BoltDB file is a tree of pages: branches name the pages below them, and leaves have keys and values. A change does not
-overwrite the current tree. It writes new pages, and then one of the two meta pages, which name the root. So a tree can
-be read without a lock, as long as the meta page stays the same.
+A BoltDB file is a tree of pages: branches point to child pages, and leaves hold keys and values. A change does not
+overwrite the current tree. It writes new pages, and then one of the two meta pages, which point to the root. So a tree
+can be read without a lock, as long as the meta page stays the same.
 
 Only the meta pages have a checksum. Any other page counts as intact if it has its own number, its elements follow each
 other without a gap, and its keys ascend within the range that its parent gives it.
@@ -22,7 +22,7 @@ from typing import BinaryIO, NamedTuple, TypeAlias, TypeVar
 
 from snapkit.errors import ArchiveError
 from snapkit.files import open_regular, read_errors
-from snapkit.raftlog.other_folders import BRING, CLIENT_STATE, is_client_state
+from snapkit.raftlog.other_directories import CLIENT_STATE, SOURCE_ADVICE, is_client_state
 
 PAGE_SIZE = 4096
 PAGE_SIZES = tuple(1 << bits for bits in range(10, 25))  # the page size depends on the system that created the file
@@ -31,9 +31,9 @@ BRANCH, LEAF, META, FREELIST = 0x01, 0x02, 0x04, 0x10
 IS_BUCKET = 1  # a flag of a leaf's element
 NO_FREELIST = (1 << 64) - 1  # in place of the freelist's page, with `no_freelist_sync`
 LONG_FREELIST = 0xFFFF  # in place of the number of free pages, which is then the first element
-PAGE_ELEMENTS = 50  # written to one page, which gets overflow pages if they need more room
+PAGE_ELEMENTS = 50  # elements per written page, which gets overflow pages if needed
 MAX_PAGE = 128 << 20  # bytes of a page with its overflow pages. A leaf has a few entries, which rarely exceed 1 MB
-TIMEOUT = 10.0  # seconds to try again while the server keeps writing
+TIMEOUT = 10.0  # seconds to retry while the server keeps writing
 #: The first bytes of gzip, xz, bzip2, zstd and zip.
 COMPRESSED = (b"\x1f\x8b", b"\xfd7zXZ", b"BZh", b"\x28\xb5\x2f\xfd", b"PK\3\4")
 TOO_BUSY = "The file changes faster than it can be read."
@@ -81,7 +81,7 @@ class Node(NamedTuple):
 
 
 class DamagedPage(NamedTuple):
-    """A subtree whose top page can't be read."""
+    """A subtree whose root page can't be read."""
 
     subtree: Subtree
     message: str
@@ -109,7 +109,7 @@ def read_bucket(path: Path, name: bytes, *, only_ends: bool = False) -> list[Pai
 
 
 def read_consistently(path: Path, read: Callable[[BoltFile], _Result]) -> _Result:
-    """Return what a function reads from a file. If the server writes in the meantime, call it again."""
+    """Return the result of `read` on a consistent version of a file. Retry if the server writes in the meantime."""
     deadline = time.monotonic() + TIMEOUT
     cache: LeafCache = {}
     try:
@@ -135,7 +135,7 @@ class BoltFile:
 
     Attributes:
         metas: The valid meta pages, the newest first. An intact file has two.
-        size: The bytes of the file.
+        size: The size of the file in bytes.
         used: For each page of the file, 1 if it was found in a tree so far.
     """
 
@@ -146,9 +146,9 @@ class BoltFile:
         self.size = os.fstat(file.fileno()).st_size
         self.page_size = self.metas[0].page_size if self.metas else PAGE_SIZE
         self.used = bytearray(self.size // self.page_size)
-        self._budget = 8 * self.size  # bytes that may still be read. In a hostile file, each page can reach its end
+        self._budget = 8 * self.size  # remaining bytes to read. In a hostile file, each page can extend to EOF
         if not self.metas and os.pread(file.fileno(), 6, 0).startswith(COMPRESSED):
-            raise ArchiveError("The file is compressed.", "", "Unpack it first. For a folder: `tar xf FILE`.")
+            raise ArchiveError("The file is compressed.", "", "Unpack it first. For a directory: `tar xf FILE`.")
 
     def has_changed(self) -> bool:
         """Whether a server has written a newer version."""
@@ -174,27 +174,29 @@ class BoltFile:
         header = self.buckets.get(name, memoryview(b""))
         if len(header) < _BUCKET.size:
             if is_client_state(self.buckets):
-                raise ArchiveError(f"This is {CLIENT_STATE}.", "", BRING)
-            raise ArchiveError(f"The file has no bucket {name.decode()!r}.", "", "Name the raft.db of a Nomad server.")
+                raise ArchiveError(f"This is {CLIENT_STATE}.", "", SOURCE_ADVICE)
+            raise ArchiveError(
+                f"The file has no bucket {name.decode()!r}.", "", "Specify the raft.db of a Nomad server."
+            )
         root, _ = _BUCKET.unpack_from(header)
         if root:
             yield from self._leaves(root, only_ends)
-        else:  # a small bucket has no page of its own
+        else:  # a small bucket is stored inline
             parent = self.metas[0].root
             inline = _parse(header[_BUCKET.size :])
             yield inline if inline and not inline.children else DamagedPage(Subtree(parent), _damaged(parent))
 
     def _leaves(self, root: int, only_ends: bool = False) -> Iterator[Node | DamagedPage]:
-        waiting = [Subtree(root)]
-        while waiting:
-            subtree = waiting.pop()
+        stack = [Subtree(root)]
+        while stack:
+            subtree = stack.pop()
             node = self._node_of(subtree)
             if node is None:
                 yield DamagedPage(subtree, self._reason(subtree.page))
             elif node.children:
                 ends = [key for _, key in node.children[1:]] + [subtree.high]
-                below = [Subtree(page, key, end) for (page, key), end in zip(node.children, ends, strict=True)]
-                waiting += reversed([below[0], *below[1:][-1:]] if only_ends else below)
+                children = [Subtree(page, key, end) for (page, key), end in zip(node.children, ends, strict=True)]
+                stack += reversed([children[0], *children[1:][-1:]] if only_ends else children)
             else:
                 yield node
 
@@ -224,7 +226,7 @@ class BoltFile:
         return node and node._replace(pages=-(-len(page) // self.page_size))
 
     def _read(self, number: int) -> memoryview:
-        """Return a page with its overflow pages, as far as the file has them. Empty if its header is wrong."""
+        """Return a page with its overflow pages, up to the end of the file. Empty if its header is invalid."""
         size = self.page_size
         if not 2 <= number < len(self.used):
             return memoryview(b"")
@@ -237,7 +239,7 @@ class BoltFile:
         return memoryview(os.pread(self._file.fileno(), length, number * size) if overflow else page)
 
     def has_freelist_page(self) -> bool:
-        """Whether the page that the meta page names has the type of a freelist. Otherwise bbolt panics."""
+        """Whether the page that the meta page points to has the type of a freelist. Otherwise bbolt panics."""
         number = self.metas[0].freelist
         if number >= len(self.used):
             return False

@@ -1,4 +1,4 @@
-"""Finds out how far a log continues a state without a gap, and which entries are lost."""
+"""Determines how far a log extends a state without a gap, and which entries are lost."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import NamedTuple, TypeAlias
 
 Run: TypeAlias = tuple[int, int]  # the first and the last index of consecutive entries
-MAX_LISTED = 5  # gaps in a sentence
+MAX_LISTED = 5  # gaps listed in a message
 
 
 def add_to_runs(runs: list[Run], index: int) -> None:
@@ -26,7 +26,7 @@ def runs_of(indexes: Iterable[int]) -> list[Run]:
 
 
 class Continuity(NamedTuple):
-    """What a state and the log after it contain."""
+    """The range of entries that a state and the log after it cover."""
 
     reached: int  # the last index up to which no entry is missing
     lost: tuple[Run, ...]  # the entries after it that are known to be missing
@@ -39,7 +39,7 @@ class Continuity(NamedTuple):
         return not self.lost and not self.is_open
 
     def loss(self) -> str:
-        """Say which entries are lost. Empty if none is."""
+        """Describe the lost entries, or return "" if there are none."""
         sentences = []
         if self.lost:
             spans = [f"{first:,}" if first == last else f"{first:,} to {last:,}" for first, last in self.lost]
@@ -57,13 +57,13 @@ class Continuity(NamedTuple):
 
 
 def continuity(runs: Iterable[Run], start: int, lost_end: int | None = None, newest_state: int = 0) -> Continuity:
-    """Return how far some entries continue a state.
+    """Return how far runs of entries extend a state.
 
     Args:
         runs: The intact entries, in ascending order.
         start: The index of the state; 0 for an empty cluster.
         lost_end: As in `Entries`.
-        newest_state: The index of the newest saved state, also if it is damaged. All entries up to it existed.
+        newest_state: The index of the newest saved state, even if it is damaged. All entries up to it existed.
     """
     reached = last = start
     lost: list[Run] = []

@@ -9,11 +9,11 @@ from snapkit.errors import RecordError
 from snapkit.schema.codec import split_map
 
 _EMPTY_SECTOR = bytes(512)
-#: The packed names of the text fields that can fill a whole page.
-_LONG_TEXTS = (b"\xacEmbeddedTmpl", b"\xa6Source", b"\xa9Variables", b"\xa5Rules")
+#: The packed names of the string fields that can fill a whole page.
+_LONG_STRING_FIELDS = (b"\xacEmbeddedTmpl", b"\xa6Source", b"\xa9Variables", b"\xa5Rules")
 _LONG_STRING = re.compile(rb"\xda(..)|\xdb(....)", re.DOTALL)  # a msgpack header with the length
 
-#: What Nomad does about the damage:
+#: The effect of the damage on Nomad:
 #:
 #: - `fatal`: it can't open the log.
 #: - `unreadable`: it fails if it reads one of the affected entries.
@@ -42,14 +42,14 @@ def check_request(packed: bytes) -> None:
         raise RecordError("its request is not valid msgpack") from error
     if _EMPTY_SECTOR in packed:  # binary fields are encrypted or compressed, so they have no such run
         raise OverwrittenError("a part of it is overwritten with zeros")
-    for name in _LONG_TEXTS:
-        at = packed.find(name)
-        while at >= 0:
-            at += len(name)
-            if header := _LONG_STRING.match(packed, at):
-                at = header.end() + int.from_bytes(header[1] or header[2], "big")
+    for name in _LONG_STRING_FIELDS:
+        offset = packed.find(name)
+        while offset >= 0:
+            offset += len(name)
+            if header := _LONG_STRING.match(packed, offset):
+                offset = header.end() + int.from_bytes(header[1] or header[2], "big")
                 try:
-                    packed[header.end() : at].decode()
+                    packed[header.end() : offset].decode()
                 except UnicodeDecodeError as error:
                     raise OverwrittenError("a string in it is overwritten with binary data") from error
-            at = packed.find(name, at)
+            offset = packed.find(name, offset)

@@ -1,7 +1,7 @@
 """Reads the entries of a server's Raft log from a raft.db or a WAL, and writes a new raft.db.
 
-A server deletes old entries after each snapshot, and the last ones of a leader that lost its term. Deleted entries stay
-in the file until something is written over them, so they can be recovered.
+A server deletes old entries after each snapshot, and the uncommitted ones of a deposed leader. Deleted entries stay
+in the file until they are overwritten, so they can be recovered.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from snapkit.raftlog import wal
 from snapkit.raftlog.bolt_log import BoltLog, StoredEntry
 from snapkit.raftlog.boltdb import BoltFile, read_bucket, read_consistently, write_buckets
 from snapkit.raftlog.damage import Damage, Effect, OverwrittenError, check_request
-from snapkit.raftlog.other_folders import describe_folder
+from snapkit.raftlog.other_directories import describe_directory
 from snapkit.schema.codec import moment_field, pack, unpack
 
 RAFT_DB, WAL = "raft.db", "wal"
@@ -33,10 +33,10 @@ LOG_TYPES = (
     "LogCommand", "LogNoop", "LogAddPeerDeprecated", "LogRemovePeerDeprecated", "LogBarrier", "LogConfiguration",
 )  # fmt: skip
 
-WAL_ATTEMPTS = 10  # to read a WAL that looks damaged while a server writes to it
+WAL_ATTEMPTS = 10  # attempts to read a WAL that looks damaged while a server writes to it
 MAX_RECOVERED = 8 << 30  # bytes to read for deleted entries, which can overlap. A hostile file could take hours
 #: The first bytes of an entry in BoltDB: a map of six fields, or of five before Nomad 1.3.
-_BEGINNING = re.compile(rb"\x86\xaaAppendedAt|\x85\xa4Data")
+_ENTRY_PREFIX = re.compile(rb"\x86\xaaAppendedAt|\x85\xa4Data")
 
 
 class OutsideLogError(SnapshotError):
@@ -71,7 +71,7 @@ class Entry:
 class Entries:
     """The entries of a Raft log on a server's disk."""
 
-    source: Path  # the raft.db, or the folder of the WAL
+    source: Path  # the raft.db, or the directory of the WAL
     entries: tuple[Entry, ...]  # the entries, ordered by index
     damage: tuple[str, ...] = ()  # a sentence for each part that can't be read
     #: None if the end of the log is intact. Otherwise the highest index that is known to have existed; 0 if none is.
@@ -91,7 +91,7 @@ class LogScan:
     """One pass over a log that keeps no entries in memory. The attributes are complete when the pass has ended.
 
     Attributes:
-        damage: What is damaged.
+        damage: The damaged parts.
         lost_end: As in `Entries`.
     """
 
@@ -116,7 +116,7 @@ class LogScan:
             try:
                 entry = _checked_boltdb_entry(value)
                 if entry.index != index:
-                    raise RecordError(f"it says that it is entry {entry.index}")
+                    raise RecordError(f"its Index field is {entry.index}")
             except RecordError as error:
                 effect: Effect = "unknown" if isinstance(error, OverwrittenError) else "unreadable"
                 self.damage.append(Damage(f"Entry {index} can't be read: {error.message}.", effect, index))
@@ -140,9 +140,9 @@ class LogScan:
 
     def of_wal(self, segments: list[wal.Segment], deleted: _ByIndex | None) -> Iterator[Entry]:
         """Yield the valid entries of some segments, and add the others to `deleted`."""
-        for place, segment in enumerate(segments):
+        for position, segment in enumerate(segments):
             # A new leader replaces entries with those of a later segment.
-            end = min((later.base for later in segments[place + 1 :]), default=1 << 64)
+            end = min((later.base for later in segments[position + 1 :]), default=1 << 64)
             if segment.last is not None:
                 end = min(end, segment.last + 1)
             try:
@@ -161,10 +161,10 @@ class LogScan:
 
 
 def find_log(source: Path) -> Path:
-    """Return the raft.db or the folder with the WAL. `source`: one of them, a file of a WAL, or a data directory."""
-    with read_errors(source, "folder"):
+    """Return the raft.db or the directory with the WAL. `source`: one of them, a file of a WAL, or a data directory."""
+    with read_errors(source, "directory"):
         if source.suffix == ".snap" and source.is_file():
-            advice = "Name the data directory of a Nomad server, such as /var/lib/nomad."
+            advice = "Specify the data directory of a Nomad server, such as /var/lib/nomad."
             raise SourceError("A snapshot has no Raft log.", str(source), advice)
         if source.is_file():
             if source.suffix == ".wal" or source.name == wal.METADATA:
@@ -175,10 +175,12 @@ def find_log(source: Path) -> Path:
                 if log.is_file() or any(log.glob("*.wal")):
                     return log
         if not source.exists():
-            raise SourceError("There is no such file or folder.", str(source), "Name a Nomad server's data directory.")
-        if what := describe_folder(source):
-            raise SourceError(f"This is {what}.", str(source), "Name the data directory of a Nomad server.")
-    advice = "Name a Nomad server's data directory: it has server/raft/raft.db, or server/raft/wal."
+            raise SourceError(
+                "There is no such file or directory.", str(source), "Specify a Nomad server's data directory."
+            )
+        if description := describe_directory(source):
+            raise SourceError(f"This is {description}.", str(source), "Specify the data directory of a Nomad server.")
+    advice = "Specify a Nomad server's data directory: it has server/raft/raft.db, or server/raft/wal."
     raise SourceError("There is no Raft log here.", str(source), advice)
 
 
@@ -227,7 +229,7 @@ def _read_boltdb(path: Path, recovered: bool) -> tuple[_ByIndex, _ByIndex, LogSc
             # with the others, which read_entries() takes from `entries`
             deleted, is_complete = _entries_in_all_pages(file.read())
         if not is_complete:
-            message = f"Some deleted entries may be missing: their search ended after {MAX_RECOVERED:,} bytes."
+            message = f"Some deleted entries may be missing: the search stopped after {MAX_RECOVERED:,} bytes."
             scan.damage.append(Damage(message, "tolerated"))
     return entries, deleted, scan
 
@@ -259,7 +261,7 @@ def _decode_boltdb_entry(value: Any) -> Entry:
         raise RecordError("its numbers are out of range")
     data = value.get(b"Data")
     if not isinstance(data, bytes | None):
-        raise RecordError("its data are not bytes")
+        raise RecordError("its Data field is not bytes")
     index, term, type_ = numbers
     return Entry(index, term, type_, data or b"", value.get(b"AppendedAt"))
 
@@ -267,15 +269,15 @@ def _decode_boltdb_entry(value: Any) -> Entry:
 def _entries_in_all_pages(data: bytes) -> tuple[_ByIndex, bool]:
     """Return the entries in a BoltDB file, also in free pages, and whether the search reached the end of the file.
 
-    Of the entries with the same index, the last term counts.
+    Of the entries with the same index, the highest term wins.
     """
     entries: _ByIndex = {}
     file, total = io.BytesIO(data), 0
-    for match in _BEGINNING.finditer(data):
+    for match in _ENTRY_PREFIX.finditer(data):
         if total > MAX_RECOVERED:
             return entries, False
         file.seek(match.start())
-        # The length of an entry is unknown, so this reads on until the entry is complete.
+        # The length of an entry is unknown, so this continues reading until the entry is complete.
         unpacker = msgpack.Unpacker(file, raw=True, strict_map_key=False, read_size=1024, max_buffer_size=wal.MAX_FRAME)
         try:
             entry = _decode_boltdb_entry(unpacker.unpack())
@@ -299,7 +301,7 @@ def _read_wal(folder: Path, recovered: bool) -> tuple[_ByIndex, _ByIndex, LogSca
     if recovered:
         replaced: _ByIndex = {}
         unlisted = {entry.index: entry for entry in LogScan().of_wal(wal.unlisted(folder, segments), replaced)}
-        deleted = replaced | unlisted | deleted  # of several with one index, the last one counts
+        deleted = replaced | unlisted | deleted  # for a repeated index, the last one wins
     return entries, deleted, scan
 
 
@@ -313,29 +315,29 @@ def version_of(log: Path) -> list[tuple[str, int]]:
 
 
 def _decode_wal_entry(data: bytes) -> Entry:
-    """Decode index, term, type, the size of the request, the request, the size of extensions, these, and the time."""
-    index, at = _uvarint(data, 0)
-    term, at = _uvarint(data, at)
-    type_, at = _uvarint(data, at)
-    size, begin = _uvarint(data, at)
+    """Decode a WAL entry: index, term, type, length-prefixed request, length-prefixed extensions, and time."""
+    index, offset = _uvarint(data, 0)
+    term, offset = _uvarint(data, offset)
+    type_, offset = _uvarint(data, offset)
+    size, begin = _uvarint(data, offset)
     end = begin + size
-    extensions, at = _uvarint(data, end)
-    if at + extensions >= len(data):
-        raise RecordError("An entry is shorter than it says.")
-    return Entry(index, term, type_, data[begin:end], data[at + extensions :])
+    extensions, offset = _uvarint(data, end)
+    if offset + extensions >= len(data):
+        raise RecordError("An entry is truncated.")
+    return Entry(index, term, type_, data[begin:end], data[offset + extensions :])
 
 
-def _uvarint(data: bytes, at: int) -> tuple[int, int]:
-    """Return an integer that is encoded with 7 bits in each byte, and the position after it."""
+def _uvarint(data: bytes, offset: int) -> tuple[int, int]:
+    """Decode an unsigned varint. Return its value and the offset after it."""
     value = shift = 0
-    while at < len(data) and shift < 64:
-        byte = data[at]
-        at += 1
+    while offset < len(data) and shift < 64:
+        byte = data[offset]
+        offset += 1
         value |= (byte & 0x7F) << shift
         if byte < 0x80 and value < 1 << 64:
-            return value, at
+            return value, offset
         shift += 7
-    raise RecordError("An entry is shorter than it says.")
+    raise RecordError("An entry is truncated.")
 
 
 def write_entries(path: Path, entries: Iterable[Entry]) -> None:

@@ -15,7 +15,7 @@ from snapkit.raftlog.entries import COMMAND, Entry
 from snapkit.schema.codec import Buffer, split_map, text, unpack
 from snapkit.schema.types import Type
 
-#: Who sends requests of a type: people and their tools, or Nomad's own servers and clients.
+#: Who sends requests of a type: users and their tools, or Nomad's own servers and clients.
 Sender: TypeAlias = Literal["people", "nomad"]
 
 #: The type with the fields of all requests. `snapkit.schema.types` defines them.
@@ -30,7 +30,7 @@ class RequestType(NamedTuple):
     action: str = ""  # what the request did, such as `deleted`; empty if it created or changed objects
     table: str = ""  # the table of the objects; empty if they are in no table
     field: str = ""  # the field with these objects or their keys
-    sender: Sender = "nomad"  # who usually sends it: people, or Nomad itself
+    sender: Sender = "nomad"  # who usually sends it: users, or Nomad itself
 
 
 #: Nomad's community edition does not use the numbers that are missing here.
@@ -160,12 +160,12 @@ def fields_of(entry: Entry) -> Mapping[str, Buffer]:
 
 
 def field_of(fields: Mapping[str, Buffer], name: str) -> Any:
-    """Return an unpacked field of a request, with text for bytes. None if it is missing."""
+    """Return an unpacked field of a request, with bytes decoded to str. None if it is missing."""
     return plain(unpack(fields.get(name, b"\xc0")))  # a packed None
 
 
 def plain(value: Any) -> Any:
-    """Return text for bytes, and any other value unchanged."""
+    """Decode bytes to str, and return any other value unchanged."""
     if isinstance(value, bytes):
         return text(value)
     return value

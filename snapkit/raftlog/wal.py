@@ -30,7 +30,7 @@ MAX_FRAME = 64 << 20  # bytes; the limit of raft-wal
 _HEADER = struct.Struct("<I3sBQQQ")  # magic, reserved, version, base index, segment ID, codec
 _FRAME = struct.Struct("<B3sI")  # type, reserved, length or checksum
 _COMMIT_MARK = bytes([COMMIT, 0, 0, 0])
-_SEARCHED = 16 << 10  # bytes at a time; a multiple of the frames' alignment
+_SEARCH_CHUNK = 16 << 10  # bytes at a time; a multiple of the frames' alignment
 
 
 class Segment(NamedTuple):
@@ -44,7 +44,7 @@ class Segment(NamedTuple):
 
 
 def segments(folder: Path) -> list[Segment]:
-    """Return the segments that wal-meta.db lists, ordered by ID. Without that file, return all in the folder."""
+    """Return the segments that wal-meta.db lists, ordered by ID. Without that file, return all in the directory."""
     if not (folder / METADATA).exists():
         return unlisted(folder, ())
     pairs = dict(read_bucket(folder / METADATA, b"wal-meta"))
@@ -52,12 +52,12 @@ def segments(folder: Path) -> list[Segment]:
         listed = [_segment(folder, item) for item in json.loads(bytes(pairs[b"m"]))["Segments"] or ()]
     except (KeyError, TypeError, ValueError, OverflowError, RecursionError) as error:
         message = "The list of segments can't be read."
-        raise ArchiveError(message, str(folder / METADATA), "`snapkit rebuild` does without it.") from error
+        raise ArchiveError(message, str(folder / METADATA), "`snapkit rebuild` does not need it.") from error
     return sorted(listed, key=lambda segment: segment.id)
 
 
 def metadata_damage(folder: Path) -> str:
-    """Say what is wrong with wal-meta.db, apart from the list of segments. Empty if nothing is."""
+    """Describe damage in wal-meta.db, apart from the list of segments. Return "" if there is none."""
 
     def check(file: BoltFile) -> str:
         return "A meta page or the freelist is damaged." if len(file.metas) == 1 or file.free is None else ""
@@ -74,18 +74,18 @@ def _segment(folder: Path, item: Mapping[str, Any]) -> Segment:
 
 
 def unlisted(folder: Path, listed: Collection[Segment]) -> list[Segment]:
-    """Return the segments in a folder that are not in `listed`, ordered by ID. A server leaves them after deletions."""
+    """Return the segment files that are not in `listed`, ordered by ID. A server leaves them after deletions."""
     listed_names = {segment.path.name for segment in listed}
     names = {path: re.fullmatch(r"(\d+)-([0-9a-f]+)", path.stem) for path in folder.glob("*.wal")}
-    found = [Segment(path, int(name[1]), int(name[2], 16)) for path, name in names.items() if name]
-    return sorted((each for each in found if each.path.name not in listed_names), key=lambda segment: segment.id)
+    on_disk = [Segment(path, int(name[1]), int(name[2], 16)) for path, name in names.items() if name]
+    return sorted((each for each in on_disk if each.path.name not in listed_names), key=lambda segment: segment.id)
 
 
 class SegmentContent(NamedTuple):
     """The entries of a segment whose checksums are valid."""
 
     entries: list[bytes]  # in the order in which they were written, including deleted ones
-    damage: str = ""  # what is damaged; empty if everything was read
+    damage: str = ""  # a description of the damage; empty if everything was read
     is_end_lost: bool = False  # whether there is damage after the last of the entries
 
 
@@ -120,15 +120,15 @@ def _committed_entries(file: BinaryIO, checksum: int, path: Path) -> SegmentCont
                 pending.append(data[:length])
             continue
         budget -= file.tell() - start
-        if type_ == COMMIT and length == checksum:  # a commit frame has the checksum in this place
+        if type_ == COMMIT and length == checksum:  # in a commit frame, this field holds the checksum
             entries += pending
             is_end_lost = is_end_lost and not pending
         else:
-            is_cut = len(head) < _FRAME.size and bool(head or pending)
+            is_truncated = len(head) < _FRAME.size and bool(head or pending)
             is_resumed = _seek_after_commit(file, start)
             if is_resumed or pending or any(head):  # otherwise these are the zeros that fill a new segment
                 problem = f"Some entries near byte {start:,} are damaged."
-                if is_cut and not is_resumed:
+                if is_truncated and not is_resumed:
                     problem = "The file ends in the middle of an entry."
                 damage, is_end_lost = damage or f"{path}: {problem}", True
             if not is_resumed:
@@ -138,9 +138,9 @@ def _committed_entries(file: BinaryIO, checksum: int, path: Path) -> SegmentCont
 
 
 def _seek_after_commit(file: BinaryIO, start: int) -> bool:
-    """Move behind the next bytes that look like a commit frame. Return False if there are none."""
+    """Seek past the next bytes that look like a commit frame. Return False if there are none."""
     file.seek(start)
-    while chunk := file.read(_SEARCHED):
+    while chunk := file.read(_SEARCH_CHUNK):
         at = chunk.find(_COMMIT_MARK)
         while at >= 0 and at % _FRAME.size:
             at = chunk.find(_COMMIT_MARK, at + 1)

@@ -188,7 +188,7 @@ def test_the_identity_is_ignored_for_a_plain_snapshot() -> None:
 def test_a_wrong_identity_is_an_error() -> None:
     for do in (snapkit.open, snapkit.verify):
         error = fails(WrongIdentityError, lambda do=do: do(SEALED, identity=THEIRS))  # type: ignore[misc]
-        assert "does not open it" in error.message
+        assert "does not decrypt it" in error.message
 
 
 def test_a_snapshot_encrypted_with_a_passphrase_is_an_error() -> None:
@@ -286,7 +286,7 @@ def test_a_truncated_file_is_refused() -> None:
     for end in [*range(0, len(SEALED), 7), len(SEALED) - 1]:
         error = refused(SEALED[:end])
         if end >= body(SEALED):
-            assert "cut short" in error.message
+            assert "truncated" in error.message
             assert "Only its first 0 bytes can be decrypted" in error.message
 
 
@@ -309,7 +309,7 @@ def test_missing_or_reordered_chunks_are_refused() -> None:
         [*pieces[:1], *pieces],
     ):
         refused(head + b"".join(altered))
-    assert "altered or cut short" in refused(SEALED_LARGE[: begin + 2 * size]).message
+    assert "altered or truncated" in refused(SEALED_LARGE[: begin + 2 * size]).message
     assert decrypt(head + b"".join(pieces)) == LARGE
 
 

@@ -313,7 +313,7 @@ def test_a_source_of_the_wrong_type_is_refused(source: Any) -> None:
 def test_an_open_snapshot_is_refused_as_a_source(way: Callable[[Any], Any]) -> None:
     with (
         snapkit.open(path_of(ARCHIVES[0])) as snapshot,
-        pytest.raises(SourceError, match=r"type Snapshot can.t be read from"),
+        pytest.raises(SourceError, match=r"type Snapshot is not a readable source"),
     ):
         way(snapshot)
 
@@ -394,7 +394,7 @@ def test_the_error_says_where_a_truncated_archive_ends(archive: str, part: float
     data = path_of(archive).read_bytes()
     cut = data[: int(len(data) * part)]
     error = refused(cut)
-    assert "ends too early" in error.message
+    assert "ends unexpectedly" in error.message
     assert error.place.endswith(f"byte {len(cut):,}")
 
 
@@ -456,10 +456,10 @@ def test_a_wrong_hash_is_refused(name: str) -> None:
         (b"", "no hash for meta.json"),
         (SUMS.splitlines(keepends=True)[0], "no hash for state.bin"),
         (SUMS.splitlines(keepends=True)[1], "no hash for meta.json"),
-        (SUMS + b"0" * 64 + b"  ghost\n", "names 'ghost', which the archive lacks"),
+        (SUMS + b"0" * 64 + b"  ghost\n", "lists 'ghost', which the archive lacks"),
         (SUMS + b"0" * 64 + b"\n", "Line 3 is not a hash and a name"),
         (b"\xff\xfe\n", "Line 1 is not a hash and a name"),
-        (SUMS + forge.sums(("SHA256SUMS", SUMS)), "names 'SHA256SUMS'"),
+        (SUMS + forge.sums(("SHA256SUMS", SUMS)), "lists 'SHA256SUMS'"),
         (SUMS.replace(SUMS[:64], b"0" * 64), "hash check failed"),
     ],
 )
@@ -486,7 +486,7 @@ def test_a_wrong_size_in_meta_json_is_refused(size: int) -> None:
         (b"null", "not a JSON object"),
         (b"[" * 100_000, "not JSON"),
         (b'{"Index": ' + b"9" * 5_000 + b"}", "not JSON"),
-        (b'{"Newer": 1e999}', "too large a number"),
+        (b'{"Newer": 1e999}', "out of range"),
         (b'{"Newer": ' + b"[" * 150 + b"]" * 150 + b"}", "more than 100 deep"),
         (b'{"ID": 5}', "ID has the invalid value 5"),
         (b'{"Index": "5"}', "Index has the invalid value '5'"),
@@ -748,7 +748,7 @@ def test_a_folder_without_a_snapshot_is_refused(tmp_path: Path) -> None:
     assert "has no snapshot" in error.message
     assert "meta.json and state.bin" in error.advice
     (tmp_path / "monday.snap").touch()
-    assert "It has archives. Name one of them" in refused(tmp_path, SourceError).advice
+    assert "It contains archives. Specify one of them" in refused(tmp_path, SourceError).advice
 
 
 def test_a_wrong_size_in_a_raft_directory_is_refused(tmp_path: Path) -> None:

@@ -157,7 +157,7 @@ def test_a_missing_folder_is_an_error(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("claimed", [len(STATE) - 1, len(STATE) + 1])
 def test_a_state_of_the_wrong_size_is_an_error_and_leaves_no_file(claimed: int, tmp_path: Path) -> None:
-    with pytest.raises(ArchiveError, match="announced"):
+    with pytest.raises(ArchiveError, match="not the declared"):
         container.write(tmp_path / "a.snap", {}, [STATE], claimed)
     assert list(tmp_path.iterdir()) == []
 

@@ -83,7 +83,7 @@ def test_invalid_msgpack_is_an_error_that_names_the_record() -> None:
 
 @pytest.mark.parametrize("opener", [b"\x91", b"\x81\x01", b"\xdd\x00\x00\x00\x01"])
 def test_a_record_nested_100_000_deep_is_refused(opener: bytes) -> None:
-    with pytest.raises(RecordError, match="nested too deep"):
+    with pytest.raises(RecordError, match="nested too deeply"):
         frame(forge.state(forge.record(0, opener * 100_000 + b"\xc0")))
 
 

@@ -367,7 +367,7 @@ def test_a_stream_can_be_read_twice(tmp_path: Path) -> None:
     (tmp_path / "a.snap").write_bytes(data)
     for source in (data, tmp_path / "a.snap", (tmp_path / "a.snap").open("rb"), f"file://{tmp_path}/a.snap"):
         with container.RereadableSource(source) as again:
-            with pytest.raises(ArchiveError, match="too early"):
+            with pytest.raises(ArchiveError, match="ends unexpectedly"):
                 container.read(again.source)
             found, _, got = salvaged(again.source)
         assert got == STATE

@@ -74,7 +74,7 @@ def test_a_note_counts_the_writes_that_are_only_in_the_log(server: str, log: str
 def test_a_server_without_a_snapshot_has_its_state_only_in_the_log(tmp_path: Path) -> None:
     shutil.copytree(data_directory("v2.0.5"), tmp_path / "young", ignore=shutil.ignore_patterns("snapshots"))
     with pytest.raises(
-        SourceError, match=r"The whole state is in .*/server/raft/raft\.db\. To get it, type `snapkit rebuild "
+        SourceError, match=r"The whole state is in .*/server/raft/raft\.db\. To extract it, run `snapkit rebuild "
     ):
         snapkit.open(tmp_path / "young")
 

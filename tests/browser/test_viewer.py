@@ -164,7 +164,7 @@ def test_damaged_and_encrypted_files_are_explained_and_not_sent_to_the_browser(l
         viewer = page.locator(VIEWER)
         open_file(page, "cut.snap")
         expect(viewer.get_by_text("It would not restore").first).to_be_visible()
-        expect(row(viewer, "The gzip stream ends too early.")).to_be_visible()
+        expect(row(viewer, "The gzip stream ends unexpectedly.")).to_be_visible()
         picture(page, "viewer-damaged")
         viewer.get_by_role("button", name="Save what can still be read").click()
         expect(viewer.get_by_text("cut-salvaged.snap").first).to_be_visible()

@@ -190,7 +190,7 @@ def test_other_commands_count_the_log_right_and_name_an_older_state(tmp_path: Pa
     assert "lacks the entries 90 to 160" in said
     assert "The Raft log is missing" in run("inspect", damaged_disk("1.11.3", "log-gone", tmp_path / "log")).err
     cut = damaged_disk("1.11.3", "state-cut", tmp_path / "cut")
-    assert f"An older state is intact: name {states(cut)[0]} instead." in failed(run("inspect", cut))
+    assert f"An older state is intact: use {states(cut)[0]} instead." in failed(run("inspect", cut))
 
 
 # -- several servers

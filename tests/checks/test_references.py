@@ -28,7 +28,7 @@ def test_claims_of_allocations_that_no_longer_run_are_found() -> None:
 
 def test_services_of_ended_allocations_are_found() -> None:
     services = [{"Namespace": "default", "ID": id, "AllocID": id} for id in ("a1", "a2")]
-    assert findings("refs.service-ended", {"allocs": ALLOCS, "services": services}) == ["Its allocation a2 has ended"]
+    assert findings("refs.service-ended", {"allocs": ALLOCS, "services": services}) == ["Its allocation a2 is terminal"]
 
 
 def test_only_a_job_that_a_leader_launches_needs_its_namespace() -> None:
@@ -49,7 +49,7 @@ def test_nomad_launches_the_dispatched_runs_of_a_job_but_not_the_job() -> None:
 def test_negative_counts_in_summaries_are_found() -> None:
     summary = {"Namespace": "default", "JobID": "mail", "Children": {"Pending": 1, "Running": -900, "Dead": 0}}
     found = findings("refs.summary-count", {"job_summaries": [summary]})
-    assert found == ["its count Running is -900"]
+    assert found == ["its Running count is -900"]
 
 
 def test_nobody_says_that_nomad_removes_what_still_runs() -> None:

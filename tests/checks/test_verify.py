@@ -259,7 +259,7 @@ def test_a_file_that_others_can_read_is_reported(private: Callable[[str], Path])
     path.chmod(0o640)
     (finding,) = verify(path).finding_list
     assert finding.check == "archive.mode"
-    assert finding.advice.startswith("Type `chmod 600 FILE`.")
+    assert finding.advice.startswith("Run `chmod 600 FILE`.")
     assert f"Other users can read {path}" in finding.message
 
 

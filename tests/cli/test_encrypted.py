@@ -84,7 +84,7 @@ def test_an_encrypted_snapshot_gives_the_same_output_as_the_plain_one(
 @pytest.mark.parametrize("command", [*READING, ["serve", "--port", "0"], ["export", "out.csv"]], ids=" ".join)
 def test_a_missing_identity_is_explained_in_one_line(command: list[str], sealed: Path, tmp_path: Path) -> None:
     line = failed(run(*on(sealed, command)))
-    assert "is encrypted with age. Give the identity that opens it" in line
+    assert "is encrypted with age. Provide the identity that decrypts it" in line
     assert "--identity" in line
 
 
@@ -93,7 +93,7 @@ def test_the_identity_can_come_from_the_environment(sealed: Path, key: Path, mon
     assert "(archive, encrypted)" in fine("inspect", sealed)
     assert fine("show", MONDAY)
     monkeypatch.setenv("SNAPKIT_IDENTITY", "")
-    assert "Give the identity" in failed(run("inspect", sealed))
+    assert "Provide the identity" in failed(run("inspect", sealed))
 
 
 def test_both_snapshots_of_a_comparison_can_be_encrypted(sealed: Path, key: Path) -> None:
@@ -113,7 +113,7 @@ def test_an_encrypted_snapshot_can_come_from_standard_input(sealed: Path, key: P
 def test_a_wrong_identity_is_explained_in_one_line(sealed: Path, key: Path, tmp_path: Path) -> None:
     other = tmp_path / "other.txt"
     other.write_text(f"{OTHER}\n")
-    assert "does not open it" in failed(run("show", sealed, "--identity", other))
+    assert "does not decrypt it" in failed(run("show", sealed, "--identity", other))
     assert str(tmp_path / "nowhere") in failed(run("show", sealed, "--identity", tmp_path / "nowhere"))
     other.write_text(str(OTHER)[:-3])
     line = failed(run("show", sealed, "--identity", other))
@@ -122,7 +122,7 @@ def test_a_wrong_identity_is_explained_in_one_line(sealed: Path, key: Path, tmp_
     data = sealed.read_bytes()
     for altered in (data[:-1], data[:-9] + bytes([data[-9] ^ 1]) + data[-8:], data[:60]):
         sealed.write_bytes(altered)
-        assert "altered" in (line := failed(run("show", sealed, "--identity", key))) or "cut short" in line
+        assert "altered" in (line := failed(run("show", sealed, "--identity", key))) or "truncated" in line
         ran = run("verify", sealed, "--identity", key)
         assert (ran.status, "archive.damaged" in ran.out) == (1, True)
 
@@ -161,7 +161,7 @@ def test_save_encrypts_and_restore_decrypts(served: ServedCluster, key: Path, tm
     journal = ["--journal", tmp_path / "restore.jsonl", "--timeout", "5"]
     ran = run("restore", path, "--identity", key, *confirm, *journal)
     assert (ran.status, "The state is right" in ran.out) == (0, True), ran
-    assert "Give the identity" in failed(run("restore", path, *confirm, "--journal", tmp_path / "other.jsonl"))
+    assert "Provide the identity" in failed(run("restore", path, *confirm, "--journal", tmp_path / "other.jsonl"))
 
 
 def test_an_invalid_recipient_is_explained_in_one_line(served: ServedCluster, tmp_path: Path) -> None:

@@ -31,8 +31,8 @@ DAMAGED: dict[str, tuple[bytes, str]] = {
     "an HTML page": (b"<!DOCTYPE html><html>502 Bad Gateway</html>", "it looks like HTML"),
     "JSON": (b'{"errors": ["permission denied"]}', "it looks like JSON"),
     "an error message": (b"Permission denied", "Set NOMAD_TOKEN"),
-    "a truncated download": (MONDAY.read_bytes()[:20_000], "The file was cut short. Fetch it again"),
-    "gzip's header alone": (MONDAY.read_bytes()[:10], "The file was cut short. Fetch it again"),
+    "a truncated download": (MONDAY.read_bytes()[:20_000], "The file is truncated. Fetch it again"),
+    "gzip's header alone": (MONDAY.read_bytes()[:10], "The file is truncated. Fetch it again"),
     "an extra member": (forge.squeeze(forge.tar([*MEMBERS, ("../../etc/passwd", b"x")])), "passwd"),
     "a hash that differs": (
         forge.squeeze(forge.tar([MEMBERS[0], ("state.bin", STATE[:-1] + b"2"), MEMBERS[2]])),
@@ -213,7 +213,7 @@ def test_a_decompression_bomb_is_refused(subcommand: str, tmp_path: Path) -> Non
     bomb(path, 10 << 30)
     assert 9 << 20 < path.stat().st_size < 11 << 20
     line = failed(spawn(subcommand, path, memory=2 << 30))
-    assert "as a decompression bomb does" in line
+    assert "like a decompression bomb" in line
 
 
 # -- no control characters in the terminal

@@ -104,7 +104,7 @@ def test_follow_shows_new_writes(tmp_path: Path) -> None:
 
 
 def test_a_folder_without_a_log_is_explained(tmp_path: Path) -> None:
-    assert "Name a Nomad server's data directory" in failed(run("log", tmp_path))
+    assert "Specify a Nomad server's data directory" in failed(run("log", tmp_path))
 
 
 def test_a_timeline_of_events_says_that_it_does_not_use_the_log() -> None:

@@ -98,7 +98,7 @@ def test_a_damaged_snapshot_exits_with_2_but_has_a_page(tmp_path: Path) -> None:
     assert ran.status == 2
     assert ran.out == f"{page}: {source}: DAMAGED; not OK; 1 error, 1 warning\n"
     [line] = ran.err.splitlines()
-    assert line.startswith(f"snapkit: {source}: byte 30,000: The gzip stream ends too early")
+    assert line.startswith(f"snapkit: {source}: byte 30,000: The gzip stream ends unexpectedly")
     assert line.endswith(f"{page} has everything that can still be read")
     assert "Damaged." in page.read_text("ascii")
     told = json.loads(run("report", FRIDAY, source, "--json").out)

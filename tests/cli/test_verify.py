@@ -511,7 +511,7 @@ def test_a_successful_rehearsal_is_recorded_as_evidence(tmp_path: Path, monkeypa
 @pytest.mark.parametrize("release", ["3.0", "2.1.0", "1.12.0"])
 def test_an_unknown_release_is_refused(release: str) -> None:
     said = failed(run("verify", "--target", release, MONDAY))
-    assert said.startswith(f"snapkit: This snapkit does not know Nomad {release}, ")
+    assert said.startswith(f"snapkit: This version of snapkit does not know Nomad {release}, ")
 
 
 def test_salvage_is_not_recommended_for_a_target_that_is_too_old() -> None:

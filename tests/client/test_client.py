@@ -478,7 +478,7 @@ def test_a_connection_reset_during_the_body_is_an_interrupted_stream(raw: Callab
 def test_an_archive_truncated_by_the_server_is_no_network_error(raw: Callable[..., Raw], tmp_path: Path) -> None:
     cut = SMALL[:-9]
     error = no_save(ArchiveError, Client(raw(http(cut, Digest=digest(cut))).address), tmp_path)
-    assert "ends too early" in error.message
+    assert "ends unexpectedly" in error.message
 
 
 @pytest.mark.parametrize(

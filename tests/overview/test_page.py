@@ -335,7 +335,7 @@ def test_a_truncated_snapshot_is_reported_with_its_intact_records() -> None:
     page = handout(FRIDAY.read_bytes()[:30_000])
     found = Page(page.to_html())
     assert not page.ok
-    assert page.damage[0].startswith("30,000 bytes in memory: byte 30,000: The gzip stream ends too early")
+    assert page.damage[0].startswith("30,000 bytes in memory: byte 30,000: The gzip stream ends unexpectedly")
     assert ids(page) == ONE
     assert "Damaged. 30,000 bytes in memory" in found.text
     assert "archive.truncated" in [row[1] for row in found.tables["Findings"]]

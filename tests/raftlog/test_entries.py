@@ -55,9 +55,9 @@ def test_a_log_is_found_from_any_of_its_parent_folders(name: str) -> None:
 
 
 def test_a_folder_without_a_log_is_an_error(tmp_path: Path) -> None:
-    with pytest.raises(SourceError, match=r"There is no Raft log here\. Name a Nomad server's data directory"):
+    with pytest.raises(SourceError, match=r"There is no Raft log here\. Specify a Nomad server's data directory"):
         read_entries(tmp_path)
-    with pytest.raises(SourceError, match="no such file or folder"):
+    with pytest.raises(SourceError, match="no such file or directory"):
         read_entries(tmp_path / "nothing")
     for name in ("x" * 5_000, "x" * 5_000 + ".snap"):
         with pytest.raises(SourceError, match="can't be read"):

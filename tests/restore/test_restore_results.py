@@ -236,7 +236,7 @@ def test_a_wrapped_snapshot_is_restored_without_its_wrapping(runs: Runs, tmp_pat
     planned = plan(runs.client, file)
     assert planned.errors() == []
     (wrapped,) = found(planned.report, "preflight.wrapped")
-    assert "HTTP headers in front and base64" in wrapped
+    assert "leading HTTP headers and base64" in wrapped
     assert runs.apply(file, plan=planned).state_ok
     assert runs.is_thursday()
 

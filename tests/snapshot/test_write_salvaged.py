@@ -68,7 +68,7 @@ def test_a_truncated_archive_gives_the_records_before_the_cut(
     raw = list(snap.raw())
     assert raw == list(whole.raw())[: len(raw)]
     assert account.records == len(raw) == snap.tables["Count"].sum()
-    assert (account.reason, account.evidence) == ("The gzip stream ends too early", "cut")
+    assert (account.reason, account.evidence) == ("The gzip stream ends unexpectedly", "cut")
     assert (snap.meta.id, snap.meta.index) == (whole.meta.id, whole.meta.index)
     assert snap.meta.size == account.bytes_kept < account.bytes_total == whole.meta.size  # type: ignore[operator]
     assert snap.jobs.equals(whole.jobs)
@@ -142,7 +142,7 @@ def test_an_exported_database_has_a_table_about_the_salvage(cut: snapkit.Snapsho
             count = connection.execute("SELECT count(*) FROM jobs").fetchone()
         finally:
             connection.close()
-        assert rows["reason"] == "The gzip stream ends too early"
+        assert rows["reason"] == "The gzip stream ends unexpectedly"
         assert count == (len(cut.jobs),)
 
 

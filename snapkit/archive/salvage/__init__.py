@@ -1,7 +1,7 @@
-"""Recovers records from damaged archives, and says how reliable they are.
+"""Recovers records from damaged archives, and reports how reliable they are.
 
-`damaged_container` finds what is left of the state, `scanner` finds the records in it, and `proof` says which of them
-are intact. Records that can be read but are not proven intact are *suspect*. They are always counted, but only returned
+`damaged_container` locates the remaining state, `scanner` finds the records in it, and `proof` determines which are
+intact. Records that can be read but are not proven intact are *suspect*. They are always counted, but only returned
 on request, and then nothing is guaranteed. The same is true for meta.json.
 """
 
@@ -29,10 +29,10 @@ from snapkit.archive.model import (
     parse_meta,
 )
 from snapkit.archive.raft import find_raft_snapshot
-from snapkit.archive.salvage.account import LostRange, Salvage, lost_ranges
 from snapkit.archive.salvage.damaged_container import DamagedState, from_archive, from_state
 from snapkit.archive.salvage.damaged_gzip import deflate_begin
 from snapkit.archive.salvage.proof import find_intact
+from snapkit.archive.salvage.result import LostRange, Salvage, lost_ranges
 from snapkit.archive.salvage.scanner import RecordRun, Scanner, count_records
 from snapkit.archive.source import RereadableSource
 from snapkit.archive.spool import Spool
@@ -56,39 +56,39 @@ def salvage(
         raise error.at(source.name) from error.__cause__
 
 
-def _salvage(found: DamagedState, sink: Sink, reason: str, limits: Limits, suspect: bool) -> tuple[Archive, Salvage]:
-    """Find the records in a damaged state, and write the intact ones, or all if suspect ones are wanted, too."""
-    runs = Scanner(found.state, found.total, limits, check_plausible=not found.checksum_ok).runs()
+def _salvage(damaged: DamagedState, sink: Sink, reason: str, limits: Limits, suspect: bool) -> tuple[Archive, Salvage]:
+    """Find the records in a damaged state, and write the intact ones, or all of them with `suspect`."""
+    runs = Scanner(damaged.state, damaged.total, limits, check_plausible=not damaged.checksum_ok).runs()
     if not count_records(runs):
-        raise RecordError("Not a single record can be recovered.", STATE, "Use another copy.")
-    intact, evidence = find_intact(found, runs)
+        raise RecordError("No record can be recovered.", STATE, "Use another copy.")
+    intact, evidence = find_intact(damaged, runs)
     suspects = count_records(runs) - count_records(intact)
     written = intact
     if suspect and suspects:
         written, evidence = runs, ""
-    meta = found.meta
-    if found.compression is not None and not count_records(written):
-        meta = {}  # it stands before the records, so without an intact one, it is suspect as well
+    meta = damaged.meta
+    if damaged.compression is not None and not count_records(written):
+        meta = {}  # it precedes the records, so without an intact one, it is suspect as well
     header_end = runs[0].begin  # the first run follows the header, even if it has no records
-    member = _write_state(found.state, header_end, written, sink)
+    member = _write_state(damaged.state, header_end, written, sink)
 
-    bytes_read = len(found.state)
+    bytes_read = len(damaged.state)
     bytes_kept = header_end + sum(run.end - run.begin for run in written)
-    bytes_lost = (bytes_read if found.total is None else found.total) - bytes_kept
-    gaps = lost_ranges(found, header_end, written)
-    account = Salvage(
+    bytes_lost = (bytes_read if damaged.total is None else damaged.total) - bytes_kept
+    gaps = lost_ranges(damaged, header_end, written)
+    result = Salvage(
         reason,
         evidence,
         intact=written is intact,
-        bytes_total=found.total,
+        bytes_total=damaged.total,
         bytes_read=bytes_read,
         bytes_kept=bytes_kept,
-        unplaced=bytes_lost - sum(gap.length for gap in gaps),  # nobody knows where they were
+        unplaced=bytes_lost - sum(gap.length for gap in gaps),  # their location is unknown
         records=count_records(written),
         suspect=suspects,
         gaps=gaps,
     )
-    return Archive(found.name, found.kind, meta, (member,)), account
+    return Archive(damaged.name, damaged.kind, meta, (member,)), result
 
 
 def _find_state(source: RereadableSource, limits: Limits, stack: ExitStack) -> DamagedState:
@@ -101,7 +101,7 @@ def _find_state(source: RereadableSource, limits: Limits, stack: ExitStack) -> D
         return from_state("raft directory", str(copy), state, _meta_of(copy, limits))
     outer = stack.enter_context(source.view())
     data = _unwrapped(outer, limits, stack)
-    if len(data) > len(outer):  # the limit is relative to the file, and not to what a wrapping inflated to
+    if len(data) > len(outer):  # the limit is relative to the file, not to the decompressed wrapper
         limits = replace(limits, ratio=round(limits.ratio * len(outer) / len(data), 3))
     begin = deflate_begin(data)
     if begin is not None:
@@ -131,13 +131,13 @@ def _meta_of(copy: Path, limits: Limits) -> dict[str, Any]:
 
 
 def _write_state(state: memoryview, header_end: int, runs: Sequence[RecordRun], sink: Sink) -> Member:
-    """Write the header and the records of some runs to `sink`. Return what `Archive.members` says about them."""
+    """Write the header and the records of some runs to `sink`. Return the entry for `Archive.members`."""
     header = state[:header_end] or memoryview(STATE_HEADER)  # empty if it is damaged
     size, digest = 0, hashlib.sha256()
     for part in (header, *(state[run.begin : run.end] for run in runs)):
         size += len(part)
-        for at in range(0, len(part), CHUNK):
-            piece = bytes(part[at : at + CHUNK])
-            digest.update(piece)
-            sink.write(piece)
+        for offset in range(0, len(part), CHUNK):
+            chunk = bytes(part[offset : offset + CHUNK])
+            digest.update(chunk)
+            sink.write(chunk)
     return Member(STATE, size, digest.hexdigest())

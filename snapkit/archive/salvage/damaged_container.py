@@ -14,31 +14,31 @@ import fastcrc
 
 from snapkit.archive.model import CHUNK, META, STATE, Limits
 from snapkit.archive.salvage.damaged_gzip import InflatedStream, inflate
-from snapkit.archive.salvage.damaged_tar import MemberPlace, read_tar
+from snapkit.archive.salvage.damaged_tar import MemberSpan, read_tar
 from snapkit.archive.spool import Spool
 from snapkit.errors import RecordError
 
 
 @dataclass(frozen=True, slots=True)
 class CompressionDamage:
-    """A damage in the compressed bytes of an archive. It can alter all of the state after it, without an error."""
+    """Damage to the compressed bytes of an archive. It can silently alter all of the state after it."""
 
-    is_cut: bool  # whether the end of the archive is missing, and nothing shows another damage
-    errors: tuple[int, ...]  # the offsets in the state at which it shows. Negative: before the state
+    is_truncated: bool  # whether the archive is truncated, with no sign of other damage
+    errors: tuple[int, ...]  # the state offsets at which errors were detected. Negative: before the state
     stream: InflatedStream
     state_begin: int  # the offset of the state in the decompressed stream
 
     def intact_size(self, error: int) -> int:
-        """Return how many bytes of the state are certainly intact if the damage first shows at this offset in it."""
+        """Return how many bytes of the state are certainly intact if the damage is first detected at this offset."""
         return self.stream.intact_before(self.state_begin + error) - self.state_begin
 
 
 @dataclass(frozen=True, slots=True)
 class DamagedState:
-    """The part of a state that is left, with the known facts about the damage."""
+    """The remaining part of a state, and what is known about the damage."""
 
-    kind: str  # that of the source, as in `Archive.kind`
-    name: str  # that of the source, for messages
+    kind: str  # the kind of source, as in `Archive.kind`
+    name: str  # the name of the source, for messages
     state: memoryview  # the part of state.bin that exists
     total: int | None  # the length of the complete state.bin, if it is known
     checksum_ok: bool  # whether a checksum proves that the state is complete and unaltered
@@ -47,7 +47,7 @@ class DamagedState:
 
     @property
     def missing(self) -> int:
-        """How many bytes the complete state has more. Negative if the damage inserted some. 0 if it is unknown."""
+        """The number of missing bytes. Negative if the damage inserted some, and 0 if unknown."""
         if self.total is None:
             return 0
         return self.total - len(self.state)
@@ -68,11 +68,13 @@ def from_archive(name: str, data: memoryview, begin: int, spool: Spool, limits: 
     stream = inflate(data, begin, limits, spool.write)
     tar = read_tar(memoryview(spool.bytes), limits)
     if STATE not in tar.members and stream.ending == "cut" and tar.error is None:
-        raise RecordError("No record is left.", STATE, "The archive is truncated before its state. Fetch it again.")
-    state_begin, tar_size = tar.members.get(STATE, MemberPlace(len(tar.data), None))
+        raise RecordError(
+            "No record can be recovered.", STATE, "The archive is truncated before its state. Fetch it again."
+        )
+    state_begin, tar_size = tar.members.get(STATE, MemberSpan(len(tar.data), None))
     state, meta, digest = tar.data[state_begin:], tar.meta(), tar.digest_of_state()
 
-    # The tar header and meta.json both have the size of the state. If they differ, the checksum shows which is right.
+    # The tar header and meta.json both record the size of the state. If they differ, the checksum decides.
     sizes = [size for size in dict.fromkeys([tar_size, meta.get("Size")]) if size is not None]
     # Without SHA256SUMS, gzip's own checksum is the proof.
     gzip_proves_state = stream.ending == "complete" and tar.error is None and digest is None
@@ -83,15 +85,15 @@ def from_archive(name: str, data: memoryview, begin: int, spool: Spool, limits: 
             return DamagedState("archive", name, state[:size], size, True, meta)
 
     total = next(iter(sizes), None)
-    if stream.ending == "complete":  # so the state was damaged before somebody compressed it
+    if stream.ending == "complete":  # so the state was damaged before it was compressed
         return DamagedState("archive", name, state[:total], total, False, meta)
 
     errors = [tar.error] if tar.error is not None else []
     if stream.ending == "error":
         errors.append(stream.size)
-    # A cut archive has lost its last parts, which are the hashes and the end of the tar.
-    is_cut = stream.ending == "cut" and not errors and digest is None and not tar.ended
-    damage = CompressionDamage(is_cut, tuple(error - state_begin for error in errors), stream, state_begin)
+    # A truncated archive lacks its last parts: SHA256SUMS and the end-of-archive blocks.
+    is_truncated = stream.ending == "cut" and not errors and digest is None and not tar.ended
+    damage = CompressionDamage(is_truncated, tuple(error - state_begin for error in errors), stream, state_begin)
     if META in tar.members and tar.members[META].offset > state_begin:
-        meta = {}  # it may be altered, too. In front of the state, an intact record shows that the damage came later
+        meta = {}  # it may be altered too. Before the state, an intact record proves that the damage is later
     return DamagedState("archive", name, state[:total], total, False, meta, damage)

@@ -11,11 +11,11 @@ from snapkit.archive.model import BLOCK, DEFAULT_LIMITS, META, STATE, STATE_HEAD
 from snapkit.archive.targz import TarReader
 from snapkit.errors import ArchiveError, LimitError
 
-MAX_SEARCH = 1 << 20  # bytes after a damaged header in which the next one is searched
+MAX_SEARCH = 1 << 20  # bytes to search for the next header after a damaged one
 
 
-class MemberPlace(NamedTuple):
-    """The place of a member in a tar."""
+class MemberSpan(NamedTuple):
+    """The location of a member in a tar."""
 
     offset: int
     size: int | None  # None if it is unknown
@@ -23,16 +23,16 @@ class MemberPlace(NamedTuple):
 
 @dataclass(slots=True)
 class DamagedTar:
-    """A tar as far as it can be read."""
+    """The readable part of a tar."""
 
     data: memoryview
-    members: dict[str, MemberPlace] = field(default_factory=dict)  # those that could be located
+    members: dict[str, MemberSpan] = field(default_factory=dict)  # those that could be located
     error: int | None = None  # the offset of the first damaged header
     ended: bool = False  # whether the end of the tar was found
 
     def document(self, name: str) -> bytes:
         """Return the content of a small member. Empty if it is missing."""
-        offset, size = self.members.get(name, MemberPlace(0, 0))
+        offset, size = self.members.get(name, MemberSpan(0, 0))
         return bytes(self.data[offset : offset + min(size or 0, DEFAULT_LIMITS.document)])
 
     def meta(self) -> dict[str, Any]:
@@ -42,7 +42,7 @@ class DamagedTar:
         return {}
 
     def digest_of_state(self) -> str | None:
-        """Return the SHA-256 of the state that SHA256SUMS has, in hex. None if it is missing."""
+        """Return the SHA-256 of the state from SHA256SUMS, in hex. None if it is missing."""
         digest = None
         for line in self.document(SUMS).decode("utf-8", "replace").splitlines():
             words = line.split()
@@ -68,26 +68,26 @@ def read_tar(data: memoryview, limits: Limits) -> DamagedTar:
         # The header is damaged. The content after it shows which member it is.
         if STATE not in tar.members and bytes(data[content : content + 1]) == STATE_HEADER:
             size = tar.meta().get("Size")
-            tar.members[STATE] = MemberPlace(content, size)
+            tar.members[STATE] = MemberSpan(content, size)
             if size is None:
                 break
             header = _end_of_member(content, size)
             continue
         if META not in tar.members and bytes(data[content : content + 1]) == b"{":
-            tar.members[META] = MemberPlace(content, bytes(data[content : content + MAX_SEARCH]).find(b"\n") + 1)
+            tar.members[META] = MemberSpan(content, bytes(data[content : content + MAX_SEARCH]).find(b"\n") + 1)
         header = _find_header(data, content)
     return tar
 
 
 def _read_members(tar: DamagedTar, begin: int, limits: Limits) -> int:
-    """Add the members whose headers are intact, from an offset on. Return the offset of the header after them."""
+    """Add the members whose headers are intact, starting at an offset. Return the offset of the header after them."""
     reader = TarReader(iter([tar.data[begin:]]), limits)
     next_header = begin
     with suppress(ArchiveError, LimitError):
         for name, size, content in reader.members():
-            place = begin + reader.offset
-            tar.members.setdefault(name, MemberPlace(place, size))
-            next_header = _end_of_member(place, size)
+            offset = begin + reader.offset
+            tar.members.setdefault(name, MemberSpan(offset, size))
+            next_header = _end_of_member(offset, size)
             deque(content, maxlen=0)  # skip it
     return next_header
 

@@ -1,4 +1,4 @@
-"""Says whether bytes can be a record of Nomad.
+"""Checks whether bytes are a plausible Nomad record.
 
 Records have no lengths or checksums. So a record is recognised by its fields, which must be those of its Go struct.
 """
@@ -39,14 +39,14 @@ def is_plausible(byte: int, packed: memoryview, *, strict: bool = False) -> bool
 
 
 def is_plausible_begin(byte: int, packed: memoryview, missing: int) -> bool:
-    """Whether a record of this type can begin so. The state ends inside it, and lacks at most `missing` bytes.
+    """Whether bytes are a plausible prefix of a record of this type. At most `missing` bytes are truncated.
 
-    To read the fields before the end, put nils in the place of the missing bytes. For example,
+    To read the fields before the end, pad with nils. For example,
     `{ID: web, Priority: 50, Type: serv` is read as `{ID: web, Priority: 50, Type: serv<nils>, nil: nil}`.
     """
 
     def without_nils(pairs: Iterable[tuple[Any, Any]]) -> dict[Any, Any]:
-        # Nils also end the text that was cut, such as `serv<nils>`.
+        # Nils also pad the truncated string, such as `serv<nils>`.
         known = {name: value for name, value in pairs if value is not None}
         return {name: value for name, value in known.items() if not (type(value) is bytes and value.endswith(NIL))}
 
@@ -62,7 +62,7 @@ def is_plausible_begin(byte: int, packed: memoryview, missing: int) -> bool:
 
 
 def _fits_type(value: Any, type_: Type, depth: int = MAX_DEPTH) -> bool:
-    """Whether Nomad can have written this value for a Go type."""
+    """Whether Nomad could have written this value for a Go type."""
     if value is None or type_.kind == "any":
         return True
     if depth == 0:

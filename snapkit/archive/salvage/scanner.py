@@ -1,4 +1,4 @@
-"""Finds the records in a damaged state, also after the damage."""
+"""Finds the records in a damaged state, including those after the damage."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ from snapkit.archive.records import RecordOffsets, has_more_values
 from snapkit.archive.salvage.plausible import is_plausible, is_plausible_begin, record_start_pattern
 from snapkit.errors import LimitError
 
-READ_BYTES = 1024  # bytes that msgpack gets at once
-MAX_MISSING = 16 << 20  # bytes of a record that was cut off; Nomad's texts are rarely longer than 1 MiB
+READ_BYTES = 1024  # bytes fed to msgpack at once
+MAX_MISSING = 16 << 20  # bytes missing from a truncated record; Nomad's strings rarely exceed 1 MiB
 
-#: The errors of msgpack for bytes that are no complete value.
+#: The errors of msgpack for bytes that are not a complete value.
 _DAMAGE = (ValueError, TypeError, msgpack.UnpackException)
 
 
@@ -26,7 +26,7 @@ _DAMAGE = (ValueError, TypeError, msgpack.UnpackException)
 class RecordRun(RecordOffsets):
     """Consecutive records in a damaged state."""
 
-    #: What follows them: the end of the state, a record that the end of the state cut off, or a damage.
+    #: What follows them: the end of the state, a truncated record, or damage.
     ending: Literal["end", "cut", "damage"] = "damage"
 
     @property
@@ -54,16 +54,16 @@ class Scanner:
     def __init__(self, state: memoryview, total: int | None, limits: Limits, check_plausible: bool) -> None:
         """Prepare to scan a state. If its checksum is valid, its records need no check: `check_plausible` is False."""
         self._state = state
-        self._missing = MAX_MISSING  # the most bytes that can be missing at the end
+        self._missing = MAX_MISSING  # the maximum number of bytes missing at the end
         if total is not None:
             self._missing = min(MAX_MISSING, max(0, total - len(state)))
         self._limits = limits
         self._check_plausible = check_plausible
         self._reader = _Reader(state)
-        self._count = 0  # the records that were found
+        self._count = 0  # the number of records found
 
     def runs(self) -> list[RecordRun]:
-        """Return all runs of records. The first begins after the header, the others after a damage."""
+        """Return all runs of records. The first begins after the header, the others after damage."""
         runs = [RecordRun()]  # if the header is damaged
         if header_end := self._header_end():
             runs = [self._run(header_end)]
@@ -72,7 +72,7 @@ class Scanner:
         return runs
 
     def _header_end(self) -> int:
-        """Return where the header ends, which is a map. 0: it is damaged."""
+        """Return the end offset of the header, which is a map, or 0 if it is damaged."""
         unpacker = self._unpacker(0)
         with suppress(*_DAMAGE):
             for _ in range(2 * unpacker.read_map_header()):  # names and values
@@ -80,11 +80,11 @@ class Scanner:
             return int(unpacker.tell())
         return 0
 
-    def _run(self, at: int) -> RecordRun:
-        """Read consecutive records from an offset on."""
-        run = RecordRun(end=at)
+    def _run(self, offset: int) -> RecordRun:
+        """Read consecutive records, starting at an offset."""
+        run = RecordRun(end=offset)
         try:
-            for end in self._record_ends(at):
+            for end in self._record_ends(offset):
                 byte, packed = self._state[run.end], self._state[run.end + 1 : end]
                 if self._check_plausible and not is_plausible(byte, packed):
                     return run
@@ -105,13 +105,13 @@ class Scanner:
             pass
         return run
 
-    def _record_ends(self, at: int) -> Iterator[int]:
-        """Yield where each record ends, from an offset on. Raises one of `_DAMAGE` at a damage."""
-        unpacker = self._unpacker(at)
-        begin = at
+    def _record_ends(self, offset: int) -> Iterator[int]:
+        """Yield the end offset of each record, starting at an offset. Raises one of `_DAMAGE` on damage."""
+        unpacker = self._unpacker(offset)
+        begin = offset
         while unpacker.read_bytes(1):  # the type byte
             unpacker.skip()
-            end = at + unpacker.tell()
+            end = offset + unpacker.tell()
             if end - begin > self._limits.record:
                 raise ValueError("too long")
             if self._has_too_many_values(self._state[begin + 1 : end]):
@@ -122,39 +122,39 @@ class Scanner:
     def _has_too_many_values(self, packed: memoryview) -> bool:
         return len(packed) > self._limits.values and has_more_values(packed, self._limits.values)
 
-    def _next_certain_record(self, at: int) -> int | None:
+    def _next_certain_record(self, offset: int) -> int | None:
         """Return the next offset at which a record certainly begins: it and the next one pass the strict check."""
         pattern = record_start_pattern()
-        # A hostile file can look as if a long record began everywhere. Real damages need far fewer attempts.
+        # A hostile file can look as if a long record began everywhere. Real damage needs far fewer attempts.
         max_read = 8 * len(self._state) + (64 << 20)
-        while self._reader.count < max_read and (match := pattern.search(self._state, at)):
-            at = match.start()
-            if self._is_certain(at):
-                return at
-            at += 1
+        while self._reader.count < max_read and (match := pattern.search(self._state, offset)):
+            offset = match.start()
+            if self._is_certain(offset):
+                return offset
+            offset += 1
         return None
 
-    def _is_certain(self, at: int) -> bool:
+    def _is_certain(self, offset: int) -> bool:
         """Whether the next two records pass the strict check, or one up to the end of the state."""
         with suppress(*_DAMAGE):
-            for end in islice(self._record_ends(at), 2):
-                if not is_plausible(self._state[at], self._state[at + 1 : end], strict=True):
+            for end in islice(self._record_ends(offset), 2):
+                if not is_plausible(self._state[offset], self._state[offset + 1 : end], strict=True):
                     return False
-                at = end
+                offset = end
             return True
         return False
 
-    def _unpacker(self, at: int) -> msgpack.Unpacker:
-        """Return a decoder for the state from an offset on. Only the last one can be used."""
-        self._reader.at = at
-        most = max(self._limits.record, READ_BYTES)
+    def _unpacker(self, offset: int) -> msgpack.Unpacker:
+        """Return a decoder that starts at an offset. Only the most recent one is valid."""
+        self._reader.at = offset
+        max_size = max(self._limits.record, READ_BYTES)
         return msgpack.Unpacker(
-            self._reader, read_size=READ_BYTES, raw=True, strict_map_key=False, max_buffer_size=most
+            self._reader, read_size=READ_BYTES, raw=True, strict_map_key=False, max_buffer_size=max_size
         )
 
 
 class _Reader:
-    """Reads a state from any offset on, and counts the bytes."""
+    """Reads a state from any offset, and counts the bytes."""
 
     def __init__(self, state: memoryview) -> None:
         self._state = state
@@ -162,7 +162,7 @@ class _Reader:
         self.count = 0
 
     def read(self, size: int) -> bytes:
-        piece = bytes(self._state[self.at : self.at + size])
+        chunk = bytes(self._state[self.at : self.at + size])
         self.at += size
         self.count += size
-        return piece
+        return chunk

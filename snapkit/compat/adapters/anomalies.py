@@ -30,36 +30,39 @@ Anomaly: TypeAlias = tuple[Backup, str, str, tuple[Any, ...], str]
 
 def anomalies(catalog: Catalog) -> pd.DataFrame:
     """Return ClusterID, Kind, Table, Key, Created, Snapshot and Message of each anomaly, by cluster and time."""
-    found = [anomaly for table in ACL_TABLES for anomaly in _deletions(catalog, table)]
+    events = [anomaly for table in ACL_TABLES for anomaly in _deletions(catalog, table)]
     readable = {b.sha256: b for b in reversed(catalog.mine) if b.tables and not b.skipped}  # without copies
     for _, backups in series(readable.values()):
         for before, after in pairwise(backup for backup in backups if backup.index is not None):
             if (after.index or 0) < (before.index or 0):
-                found.append(
+                events.append(
                     (after, "index-back", "", (), f"Raft's index went back from {before.index} to {after.index}")
                 )
         sizes = [{table.name: (table.count, table.bytes) for table in backup.tables} for backup in backups]
         for table in sorted(set().union(*sizes)):
             counts, lengths = zip(*(each.get(table, (0, 0)) for each in sizes), strict=True)
             jumps = dict(_jumps(lengths, "bytes")) | dict(_jumps(counts, "records"))
-            found += [(backups[place], "jump", table, (), f"{table} {what}") for place, what in jumps.items()]
+            events += [
+                (backups[position], "jump", table, (), f"{table} {description}")
+                for position, description in jumps.items()
+            ]
             if _only_grows(counts):
                 message = f"{table} only grows: from {counts[0]:,} to {counts[-1]:,} records in {len(counts)} snapshots"
-                found.append((backups[-1], "grows", table, (), message))
-    found.sort(key=lambda each: (each[0].cluster_id, each[0].created or 0, each[1], each[2], str(each[3])))
-    rows = [(b.cluster_id, kind, table, key, created(b), b.file, message) for b, kind, table, key, message in found]
+                events.append((backups[-1], "grows", table, (), message))
+    events.sort(key=lambda each: (each[0].cluster_id, each[0].created or 0, each[1], each[2], str(each[3])))
+    rows = [(b.cluster_id, kind, table, key, created(b), b.file, message) for b, kind, table, key, message in events]
     columns = {"ClusterID": "str", "Kind": "str", "Table": "str", "Key": "object", "Created": TIME}
     return typed_frame(columns | {"Snapshot": "str", "Message": "str"}, rows)
 
 
 def _jumps(sizes: Sequence[int], unit: str) -> Iterator[tuple[int, str]]:
-    """Yield the place of each size that is a jump from the one before, with a description."""
+    """Yield the position of each size that is a jump from the one before, with a description."""
     steps = [abs(after - before) for before, after in pairwise(sizes)]
-    for place, (before, after) in enumerate(pairwise(sizes)):
-        is_large = steps[place] >= max(MIN_JUMP[unit], MIN_SHARE * before)
-        if is_large and steps[place] >= MIN_STEPS * median(steps[:place] + steps[place + 1 :] or [0]):
+    for position, (before, after) in enumerate(pairwise(sizes)):
+        is_large = steps[position] >= max(MIN_JUMP[unit], MIN_SHARE * before)
+        if is_large and steps[position] >= MIN_STEPS * median(steps[:position] + steps[position + 1 :] or [0]):
             verb = "grew" if after > before else "shrank"
-            yield place + 1, f"{verb} from {before:,} to {after:,} {unit} from one snapshot to the next"
+            yield position + 1, f"{verb} from {before:,} to {after:,} {unit} from one snapshot to the next"
 
 
 def _only_grows(counts: Sequence[int]) -> bool:

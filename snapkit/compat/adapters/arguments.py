@@ -1,7 +1,7 @@
 """Adapters for single arguments and options.
 
-One for an argument gets the function, and the arguments of the call. One for an option gets its value, yields the words
-that replace the option, and stays open while the command runs.
+An argument adapter receives the function and the arguments of the call. An option adapter is a context manager: it
+receives the option's value, yields the replacement arguments, and stays open while the command runs.
 """
 
 from __future__ import annotations

@@ -21,7 +21,7 @@ from snapkit.report.frames import TIME, typed_frame
 from snapkit.version import __version__
 
 DURATION = "timedelta64[ns]"
-VERDICTS = {"ok": "ok", "damaged": "error", "unread": "unread"}  # today's -> that of the first release
+VERDICTS = {"ok": "ok", "damaged": "error", "unread": "unread"}  # current verdict -> that of the first release
 #: The columns about a backup, in the order of `_row()`.
 COLUMNS = {
     "Source": "str", "Name": "str", "ClusterID": "str", "Region": "str", "Created": TIME, "Index": "UInt64",
@@ -117,19 +117,19 @@ def newest_good(catalog: Catalog) -> pd.DataFrame:
 
 
 def mixed(catalog: Catalog) -> pd.DataFrame:
-    """Return the backups of another cluster than most in their folder, by Source."""
+    """Return the backups whose cluster differs from the majority in their directory, by Source."""
     backups = [backup for backup in ordered(catalog.mine) if backup.cluster_id]
     in_folder: dict[str, Counter[str]] = defaultdict(Counter)
     for backup in backups:
         in_folder[backup.folder][backup.cluster_id] += 1
     usual = {folder: counts.most_common(1)[0][0] for folder, counts in in_folder.items()}
-    strangers = [backup for backup in backups if backup.cluster_id != usual[backup.folder]]
-    rows = [(b.file, b.file.rpartition("/")[0], b.cluster_id, usual[b.folder]) for b in strangers]
+    outliers = [backup for backup in backups if backup.cluster_id != usual[backup.folder]]
+    rows = [(b.file, b.file.rpartition("/")[0], b.cluster_id, usual[b.folder]) for b in outliers]
     return typed_frame(["Source", "Folder", "ClusterID", "Usual"], rows).set_index("Source")
 
 
 def went_back(catalog: Catalog) -> pd.DataFrame:
-    """Return the places where a cluster's Raft index is lower than in the backup before."""
+    """Return the pairs of consecutive backups in which a cluster's Raft index decreased."""
     return index_steps_back(catalog.mine)
 
 
@@ -154,13 +154,13 @@ def gaps(
     now: datetime | None = None,
     keep: str | Keep | None = None,
 ) -> pd.DataFrame:
-    """Return the times without a good backup that are longer than 1.5 intervals.
+    """Return the periods without a good backup that are longer than 1.5 intervals.
 
     Args:
         catalog: The backups.
         expected: The interval between backups, such as `1h`. By default, the median of the last ten.
         now: Also count the time from the last backup until then.
-        keep: A retention rule. What it would have removed is not missing.
+        keep: A retention rule. Backups that it would have pruned do not count as missing.
     """
     interval = parse_interval(expected, "--expected") if isinstance(expected, str) else expected
     return gaps_in(catalog.mine, interval, now and _utc(now), None if keep is None else _rule(keep))
@@ -213,7 +213,7 @@ def _utc(now: datetime | None) -> datetime:
 
 
 def retention(catalog: Catalog, keep: str | Keep, now: datetime | None = None) -> pd.DataFrame:
-    """Return what a retention rule would keep, by Source. Nothing is removed."""
+    """Return which backups a retention rule would keep, by Source. Nothing is removed."""
     rule = _rule(keep)
     all_clusters = catalog.clusters_at(_utc(now), rule)
     decisions = [decision for cluster in all_clusters for decision in decide(cluster, rule, catalog.links)]
@@ -221,9 +221,9 @@ def retention(catalog: Catalog, keep: str | Keep, now: datetime | None = None) -
 
 
 def prune(catalog: Catalog, keep: str | Keep, now: datetime | None = None) -> pd.DataFrame:
-    """Remove what a retention rule does not keep, as `fleet check --prune` does. Add the columns Removed and Error."""
+    """Prune backups by a retention rule, as `fleet check --prune` does. Add the columns Removed and Error."""
     result = check(catalog, keep=_rule(keep), prune=True, now=now)
-    backups = ordered(catalog.mine)  # it still has the removed ones
+    backups = ordered(catalog.mine)  # this still includes the removed ones
     decided = _decided(backups, result.decisions)
     removed = pd.array([backup.path in result.pruned for backup in backups], dtype="boolean")
     errors = [
@@ -236,9 +236,11 @@ def prune(catalog: Catalog, keep: str | Keep, now: datetime | None = None) -> pd
 
 def _decided(backups: Sequence[Backup], decisions: Iterable[Decision]) -> pd.DataFrame:
     by_path = {decision.backup.path: (decision.keep, decision.reason) for decision in decisions}
-    rows = [by_path.get(backup.path, (True, "it is not a backup of the cluster in its folder")) for backup in backups]
-    about = frame_of(backups)[["Source", "ClusterID", "Created", "Size", "Verdict"]]
-    return about.join(typed_frame({"Keep": "boolean", "Reason": "str"}, rows)).set_index("Source")
+    rows = [
+        by_path.get(backup.path, (True, "it is not a backup of the cluster in its directory")) for backup in backups
+    ]
+    summary = frame_of(backups)[["Source", "ClusterID", "Created", "Size", "Verdict"]]
+    return summary.join(typed_frame({"Keep": "boolean", "Reason": "str"}, rows)).set_index("Source")
 
 
 def _rule(keep: str | Keep) -> Keep:

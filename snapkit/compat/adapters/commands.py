@@ -1,4 +1,4 @@
-"""The commands of the first release that `--help` no longer lists. `COMMANDS` in `old_names.py` leads to them."""
+"""The commands of the first release that `--help` no longer lists. `COMMANDS` in `old_names.py` maps to them."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def _require_all_read(catalog: Catalog) -> None:
 @_app.subcommand()
 def extract(
     backups: Backups,
-    store: Annotated[Path, option("Keep the records here, with masked secrets.", "FOLDER")],
+    store: Annotated[Path, option("Store the records here, with masked secrets.", "FOLDER")],
     table: Tables = None,
     workers: Workers = "1",
     identity: Identity = None,
@@ -57,11 +57,11 @@ def anomalies(
 ) -> None:
     """List jumps in size, tables that only grow, deleted ACL objects and restores. Exits 1 if there are any."""
     with catalog_of(backups, store, workers, None, identity) as catalog:
-        found = anomaly_finder.anomalies(catalog)
-    short = found[["Created", "Kind", "Message"]].assign(Created=found["Created"].dt.floor("s"))
-    show_frame(found if json_ else short, json_, 0, columns="all")
+        events = anomaly_finder.anomalies(catalog)
+    short = events[["Created", "Kind", "Message"]].assign(Created=events["Created"].dt.floor("s"))
+    show_frame(events if json_ else short, json_, 0, columns="all")
     _require_all_read(catalog)
-    if len(found):
+    if len(events):
         raise typer.Exit(1)
 
 
@@ -95,12 +95,12 @@ def show(
 def workload(
     file: File,
     workload: Annotated[str, option("The tasks.", "NAMESPACE/JOB/GROUP/TASK")],
-    against: Annotated[str | None, option("Show how the rights differ in this snapshot.", "FILE")] = None,
+    against: Annotated[str | None, option("Show how the permissions differ in this snapshot.", "FILE")] = None,
     now: Now = None,
     identity: Identity = None,
     json_: Json = False,
 ) -> None:
-    """Show the rights that policies give to the tasks of a job."""
+    """Show the permissions that policies grant to the tasks of a job."""
     with opened_pair(file, against, identity) as (snapshot, other):
         if other is None:
             rights.show_rights(snapshot, ("workload", workload), moment_of(now), json_)

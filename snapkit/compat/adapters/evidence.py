@@ -1,6 +1,6 @@
 """Signs evidence with an Ed25519 key, and checks the signatures.
 
-Signed evidence is a folder. `NUMBER….json.sig` has the signature of an entry's line. `head.json` has the number and
+Signed evidence is a directory. `NUMBER….json.sig` has the signature of an entry's line. `head.json` has the number and
 the hash of the newest entry with their signature, which shows if entries were removed from the end.
 """
 
@@ -72,16 +72,16 @@ def record_signed(
 
 @contextmanager
 def _locked(folder: Path) -> Iterator[None]:
-    """Create the folder, and keep other signers out, so that `head.json` names the newest entry."""
+    """Create the directory, and lock it against other signers, so that `head.json` names the newest entry."""
     try:
         folder.mkdir(0o700, parents=True, exist_ok=True)
         handle = os.open(folder, os.O_RDONLY | os.O_CLOEXEC)
     except OSError as error:
-        message = f"Signed evidence needs a folder ({error.strerror})."
-        raise SourceError(message, str(folder), "Name a folder that you can write to.") from error
+        message = f"Signed evidence needs a directory ({error.strerror})."
+        raise SourceError(message, str(folder), "Specify a writable directory.") from error
     try:
         if not lock(handle, evidence.TIMEOUT):
-            raise SnapshotError("Another process writes to this folder.", str(folder), "Wait until it ends.")
+            raise SnapshotError("Another process is writing to this directory.", str(folder), "Wait for it to finish.")
         yield
     finally:
         os.close(handle)

@@ -25,7 +25,7 @@ from snapkit.report.html import plain
 from snapkit.snapshot.export import records
 
 OLD_VERDICTS = ("ok", "error", "unknown", "unread")  # `unknown` was for backups that were not verified
-#: The lists by which programs notice problems -> the kinds of problems that each has.
+#: The lists that programs check for problems -> the kinds of problems in each.
 LISTS = {
     "bad": ("damaged", "finding", "keys"),
     "gaps": ("missing",),
@@ -107,7 +107,7 @@ def _gap_rows(cluster: Cluster) -> Iterator[tuple[Any, ...]]:
 
 
 def to_prometheus(call: Callable[..., bytes], /, result: FleetCheck) -> bytes:
-    text = call(result).decode()  # first, because it says if the package is missing
+    text = call(result).decode()  # first, because it reports a missing package
     from prometheus_client import generate_latest
     from prometheus_client.core import GaugeMetricFamily
     from prometheus_client.parser import text_string_to_metric_families

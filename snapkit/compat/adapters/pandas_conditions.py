@@ -29,11 +29,11 @@ _SYNTAX = (
 def matching(
     call: Callable[..., pd.DataFrame], /, snapshot: Snapshot, table: str, frame: pd.DataFrame, where: str, *more: Any
 ) -> pd.DataFrame:
-    """Return the rows that meet a condition. If snapkit can't parse it and pandas can, pandas decides."""
+    """Return the rows that meet a condition. If snapkit can't parse it and pandas can, pandas evaluates it."""
     try:
         return call(snapshot, table, frame, where, *more)
     except SnapshotError:
-        with suppress(Exception):  # pandas passes on whatever the expression raises. Today's error says more
+        with suppress(Exception):  # pandas propagates whatever the expression raises. snapkit's error is clearer
             stored = [name for name in _names(where) if name in snapshot.columns(table)]
             values = frame.assign(**snapshot.table(table, stored, reveal=True))
             matches: Any = values.eval(where.strip(), engine="python", local_dict={}, global_dict={})

@@ -1,4 +1,4 @@
-"""The questions of `Catalog` about the records in backups, with the arguments and columns of the first release."""
+"""The queries of `Catalog` on the records in backups, with the arguments and columns of the first release."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ FROM selected s LEFT JOIN counted c ON c.series = s.series AND s.number >= first
 
 
 def extract(catalog: Catalog, tables: Sequence[str] | None = None, *, progress: Progress | None = None) -> pd.DataFrame:
-    """Store the records of all backups now, and not at the first question. Return the Status of each backup."""
+    """Store the records of all backups now, not at the first query. Return the Status of each backup."""
     names = list(tables or EXTRACTED)
     before = catalog._store.load()
     catalog._queried |= {require_table(name).table for name in names}
@@ -128,7 +128,7 @@ def history(call: Callable[..., History], /, catalog: Catalog, *args: Any, **kwa
 
 
 def sizes(call: Callable[..., pd.DataFrame], /, catalog: Catalog, *args: Any, **kwargs: Any) -> pd.DataFrame:
-    """Accept the beginning of a ClusterID in place of the name of a cluster."""
+    """Accept a ClusterID prefix instead of a cluster name."""
     if given := kwargs.get("cluster"):
         backups = catalog.backups
         names = set(backups.loc[backups["ClusterID"].str.startswith(given), "Cluster"])
@@ -166,7 +166,7 @@ class Entry(Backup):
 
 
 def entries(catalog: Catalog) -> list[Entry]:
-    """Return what is known of each backup, by cluster and time."""
+    """Return the metadata of each backup, by cluster and time."""
     values: list[dict[str, Any]] = [{f.name: getattr(b, f.name) for f in fields(b)} for b in ordered(catalog.mine)]
     return [Entry(**each | {"verdict": VERDICTS[each["verdict"]]}) for each in values]
 

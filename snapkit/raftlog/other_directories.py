@@ -1,4 +1,4 @@
-"""Recognizes the folders and BoltDB files that people mistake for a server's data directory."""
+"""Recognizes the directories and BoltDB files that users mistake for a server's data directory."""
 
 from __future__ import annotations
 
@@ -6,14 +6,14 @@ import os
 from collections.abc import Collection
 from pathlib import Path
 
-BRING = "Use a file from `nomad operator snapshot save`, or the data directory of a server."
+SOURCE_ADVICE = "Use a file from `nomad operator snapshot save`, or the data directory of a server."
 DEBUG_BUNDLE = "a debug bundle from `nomad operator debug`, which has logs, profiles and API responses but no state"
 CLIENT_STATE = "the state.db of a Nomad client, which has only that client's allocations"
 _CLIENT_BUCKETS = (b"allocations", b"drivermanager", b"devicemanager", b"dynamicplugins", b"nodemeta", b"node")
 
 
-def describe_folder(folder: Path) -> str:
-    """Say what a folder is, if it is a client's data directory or an unpacked debug bundle. Otherwise empty."""
+def describe_directory(folder: Path) -> str:
+    """Describe a client's data directory or an unpacked debug bundle. Return "" for any other directory."""
 
     def has(name: str) -> bool:
         return os.path.lexists(folder / name)

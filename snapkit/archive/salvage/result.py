@@ -40,7 +40,7 @@ class LostRange:
 @with_old_attributes
 @dataclass(frozen=True, slots=True)
 class Salvage:
-    """The account of a salvage. All numbers of bytes are about state.bin, and they add up:
+    """The report of a salvage. All byte counts refer to state.bin, and they add up:
 
     - `bytes_kept + bytes_lost == bytes_total`
     - `bytes_kept + sum(gap.length) + unplaced == bytes_total`
@@ -118,13 +118,13 @@ class _Gap:
     after: int | None = None  # the type of the record after it. None: there is none
 
 
-def lost_ranges(found: DamagedState, header_end: int, runs: Sequence[RecordRun]) -> tuple[LostRange, ...]:
+def lost_ranges(damaged: DamagedState, header_end: int, runs: Sequence[RecordRun]) -> tuple[LostRange, ...]:
     """Return the parts of the state without recovered records. `runs` has these records, which follow the header."""
     tallies = _tallies(runs)
-    unused = _unused_types(found.state, runs)
+    unused = _unused_types(damaged.state, runs)
     ranges = []
-    for gap in _with_missing_bytes(_find_gaps(found.state, header_end, runs), found):
-        # The types next to the gap are in use, even if the Index table is damaged and says something else.
+    for gap in _with_missing_bytes(_find_gaps(damaged.state, header_end, runs), damaged):
+        # The types next to the gap are in use, even if the Index table is damaged and omits them.
         types = [byte for byte in _types_between(gap) if byte in (gap.before, gap.after) or byte not in unused]
         tables = tuple(record_type(byte).table for byte in types)
         ranges.append(LostRange(gap.offset, gap.length, _probable_records(gap.length, types, tallies), tables))
@@ -142,7 +142,7 @@ def _tallies(runs: Sequence[RecordRun]) -> dict[int, TypeCount]:
 
 
 def _find_gaps(state: memoryview, header_end: int, runs: Sequence[RecordRun]) -> list[_Gap]:
-    """Return the gaps between the recovered records, and then the rest of the state, which may be empty."""
+    """Return the gaps between the recovered records, and then the tail of the state, which may be empty."""
     gaps = []
     end, before = header_end, None
     for run in runs:
@@ -155,17 +155,17 @@ def _find_gaps(state: memoryview, header_end: int, runs: Sequence[RecordRun]) ->
     return [*gaps, _Gap(end, len(state) - end, before)]
 
 
-def _with_missing_bytes(gaps: list[_Gap], found: DamagedState) -> list[_Gap]:
-    """Return the gaps as long as they are in the complete state, if its length is known.
+def _with_missing_bytes(gaps: list[_Gap], damaged: DamagedState) -> list[_Gap]:
+    """Return the gaps, resized to their length in the complete state, if its size is known.
 
     - If there is one gap, the damage removed the missing bytes there, or inserted bytes there.
-    - If there is none, the state was cut between two records, so the missing bytes are its rest.
-    - If there are several, the missing bytes are in the rest. Without a rest, nobody knows where they were.
+    - If there is none, the state was truncated between two records, so the missing bytes are its tail.
+    - If there are several, the missing bytes are in the tail. Without a tail, their location is unknown.
     """
-    rest = gaps[-1]
-    lost = [gap for gap in gaps if gap.length > 0] or [rest]
-    if len(lost) == 1 or (rest.length > 0 and found.missing > 0):
-        length = lost[-1].length + found.missing
+    tail = gaps[-1]
+    lost = [gap for gap in gaps if gap.length > 0] or [tail]
+    if len(lost) == 1 or (tail.length > 0 and damaged.missing > 0):
+        length = lost[-1].length + damaged.missing
         if length > 0:
             lost[-1].length = length
     return [gap for gap in lost if gap.length > 0]
@@ -194,7 +194,7 @@ def _unused_types(state: memoryview, runs: Sequence[RecordRun]) -> set[int]:
 
 
 def _probable_records(length: int, types: Sequence[int], tallies: Mapping[int, TypeCount]) -> int:
-    """Return how many records of these types a gap had, if their average size was that of the recovered ones."""
+    """Estimate the number of records in a gap, from the average size of the recovered records of these types."""
     if not types or length < 2:
         return 0
     similar = [tallies[byte] for byte in types if byte in tallies] or list(tallies.values())
