@@ -72,12 +72,23 @@ def timeline(*sources: Source | Snapshot, clock: Clock | None = None, progress: 
         raise SnapshotError("timeline() needs at least one snapshot.")
     with ExitStack() as stack:
         snapshots = [enter_snapshot(stack, source, progress=progress) for source in sources]
-        snapshots.sort(key=lambda each: (each.meta.index or 0, each.meta.created.value if each.meta.created else 0))
-        require_one_cluster(snapshots)
-        return _date(events_of(snapshots, progress), clock or Clock.of(*snapshots))
+        return dated_events(snapshots, clock=clock, progress=progress)
 
 
-def _date(events: Sequence[Event], clock: Clock) -> pd.DataFrame:
+def dated_events(
+    snapshots: Sequence[Snapshot],
+    max_messages: int | None = None,
+    *,
+    clock: Clock | None = None,
+    progress: Progress | None = None,
+) -> pd.DataFrame:
+    """Return the timeline of open snapshots. With `max_messages`, only that many rows at the end have a Message."""
+    ordered = sorted(snapshots, key=lambda each: (each.meta.index or 0, getattr(each.meta.created, "value", 0)))
+    require_one_cluster(ordered)
+    return _date(events_of(ordered, progress), clock or Clock.of(*ordered), max_messages)
+
+
+def _date(events: Sequence[Event], clock: Clock, max_messages: int | None) -> pd.DataFrame:
     """Return the timeline of some events, with times or time ranges from the clock."""
     moments, indexes = _times_and_indexes(events, clock)
     exact = moments != NAT
@@ -90,6 +101,9 @@ def _date(events: Sequence[Event], clock: Clock) -> pd.DataFrame:
     # the time of the first snapshot, which is later than write 100.
     last_known = clock.last_known(np.where(indexes > 0, indexes, since), after=(indexes == 0) & (since < until))
     order = np.lexsort((until, np.where(exact, moments, last_known)))
+    messages: list[str | None] = [None] * len(events)
+    for position in order[::-1][:max_messages].tolist():
+        messages[position] = events[position].message
     frame = pd.DataFrame(
         {
             "Time": times(moments),
@@ -101,7 +115,7 @@ def _date(events: Sequence[Event], clock: Clock) -> pd.DataFrame:
             "Namespace": pd.array([event.namespace for event in events], dtype="str"),
             "Job": pd.array([event.job for event in events], dtype="str"),
             "Node": pd.array([event.node for event in events], dtype="str"),
-            "Message": pd.array([f"{event.subject} {event.predicate}" for event in events], dtype="str"),
+            "Message": pd.array(messages, dtype="str"),
             "Index": pd.array([index or None for index in indexes.tolist()], dtype="UInt64"),
             "Token": pd.array([event.token for event in events], dtype="str"),
         }

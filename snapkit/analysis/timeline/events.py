@@ -46,6 +46,13 @@ class Event(msgspec.Struct, frozen=True, gc=False):
     index_may_be_later: bool = False  # the same
     between: tuple[int, int] | None = None  # written after the first of these indexes, and by the second one
     token: str | None = None  # the AccessorID of the token that was used, if the record names it for certain
+    mask: Mask = None  # for credentials in the subject and the predicate, such as those in URLs
+
+    @property
+    def message(self) -> str:
+        """The subject and the predicate, masked. Masking is slow, so it is deferred until the message is needed."""
+        subject = mask_credentials(self.subject, self.mask)
+        return f"{subject} {mask_credentials(self.predicate, self.mask, free_text=True)}"
 
     @property
     def identity(self) -> tuple[Any, ...]:
@@ -62,28 +69,20 @@ class Event(msgspec.Struct, frozen=True, gc=False):
 
 def events_of(snapshots: Sequence[Snapshot], progress: Progress | None) -> list[Event]:
     """Return each event that has an index or a time. If several snapshots have an event, the last one counts."""
-    events: dict[tuple[Any, ...], tuple[Event, Mask]] = {}  # each with the mask that it still needs
+    events: dict[tuple[Any, ...], Event] = {}
     actions: dict[tuple[Any, ...], Action] = {}
     recorded: list[Event] = []  # those in the records of one snapshot
     for place, period in enumerate(periods(snapshots)):
+        mask = period.after.mask
         deletions = list(_deletions(period, recorded))  # named as in the snapshot before
         recorded = []
         for step, read in enumerate(_READERS, 1):
-            recorded += [event for event in read(period.after) if event.index or event.time]
+            recorded += [replace(event, mask=mask) for event in read(period.after) if event.index or event.time]
             if progress is not None:
                 progress(place * len(_READERS) + step, len(snapshots) * len(_READERS))
         actions |= {(each.table, each.key, each.index): each for each in actions_in(period)}
-        events |= {event.identity: (_explained(event, actions), period.after.mask) for event in recorded}
-        events |= {event.identity: (_explained(event, actions), None) for event in deletions}
-    # Masking is slow, and most events are in several snapshots, so it comes last.
-    return [_masked(event, mask) for event, mask in events.values()]
-
-
-def _masked(event: Event, mask: Mask) -> Event:
-    """Return an event with the credentials in its message masked, such as those in URLs."""
-    subject = mask_credentials(event.subject, mask)
-    predicate = mask_credentials(event.predicate, mask, free_text=True)
-    return replace(event, subject=subject, predicate=predicate)
+        events |= {event.identity: _explained(event, actions) for event in [*recorded, *deletions]}
+    return list(events.values())
 
 
 #: What Nomad itself did to an object -> what its event says.
@@ -420,9 +419,9 @@ def _deletion(kind: RecordType, deletion: Deletion, earlier: Event | None, perio
     event = Event(word, kind.table, key, "", predicate, deletion.likely_index or 0, between=between)
     if kind.table == "jobs":
         return replace(event, subject=_job(*key), namespace=key[0], job=key[1])
-    if earlier is None or period.before is None:
+    if earlier is None:
         return replace(event, subject=f"{kind.name} {'/'.join(map(str, key))}")
-    subject = _masked(earlier, period.before.mask).subject.removesuffix(":")  # that of a node event ends with a colon
+    subject = mask_credentials(earlier.subject, earlier.mask).removesuffix(":")  # node events end with a colon
     return replace(event, subject=subject, namespace=earlier.namespace, job=earlier.job, node=earlier.node)
 
 

@@ -17,7 +17,7 @@ import pytest
 
 import snapkit
 from snapkit.analysis.actions.clock import Clock
-from snapkit.analysis.timeline import select, timeline, write
+from snapkit.analysis.timeline import dated_events, select, timeline, write
 from snapkit.errors import RecordError, SnapshotError, TargetExistsError
 from snapkit.schema.types import BY_TABLE
 from tests import forge, samples
@@ -824,3 +824,10 @@ def test_a_job_in_csv_is_never_a_formula(tmp_path: Path) -> None:
     evals = [{"ID": "e", "JobID": "=1+1", "Namespace": "default", "CreateTime": samples.NANOSECONDS, "CreateIndex": 5}]
     write(timeline(archive({"evals": evals}, 5, "")), tmp_path / "evals.csv")
     assert "'=1+1" in set(pd.read_csv(tmp_path / "evals.csv")["Job"])
+
+
+def test_messages_can_be_limited_to_the_last_events():
+    with snapkit.open(path_of("v2.0.5/friday")) as friday:
+        complete, limited = timeline(friday), dated_events([friday], max_messages=5)
+    assert limited["Message"].dropna().tolist() == complete["Message"].tail(5).tolist()
+    assert limited.drop(columns="Message").equals(complete.drop(columns="Message"))
