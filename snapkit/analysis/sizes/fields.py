@@ -8,7 +8,9 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from functools import lru_cache
 from itertools import chain
+from operator import attrgetter
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
@@ -62,10 +64,24 @@ def packed(maps: Sequence[Buffer], names: Sequence[str]) -> dict[str, list[Buffe
     columns: dict[str, list[Buffer]] = {name: [] for name in names}
     for start in range(0, len(maps), BATCH):
         # A value of one byte is nil or an empty map.
-        rows = split_maps([each if len(each) > 1 else EMPTY_MAP for each in maps[start : start + BATCH]])
-        for name, column in columns.items():
-            column.extend(row.get(name, NIL) for row in rows)
+        batch = [each if len(each) > 1 else EMPTY_MAP for each in maps[start : start + BATCH]]
+        try:
+            structs = _decoder(tuple(columns)).decode(as_array(batch))
+        except MSGSPEC_ERRORS:  # a value is no map, or has keys that are no strings
+            rows = split_maps(batch)
+            for name, column in columns.items():
+                column.extend(row.get(name, NIL) for row in rows)
+        else:
+            for name, column in columns.items():
+                column.extend(map(attrgetter(name), structs))
     return columns
+
+
+@lru_cache
+def _decoder(names: tuple[str, ...]) -> msgspec.msgpack.Decoder[Any]:
+    """Return a decoder for a list of maps that keeps the named fields packed, and skips the others."""
+    struct: Any = msgspec.defstruct("Fields", [(name, msgspec.Raw, msgspec.Raw(NIL)) for name in names], gc=False)
+    return msgspec.msgpack.Decoder(list[struct])
 
 
 def unpacked(maps: Sequence[Buffer], names: Sequence[str]) -> dict[str, list[Any]]:
