@@ -6,6 +6,7 @@ such as an error that `verify` found. 2: not done.
 
 from __future__ import annotations
 
+import gc
 import sys
 from importlib import import_module
 
@@ -39,6 +40,8 @@ def load(subcommand: str = "") -> None:
 
 def main() -> None:
     """Run the command."""
+    # Commands create millions of objects, and few cycles. With the default of 700, collection takes 5% of the time.
+    gc.set_threshold(50_000)
     with terminal_progress():  # on a busy machine, even the imports take seconds
         load(*sys.argv[1:2])
     from snapkit.cli.app import main
