@@ -1,6 +1,9 @@
 """One state of a cluster: it answers the requests of Nomad's API, and applies their changes.
 
 The package `api` computes the answers, and `endpoint` receives and sends the HTTP messages.
+
+A state is immutable, and a write replaces it. Each request works on the state that was current when it began, so reads
+wait neither for each other nor for writes. Only writes are serialized.
 """
 
 from __future__ import annotations
@@ -16,7 +19,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from datetime import datetime
-from typing import IO, Any
+from typing import IO, Any, NamedTuple
 
 import msgspec
 
@@ -66,6 +69,14 @@ class Faults:
 NO_FAULTS = Faults()
 
 
+class _View(NamedTuple):
+    """A state, with the values that were current together with it."""
+
+    state: ServedState
+    server: Server
+    raft_index: int
+
+
 class SimulatedCluster:
     """A cluster of one server whose state is a snapshot."""
 
@@ -93,7 +104,8 @@ class SimulatedCluster:
         self._keystore = os.fspath(keystore) if keystore is not None else None
         self._heartbeat = heartbeat
         self._clock = clock
-        self._lock = threading.RLock()  # a change of the state closes the old one, which no other thread may be reading
+        self._write_lock = threading.RLock()  # held from reading a state until its successor is installed
+        self._lock = threading.Lock()  # held briefly: _state, _raft_index, server and changes are replaced together
         self._state = open_source(source, identity, now)
         self.in_memory = self._state.in_memory
         self._raft_index = self._state.snapshot.meta.index or 0
@@ -116,27 +128,29 @@ class SimulatedCluster:
 
     def close_state(self) -> None:
         """Delete the temporary files of the state."""
-        self._state.close()
+        with self._write_lock:
+            self._state.close()
 
     def sleep(self) -> None:
-        """Free the memory of the state until somebody asks for something new."""
-        if self._lock.acquire(blocking=False):  # a busy state can sleep later
-            try:
-                self._state.sleep()
-            finally:
-                self._lock.release()
+        """Free the memory of the state until a request needs it. A state that is in use stays awake."""
+        self._state.sleep()
 
     def wake(self) -> None:
-        """Open the state before somebody asks."""
-        with self._awake():
+        """Open the state ahead of the next request."""
+        with self._current():
             pass
 
     @contextmanager
-    def _awake(self) -> Iterator[None]:
-        """Lock the state, and open it if it sleeps."""
+    def _current(self) -> Iterator[_View]:
+        """Return the current state, awake. It stays open until the block ends, even if a write replaces it."""
         with self._lock:
-            self._state.wake()
-            yield
+            view = _View(self._state, self.server, self._raft_index)
+            view.state.retain()
+        try:
+            view.state.wake()
+            yield view
+        finally:
+            view.state.release()
 
     # -- requests
 
@@ -166,19 +180,28 @@ class SimulatedCluster:
     ) -> tuple[Answer, dict[str, str]]:
         route, captured = find_route(method, path)
         check_query(query)
-        with self._awake():
-            self._expire_heartbeats()
-            identity = self._identify("" if route.public else secret, for_tokens=path.startswith("/v1/acl/token/"))
+
+        def run_handler(view: _View) -> tuple[Answer, Api]:
+            for_tokens = path.startswith("/v1/acl/token/")
+            identity = self._identify(view.state, "" if route.public else secret, for_tokens=for_tokens)
             document = parse_body(body, required=method in ("PUT", "POST") and not route.bodiless)
-            api = self._api(host)
+            api = self._api(view, host)
             try:
-                answer = route.handler(api, Request(query, identity, captured, document, secret, bool(body)))
+                return route.handler(api, Request(query, identity, captured, document, secret, bool(body))), api
             except (AttributeError, KeyError, TypeError, ValueError, RecordError) as error:
                 if method == "GET":
                     raise
                 # The JSON does not have the form of Nomad's. A real server returns the error of Go's decoder.
                 raise ApiError(400, f"the body does not have the form of Nomad's API ({error})") from error
-            self._apply(api)
+
+        self._expire_heartbeats()
+        with self._current() as view:
+            answer, api = run_handler(view)
+        if api.edits:  # only this identifies a write: searches and plans are POST requests too
+            with self._write_lock, self._current() as latest:
+                if latest.state is not view.state:  # another write came first, so checks and edits are stale
+                    answer, api = run_handler(latest)
+                self._apply(latest.state, api)
         headers = {"Content-Type": "application/json"}
         if answer.write:
             headers["X-Nomad-Index"] = str(answer.index)
@@ -188,29 +211,27 @@ class SimulatedCluster:
             headers["X-Nomad-Nexttoken"] = answer.next_token
         return answer, headers
 
-    def _api(self, reached_at: str = "") -> Api:
+    def _api(self, view: _View, reached_at: str = "") -> Api:
         """Return the API for one request or another change of the state."""
-        server = replace(self.server, leader=not self.faults.no_leader, reached_at=reached_at)
-        snapshot, authority, cache = self._state.snapshot, self._state.authority, self._state.cache
-        return Api(snapshot, authority, server, self.session, self._keystore, cache, self._raft_index + 1)
+        server = replace(view.server, leader=not self.faults.no_leader, reached_at=reached_at)
+        snapshot, authority, cache = view.state.snapshot, view.state.authority, view.state.cache
+        return Api(snapshot, authority, server, self.session, self._keystore, cache, view.raft_index + 1)
 
-    def _apply(self, api: Api) -> None:
-        """Change the state in the way that was written to the API."""
+    def _apply(self, state: ServedState, api: Api) -> None:
+        """Apply the edits of a request to the current state. The caller holds the write lock."""
         if api.edits:
-            self._raft_index = api.next_index
-            self._replace_state(self._state.changed(api.edits, self._raft_index))
+            self._replace_state(state.changed(api.edits, api.next_index), api.next_index, self.server)
 
-    def _identify(self, secret: str, *, for_tokens: bool = False) -> Identity:
-        """Return the owner of a token, with its permissions. Only endpoints `for_tokens` say that one has expired."""
+    def _identify(self, state: ServedState, secret: str, *, for_tokens: bool = False) -> Identity:
+        """Return the identity of a token, with its permissions. Only endpoints `for_tokens` report that it expired."""
         if self._is_session_token(secret):
             return Identity.everyone(self.session.name)
-        with self._awake():
-            try:
-                return self._state.authority.resolve(secret.lower())  # Nomad ignores the case, because tokens are UUIDs
-            except (TokenNotFoundError, TokenExpiredError) as error:
-                if for_tokens and isinstance(error, TokenExpiredError):
-                    raise ApiError(500, "ACL token expired") from None
-                raise ApiError(403, "Permission denied") from None
+        try:
+            return state.authority.resolve(secret.lower())  # Nomad ignores the case, because tokens are UUIDs
+        except (TokenNotFoundError, TokenExpiredError) as error:
+            if for_tokens and isinstance(error, TokenExpiredError):
+                raise ApiError(500, "ACL token expired") from None
+            raise ApiError(403, "Permission denied") from None
 
     def _is_session_token(self, secret: str) -> bool:
         return secrets.compare_digest(secret.encode(), self.token.encode())
@@ -226,18 +247,21 @@ class SimulatedCluster:
         """Whether a token is that of the session or one in the state."""
         if self._is_session_token(secret):  # this needs no state, which can go on sleeping
             return True
-        with self._awake():
-            return self._state.authority.has(secret.lower())
+        with self._current() as view:
+            return view.state.authority.has(secret.lower())
 
     def has_acls(self) -> bool:
         """Whether the state is that of a cluster with ACLs."""
-        with self._awake():
-            return self._state.authority.enabled
+        with self._current() as view:
+            return view.state.authority.enabled
 
     def may_snapshot(self, secret: str, restore: bool) -> bool:
         """Whether a token may restore a snapshot or, if `restore` is false, save one."""
+        if self._is_session_token(secret):
+            return True
         try:
-            acl = self._identify(secret).acl
+            with self._current() as view:
+                acl = self._identify(view.state, secret).acl
         except ApiError:
             return False
         return acl.management or (not restore and acl.allow_operator("snapshot-save"))
@@ -246,36 +270,49 @@ class SimulatedCluster:
 
     def archive(self) -> tuple[IO[bytes], bytes]:
         """Return a new file handle for the served archive, and its SHA-256."""
-        with self._awake():
-            self._expire_heartbeats()
-            if self._raft_index > (self._state.snapshot.meta.index or 0):  # a restored archive has its old index
-                self._replace_state(self._state.changed(Edits(), self._raft_index))
+        self._expire_heartbeats()
+        with self._write_lock, self._current() as (state, server, raft_index):
+            if raft_index > (state.snapshot.meta.index or 0):  # a restored archive has its old index
+                self._replace_state(state.changed(Edits(), raft_index), raft_index, server)
             return os.fdopen(os.dup(self._state.file.fileno()), "rb"), self._state.digest
 
     def swap(self, file: IO[bytes]) -> None:
         """Replace the state with that of an archive, as a restore does. If Nomad would refuse it, raise an ApiError."""
         state = open_restored(file, self._now, self.in_memory)
-        with self._awake():
-            # Clients go on with what they ran before, and start nothing that only the restored state lists.
-            still_running = running_allocations(self._state.snapshot) - (self.server.ended or frozenset())
+        with self._write_lock, self._current() as old:
+            # Clients keep running their allocations, and start none that only the restored state lists.
+            still_running = running_allocations(old.state.snapshot) - (old.server.ended or frozenset())
             ended = running_allocations(state.snapshot) - still_running
-            self._raft_index = max(self._raft_index, state.snapshot.meta.index or 0) + 1
-            self.server = replace(self.server, ended=ended, restored=self._raft_index)
+            raft_index = max(old.raft_index, state.snapshot.meta.index or 0) + 1
             self._restored_at = self._clock()
-            self._replace_state(state)
+            self._replace_state(state, raft_index, replace(old.server, ended=ended, restored=raft_index))
+
+    def _heartbeats_are_overdue(self) -> bool:
+        restored_at = self._restored_at
+        if self._heartbeat is None or restored_at is None:
+            return False
+        return self._clock() - restored_at >= self._heartbeat
 
     def _expire_heartbeats(self) -> None:
         """Mark restored nodes as down if they do not exist in this cluster, once their heartbeats are overdue."""
-        if self._heartbeat is None or self._restored_at is None or self._clock() - self._restored_at < self._heartbeat:
+        if not self._heartbeats_are_overdue():
             return
-        self._restored_at = None
-        api = self._api()
-        fail_nodes_except(api, self._initial_nodes)
-        self._apply(api)
+        with self._write_lock, self._current() as view:
+            if not self._heartbeats_are_overdue():  # another request came first
+                return
+            try:
+                api = self._api(view)
+                fail_nodes_except(api, self._initial_nodes)
+                self._apply(view.state, api)
+            finally:
+                self._restored_at = None  # last, so that concurrent requests wait for the new state
 
-    def _replace_state(self, state: ServedState) -> None:
-        old, self._state = self._state, state
-        self.changes += 1
+    def _replace_state(self, state: ServedState, raft_index: int, server: Server) -> None:
+        """Install a new state. The caller holds the write lock."""
+        old = self._state
+        with self._lock:
+            self._state, self._raft_index, self.server = state, raft_index, server
+            self.changes += 1
         old.close()
 
 

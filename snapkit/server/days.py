@@ -81,7 +81,7 @@ class Days:
         """Read the times of the sources. `serve` opens one."""
         self._identity = identity
         self._serve = serve
-        self._opening = threading.Lock()  # while a day is opened, and others fall asleep
+        self._opening = threading.Lock()  # held while a day is opened. Days that are already open still respond
         self._building = threading.Lock()  # while Nomad builds a day. This takes long, and the other days still answer
         self._judge: Judge | None = None
         #: The Raft log, from which more days can be built.
@@ -117,13 +117,17 @@ class Days:
         day = self.chosen
         if name:
             day = self._find_or_build(name)
+        cluster = day.cluster or self._open(day)
+        for other in self.all:
+            if other.cluster is not None and other not in (day, self.chosen):
+                other.cluster.sleep()
+        return cluster
+
+    def _open(self, day: Day) -> SimulatedCluster:
         with self._opening:
             if day.cluster is None:
                 day.cluster = self._serve(day.source)
-            for other in self.all:
-                if other.cluster is not None and other not in (day, self.chosen):
-                    other.cluster.sleep()
-        return day.cluster
+            return day.cluster
 
     def choose(self, name: str, label: str = "") -> None:
         """Let a day answer if a request names none."""

@@ -174,7 +174,7 @@ class Endpoint:
         if path == SNAPSHOT:
             await self._check_right_to_archive(cluster, request, restore=request.method != "GET")
             if request.method == "GET":
-                return archive_response(cluster, request)
+                return await run_in_threadpool(archive_response, cluster, request)
             return await self._receive_archive(cluster, request)
         if path not in OPEN_PATHS:
             await self._require_token(cluster, request)
@@ -188,7 +188,9 @@ class Endpoint:
             answer, headers = await _wait_for_answer(cluster, request, query, ask, is_over)
         else:
             answer, headers = await run_in_threadpool(ask)
-        return answer_response(answer, headers, request, is_pretty=query.get("pretty", "0") != "0")
+        is_pretty = query.get("pretty", "0") != "0"
+        # Encoding and compressing a long list must not block the event loop.
+        return await run_in_threadpool(answer_response, answer, headers, request, is_pretty=is_pretty)
 
     async def _require_token(self, cluster: SimulatedCluster, request: HttpRequest) -> None:
         """Refuse a request without a known token, whatever the snapshot's own ACLs allow."""

@@ -19,21 +19,28 @@ from snapkit.schema.types import ANY, Type
 from snapkit.server import filter_comparisons as comparisons
 from snapkit.server.filter_comparisons import FilterError, Scope, Selector, Value
 
-__all__ = ["FilterError", "Matcher", "matcher"]
+__all__ = ["FilterError", "Matcher"]
 
-Matcher = Callable[[Mapping[str, Any]], bool]
 MAX_DEPTH = 50  # nested parentheses, `not`, `any` and `all`
 
 
-def matcher(expression: str, struct: str = "") -> Matcher:
-    """Return a function that tells whether an object matches. It raises FilterError if the object does not fit.
+class Matcher:
+    """A parsed filter expression. Calling it tests an object, and raises FilterError if the object does not fit.
 
-    `struct` names the objects' type in the schema. Without it, each value has the type that Python gives it.
+    Attributes:
+        names: The names in the expression's selectors. They include all top-level fields that it reads.
     """
-    test = _Parser(expression).parse()
-    kind = Type("struct", struct=struct) if struct else ANY
-    elements = count(1)  # goes on from object to object, because MAX_ELEMENTS is the limit of all together
-    return lambda item: test(Scope(Value(item, kind), {}, elements))
+
+    def __init__(self, expression: str, struct: str = "") -> None:
+        """`struct` names the objects' type in the schema. Without it, each value has its Python type."""
+        parser = _Parser(expression)
+        self._test = parser.parse()
+        self.names = parser.names
+        self._type = Type("struct", struct=struct) if struct else ANY
+        self._elements = count(1)  # shared by all objects, because MAX_ELEMENTS limits the whole request
+
+    def __call__(self, item: Mapping[str, Any]) -> bool:
+        return self._test(Scope(Value(item, self._type), {}, self._elements))
 
 
 # -- what rules of the grammar result in
@@ -147,6 +154,7 @@ class _Parser:
 
     def __init__(self, text: str) -> None:
         self._text = text
+        self.names: set[str] = set()  # the parts of all selectors
         self._depth = 0
         self._mistakes: list[str] = []
         self._expected: dict[int, set[str]] = defaultdict(set)  # what would have been valid at each offset
@@ -229,7 +237,10 @@ class _Parser:
         if rule.result is None:
             return results, end
         try:
-            return [rule.result(*(results or [self._text[start:end]]))], end
+            result = rule.result(*(results or [self._text[start:end]]))
         except FilterError as error:
             self._mistakes.append(f'{self._place(start)}: rule "string": {error.message}')
             return [""], end  # like Nomad, go on to find more mistakes
+        if isinstance(result, Selector):
+            self.names.update(result.path)
+        return [result], end

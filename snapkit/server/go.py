@@ -13,7 +13,7 @@ from snapkit.schema.types import Type
 
 #: The booleans that strconv.ParseBool accepts.
 TRUE, FALSE = ("1", "t", "T", "TRUE", "true", "True"), ("0", "f", "F", "FALSE", "false", "False")
-_SPECIAL_IN_HTML = re.compile("[<>&\N{LINE SEPARATOR}\N{PARAGRAPH SEPARATOR}]")
+_SPECIAL_IN_HTML = "<>&\N{LINE SEPARATOR}\N{PARAGRAPH SEPARATOR}"
 
 
 def parse_bool(text: str) -> bool:
@@ -69,7 +69,9 @@ def zero_struct(struct: str) -> dict[str, Any]:
 def go_json(value: Any, separators: tuple[str, str] | None = (",", ":"), **style: Any) -> bytes:
     """Serialize a value like encoding/json, which escapes characters that are special in HTML."""
     text = json.dumps(value, ensure_ascii=False, separators=separators, **style)
-    return _SPECIAL_IN_HTML.sub(lambda match: f"\\u{ord(match[0]):04x}", text).encode()
+    for character in _SPECIAL_IN_HTML:
+        text = text.replace(character, f"\\u{ord(character):04x}")
+    return text.encode()
 
 
 def multierror(messages: Sequence[str]) -> str:

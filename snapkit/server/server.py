@@ -181,9 +181,9 @@ class ServedCluster(Site):
         Raises:
             SnapshotError: There is no web UI.
         """
-        with self._awake():
-            created = self._state.snapshot.meta.created
-            needs_login = self._state.authority.enabled or not self.allow_anonymous
+        with self._current() as view:
+            created = view.state.snapshot.meta.created
+            needs_login = view.state.authority.enabled or not self.allow_anonymous
         if self.web_ui is None:
             moment = "of an unknown time"
             if created is not None:

@@ -9,12 +9,13 @@ import hashlib
 import os
 import shutil
 import tempfile
+import threading
 import time
 from collections.abc import Iterable, Iterator
 from contextlib import closing
 from datetime import datetime
 from pathlib import Path
-from typing import IO, Any
+from typing import IO
 
 from snapkit import archive
 from snapkit.analysis.access.authority import Authority
@@ -23,6 +24,7 @@ from snapkit.checks import verify
 from snapkit.errors import ArchiveError, SnapshotError
 from snapkit.files import closed_on_error, read_errors
 from snapkit.server.api import ApiError
+from snapkit.server.api.table import Cache
 from snapkit.snapshot import Snapshot, open_snapshot
 from snapkit.snapshot.edit import Edits, edited
 
@@ -32,40 +34,67 @@ _CRASHING_CHECKS = {"state.field-type", "state.not-a-map", "state.depth", "state
 
 
 class ServedState:
-    """The state of a served cluster. It is awake while its archive is open, which needs memory."""
+    """One immutable state of a served cluster. It is awake while its archive is open, which needs memory.
 
-    snapshot: Snapshot  # the opened archive, while the state is awake
+    Any number of threads can read it, each between `retain()` and `release()`. It neither sleeps nor closes meanwhile.
+    """
+
+    # These exist only while the state is awake.
+    snapshot: Snapshot
     authority: Authority
+    cache: Cache  # the values that the API has computed
 
     def __init__(self, file: IO[bytes], now: datetime | None, in_memory: bool) -> None:
-        """Take over a file, and open it."""
+        """Take ownership of a file, and open it."""
         self.file = file
         self.in_memory = in_memory
-        self.cache: dict[str, Any] = {}  # what the API has computed
         self.is_awake = False
         self._now = now
+        self._readers = 0
+        self._is_closing = False
+        self._lock = threading.RLock()  # guards the two attributes above, and is held while memory is freed
+        self._wake_lock = threading.Lock()
         with closed_on_error(file):
             self.digest = sha256(file)
             self.wake()
 
+    def retain(self) -> None:
+        with self._lock:
+            self._readers += 1
+
+    def release(self) -> None:
+        with self._lock:
+            self._readers -= 1
+            if self._is_closing:
+                self.close()
+
     def wake(self) -> None:
-        if not self.is_awake:
-            self.file.seek(0)
-            self.snapshot = open_snapshot(self.file, spill=not self.in_memory)
-            self.authority = Authority(self.snapshot, now=self._now)
-            self.is_awake = True
+        """Open the archive unless it is open. The caller must have retained the state."""
+        with self._wake_lock:
+            if not self.is_awake:
+                self.file.seek(0)
+                self.snapshot = open_snapshot(self.file, spill=not self.in_memory)
+                self.snapshot.header  # noqa: B018 - the first access maps the state, and is not thread-safe
+                self.authority = Authority(self.snapshot, now=self._now)
+                self.cache = Cache()
+                self.is_awake = True
 
     def sleep(self) -> None:
-        """Free the memory. The archive stays in its file."""
-        if self.is_awake:
-            self.is_awake = False
-            self.snapshot.close()
-            self.cache.clear()
-            del self.snapshot, self.authority
+        """Free the memory, unless the state has readers. The archive stays in its file."""
+        with self._lock:
+            if self.is_awake and not self._readers:
+                self.is_awake = False
+                del self.cache, self.authority
+                self.snapshot.close()
+                del self.snapshot
 
     def close(self) -> None:
-        self.sleep()
-        self.file.close()
+        """Free the memory and delete the file, as soon as the last reader has released the state."""
+        with self._lock:
+            self._is_closing = True
+            if not self._readers:
+                self.sleep()
+                self.file.close()
 
     def changed(self, edits: Edits, index: int) -> ServedState:
         """Return the state after some changes, with the metadata of this one and a new Raft index."""

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from snapkit.server.filters import FilterError, matcher
+from snapkit.server.filters import FilterError, Matcher
 
 ITEM: dict[str, Any] = {
     "ID": "web-1",
@@ -69,7 +69,7 @@ ITEM: dict[str, Any] = {
     ],
 )
 def test_expressions_match_the_right_items(expression: str, matches: bool) -> None:
-    assert matcher(expression)(ITEM) is matches
+    assert Matcher(expression)(ITEM) is matches
 
 
 @pytest.mark.parametrize(
@@ -82,19 +82,19 @@ def test_expressions_match_the_right_items(expression: str, matches: bool) -> No
 )  # fmt: skip
 def test_invalid_expressions_are_refused(expression: str) -> None:
     with pytest.raises(FilterError):
-        matcher(expression)(ITEM)
+        Matcher(expression)(ITEM)
 
 
 def test_an_unknown_field_is_an_error_but_a_missing_value_is_empty() -> None:
-    assert matcher('ParentID == ""', "Job")({"ID": "x"})
-    assert matcher("Meta is empty", "Job")({"ID": "x", "Meta": None})
+    assert Matcher('ParentID == ""', "Job")({"ID": "x"})
+    assert Matcher("Meta is empty", "Job")({"ID": "x", "Meta": None})
     with pytest.raises(FilterError, match='couldn\'t find key: struct field with name "Parent"'):
-        matcher('Parent == ""', "Job")({"ID": "x"})
+        Matcher('Parent == ""', "Job")({"ID": "x"})
 
 
 def test_an_error_quotes_letters_as_they_are() -> None:
     with pytest.raises(FilterError, match=r'strconv\.ParseBool: parsing "jä": invalid syntax'):
-        matcher('Stop == "jä"')(ITEM)
+        Matcher('Stop == "jä"')(ITEM)
 
 
 @given(st.text(alphabet='aS("`)[].=!\\ \tnotinorandcontainsmatches{},_as', max_size=40))
@@ -102,7 +102,7 @@ def test_an_error_quotes_letters_as_they_are() -> None:
 @example("any a as a { a == 1 }")
 def test_any_text_is_an_expression_or_an_error(text: str) -> None:
     try:
-        matches = matcher(text)
+        matches = Matcher(text)
         assert matches(ITEM) in (True, False)
     except FilterError as error:
         assert error.message  # noqa: PT017
@@ -112,20 +112,20 @@ def test_any_text_is_an_expression_or_an_error(text: str) -> None:
 def test_nested_parentheses_take_no_time(text: str) -> None:
     """A backtracking parser would need twice the time for each parenthesis, and never end."""
     with pytest.raises(FilterError):
-        matcher(text)
+        Matcher(text)
 
 
 @pytest.mark.parametrize("word", ["or", "and"])
 def test_hundreds_of_comparisons_can_be_joined(word: str) -> None:
     """Programs write such filters. A recursive parser would raise a RecursionError."""
     same = 'ID == "web-1"'
-    assert matcher(f" {word} ".join([same] * 1_000))(ITEM)
-    assert matcher(f" {word} ".join([*['ID == "x"'] * 1_000, same]))(ITEM) is (word == "or")
+    assert Matcher(f" {word} ".join([same] * 1_000))(ITEM)
+    assert Matcher(f" {word} ".join([*['ID == "x"'] * 1_000, same]))(ITEM) is (word == "or")
 
 
 def test_a_regular_expression_takes_linear_time() -> None:
     """Python's own implementation would try about 2 ** 40 ways."""
-    assert not matcher('ID matches "^((([a-z-]+)+)+)+[0-9]$"')({"ID": "a" * 40})
+    assert not Matcher('ID matches "^((([a-z-]+)+)+)+[0-9]$"')({"ID": "a" * 40})
 
 
 def test_nested_collections_have_a_limit(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -133,4 +133,4 @@ def test_nested_collections_have_a_limit(monkeypatch: pytest.MonkeyPatch) -> Non
     monkeypatch.setattr("snapkit.server.filter_comparisons.MAX_ELEMENTS", 10_000)
     levels = "".join(f"any TaskGroups as g{i} {{ " for i in range(40))
     with pytest.raises(FilterError, match="more than 10,000 elements"):
-        matcher(f"{levels} ID == x {' }' * 40}")(ITEM)
+        Matcher(f"{levels} ID == x {' }' * 40}")(ITEM)

@@ -6,11 +6,14 @@ import base64
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from operator import itemgetter
 from typing import Any
 
 from snapkit.errors import SnapshotError
 from snapkit.schema.codec import go_duration
 from snapkit.server.api.core import Answer, Api, ApiError, Object, Request, authorize, route, without
+from snapkit.server.api.lists import Selection, full_list, paginate
+from snapkit.server.api.table import Row
 from snapkit.server.go import zero_struct
 from snapkit.snapshot.keyring import Keyring
 from snapkit.snapshot.root_keys import KeyringError
@@ -20,8 +23,8 @@ from snapkit.snapshot.root_keys import KeyringError
 
 @route("/namespaces")
 def namespaces(api: Api, request: Request) -> Answer:
-    items = [n for n in api.objects("namespaces") if request.acl.sees_namespace(n["Name"])]
-    return api.full_list(request, "namespaces", items)
+    rows = [row for row in api.rows("namespaces") if request.acl.sees_namespace(row["Name"])]
+    return full_list(api, request, "namespaces", rows)
 
 
 @route("/namespace/{name}")
@@ -39,13 +42,11 @@ _VARIABLE_STUB: Mapping[str, Any] = {
 
 @route("/vars")
 def variables(api: Api, request: Request) -> Answer:
-    acl, requested = request.acl, request.namespace
-    items = [
-        v
-        for v in api.objects("variables", request.fields_to_read(_VARIABLE_STUB))
-        if requested in ("*", v["Namespace"]) and acl.allow_variable(v["Namespace"], v["Path"], "list")
-    ]
-    return api.page(request, "variables", items, stub=variable_stub, reversible=False)
+    def is_allowed(row: Row) -> bool:
+        return request.acl.allow_variable(row["Namespace"], row["Path"], "list")
+
+    selection = Selection("variables", predicate=is_allowed).in_namespace(request.namespace)
+    return paginate(api, request, selection, fields=_VARIABLE_STUB, stub=variable_stub, reversible=False)
 
 
 def variable_stub(variable_: Object) -> Object:
@@ -77,8 +78,9 @@ def decrypt(api: Api, variable_: Object) -> dict[str, str]:
 def keyring_keys(api: Api, request: Request) -> Answer:
     authorize(request.acl.management)
     keys = [*api.objects("root_keys"), *api.objects("root_key_meta")]
-    answer = api.full_list(request, "root_keys", keys, ("CreateIndex", "KeyID"), without("WrappedKeys"))
-    return replace(answer, index=api.index("root_keys", "root_key_meta"))
+    keys = [key for key in keys if key["KeyID"].startswith(request.query.get("prefix", ""))]
+    keys.sort(key=itemgetter("CreateIndex", "KeyID"))
+    return Answer(list(map(without("WrappedKeys"), keys)), api.index("root_keys", "root_key_meta"))
 
 
 # -- ACL
@@ -95,7 +97,7 @@ DISABLED_TOKEN = ANONYMOUS_TOKEN | {"AccessorID": "acls-disabled", "Name": "ACLs
 @route("/acl/tokens")
 def acl_tokens(api: Api, request: Request) -> Answer:
     authorize(request.acl.management)
-    return api.page(request, "acl_tokens", api.objects("acl_tokens"), stub=without("SecretID", "ExpirationTTL"))
+    return paginate(api, request, Selection("acl_tokens"), stub=without("SecretID", "ExpirationTTL"))
 
 
 @route("/acl/token/self")
@@ -154,8 +156,8 @@ def _acl_token(api: Api, accessor: str) -> Answer:
     """Return a complete token, with the current names of its roles."""
     token = api.get("acl_tokens", accessor, missing="ACL token not found")
     if token.get("Roles"):
-        names = {role["ID"]: role["Name"] for role in api.objects("acl_roles", ("ID", "Name"))}
-        token["Roles"] = [link | {"Name": names[link["ID"]]} for link in token["Roles"] if link["ID"] in names]
+        roles = api.table("acl_roles")
+        token["Roles"] = [link | {"Name": role["Name"]} for link in token["Roles"] if (role := roles.find(link["ID"]))]
         token["Policies"] = token["Policies"] or []  # Nomad copies such a token, which makes an empty list of nil
     return Answer(token, token["ModifyIndex"])
 
@@ -163,8 +165,8 @@ def _acl_token(api: Api, accessor: str) -> Answer:
 @route("/acl/policies")
 def acl_policies(api: Api, request: Request) -> Answer:
     own_policies = request.identity.policies
-    policies = [p for p in api.objects("acl_policies") if request.acl.management or p["Name"] in own_policies]
-    answer = api.full_list(request, "acl_policies", policies, stub=without("Rules", "RulesJSON"))
+    policies = [p for p in api.rows("acl_policies") if request.acl.management or p["Name"] in own_policies]
+    answer = full_list(api, request, "acl_policies", policies, stub=without("Rules", "RulesJSON"))
     return replace(answer, index=answer.index or 1)  # a client could not wait for a change of index 0
 
 
@@ -187,8 +189,8 @@ def acl_policy(api: Api, request: Request) -> Answer:
 @route("/acl/roles")
 def acl_roles(api: Api, request: Request) -> Answer:
     identity = request.identity
-    roles = [r for r in api.objects("acl_roles") if identity.acl.management or r["ID"] in identity.roles]
-    return api.full_list(request, "acl_roles", roles)
+    roles = [r for r in api.rows("acl_roles") if identity.acl.management or r["ID"] in identity.roles]
+    return full_list(api, request, "acl_roles", roles)
 
 
 @route("/acl/role/{ID}")

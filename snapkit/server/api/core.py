@@ -6,27 +6,22 @@ returns an `Answer`, or raises an `ApiError`.
 
 from __future__ import annotations
 
-import re
 import string
 import time
 import uuid
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from itertools import islice
-from typing import Any, NamedTuple, TypeVar
+from typing import Any
 
 from snapkit.analysis.access.acl import Acl
 from snapkit.analysis.access.authority import Authority, Identity
-from snapkit.errors import NotInSnapshotError
 from snapkit.schema.codec import GoTime
-from snapkit.schema.types import BY_TABLE, index_row
-from snapkit.server.filters import FilterError, matcher
+from snapkit.schema.types import index_row
+from snapkit.server.api.table import Cache, Row, Table
+from snapkit.server.api.table import Object as Object
 from snapkit.server.go import parse_bool
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.edit import Edits
-
-Object = dict[str, Any]
-T = TypeVar("T")
 
 
 class ApiError(Exception):
@@ -138,12 +133,6 @@ class Request:
             namespace = self.namespace
         authorize(any(self.acl.allow_namespace(namespace, capability) for capability in capabilities))
 
-    def fields_to_read(self, names: Iterable[str]) -> Iterable[str]:
-        """Return the fields to read for a list: `names`, or () for all if there is a filter, which may use any."""
-        if self.query.get("filter"):
-            return ()
-        return names
-
     def flag(self, name: str, default: bool = False) -> bool:
         value = self.query.get(name)
         if not value:
@@ -206,8 +195,6 @@ def route(pattern: str, *methods: str, public: bool = False, bodiless: bool = Fa
 
 #: A function that shortens an object for a list. `dict` leaves it complete.
 Stub = Callable[[Object], Object]
-#: The tables that Nomad lists by CreateIndex, and not by ID.
-_SORTED_BY_CREATION = ("acl_tokens", "allocs", "deployments", "evals")
 
 
 @dataclass(slots=True)
@@ -219,60 +206,45 @@ class Api:
     server: Server
     session: Session
     keystore: str | None  # the folder with the root keys, if the state does not have them
-    cache: dict[str, Any]  # the values that were computed for this state
+    cache: Cache  # the values that were computed for this state
     next_index: int  # the Raft index of the write. A request that makes several writes increments it
     edits: Edits = field(default_factory=Edits)  # the changes of a write. The caller applies them
     now: int = field(default_factory=time.time_ns)  # the time of the write, in Unix nanoseconds
 
     # -- reading
 
+    def table(self, name: str) -> Table:
+        """Return the index of a table. The first call for a state builds it."""
+        return self.cache.get(name, lambda: Table(self.snapshot, name))
+
+    def rows(self, table: str, **values: str) -> Sequence[Row]:
+        """Return the rows whose indexed fields have these values. This decodes no objects."""
+        return self.table(table).where(**values)
+
     def objects(self, table: str, fields: Iterable[str] = (), **values: str) -> Iterator[Object]:
-        """Yield the objects whose fields have these values, as in `objects("allocs", NodeID="…")`.
+        """Yield the objects whose indexed fields have these values, as in `objects("allocs", NodeID="…")`.
 
         `fields` names those to decode, such as `ID` or `Job.Version`. By default, objects are complete.
         """
-        subset: dict[str, list[str] | None] = {}
-        for name in fields:
-            outer, _, inner = name.partition(".")
-            subset[outer] = [*(subset.get(outer) or ()), inner] if inner else None
-        positions = None
-        if values:
-            positions = self._positions(table, values)
-        return self.snapshot.objects(table, subset or None, positions=positions, reveal=True)
+        return self.table(table).decode(self.rows(table, **values), fields)
 
-    def _positions(self, table: str, values: Mapping[str, str]) -> Iterable[int]:
-        """Return the positions of the objects with these values. The first call for a state builds an index."""
-        names = list(values)
-        positions: Any = self.cached(
-            f"{table} by {names}",
-            lambda: self.snapshot.table(table, names).groupby(names, observed=True).indices,
-        )
-        # pandas has a tuple as the key of each group only if there are several columns.
-        key = tuple(values.values()) if len(values) > 1 else values[names[0]]
-        found: Iterable[int] = positions.get(key, ())
-        return found
+    def rows_of_job(self, table: str, namespace: str, job_id: str) -> Sequence[Row]:
+        id_field = "ID" if table == "job_versions" else "JobID"
+        return self.rows(table, **{"Namespace": namespace, id_field: job_id})
 
     def of_job(self, table: str, namespace: str, job_id: str, *fields: str) -> list[Object]:
         """Return the objects of a table that belong to a job, with some or all of their fields."""
-        id_field = "ID" if table == "job_versions" else "JobID"
-        return list(self.objects(table, fields, **{"Namespace": namespace, id_field: job_id}))
-
-    def cached(self, name: str, compute: Callable[[], T]) -> T:
-        """Return the cached value of this name for this state, or compute it."""
-        if name not in self.cache:
-            self.cache[name] = compute()
-        value: T = self.cache[name]
-        return value
+        return list(self.table(table).decode(self.rows_of_job(table, namespace, job_id), fields))
 
     def index(self, *tables: str) -> int:
         """Return the index of the last write to these tables."""
-        indexes = self.snapshot.indexes["Value"]
-        return max((int(indexes.get(index_row(table), 0)) for table in tables), default=0)
+        rows = (self.table("indexes").find(index_row(table)) for table in tables)
+        return max((int(row["Value"]) for row in rows if row is not None), default=0)
 
     def get(self, table: str, *key: str | int, missing: str | ApiError) -> Object:
         """Return a complete object. If there is none, raise `missing`: most requests get a 404 with this text."""
-        if table in _LOOKUP_FAILED:
-            check_uuid(str(key[0]), _LOOKUP_FAILED[table][0])
+        if table in LOOKUP_FAILED:
+            check_uuid(str(key[0]), LOOKUP_FAILED[table][0])
         item = self.lookup(table, *key)
         if item is not None:
             return item
@@ -280,26 +252,13 @@ class Api:
             missing = ApiError(404, missing, self.index(table))
         raise missing
 
-    def lookup(self, table: str, *key: str | int) -> Object | None:
-        """Return a complete object; None if it does not exist."""
-        try:
-            item: Object = self.snapshot.get(table, *key, reveal=True)
-        except NotInSnapshotError:
+    def lookup(self, table: str, *key: str | int, fields: Iterable[str] = ()) -> Object | None:
+        """Return an object with some or all of its fields; None if it does not exist."""
+        source = self.table(table)
+        row = source.find(*key)
+        if row is None:
             return None
-        return item
-
-    def namespace_filter(self, request: Request, capability: str) -> Callable[[str], bool]:
-        """Return a function that tells whether a namespace was requested and the caller has the capability in it."""
-        requested, acl = request.namespace, request.acl
-        authorize(requested == "*" or acl.allow_namespace(requested, capability))
-        return lambda name: requested in ("*", name) and acl.allow_namespace(name, capability)
-
-    def objects_in_namespaces(
-        self, request: Request, capability: str, table: str, fields: Iterable[str] = ()
-    ) -> list[Object]:
-        """Return the objects of a table in the requested namespaces in which the caller has the capability."""
-        may_read = self.namespace_filter(request, capability)
-        return [item for item in self.objects(table, fields) if may_read(item.get("Namespace") or "default")]
+        return next(source.decode([row], fields))
 
     # -- writing
 
@@ -335,122 +294,10 @@ class Api:
             index = self.next_index
         return Answer(body | query_meta(index) | {"KnownLeader": known_leader}, index, write=True)
 
-    # -- lists
-
-    def full_list(
-        self, request: Request, table: str, items: Iterable[Object], key: Sequence[str] = (), stub: Stub = dict
-    ) -> Answer:
-        """Return a list without pages: the items whose last key field begins with `prefix`, sorted by `key`."""
-        key = key or BY_TABLE[table].key
-        prefix = request.query.get("prefix", "")
-        matches = [item for item in items if str(item[key[-1]]).startswith(prefix)]
-        matches.sort(key=lambda item: [item[name] for name in key])
-        return Answer([stub(item) for item in matches], self.index(table))
-
-    def page(
-        self,
-        request: Request,
-        table: str,
-        items: Iterable[Object],
-        key: Sequence[str] = (),
-        *,
-        stub: Stub = dict,
-        reversible: bool = True,
-        by_prefix: bool = True,
-    ) -> Answer:
-        """Return one page of a list, according to `prefix`, `filter`, `reverse`, `per_page` and `next_token`.
-
-        The items are sorted by the fields in `key`, and `prefix` is the beginning of the last of them. Like Nomad, some
-        lists ignore `reverse` or `prefix`.
-        """
-        key = key or BY_TABLE[table].key
-        prefix = request.query.get("prefix", "")
-        if prefix and by_prefix:  # Nomad looks it up in its index of IDs, which is sorted by ID
-            if table in _LOOKUP_FAILED:
-                check_uuid(prefix, _LOOKUP_FAILED[table][1], is_prefix=True)
-            items = [item for item in items if str(item[key[-1]]).startswith(prefix)]
-        elif table in _SORTED_BY_CREATION:
-            key = ("CreateIndex", *key)
-        backwards = reversible and request.query.get("reverse") == "true"
-        items = sorted(items, key=lambda item: [item[name] for name in key], reverse=backwards)
-        page = take_page(request, table, items, key, int(request.query.get("per_page") or 0), backwards=backwards)
-        index = self.index(table)
-        if table == "jobs":
-            index = self.index("jobs", "job_summaries")  # a stub contains the summary
-        return Answer([stub(item) for item in page.items], index, page.next_token)
-
-
-class ListPage(NamedTuple):
-    items: list[Object]
-    next_item: Object | None  # the first one of the next page; None on the last page
-    next_token: str  # names that item in the request for the next page
-
-
-def take_page(
-    request: Request, table: str, items: Sequence[Object], key: Sequence[str], size: int, *, backwards: bool
-) -> ListPage:
-    """Return the page of a sorted list that begins at the request's `next_token`. The size 0 stands for all items.
-
-    The items match the request's `filter`. `key` has the fields by which they are sorted.
-    """
-    start = _page_start(request.query.get("next_token", ""), items, key, backwards)
-    matches = _matching_items(request, table, items[start:])
-    taken = list(islice(matches, max(size, 0) if size else None))  # Nomad returns no items for a negative size
-    next_item = next(matches, None)
-    return ListPage(taken, next_item, "" if next_item is None else _page_token(next_item, key))
-
-
-def _page_token(item: Object, key: Sequence[str]) -> str:
-    """Return the token of the page that begins with an item, such as `shop.web` or `1200.5ad2c3f0-…`."""
-    return ".".join(str(item[name]) for name in key)
-
-
-def _page_start(token: str, items: Sequence[Object], key: Sequence[str], backwards: bool) -> int:
-    """Return the position of the item that a token names. If it no longer exists, return that of the next item."""
-    if not token:
-        return 0
-    if key == ("ModifyIndex",) and not token.isdecimal():  # /v1/jobs/statuses has this order
-        token = "0"  # Nomad ignores that it is no number
-    order: Callable[[str], Any] = str
-    if key == ("ModifyIndex",) or (key[0] == "CreateIndex" and re.match(r"\d+\.", token)):
-        order = _index_and_id
-    target = order(token)
-    for position, item in enumerate(items):
-        place = order(_page_token(item, key))
-        if (place <= target) if backwards else (place >= target):
-            return position
-    return len(items)
-
-
-def _index_and_id(token: str) -> tuple[int, str]:
-    """Return the parts of a token, because Nomad compares indexes as numbers, and everything else as text."""
-    index, _, item_id = token.partition(".")
-    return int(index), item_id
-
-
-def _matching_items(request: Request, table: str, items: Iterable[Object]) -> Iterator[Object]:
-    """Yield the items that match the request's `filter`, if it has one."""
-    expression = request.query.get("filter")
-    if not expression:
-        yield from items
-        return
-    try:
-        matches = matcher(expression, BY_TABLE[table].struct)
-    except FilterError as error:
-        words = f"failed to create result paginator: failed to read filter expression: {error.message}"
-        raise ApiError(400, words) from error
-    for item in items:
-        try:
-            is_match = matches(item)
-        except FilterError as error:
-            raise ApiError(400, f"failed to read result page: {error.message}") from error
-        if is_match:
-            yield item
-
 
 #: The beginnings of errors about an ID that is not a UUID, for each table that has UUIDs: if it was sent to get one
 #: object, and as the prefix of a list.
-_LOOKUP_FAILED = {
+LOOKUP_FAILED = {
     "acl_tokens": ("acl token lookup failed: ", "acl token lookup failed: "),
     "allocs": ("alloc lookup failed: ", "alloc lookup failed: "),
     "deployments": ("deployment lookup failed: ", ""),

@@ -12,6 +12,8 @@ from urllib.parse import unquote_plus
 
 from snapkit.schema.codec import decompress_payload
 from snapkit.server.api.core import Answer, Api, ApiError, Object, Request, Stub, check_uuid, query_meta, route
+from snapkit.server.api.lists import Selection, full_list, in_namespaces, namespace_filter, paginate, select_page
+from snapkit.server.api.table import Row
 from snapkit.server.go import TRUE, zero_struct
 from snapkit.server.job_diff import diff_jobs
 
@@ -21,6 +23,8 @@ JOB_STUB = (
     "ParameterizedJob", "Stop", "Status", "StatusDescription", "CreateIndex", "ModifyIndex", "JobModifyIndex",
     "SubmitTime", "Meta",
 )  # fmt: skip
+#: The fields that `job_stub()` needs.
+JOB_FIELDS = (*JOB_STUB, "Dispatched")
 
 
 # -- jobs
@@ -28,25 +32,19 @@ JOB_STUB = (
 
 @route("/jobs")
 def jobs(api: Api, request: Request) -> Answer:
-    return api.page(request, "jobs", jobs_to_list(api, request), stub=job_stub(api, request))
-
-
-def jobs_to_list(api: Api, request: Request) -> list[Object]:
-    """Return the jobs that the caller may list, with the fields for `job_stub()`."""
-    fields = request.fields_to_read((*JOB_STUB, "Dispatched"))
-    return api.objects_in_namespaces(request, "list-jobs", "jobs", fields)
+    selection = in_namespaces(request, "list-jobs", "jobs")
+    return paginate(api, request, selection, fields=JOB_FIELDS, stub=job_stub(api, request))
 
 
 def job_stub(api: Api, request: Request) -> Stub:
     with_meta = request.flag("meta")
-    summaries = {(s["Namespace"], s["JobID"]): s for s in api.objects("job_summaries")}
 
     def stub(job: Object) -> Object:
         shown = {name: job.get(name) for name in JOB_STUB}
         shown["Periodic"] = job.get("Periodic") is not None
         # A dispatched child also has the `parameterized` block of its parent.
         shown["ParameterizedJob"] = job.get("ParameterizedJob") is not None and not job.get("Dispatched")
-        shown["JobSummary"] = summaries.get((job["Namespace"], job["ID"]))
+        shown["JobSummary"] = api.lookup("job_summaries", job["Namespace"], job["ID"])
         if not with_meta:
             shown["Meta"] = None
         return shown
@@ -63,12 +61,9 @@ def is_periodic_or_parameterized(job_: Mapping[str, Any]) -> bool:
 def job_allocations(api: Api, request: Request) -> Answer:
     request.require("read-job")
     create_index = _create_index_of_job(api, request)
-    allocs = (
-        alloc
-        for alloc in api.objects("allocs", ALLOC_FIELDS, Namespace=request.namespace, JobID=request.path["id"])
-        if create_index in (None, (alloc.get("Job") or {}).get("CreateIndex"))
-    )
-    return api.full_list(request, "allocs", allocs, stub=alloc_stub(request))
+    rows = api.rows_of_job("allocs", *request.key)
+    matches = [row for row in rows if create_index in (None, (row.get("Job") or {}).get("CreateIndex"))]
+    return full_list(api, request, "allocs", matches, stub=alloc_stub(request), fields=alloc_fields(request))
 
 
 def _create_index_of_job(api: Api, request: Request) -> int | None:
@@ -78,7 +73,7 @@ def _create_index_of_job(api: Api, request: Request) -> int | None:
     """
     if request.query.get("all") in TRUE:
         return None
-    job_ = api.lookup("jobs", *request.key)
+    job_ = api.lookup("jobs", *request.key, fields=["CreateIndex"])
     if job_ is None:
         return None
     return int(job_["CreateIndex"])
@@ -87,33 +82,37 @@ def _create_index_of_job(api: Api, request: Request) -> int | None:
 @route("/job/{id:path}/evaluations")
 def job_evaluations(api: Api, request: Request) -> Answer:
     request.require("read-job")
-    return api.full_list(request, "evals", api.of_job("evals", *request.key), ("Status", "ID"))
+    return full_list(api, request, "evals", api.rows_of_job("evals", *request.key), ("Status", "ID"))
 
 
 @route("/job/{id:path}/deployments")
 def job_deployments(api: Api, request: Request) -> Answer:
-    return api.full_list(request, "deployments", _deployments_of(api, request))
+    return full_list(api, request, "deployments", _deployments_of(api, request))
 
 
 @route("/job/{id:path}/deployment")
 def job_deployment(api: Api, request: Request) -> Answer:
-    matches = _deployments_of(api, request)
-    return Answer(max(matches, key=lambda d: int(d["CreateIndex"]), default=None), api.index("deployments"))
+    rows = _deployments_of(api, request)
+    latest = None
+    if rows:
+        [latest] = api.table("deployments").decode([max(rows, key=lambda row: int(row["CreateIndex"]))])
+    return Answer(latest, api.index("deployments"))
 
 
-def _deployments_of(api: Api, request: Request) -> list[Object]:
+def _deployments_of(api: Api, request: Request) -> list[Row]:
     request.require("read-job")
     create_index = _create_index_of_job(api, request)
-    return [d for d in api.of_job("deployments", *request.key) if create_index in (None, d["JobCreateIndex"])]
+    rows = api.rows_of_job("deployments", *request.key)
+    return [row for row in rows if create_index in (None, row["JobCreateIndex"])]
 
 
 @route("/job/{id:path}/services")
 def job_services(api: Api, request: Request) -> Answer:
     request.require("read-job")
-    matches = api.of_job("services", *request.key)
-    if not matches and api.lookup("jobs", *request.key) is None:
+    matches = api.rows_of_job("services", *request.key)
+    if not matches and api.table("jobs").find(*request.key) is None:
         raise ApiError(404, "job not found", 0)
-    return api.full_list(request, "services", matches)
+    return full_list(api, request, "services", matches)
 
 
 @route("/job/{id:path}/actions")
@@ -187,7 +186,7 @@ def job_summary(api: Api, request: Request) -> Answer:
 @route("/job/{id:path}/scale")
 def job_scale(api: Api, request: Request) -> Answer:
     request.require("read-job", "read-job-scaling")
-    last_index = int(api.snapshot.indexes["Value"].max())  # with it, a query can wait until the job exists
+    last_index = max((row["Value"] for row in api.rows("indexes")), default=0)  # a blocking query can wait for the job
     job_ = api.get("jobs", *request.key, missing=ApiError(404, "job not found", last_index))
     events = api.lookup("scaling_events", *request.key) or {}
     index = max(int(job_["ModifyIndex"]), int(events.get("ModifyIndex") or 0))
@@ -199,7 +198,8 @@ def job_scale(api: Api, request: Request) -> Answer:
         }
         for group in job_["TaskGroups"] or ()
     }
-    for alloc in api.objects("allocs", ALLOC_FIELDS, Namespace=request.namespace, JobID=request.path["id"]):
+    fields = ("TaskGroup", "DeploymentStatus", "DesiredStatus", "ClientStatus", "ModifyIndex")
+    for alloc in api.of_job("allocs", *request.key, *fields):
         group, status = groups.get(alloc["TaskGroup"]), alloc.get("DeploymentStatus") or {}
         if group is None or is_terminal(alloc) or status.get("Canary"):  # Nomad does not count canaries
             continue
@@ -234,14 +234,22 @@ def job(api: Api, request: Request) -> Answer:
 
 
 _ALLOC_STUB = zero_struct("AllocListStub")
-#: The fields that `alloc_stub()` needs.
-ALLOC_FIELDS = (*_ALLOC_STUB, "Job.Type", "Job.Version", "Job.CreateIndex")
 
 
 @route("/allocations")
 def allocations(api: Api, request: Request) -> Answer:
-    allocs = api.objects_in_namespaces(request, "read-job", "allocs", request.fields_to_read(ALLOC_FIELDS))
-    return api.page(request, "allocs", allocs, stub=alloc_stub(request))
+    selection = in_namespaces(request, "read-job", "allocs")
+    return paginate(api, request, selection, stub=alloc_stub(request), fields=alloc_fields(request))
+
+
+def alloc_fields(request: Request) -> set[str]:
+    """Return the fields that `alloc_stub()` needs."""
+    fields = {*_ALLOC_STUB, "Job.Type", "Job.Version"}
+    if not request.flag("resources"):
+        fields.remove("AllocatedResources")
+    if not request.flag("task_states", default=True):
+        fields.remove("TaskStates")
+    return fields
 
 
 def alloc_stub(request: Request) -> Stub:
@@ -282,24 +290,27 @@ def allocation_services(api: Api, request: Request) -> Answer:
     alloc = api.get("allocs", request.path["id"], missing=missing)
     if alloc["Namespace"] != request.namespace:
         raise missing
-    return api.full_list(request, "services", api.objects("services", AllocID=alloc["ID"]))
+    return full_list(api, request, "services", api.rows("services", AllocID=alloc["ID"]))
 
 
 @route("/evaluations")
 def evaluations(api: Api, request: Request) -> Answer:
-    evals = api.objects_in_namespaces(request, "read-job", "evals")
-    for parameter, name in (("job", "JobID"), ("status", "Status")):
-        if request.query.get(parameter):
-            if request.query.get("filter"):
-                raise ApiError(400, "Filter expression cannot be used with other filter parameters")
-            evals = [e for e in evals if e.get(name) == request.query[parameter]]
-    return api.page(request, "evals", evals)
+    return paginate(api, request, _select_evaluations(request))
+
+
+def _select_evaluations(request: Request) -> Selection:
+    selection = in_namespaces(request, "read-job", "evals")
+    job_id, status = request.query.get("job", ""), request.query.get("status", "")
+    if (job_id or status) and request.query.get("filter"):
+        raise ApiError(400, "Filter expression cannot be used with other filter parameters")
+    return selection.where(JobID=job_id, Status=status)
 
 
 @route("/evaluations/count")
 def evaluations_count(api: Api, request: Request) -> Answer:
     index = api.index("evals")
-    return Answer({"Count": len(evaluations(api, request).body)} | query_meta(index), index)
+    page = select_page(api, request, _select_evaluations(request))
+    return Answer({"Count": len(page.rows)} | query_meta(index), index)
 
 
 @route("/evaluation/{id}/allocations")
@@ -311,10 +322,10 @@ def _allocations_by(api: Api, request: Request, field: str) -> Answer:
     """Return the allocations whose field has the ID in the path, from all namespaces."""
     check_uuid(request.path["id"])
     request.require("read-job")
-    allocs = list(api.objects("allocs", ALLOC_FIELDS, **{field: request.path["id"]}))
-    for alloc in allocs:
-        request.require("read-job", namespace=alloc["Namespace"])
-    return api.full_list(request, "allocs", allocs, stub=alloc_stub(request))
+    rows = api.rows("allocs", **{field: request.path["id"]})
+    for row in rows:
+        request.require("read-job", namespace=row["Namespace"])
+    return full_list(api, request, "allocs", rows, stub=alloc_stub(request), fields=alloc_fields(request))
 
 
 @route("/evaluation/{id}")
@@ -331,20 +342,23 @@ _EVAL_STUB = zero_struct("EvaluationStub")
 
 def _related(api: Api, start: Object) -> list[Object]:
     """Return stubs of all evaluations that NextEval, PreviousEval and BlockedEval lead to, directly or indirectly."""
-    evals = {e["ID"]: e for e in api.objects("evals", _EVAL_STUB)}
-    to_visit, seen = [start["ID"]], {start["ID"]}
+    stubs: dict[str, Object] = {}
+    to_visit = [start]
     while to_visit:
-        eval_ = evals.get(to_visit.pop(), {})
+        eval_ = to_visit.pop()
         for link in ("NextEval", "PreviousEval", "BlockedEval"):
-            if eval_.get(link) in evals and eval_[link] not in seen:
-                seen.add(eval_[link])
-                to_visit.append(eval_[link])
-    return [{**_EVAL_STUB, **evals[eval_id]} for eval_id in seen - {start["ID"]}]
+            eval_id = eval_.get(link)
+            if not eval_id or eval_id == start["ID"] or eval_id in stubs:
+                continue
+            if linked := api.lookup("evals", eval_id, fields=_EVAL_STUB):
+                stubs[eval_id] = _EVAL_STUB | linked
+                to_visit.append(linked)
+    return list(stubs.values())
 
 
 @route("/deployments")
 def deployments(api: Api, request: Request) -> Answer:
-    return api.page(request, "deployments", api.objects_in_namespaces(request, "read-job", "deployments"))
+    return paginate(api, request, in_namespaces(request, "read-job", "deployments"))
 
 
 @route("/deployment/allocations/{id}")
@@ -366,7 +380,8 @@ def deployment(api: Api, request: Request) -> Answer:
 @route("/services")
 def services(api: Api, request: Request) -> Answer:
     tags: dict[str, dict[str, set[str]]] = {}
-    for service_ in api.objects_in_namespaces(request, "read-job", "services", ("Namespace", "ServiceName", "Tags")):
+    selection = in_namespaces(request, "read-job", "services")
+    for service_ in filter(selection.predicate, api.rows("services", **selection.values)):
         names = tags.setdefault(service_["Namespace"], {})
         names.setdefault(service_["ServiceName"], set()).update(service_["Tags"] or ())
     body = [
@@ -378,9 +393,8 @@ def services(api: Api, request: Request) -> Answer:
 
 @route("/service/{name}")
 def service(api: Api, request: Request) -> Answer:
-    matches = api.objects_in_namespaces(request, "read-job", "services")
-    matches = [s for s in matches if s["ServiceName"] == request.path["name"]]
-    answer = api.page(request, "services", matches, ("Namespace", "ID"), reversible=False, by_prefix=False)
+    selection = in_namespaces(request, "read-job", "services").where(ServiceName=request.path["name"])
+    answer = paginate(api, request, selection, ("Namespace", "ID"), reversible=False, by_prefix=False)
     choice = request.query.get("choose")
     if choice:
         return replace(answer, body=_choose_services(choice, answer.body))
@@ -407,17 +421,13 @@ def _choose_services(choice: str, services_: list[Object]) -> list[Object]:
 @route("/scaling/policies")
 def scaling_policies(api: Api, request: Request) -> Answer:
     names = ("ID", "Enabled", "Type", "Target", "CreateIndex", "ModifyIndex")
-    may_list = api.namespace_filter(request, "list-scaling-policies")
-    policies = [
-        policy
-        for policy in api.objects("scaling_policies", names)
-        if may_list(policy["Target"].get("Namespace", "default"))
-    ]
+    may_list = namespace_filter(request, "list-scaling-policies")
+    policies = [row for row in api.rows("scaling_policies") if may_list(row["Target"].get("Namespace", "default"))]
     if request.query.get("job"):
         policies = [policy for policy in policies if policy["Target"].get("Job") == request.query["job"]]
     if request.query.get("type"):
         policies = [policy for policy in policies if policy["Type"].startswith(request.query["type"])]
-    return api.full_list(request, "scaling_policies", policies)
+    return full_list(api, request, "scaling_policies", policies, fields=names)
 
 
 @route("/scaling/policy/{id}")

@@ -4,9 +4,14 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Iterator
+from dataclasses import replace
+from functools import cache, partial
+from operator import itemgetter
 
 from snapkit.server.api.core import Answer, Api, ApiError, Object, Request, Stub, authorize, pick, route
-from snapkit.server.api.jobs import ALLOC_FIELDS, alloc_stub, is_terminal, job_stub, jobs_to_list
+from snapkit.server.api.jobs import JOB_FIELDS, alloc_fields, alloc_stub, is_terminal, job_stub
+from snapkit.server.api.lists import Selection, full_list, in_namespaces, paginate
+from snapkit.server.api.table import POSITION, Row
 
 #: The fields of a node in a list, beside `Address`, `Version` and `Drain`.
 NODE_STUB = (
@@ -27,8 +32,7 @@ def nodes(api: Api, request: Request) -> Answer:
     except ApiError as error:
         raise ApiError(400, f"Failed to parse node list fields: {error.text}") from error
     authorize(request.acl.allow_node("read"))
-    items = api.objects("nodes", request.fields_to_read(_READ_FOR_STUB))
-    return api.page(request, "nodes", items, stub=stub, reversible=False)
+    return paginate(api, request, Selection("nodes"), fields=_READ_FOR_STUB, stub=stub, reversible=False)
 
 
 def _node_stub(request: Request) -> Stub:
@@ -51,8 +55,8 @@ def _node_stub(request: Request) -> Stub:
 
 @route("/node/pools")
 def node_pools(api: Api, request: Request) -> Answer:
-    pools = [pool for pool in api.objects("node_pools") if request.acl.allow_node_pool(pool["Name"], "read")]
-    return api.page(request, "node_pools", pools)
+    readable = Selection("node_pools", predicate=lambda row: request.acl.allow_node_pool(row["Name"], "read"))
+    return paginate(api, request, readable)
 
 
 @route("/node/pool/{name}/nodes")
@@ -61,9 +65,8 @@ def node_pool_nodes(api: Api, request: Request) -> Answer:
     authorize(request.acl.allow_node("read") and request.acl.allow_node_pool(name, "read"))
     if not _has_pool(api, request):
         return Answer([], 0)
-    all_nodes = api.objects("nodes", request.fields_to_read(_READ_FOR_STUB))
-    in_pool = (n for n in all_nodes if name in ("all", n.get("NodePool")))
-    return api.page(request, "nodes", in_pool, stub=_node_stub(request), reversible=False)
+    selection = Selection("nodes", {} if name == "all" else {"NodePool": name})
+    return paginate(api, request, selection, fields=_READ_FOR_STUB, stub=_node_stub(request), reversible=False)
 
 
 def _has_pool(api: Api, request: Request) -> bool:
@@ -79,8 +82,8 @@ def node_pool_jobs(api: Api, request: Request) -> Answer:
     authorize(request.acl.allow_node_pool(name, "read"))
     if not _has_pool(api, request):
         return Answer([], 0)
-    jobs = [job for job in jobs_to_list(api, request) if job["NodePool"] == name]
-    return api.page(request, "jobs", jobs, stub=job_stub(api, request), reversible=False)
+    selection = in_namespaces(request, "list-jobs", "jobs").where(NodePool=name)
+    return paginate(api, request, selection, fields=JOB_FIELDS, stub=job_stub(api, request), reversible=False)
 
 
 @route("/node/pool/{name:path}")
@@ -150,19 +153,24 @@ def volumes(api: Api, request: Request) -> Answer:
         return _host_volumes(api, request)
     if kind != "csi":
         raise ApiError(404, "resource not found")
-    matches = api.objects_in_namespaces(request, "csi-list-volume", "csi_volumes")
-    if plugin_id := request.query.get("plugin_id"):
-        matches = [volume for volume in matches if volume["PluginID"] == plugin_id]
+    selection = in_namespaces(request, "csi-list-volume", "csi_volumes")
+    selection = selection.where(PluginID=request.query.get("plugin_id", ""))
     if node_id := request.query.get("node_id"):
-        matches = [volume for volume in matches if any(claim["NodeID"] == node_id for claim in _claims(volume))]
-    plugins_ = {plugin_["ID"]: plugin_ for plugin_ in api.objects("csi_plugins")}
+        is_allowed = selection.predicate
+        selection = replace(selection, predicate=lambda row: is_allowed(row) and _is_claimed_by(api, row, node_id))
+    find_plugin = cache(partial(api.lookup, "csi_plugins"))
 
     def stub(volume: Object) -> Object:
         readers, writers = len(volume.get("ReadAllocs") or ()), len(volume.get("WriteAllocs") or ())
-        shown = pick(_with_health(volume, plugins_.get(volume["PluginID"])), CSI_VOLUME_STUB)
+        shown = pick(_with_health(volume, find_plugin(volume["PluginID"])), CSI_VOLUME_STUB)
         return shown | {"CurrentReaders": readers, "CurrentWriters": writers}
 
-    return api.page(request, "csi_volumes", matches, stub=stub, reversible=False)
+    return paginate(api, request, selection, stub=stub, reversible=False)
+
+
+def _is_claimed_by(api: Api, row: Row, node_id: str) -> bool:
+    [volume] = api.table("csi_volumes").decode([row], ("ReadClaims", "WriteClaims"))
+    return any(claim["NodeID"] == node_id for claim in _claims(volume))
 
 
 def _claims(volume: Object) -> Iterator[Object]:
@@ -187,18 +195,15 @@ def _host_volumes(api: Api, request: Request) -> Answer:
     For all namespaces, Nomad checks the permission in a namespace called `*`.
     """
     namespace, prefix = request.namespace, request.query.get("prefix", "")
-    matches = []
-    if request.acl.allow_namespace(namespace, "host-volume-read"):
-        matches = [
-            volume
-            for volume in api.objects("host_volumes", request.fields_to_read(HOST_VOLUME_STUB))
-            if namespace in ("*", volume["Namespace"])
-            and (volume["ID"].startswith(prefix) or volume["Name"].startswith(prefix))
-        ]
-    for parameter, name in (("node_id", "NodeID"), ("node_pool", "NodePool")):
-        if request.query.get(parameter):
-            matches = [v for v in matches if v[name] == request.query[parameter]]
-    return api.page(request, "host_volumes", matches, stub=lambda v: pick(v, HOST_VOLUME_STUB), by_prefix=False)
+    is_allowed = request.acl.allow_namespace(namespace, "host-volume-read")
+
+    def is_listed(row: Row) -> bool:
+        return is_allowed and (row["ID"].startswith(prefix) or row["Name"].startswith(prefix))
+
+    selection = Selection("host_volumes", predicate=is_listed).in_namespace(namespace)
+    selection = selection.where(NodeID=request.query.get("node_id", ""), NodePool=request.query.get("node_pool", ""))
+    stub = partial(pick, names=HOST_VOLUME_STUB)
+    return paginate(api, request, selection, fields=HOST_VOLUME_STUB, stub=stub, by_prefix=False)
 
 
 @route("/volumes/claims")
@@ -221,7 +226,8 @@ def csi_volume(api: Api, request: Request) -> Answer:
     volume = api.get("csi_volumes", *request.key, missing="volume not found")
     claiming = {claim["AllocationID"] for claim in _claims(volume)}
     stub = alloc_stub(request)
-    allocs = [stub(alloc) for alloc in api.objects("allocs", ALLOC_FIELDS) if alloc["ID"] in claiming]
+    rows = sorted((row for alloc_id in claiming for row in api.rows("allocs", ID=alloc_id)), key=itemgetter(POSITION))
+    allocs = [stub(alloc) for alloc in api.table("allocs").decode(rows, alloc_fields(request))]
     volume = _with_health(volume, api.lookup("csi_plugins", volume["PluginID"])) | {"Allocations": allocs}
     if volume.get("Secrets"):
         volume["Secrets"] = None  # Nomad never shows them
@@ -236,7 +242,7 @@ def plugins(api: Api, request: Request) -> Answer:
     if kind != "csi":
         return Answer(None)
     authorize(request.acl.allow_plugin("list"))
-    return api.full_list(request, "csi_plugins", api.objects("csi_plugins", PLUGIN_STUB))
+    return full_list(api, request, "csi_plugins", api.rows("csi_plugins"), fields=PLUGIN_STUB)
 
 
 @route("/plugin/csi/{id}")

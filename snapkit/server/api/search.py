@@ -10,11 +10,13 @@ from __future__ import annotations
 import string
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
+from itertools import islice
 
 from snapkit.analysis.access.acl import Acl
 from snapkit.analysis.access.rules import DENY
-from snapkit.schema.types import BY_TABLE
+from snapkit.schema.types import BY_TABLE, fields
 from snapkit.server.api.core import Answer, Api, ApiError, Object, Request, authorize, query_meta, route
+from snapkit.server.api.table import Row
 
 #: The table of each context, in the order of Nomad's error message.
 TABLES: Mapping[str, str] = {
@@ -95,9 +97,8 @@ def fuzzy_search(api: Api, request: Request) -> Answer:
     truncated: dict[str, bool] = {}
     for context, namespaces in permitted.items():
         if context in _WITH_NAMES:
-            items = _visible_objects(api, request.acl, context, namespaces)
-            if context == "allocs" and namespace == "*":
-                items.sort(key=lambda alloc: (alloc["CreateIndex"], alloc["ID"]))
+            order = ("CreateIndex", "ID") if context == "allocs" and namespace == "*" else ()
+            items = list(islice(_visible_rows(api, request.acl, context, namespaces, order=order), MAX_SEARCHED + 1))
             found, is_truncated = _match_names(api, context, items, text.lower())
             matches |= found
             truncated |= is_truncated
@@ -108,7 +109,7 @@ def fuzzy_search(api: Api, request: Request) -> Answer:
     return _search_answer(api, permitted, matches, truncated)
 
 
-def _match_names(api: Api, context: str, items: Sequence[Object], text: str) -> tuple[_Matches, dict[str, bool]]:
+def _match_names(api: Api, context: str, items: Sequence[Row], text: str) -> tuple[_Matches, dict[str, bool]]:
     """Return the matches in the first objects of a context, and whether there are more.
 
     Both are by the kind of the name. This is the context or, in a job, also `groups`, `tasks`, `services` or `images`.
@@ -132,7 +133,7 @@ def _match_names(api: Api, context: str, items: Sequence[Object], text: str) -> 
     return best, {context: False} | dict.fromkeys(truncated, True)
 
 
-def _names_in(api: Api, context: str, item: Object) -> Iterator[tuple[str, str, list[str] | None]]:
+def _names_in(api: Api, context: str, item: Row) -> Iterator[tuple[str, str, list[str] | None]]:
     """Yield the names in an object, each with its kind and scope: `("tasks", "nginx", ["shop", "web", "front"])`."""
     match context:
         case "allocs":
@@ -197,7 +198,7 @@ def _permitted_namespaces(api: Api, acl: Acl, requested: str, namespace: str) ->
     contexts = TABLES if requested == "all" else [requested]
     namespaces = {namespace}
     if namespace == "*":
-        namespaces = {"default", *(item["Name"] for item in api.objects("namespaces", ["Name"]))}
+        namespaces = {"default", *(item["Name"] for item in api.rows("namespaces"))}
     return {context: {each for each in namespaces if _may_search(acl, context, each)} for context in contexts}
 
 
@@ -230,16 +231,19 @@ def _may_search(acl: Acl, context: str, namespace: str) -> bool:
 
 
 def _visible_ids(api: Api, acl: Acl, context: str, namespaces: Set[str], prefix: str = "") -> list[str]:
+    """Return the first IDs with a prefix: one more than MAX_MATCHES, to detect truncation."""
     key = BY_TABLE[TABLES[context]].key[-1]
-    ids = (str(item[key]) for item in _visible_objects(api, acl, context, namespaces))
-    return [item_id for item_id in ids if item_id.startswith(prefix)]
+    rows = _visible_rows(api, acl, context, namespaces, prefix)
+    return [str(row[key]) for row in islice(rows, MAX_MATCHES + 1)]
 
 
-def _visible_objects(api: Api, acl: Acl, context: str, namespaces: Set[str]) -> list[Object]:
-    """Return the objects of a context that the caller may find, in Nomad's order. It may search these namespaces."""
-    kind = BY_TABLE[TABLES[context]]
+def _visible_rows(
+    api: Api, acl: Acl, context: str, namespaces: Set[str], prefix: str = "", order: tuple[str, ...] = ()
+) -> Iterator[Row]:
+    """Return the rows of a context that the caller may find in these namespaces, by default sorted by their key."""
+    table = api.table(TABLES[context])
 
-    def is_visible(item: Object) -> bool:
+    def is_visible(item: Row) -> bool:
         match context:
             case "node_pools":
                 return acl.allow_node_pool(item["Name"], "read")
@@ -251,8 +255,10 @@ def _visible_objects(api: Api, acl: Acl, context: str, namespaces: Set[str]) -> 
                 return len(namespaces) == 1 and (item.get("Target") or {}).get("Namespace") in namespaces
         return item["Namespace"] in namespaces
 
-    items = api.objects(kind.table, {*kind.key, "Namespace", "Name", "Target", "CreateIndex"})
-    return sorted(filter(is_visible, items), key=lambda item: [item[field] for field in kind.key])
+    values = {}
+    if len(namespaces) == 1 and "Namespace" in fields(table.kind.struct):
+        [values["Namespace"]] = namespaces
+    return filter(is_visible, table.sorted_by(order or table.kind.key, values, prefix=prefix))
 
 
 def _search_answer(api: Api, contexts: Iterable[str], matches: Mapping[str, object], truncated: Object) -> Answer:

@@ -5,11 +5,15 @@ Source: Nomad's nomad/job_endpoint_statuses.go.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from functools import partial
+from operator import itemgetter
 from typing import NamedTuple
 
-from snapkit.server.api.core import Answer, Api, ApiError, ListPage, Object, Request, route, take_page
+from snapkit.server.api.core import Answer, Api, ApiError, Object, Request, route
 from snapkit.server.api.jobs import is_periodic_or_parameterized
+from snapkit.server.api.lists import Page, in_namespaces, take_page
+from snapkit.server.api.table import POSITION, Row, Table
 
 _PAUSED_TASK = ("force_pause", "scheduled_pause")
 _ACTIVE_DEPLOYMENT = ("running", "paused", "initializing", "pending", "blocked", "unblocking")
@@ -17,12 +21,18 @@ _JOB_FIELDS = (
     "ID", "Namespace", "Name", "Type", "NodePool", "Datacenters", "Priority", "Version", "SubmitTime", "ModifyIndex",
     "ParentID", "Stop", "Status",
 )  # fmt: skip
-#: The fields that are enough to choose and sort the jobs of a page.
-_ORDER_FIELDS = ("Namespace", "ID", "ParentID", "ModifyIndex")
-_ALLOC_FIELDS = (
-    "ID", "TaskGroup", "ClientStatus", "NodeID", "FollowupEvalID", "DeploymentStatus", "TaskStates", "ModifyIndex",
-    "Job.Version",
+#: The fields from which a status is computed, for jobs, their children, allocations and deployments.
+_JOB_PATHS = (*_JOB_FIELDS, "TaskGroups.Count", "Meta", "Periodic.Enabled", "ParameterizedJob.Payload", "Dispatched")
+_CHILD_PATHS = ("ID", "Status", "ModifyIndex")
+_ALLOC_PATHS = (
+    "ID", "TaskGroup", "ClientStatus", "NodeID", "FollowupEvalID", "DeploymentStatus.Canary",
+    "DeploymentStatus.Healthy", "TaskStates.Paused", "ModifyIndex", "Job.Version",
 )  # fmt: skip
+_DEPLOYMENT_PATHS = (
+    "ID", "Status", "StatusDescription", "JobVersion", "ModifyIndex", "TaskGroups.AutoPromote",
+    "TaskGroups.DesiredCanaries", "TaskGroups.Promoted",
+)  # fmt: skip
+_ORDER = ("ModifyIndex", "Namespace", "ID")
 
 #: The namespace and ID of a job.
 JobKey = tuple[str, str]
@@ -37,15 +47,14 @@ def job_statuses(api: Api, request: Request) -> Answer:
     """
     page = _page_of_jobs(api, request)
     # Nomad reads one job more than it returns, and the index of the answer includes it.
-    jobs = [*page.items, page.next_item] if page.next_item else page.items
-    keys = [(job["Namespace"], job["ID"]) for job in jobs]
-    statuses = [api.cached(f"status of {key}", partial(_status, api, key)) for key in keys]
+    jobs = [*page.rows, page.next_row] if page.next_row else page.rows
+    statuses = [api.cache.get(("status", job[POSITION]), partial(_status, api, job)) for job in jobs]
     index = max((status.last_change for status in statuses), default=0)
-    body = [status.body for status in statuses[: len(page.items)]]
+    body = [status.body for status in statuses[: len(page.rows)]]
     return Answer(body, index, page.next_token, list_index=api.index("jobs"))
 
 
-def _page_of_jobs(api: Api, request: Request) -> ListPage:
+def _page_of_jobs(api: Api, request: Request) -> Page:
     """Return the jobs that the body names or, if it names none, one page of all jobs."""
     body = {name.lower(): value for name, value in request.body.items()}  # Go ignores the case of JSON keys
     try:  # Nomad has other statuses here for the errors that lists share
@@ -60,16 +69,19 @@ def _page_of_jobs(api: Api, request: Request) -> ListPage:
         size = 0
         namespaces = {namespace for namespace, _ in selected}
         request = request.in_namespace("*" if len(namespaces) > 1 else namespaces.pop())
-    # Complete jobs are read here only for a filter. Otherwise `_status()` reads those of the page.
-    jobs = [
-        job
-        for job in api.objects_in_namespaces(request, "read-job", "jobs", request.fields_to_read(_ORDER_FIELDS))
-        if (with_children or not job.get("ParentID")) and (not selected or (job["Namespace"], job["ID"]) in selected)
-    ]
+    selection = in_namespaces(request, "read-job", "jobs")
+    table = api.table("jobs")
     newest_first = request.query.get("reverse") != "true"
-    jobs.sort(key=lambda job: (job["ModifyIndex"], job["Namespace"], job["ID"]), reverse=newest_first)
+    rows: Sequence[Row]
+    if selected:
+        rows = [row for namespace, job_id in selected for row in table.where(Namespace=namespace, ID=job_id)]
+        rows = [row for row in rows if with_children or not row.get("ParentID")]
+        rows = sorted(rows, key=itemgetter(*_ORDER), reverse=newest_first)
+    else:
+        values = selection.values if with_children else {**selection.values, "ParentID": ""}
+        rows = table.sorted_by(_ORDER, values, reverse=newest_first)
     try:
-        return take_page(request, "jobs", jobs, ("ModifyIndex",), size, backwards=newest_first)
+        return take_page(request, table, rows, selection.predicate, ("ModifyIndex",), size, reverse=newest_first)
     except ApiError as error:
         raise ApiError(500, error.text) from error
 
@@ -84,8 +96,9 @@ class _Status(NamedTuple):
     last_change: int  # the highest ModifyIndex of the job and of the objects in its status
 
 
-def _status(api: Api, key: JobKey) -> _Status:
-    job: Object = api.snapshot.get("jobs", *key, reveal=True)
+def _status(api: Api, row: Row) -> _Status:
+    jobs, key = api.table("jobs"), (row["Namespace"], row["ID"])
+    job = jobs.project(jobs.find(*key) or row, _JOB_PATHS)  # of duplicate records, the last one wins
     status = {name: job.get(name) for name in _JOB_FIELDS} | {
         "Allocs": None,
         "GroupCountSum": sum(group["Count"] for group in job["TaskGroups"] or ()),
@@ -94,17 +107,21 @@ def _status(api: Api, key: JobKey) -> _Status:
         "IsPack": "pack.name" in (job.get("Meta") or ()),
     }
     if is_periodic_or_parameterized(job):
-        found = api.objects("jobs", ["ID", "Status", "ModifyIndex"], Namespace=key[0], ParentID=key[1])
-        children = sorted(found, key=lambda job: str(job["ID"]))
+        children = _sorted_by_id(jobs, jobs.where(Namespace=key[0], ParentID=key[1]), _CHILD_PATHS)
         status["ChildStatuses"] = [child["Status"] for child in children]
         return _Status(status, _last_change(job, *children))
-    allocs = sorted(api.of_job("allocs", *key, *_ALLOC_FIELDS), key=lambda alloc: str(alloc["ID"]))
+    allocs = _sorted_by_id(api.table("allocs"), api.rows_of_job("allocs", *key), _ALLOC_PATHS)
     status["Allocs"] = [_alloc_status(alloc) for alloc in allocs] or None
-    deployment = max(api.of_job("deployments", *key), key=lambda d: int(d["CreateIndex"]), default=None)
-    if deployment is None:
+    latest = max(api.rows_of_job("deployments", *key), key=lambda row: int(row["CreateIndex"]), default=None)
+    if latest is None:
         return _Status(status, _last_change(job, *allocs))
+    deployment = api.table("deployments").project(latest, _DEPLOYMENT_PATHS)
     status["LatestDeployment"] = _deployment_status(deployment)
     return _Status(status, _last_change(job, deployment, *allocs))
+
+
+def _sorted_by_id(table: Table, rows: Sequence[Row], paths: tuple[str, ...]) -> list[Object]:
+    return sorted((table.project(row, paths) for row in rows), key=lambda item: str(item["ID"]))
 
 
 def _last_change(*objects: Object) -> int:

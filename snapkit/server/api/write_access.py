@@ -287,7 +287,7 @@ def put_role(api: Api, request: Request) -> Answer:
     )
     if sent["ID"]:
         api.get("acl_roles", sent["ID"], missing=ApiError(400, f"cannot find role {sent['ID']}"))
-    elif any(api.objects("acl_roles", Name=name)):
+    elif api.rows("acl_roles", Name=name):
         raise ApiError(400, f"role with name {name} already exists")
     for policy in policies:
         api.get("acl_policies", policy, missing=ApiError(400, f"cannot find policy {policy}"))
@@ -382,7 +382,7 @@ def put_token(api: Api, request: Request) -> Answer:
         (kind == "client" and not has_rights, "client token missing policies or roles"),
         (kind == "management" and has_rights, "management token cannot be associated with policies or roles"),
     )
-    role_names = {role["ID"]: role["Name"] for role in api.objects("acl_roles", ("ID", "Name"))}
+    role_names = {role["ID"]: role["Name"] for role in api.rows("acl_roles")}
     role_ids = [_find_role(role_names, link) for link in sent.get("Roles") or ()]
     if not accessor:
         accessor, secret = str(uuid.uuid4()), str(uuid.uuid4())

@@ -329,10 +329,11 @@ def _put_scaling_policies(api: Api, job: Object) -> None:
 
 
 def _scaling_policies_of(api: Api, job: Object) -> Iterator[Object]:
-    for policy in api.objects("scaling_policies"):
-        target = policy.get("Target") or {}
+    policies = api.table("scaling_policies")
+    for row in policies.rows:
+        target = row.get("Target") or {}
         if (target.get("Namespace"), target.get("Job")) == (job["Namespace"], job["ID"]):
-            yield policy
+            yield from policies.decode([row])
 
 
 def _put_periodic_launch(api: Api, job: Object) -> None:
@@ -365,7 +366,7 @@ def put_evaluation(api: Api, job: Object, triggered_by: str, **fields: Any) -> O
 
 def _unplaced_groups(api: Api, job: Object) -> Object:
     """Return for each task group why nothing was placed. The nomad command prints it."""
-    nodes = len(api.snapshot.table("nodes", []))
+    nodes = len(api.rows("nodes"))
     nothing_placed = {
         "NodesEvaluated": nodes,
         "NodesFiltered": nodes,
