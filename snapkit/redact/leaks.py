@@ -118,9 +118,11 @@ def _secrets_in(plan: Plan, value: bytes, known: KnownSecrets) -> Iterator[tuple
     if plan.field == "TaskArtifact.GetterOptions" and (checksum := CHECKSUM.fullmatch(value)):
         value = checksum[2] or checksum[4]  # `redact` keeps its type
     if plan.secret:
+        string = text(value)
+        if looks_replaced(string) or DEFAULTS.fullmatch(string):
+            return
         # Short pseudonyms are recognisable only in fields that always contain secrets. Elsewhere they look like text.
-        is_recognisable = SENSITIVE.get(plan.field) == "always" or sum(map(str.isalnum, text(value))) >= LONG
-        if is_recognisable and not looks_replaced(text(value)) and not DEFAULTS.fullmatch(text(value)):
+        if SENSITIVE.get(plan.field) == "always" or sum(map(str.isalnum, string)) >= LONG:
             yield SECRET_FIELD, value
     elif plan.type.kind != "bytes":  # fields of bytes have hashes and ciphertexts
         yield from secrets_by_form(text(value))

@@ -14,6 +14,10 @@ ALPHABETS = {"hex": b"abcd2357", "digit": b"2357", "lower": b"ghjkmn", "upper": 
 TABLES = {name: bytes(letters[i % len(letters)] for i in range(256)) for name, letters in ALPHABETS.items()}
 LONG = 16  # characters; from this length on, the alphabets above are enough for different pseudonyms
 REPLACED = frozenset(b"".join(ALPHABETS.values()).decode() + "ABCD")  # ABCD: UUIDs in upper case
+_OTHER_CHARACTERS = "".join(sorted(set(string.ascii_letters + string.digits) - REPLACED))
+#: A string with no other letters and digits than those in `REPLACED`, except in escape sequences.
+_PSEUDONYM = re.compile(rf"(?:[^{_OTHER_CHARACTERS}\\]++|\\[nrtbfu]?+)*+")
+_JWT = re.compile(r"eyJ[\w-]+\.[\w-]+\.(?P<signature>[\w-]+)", re.ASCII)
 
 #: `_NEW[old][random]` is the new byte for a byte of a text. `_NEW[ord("a")]` is `TABLES["lower"]`, so it has a letter
 #: for each random byte. `_NEW[ord("-")]` has only `-`.
@@ -29,9 +33,9 @@ _BEYOND_ASCII = {2: (0x410, 0x40), 3: (0x4E00, 0x5000), 4: (0x20000, 0xA000)}
 
 def looks_replaced(text: str) -> bool:
     """Whether a text looks like the pseudonym of a secret."""
-    if jwt := re.fullmatch(r"eyJ[\w-]+\.[\w-]+\.(?P<signature>[\w-]+)", text, re.ASCII):
+    if jwt := _JWT.fullmatch(text):
         text = jwt["signature"]
-    return set(re.sub(r"\\[nrtbfu]|[^A-Za-z0-9]", "", text)) <= REPLACED
+    return _PSEUDONYM.fullmatch(text) is not None
 
 
 def random_bytes_for(text: str) -> int:

@@ -99,39 +99,33 @@ class Scanner(Generic[Match]):
     def _scan(self, value: Any, plan: Plan, depth: int) -> list[tuple[Steps, Match]]:
         """Return the matches in a value that may have `depth` levels. Their locations are relative to the value."""
         kind = type(value)
-        if kind is dict or kind is list:
-            if value and depth == 1:
-                raise RecordError(f"The value is nested more than {MAX_DEPTH} deep")
-            return self._scan_map(value, plan, depth) if kind is dict else self._scan_list(value, plan, depth)
-        if kind is msgspec.Raw:
+        matches: list[tuple[Steps, Match]] = []
+        if depth == 1 and kind in (dict, list) and value:
+            raise RecordError(f"The value is nested more than {MAX_DEPTH} deep")
+        if kind is dict:  # this loop runs for each value of a state, so it avoids calls
+            members, detect = plan.members, self._detect
+            for key, item in value.items():
+                if key not in members:
+                    item_plan = plan.entry
+                    if in_key := self._scan(key, _KEY, depth - 1):
+                        matches += _below(_name(key), in_key)
+                elif item and type(item) is not int:
+                    item_plan = members[key]
+                else:
+                    continue
+                if type(item) is bytes and not (item and detect(item_plan, item)):
+                    continue
+                if in_item := self._scan(item, item_plan, depth - 1):
+                    matches += _below(_name(key), in_item)
+        elif kind is list:
+            for index, item in enumerate(value):
+                if in_item := self._scan(item, plan.item, depth - 1):
+                    matches += _below(index, in_item)
+        elif kind in (bytes, str) and value:  # str: in meta.json
+            for match in self._detect(plan, value if kind is bytes else value.encode()):
+                matches.append(((), match))
+        elif kind is msgspec.Raw:
             return self._scan_job(value, plan, depth)
-        if kind is str:  # in meta.json
-            value = value.encode()
-        if value and type(value) is bytes:
-            return [((), match) for match in self._detect(plan, value)]
-        return []
-
-    def _scan_map(self, value: dict[Any, Any], plan: Plan, depth: int) -> list[tuple[Steps, Match]]:
-        matches: list[tuple[Steps, Match]] = []
-        members = plan.members
-        for key, item in value.items():
-            item_plan = members.get(key)
-            if item_plan is None:
-                item_plan = plan.entry
-                if in_key := self._scan(key, _KEY, depth - 1):
-                    matches += _below(_name(key), in_key)
-            # Most values are empty, integers, or strings without a match. They need no recursive call.
-            if not item or type(item) is int or (type(item) is bytes and not self._detect(item_plan, item)):
-                continue
-            if in_item := self._scan(item, item_plan, depth - 1):
-                matches += _below(_name(key), in_item)
-        return matches
-
-    def _scan_list(self, value: list[Any], plan: Plan, depth: int) -> list[tuple[Steps, Match]]:
-        matches: list[tuple[Steps, Match]] = []
-        for index, item in enumerate(value):
-            if in_item := self._scan(item, plan.item, depth - 1):
-                matches += _below(index, in_item)
         return matches
 
     def _scan_job(self, packed: msgspec.Raw, plan: Plan, depth: int) -> list[tuple[Steps, Match]]:

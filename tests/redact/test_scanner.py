@@ -84,14 +84,14 @@ def test_a_shared_job_is_scanned_once_and_reported_for_each_allocation(monkeypat
     jobs = [{"ID": name, "VaultToken": f"the token of {name}"} for name in ("web", "api")]
     archive = samples.archive({"allocs": [{"ID": f"a{number}", "Job": jobs[number % 2]} for number in range(20)]})
     structs, paths = [], []
-    scan_map = scanner.Scanner._scan_map
+    scan = scanner.Scanner._scan
 
-    def counting_scan_map(self, value, plan, depth):
-        if b"ID" in value:  # the search for known secrets scans only the secret fields
+    def counting_scan(self, value, plan, depth):
+        if isinstance(value, dict) and b"ID" in value:  # the search for known secrets scans only the secret fields
             structs.append(plan.type.struct)
-        return scan_map(self, value, plan, depth)
+        return scan(self, value, plan, depth)
 
-    monkeypatch.setattr(scanner.Scanner, "_scan_map", counting_scan_map)
+    monkeypatch.setattr(scanner.Scanner, "_scan", counting_scan)
     monkeypatch.setattr(leaks_module, "format_path", lambda steps: paths.append(steps) or scanner.format_path(steps))
     frame = leaks_module.leaks(archive)
     tokens = frame[frame["Path"] == "Job.VaultToken"]
