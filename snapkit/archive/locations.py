@@ -204,7 +204,7 @@ def _list_local(source: str, access: BackupAccess) -> Iterable[Location]:
         return _matching_files(source, access)
     except (OSError, ValueError) as error:
         place = shown(getattr(error, "filename", None) or source)
-        raise SourceError(f"The path can't be read ({getattr(error, 'strerror', error)})", place, advice) from error
+        raise SourceError(f"It can't be read ({getattr(error, 'strerror', error)})", place, advice) from error
 
 
 def matching_paths(pattern: str) -> list[str]:
