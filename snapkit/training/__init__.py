@@ -1,7 +1,7 @@
 """A course with six exercises that check their answers. It needs no cluster.
 
 In a notebook, `exercise(3)` is the third exercise. Its `check("a", answer)` checks an answer, and its `hint("a")` gives
-the next hint. `course()` shows the progress. `snapkit lab --training` makes a private copy of the course.
+the next hint. `course()` shows the progress. `snapkit lab --training` creates a private copy of the course.
 """
 
 from __future__ import annotations
@@ -41,5 +41,5 @@ def exercise(number: int) -> Exercise:
 
 
 def course() -> Course:
-    """Return the progress in this folder's copy of the course."""
+    """Return the progress of the course in the current directory."""
     return Course(here())

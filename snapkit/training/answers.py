@@ -1,6 +1,6 @@
 """Compares the answer of a learner with the correct one.
 
-An answer can be a text, a number, a list, a DataFrame and so on. An unexpected one is wrong, but raises no error.
+An answer can be a string, a number, a list, a DataFrame and so on. An unexpected type is incorrect, but never raises.
 """
 
 from __future__ import annotations
@@ -13,25 +13,32 @@ from itertools import islice
 from pathlib import PurePath
 from typing import Any, TypeAlias
 
-#: All accepted names of one thing, such as `shop/web` and `web`.
+#: All accepted spellings of one name, such as `shop/web` and `web`.
 Name: TypeAlias = frozenset[str]
-#: A right answer: the names of some things, a number, a time, or the kind of each file.
-Truth: TypeAlias = Sequence[Name] | float | datetime | Mapping[str, str]
-#: Why an answer is wrong, without the solution. Empty: it is right.
-Wrong: TypeAlias = str
+#: The expected answer: a list of names, a number, a time, or the kind of each file.
+Expected: TypeAlias = Sequence[Name] | float | datetime | Mapping[str, str]
+#: Feedback on an incorrect answer, without the solution. Empty if the answer is correct.
+Feedback: TypeAlias = str
 
-MOST = 1_000  # items of an answer: the others are ignored
-NOTHING = "Replace the three dots with your answer."
+MAX_ITEMS = 1_000  # further items of an answer are ignored
+NO_ANSWER = "Replace the three dots with your answer."
+#: The notebook's name for a kind of damage -> its ID in `KINDS`. Both are accepted: saved notebooks use the IDs.
+KIND_ALIASES = {
+    "intact": "whole",
+    "truncated": "cut short",
+    "checksum mismatch": "wrong sums",
+    "corrupt record": "spoilt record",
+}
 
 
 def name(*parts: object, alone: bool = False) -> Name:
-    """Return the accepted names of a thing: its parts, joined by slashes. `alone` also accepts the last part."""
+    """Return the accepted spellings of a name: its parts, joined by slashes. `alone` also accepts the last part."""
     joined = "/".join(_normal(str(part)) for part in parts)
     return frozenset({joined, _normal(str(parts[-1]))} if alone else {joined})
 
 
-def is_nothing(answer: Any) -> bool:
-    """Whether there is no answer yet: three dots, None or an empty text."""
+def is_unanswered(answer: Any) -> bool:
+    """Whether there is no answer yet: Ellipsis, None or an empty string."""
     return answer is ... or answer is None or (isinstance(answer, str) and not answer.strip(" .…"))
 
 
@@ -39,7 +46,7 @@ def is_nothing(answer: Any) -> bool:
 
 
 def text_of(value: Any) -> str | None:
-    """Return a single value as text, the same for 13, 13.0, `13 ` and numpy's 13. None: it is no single value."""
+    """Normalize a scalar to a string, so that 13, 13.0, `13 ` and NumPy's 13 are equal. None for a non-scalar."""
     if isinstance(value, bytes | bytearray | memoryview):
         try:
             value = bytes(value).decode()
@@ -51,7 +58,7 @@ def text_of(value: Any) -> str | None:
         return _normal(value.name)
     if isinstance(value, str):
         return _normal(value)
-    if getattr(value, "shape", None) == () and hasattr(value, "item"):  # numpy's
+    if getattr(value, "shape", None) == () and hasattr(value, "item"):  # a NumPy scalar
         return text_of(value.item())
     return None
 
@@ -63,7 +70,7 @@ def _normal(text: str) -> str:
 
 
 def number_of(text: str) -> float | None:
-    """Return the number in a text such as `1,234`, `1_234` or `12.0`. None: it is no number."""
+    """Parse a number such as `1,234`, `1_234` or `12.0`. Return None if it is invalid."""
     try:
         number = float(text.replace(",", "").replace("_", "").strip())
     except ValueError:
@@ -72,35 +79,35 @@ def number_of(text: str) -> float | None:
 
 
 def items_of(value: Any) -> list[Any]:
-    """Return the items of a collection: the keys of a dict, the values of a column, the labels of a table."""
-    if hasattr(value, "itertuples"):  # a table. Without labels, it gives its rows
+    """Return the items of a collection: the keys of a dict, the values of a Series, the index of a DataFrame."""
+    if hasattr(value, "itertuples"):  # a DataFrame. With a positional index, use its rows
         rows = (row[0] if len(row) == 1 else row for row in value.itertuples(index=False, name=None))
-        value = rows if _is_plain(value.index) else value.index
+        value = rows if _is_positional(value.index) else value.index
     elif hasattr(value, "tolist"):
         value = value.tolist()
     try:
-        return list(islice(value, MOST))
+        return list(islice(value, MAX_ITEMS))
     except TypeError:
         return []
 
 
-def _is_plain(index: Any) -> bool:
-    """Whether the labels of a table only number its rows."""
-    return getattr(index, "name", None) is None and all(type(label) is int for label in islice(index, MOST))
+def _is_positional(index: Any) -> bool:
+    """Whether an index is only positional."""
+    return getattr(index, "name", None) is None and all(type(label) is int for label in islice(index, MAX_ITEMS))
 
 
-def readings(answer: Any) -> list[frozenset[str]]:
-    """Return each way to read an answer as names. `("shop", "web")` is two names, or one name with two parts."""
+def interpretations(answer: Any) -> list[frozenset[str]]:
+    """Return each interpretation of an answer as names. `("shop", "web")` is two names, or one name with two parts."""
     single = text_of(answer)
-    if single is not None:  # perhaps a list with commas, or one of single words, such as the output of a command
+    if single is not None:  # may be a list separated by commas or whitespace, such as the output of a command
         return [frozenset({single}), _names(single.split(",")), _names(single.replace(",", " ").split())]
     result = [_names(items_of(answer))]
     if isinstance(answer, Mapping):
-        result.append(_names(islice(answer.values(), MOST)))
+        result.append(_names(islice(answer.values(), MAX_ITEMS)))
     if isinstance(answer, tuple | list) and 1 < len(answer) <= 3:  # the key of a job's version has three parts
         result.append(_names([answer]))
-    if hasattr(answer, "iloc") and getattr(answer, "ndim", 0) == 1:  # the labels of a column can be the answer, too
-        result.append(_names(islice(answer.index, MOST)))
+    if hasattr(answer, "iloc") and getattr(answer, "ndim", 0) == 1:  # the index of a Series can be the answer, too
+        result.append(_names(islice(answer.index, MAX_ITEMS)))
     return result
 
 
@@ -109,7 +116,7 @@ def _names(items: Iterable[Any]) -> frozenset[str]:
 
 
 def _joined(item: Any) -> str:
-    """Return an item as a name. The parts of a key are joined by slashes. Empty: it is no name."""
+    """Return an item as a name. The parts of a key are joined by slashes. Empty if it is not a name."""
     single = text_of(item)
     if single is not None:
         return single
@@ -120,20 +127,20 @@ def _joined(item: Any) -> str:
 
 
 def written(answer: Any) -> str:
-    """Return an answer as the learner gave it, as text. Labels of a table or a dict stand before their values."""
+    """Format an answer without normalizing it. Index labels and dict keys precede their values."""
     if answer is ...:
         return ""
     if (single := text_of(answer)) is not None:
         return answer if isinstance(answer, str) else single
-    if hasattr(answer, "to_dict") and getattr(answer, "ndim", 0) == 1 and not _is_plain(answer.index):
+    if hasattr(answer, "to_dict") and getattr(answer, "ndim", 0) == 1 and not _is_positional(answer.index):
         answer = answer.to_dict()
     if isinstance(answer, Mapping):
-        return ", ".join(f"{_as_text(key)}: {_as_text(value)}" for key, value in islice(answer.items(), MOST))
+        return ", ".join(f"{_as_text(key)}: {_as_text(value)}" for key, value in islice(answer.items(), MAX_ITEMS))
     return ", ".join(map(_as_text, items_of(answer)))
 
 
 def _as_text(item: Any) -> str:
-    """Return an item, or the parts of a key, as they are. Of a path only the name, because others get the page."""
+    """Format an item or a key. A path is reduced to its file name, because the summary page may be shared."""
     if isinstance(item, tuple):
         return "/".join(map(_as_text, item))
     return item.name if isinstance(item, PurePath) else str(item)
@@ -141,7 +148,7 @@ def _as_text(item: Any) -> str:
 
 def only(answer: Any) -> Any:
     """Return the only value of a collection, even if it is nested. Return any other answer unchanged."""
-    for _ in range(5):  # not forever, because a list can contain itself
+    for _ in range(5):  # bounded, because a list can contain itself
         if text_of(answer) is not None:
             break
         items = items_of(answer)
@@ -153,109 +160,109 @@ def only(answer: Any) -> Any:
     return answer
 
 
-# -- judge an answer
+# -- grade an answer
 
 
-def judge_answer(answer: Any, truth: Truth, what: str = "") -> Wrong:
-    """Judge whether an answer is the right one. `what` describes names for the message."""
-    match truth:
+def judge_answer(answer: Any, expected_answer: Expected, what: str = "") -> Feedback:
+    """Grade an answer of any type. `what` describes the expected names in the feedback."""
+    match expected_answer:
         case int() | float():
-            return judge_number(answer, truth)
+            return judge_number(answer, expected_answer)
         case datetime():
-            return judge_moment(answer, truth)
+            return judge_time(answer, expected_answer)
         case Mapping():
-            return judge_mapping(answer, truth)
-    return judge_names(answer, truth, what)
+            return judge_mapping(answer, expected_answer)
+    return judge_names(answer, expected_answer, what)
 
 
-def judge_names(answer: Any, truth: Iterable[Name], what: str) -> Wrong:
-    """Judge whether an answer names exactly these things, in any order. `what` describes them for the message."""
-    expected = list(truth)
+def judge_names(answer: Any, expected_answer: Iterable[Name], what: str) -> Feedback:
+    """Check that an answer has exactly the expected names, in any order. `what` describes them in the feedback."""
+    expected = list(expected_answer)
     accepted: Name = frozenset().union(*expected)
 
-    def fit(reading: frozenset[str]) -> tuple[int, int]:
-        right = sum(not names.isdisjoint(reading) for names in expected)
-        return right, -len(reading - accepted) if right else 0
+    def score(candidate: frozenset[str]) -> tuple[int, int]:
+        correct = sum(not names.isdisjoint(candidate) for names in expected)
+        return correct, -len(candidate - accepted) if correct else 0
 
-    best = max(readings(answer), key=fit)  # if no reading has a right name, the first one
-    right, wrong = fit(best)[0], len(best - accepted)
-    if right == len(expected) and not wrong:
+    best = max(interpretations(answer), key=score)  # the first interpretation, if none has a correct name
+    correct, incorrect = score(best)[0], len(best - accepted)
+    if correct == len(expected) and not incorrect:
         return ""
-    if not right and not wrong:
+    if not correct and not incorrect:
         return f"This can't be read as {what}."
-    if not right and wrong == 1:
+    if not correct and incorrect == 1:
         return "It is not that one."
-    if not right:
-        return "None of these belongs here."
-    parts = [f"{right} of what you named belong{'s' * (right == 1)} here"]
-    if wrong:
-        parts.append(f"{wrong} do{'es' * (wrong == 1)} not")
-    if right < len(expected):
+    if not correct:
+        return "None of these is correct."
+    parts = [f"{correct} of your answers {'is' if correct == 1 else 'are'} correct"]
+    if incorrect:
+        parts.append(f"{incorrect} {'is' if incorrect == 1 else 'are'} not")
+    if correct < len(expected):
         parts.append("something is still missing")
     return f"{', and '.join(parts)}."
 
 
-def judge_number(answer: Any, truth: float) -> Wrong:
-    """Judge whether an answer is this number."""
+def judge_number(answer: Any, expected_answer: float) -> Feedback:
+    """Check that an answer is this number."""
     text = text_of(only(answer))
     if text is None:
         return "This is not a single number."
     number = number_of(text)
     if number is None:
         return "This is not a number."
-    if abs(number - truth) <= 1e-9 * max(1.0, abs(truth)):
+    if abs(number - expected_answer) <= 1e-9 * max(1.0, abs(expected_answer)):
         return ""
-    return "It is another number."
+    return "That is not the correct number."
 
 
-def judge_moment(answer: Any, truth: Any) -> Wrong:
-    """Judge whether an answer is this time, to the second. A time without a zone counts as UTC."""
+def judge_time(answer: Any, expected_answer: Any) -> Feedback:
+    """Check that an answer is this time, to the second. A time without a zone counts as UTC."""
     import pandas as pd
 
     answer = only(answer)
     try:
         with warnings.catch_warnings(action="ignore"):  # pandas guesses the order of day and month
-            moment = pd.to_datetime([answer.decode() if isinstance(answer, bytes) else answer], utc=True)[0]
+            timestamp = pd.to_datetime([answer.decode() if isinstance(answer, bytes) else answer], utc=True)[0]
     except (ValueError, TypeError, OverflowError, ArithmeticError):
         return "This can't be read as a time. Write it as 2026-11-23 08:00:00."
-    if pd.isna(moment):
+    if pd.isna(timestamp):
         return "This is not a time. Write it as 2026-11-23 08:00:00."
-    away = abs((moment - truth).total_seconds())
-    if away < 1:
+    offset = abs((timestamp - expected_answer).total_seconds())
+    if offset < 1:
         return ""
-    if moment == truth.normalize():
-        return "The day is right. The time of day is missing."
-    if away < 60:
-        return "The minute is right, the second is not."
+    if timestamp == expected_answer.normalize():
+        return "The date is correct. The time of day is missing."
+    if offset < 60:
+        return "The minute is correct, the second is not."
     # Time zones differ from UTC by half hours, and by up to 14 hours. The answer may lack the milliseconds.
-    if min(away % 1800, -away % 1800) < 1 and away <= 14 * 3600 + 1:
+    if min(offset % 1800, -offset % 1800) < 1 and offset <= 14 * 3600 + 1:
         return "Only the time zone is wrong: give the time in UTC."
-    return "That is another time. (Is the unit right? Milliseconds are not seconds.)"
+    return "That is not the correct time. (Is the unit correct? Milliseconds are not seconds.)"
 
 
-def judge_mapping(answer: Any, truth: Mapping[str, str]) -> Wrong:
-    """Judge whether an answer gives the right kind for each file."""
+def judge_mapping(answer: Any, expected_answer: Mapping[str, str]) -> Feedback:
+    """Check that an answer maps each file to its kind of damage."""
     if hasattr(answer, "to_dict"):
         answer = answer.to_dict()
     if not isinstance(answer, Mapping):
-        return "This is not a dict. Its keys are the files, and its values what is wrong with them."
+        return "This is not a dict. Map each file name to its kind of damage."
     answered = {}
-    for key, value in islice(answer.items(), MOST):
+    for key, value in islice(answer.items(), MAX_ITEMS):
         file, kind = text_of(key), text_of(value)
         if file and kind and kind != "...":
-            answered[f"{file.removesuffix('.snap')}.snap"] = kind
+            answered[f"{file.removesuffix('.snap')}.snap"] = KIND_ALIASES.get(kind, kind)
     if not answered:
-        return NOTHING
-    unknown = sorted(set(answered.values()) - set(map(_normal, truth.values())))
+        return NO_ANSWER
+    unknown = sorted(set(answered.values()) - set(map(_normal, expected_answer.values())))
     if unknown:
         return f"{unknown[0]!r:.40} is not one of the kinds above."
-    right = sorted(file for file, kind in truth.items() if answered.get(file) == _normal(kind))
-    if len(right) == len(truth):
+    correct = sorted(file for file, kind in expected_answer.items() if answered.get(file) == _normal(kind))
+    if len(correct) == len(expected_answer):
         return ""
-    unanswered = len(truth.keys() - answered.keys())
-    result = f"{len(right)} of {len(truth)} are right"
-    if right:
-        result += f": {', '.join(right)}"
+    unanswered = len(expected_answer.keys() - answered.keys())
+    result = f"{len(correct)} of {len(expected_answer)} are correct"
+    if correct:
+        result += f": {', '.join(correct)}"
     if unanswered:
-        return f"{result}; {unanswered} are without an answer."
+        return f"{result}; {unanswered} are unanswered."
     return f"{result}."

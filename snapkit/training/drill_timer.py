@@ -1,4 +1,4 @@
-"""The clock of the drill in exercise 6. It goes on after a restart of the kernel."""
+"""The clock of the drill in exercise 6. It survives a kernel restart."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from snapkit.jupyter.widgets import Displayed, create_widget, ipywidgets
 from snapkit.report.html import escaped
 from snapkit.training.learner import now
 
-LIMIT = 30  # minutes for the drill, which may take longer
+LIMIT = 30  # minutes; exceeding the limit is allowed
 JUST_STARTED = 60  # seconds in which the clock shows no time, so that the saved notebook has the same output each time
 
 
 class DrillTimer:
-    """The time that the drill has taken. In JupyterLab, it ticks."""
+    """The elapsed time of the drill. It updates live in JupyterLab."""
 
     def __init__(self, begun: datetime | None, ended: datetime | None) -> None:
         self._widgets: list[Any] = []  # in all cells that display this clock
@@ -28,7 +28,7 @@ class DrillTimer:
 
     @property
     def minutes(self) -> float:
-        """The minutes so far, or until the end. 0 before the start."""
+        """The elapsed minutes. 0 before the start."""
         if self.begun:
             return ((self.ended or now()) - self.begun).total_seconds() / 60
         return 0.0
@@ -42,8 +42,8 @@ class DrillTimer:
         time = f"{seconds // 60} min {seconds % 60:02} s of {LIMIT} min"
         over = ""
         if self.minutes > LIMIT:
-            over = f" ({self.minutes - LIMIT:.0f} min over the limit: it counts all the same)"
-        return f"The clock {'stopped at' if self.ended else 'says'} {time}{over}."
+            over = f" ({self.minutes - LIMIT:.0f} min over the limit: the drill still counts)"
+        return f"The clock {'stopped at' if self.ended else 'shows'} {time}{over}."
 
     def _ipython_display_(self) -> None:
         import traitlets
@@ -55,7 +55,7 @@ class DrillTimer:
         Displayed(ipywidgets().Box([widget]), f"<p>{escaped(repr(self))}</p>", repr(self), hint="")
 
 
-def parse_moment(text: Any) -> datetime | None:
+def parse_time(text: Any) -> datetime | None:
     try:
         return datetime.fromisoformat(text)
     except (TypeError, ValueError):

@@ -1,4 +1,4 @@
-"""The solutions of the six exercises, computed from the snapshots. `exercises.toml` has their texts.
+"""The solutions of the six exercises, computed from the snapshots. `exercises.toml` has the questions and hints.
 
 There is a function for each exercise. It yields the solutions in the order of the questions, so that a check computes
 only those up to its question. Questions about the state of a cluster have none: `judge_state()` in `live.py` answers
@@ -20,7 +20,7 @@ from snapkit.errors import SnapshotError
 from snapkit.restore.impact import Effect
 from snapkit.schema.codec import unpack
 from snapkit.schema.types import BY_BYTE
-from snapkit.training.answers import Name, Truth, Wrong, judge_answer, name
+from snapkit.training.answers import Expected, Feedback, Name, judge_answer, name
 from snapkit.training.learner import ExerciseContent, Question
 from snapkit.training.story import shelf
 
@@ -31,8 +31,8 @@ class Solution(NamedTuple):
     """The solution of a question."""
 
     letter: str
-    truth: Truth
-    mistakes: Mapping[str, Truth] = MappingProxyType({})  # wrong answers, by the names of their replies
+    expected_answer: Expected
+    mistakes: Mapping[str, Expected] = MappingProxyType({})  # wrong answers, by the names of their replies
 
 
 def _what_a_snapshot_is(exercise: Any) -> Iterator[Solution]:
@@ -59,9 +59,9 @@ def _what_a_snapshot_is(exercise: Any) -> Iterator[Solution]:
 def _read_one(exercise: Any) -> Iterator[Solution]:
     snapshot = snapkit.open(exercise.folder / "backup.snap")
     allocs = snapshot.table("allocs", ["ClientStatus", "DesiredStatus"])
-    meant = float((allocs["DesiredStatus"] == "run").sum())
+    desired = float((allocs["DesiredStatus"] == "run").sum())
     # a: How many allocations are running?
-    yield Solution("a", float((allocs["ClientStatus"] == "running").sum()), {"all": len(allocs), "meant": meant})
+    yield Solution("a", float((allocs["ClientStatus"] == "running").sum()), {"all": len(allocs), "meant": desired})
     # b: With which exit code did the failed task end?
     yield Solution("b", float(snapshot.table("task_states").query("Failed")["LastExitCode"].max()))
     # c: Which client gets no new work?
@@ -114,18 +114,18 @@ def _the_intruder(exercise: Any) -> Iterator[Solution]:
     [intruder] = {night.get("jobs", *key)["NomadTokenID"] for key in changed} - known
     mistake = frozenset().union(*map(name, [*known, *evening.acl_tokens["Name"][list(known)]]))
     yield Solution("b", [name(intruder) | name(night.acl_tokens["Name"][intruder])], {"known": [mistake]})
-    # c: Which policy gave this token too many rights?
+    # c: Which policy gave this token excessive permissions?
     yield Solution("c", [name(policy) for policy in night.get("acl_tokens", intruder)["Policies"]])
     # d: Which task was added to the job web?
     tasks = _tasks(night.get("jobs", *WEB, reveal=True))
-    [spy] = tasks.keys() - _tasks(evening.get("jobs", *WEB))
-    yield Solution("d", [name(spy)])
+    [added_task] = tasks.keys() - _tasks(evening.get("jobs", *WEB))
+    yield Solution("d", [name(added_task)])
     # e: To which host did this task send data?
-    [address] = tasks[spy]["Env"].values()
+    [address] = tasks[added_task]["Env"].values()
     yield Solution("e", [name(address) | name(address.rpartition(":")[0])])  # with or without its port
     # f: Which version of web still has the task?
     versions = [key for key in morning.job_versions.index if key[:2] == WEB]
-    [infected] = [key[2] for key in versions if spy in _tasks(morning.get("job_versions", *key))]
+    [infected] = [key[2] for key in versions if added_task in _tasks(morning.get("job_versions", *key))]
     yield Solution("f", float(infected), {"current": morning.get("jobs", *WEB)["Version"]})
 
 
@@ -162,26 +162,26 @@ def _the_drill(exercise: Any) -> Iterator[Solution]:
 SOLUTIONS = (_what_a_snapshot_is, _read_one, _damaged_backups, _the_intruder, _one_job_back, _the_drill)
 
 
-def judge(exercise: Any, letter: str, answer: Any) -> Wrong:
-    """Return what is wrong with an answer; empty if it is right. Common mistakes have their own replies."""
+def judge(exercise: Any, letter: str, answer: Any) -> Feedback:
+    """Return the feedback on an answer, or "" if it is correct. Common mistakes get specific feedback."""
     plan: ExerciseContent = exercise.plan
     question = plan.questions[letter]
     if question.of_state:
         return str(exercise.judge_state())
     solution = next(each for each in SOLUTIONS[plan.number - 1](exercise) if each.letter == letter)
-    wrong = judge_answer(answer, solution.truth, question.what)
-    if wrong:
-        for mistake, truth in solution.mistakes.items():
-            if mistake in question.mistakes and not judge_answer(answer, truth):
+    feedback = judge_answer(answer, solution.expected_answer, question.what)
+    if feedback:
+        for mistake, expected_answer in solution.mistakes.items():
+            if mistake in question.mistakes and not judge_answer(answer, expected_answer):
                 return question.mistakes[mistake]
-    return wrong
+    return feedback
 
 
 def _contents() -> Iterator[ExerciseContent]:
-    texts = tomllib.loads(files(__package__).joinpath("exercises.toml").read_text(encoding="utf-8"))
-    for number, about in texts.items():
-        questions = {letter: Question(**each) for letter, each in about.pop("questions").items()}
-        yield ExerciseContent(int(number), questions=questions, **about)
+    document = tomllib.loads(files(__package__).joinpath("exercises.toml").read_text(encoding="utf-8"))
+    for number, content in document.items():
+        questions = {letter: Question(**each) for letter, each in content.pop("questions").items()}
+        yield ExerciseContent(int(number), questions=questions, **content)
 
 
 #: The content of each exercise, by its number.

@@ -1,7 +1,7 @@
-"""Holds the texts of an exercise, and the folder and the progress of a learner.
+"""The content of an exercise, and a learner's directory and progress.
 
-A private copy (`snapkit lab --training`) has the progress in `progress.json`, and everything stays in its folder.
-Without a copy, as in a checkout, the files are in a temporary folder that is deleted when the kernel ends.
+A private copy (`snapkit lab --training`) stores the progress in `progress.json`, and all files in its directory.
+Without a copy, as in a checkout, the files are in a temporary directory that is deleted when the kernel exits.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ def now() -> datetime:
 
 
 def coloured(state: str, other: str = "") -> str:
-    """Return the state of a question or an exercise as HTML. `other`: the colour if it has no sign."""
+    """Return the state of a question or an exercise as HTML. `other` is the colour if it has no ✔ or ✗."""
     return label(state, {"✔": GREEN, "✗": AMBER}.get(state[:1], other))
 
 
@@ -49,40 +49,40 @@ def links_html(links: Iterable[tuple[str, str]]) -> str:
 
 @dataclass(frozen=True)
 class Question:
-    """A question, as `exercises.toml` has it."""
+    """A question from `exercises.toml`."""
 
     title: str  # the question in a few words. The notebook has its full text
-    hints: Sequence[str]  # each one says more than the one before
-    right: str  # the explanation after a right answer
-    what: str = ""  # what the answer has to name, for the reply to a wrong one
+    hints: Sequence[str]  # increasingly specific
+    right: str  # the explanation after a correct answer
+    what: str = ""  # describes the expected answer, for feedback
     of_state: bool = False  # whether the state of the cluster is checked, and not an answer
     mistakes: Mapping[str, str] = field(default_factory=dict)  # the replies to common wrong answers
 
 
 @dataclass(frozen=True)
 class ExerciseContent:
-    """The texts and questions of an exercise."""
+    """The description and questions of an exercise."""
 
     number: int
     notebook: str
     title: str
     goal: str  # what the learner can do afterwards
-    minutes: int  # the time that it takes, roughly
+    minutes: int  # the estimated duration
     questions: Mapping[str, Question]  # by letter
-    ending: str = ""  # what the learner hears when all questions are answered
+    ending: str = ""  # shown when all questions are answered
 
 
-# -- the folder and the progress of a learner
+# -- the directory and the progress of a learner
 
 
 class CourseFolder:
-    """The folder in which somebody takes the course, and the progress there.
+    """A learner's course directory and progress.
 
-    It is `private` if it is the own copy of the person who runs this, and not temporary or somebody else's.
+    It is `private` if it is the current user's own copy, and not a temporary one or another learner's.
     """
 
-    # The progress has an entry for each exercise that was started, by its number as text. An entry has `begun` (a time)
-    # and `questions`. For each letter, these have `tries`, `hints`, `solved` (a time) and the right `answer`. The drill
+    # The progress has an entry for each started exercise, keyed by `str(number)`. An entry has `begun` (a time) and
+    # `questions`. For each letter, these have `tries`, `hints`, `solved` (a time) and the correct `answer`. The drill
     # also has a `clock`.
 
     def __init__(self, folder: Path, *, private: bool = True) -> None:
@@ -91,12 +91,12 @@ class CourseFolder:
         self._path = folder / PROGRESS
 
     def progress(self) -> dict[str, Any]:
-        """Return the entries of all exercises. If the file is damaged, rename it and begin from zero."""
+        """Return the entries of all exercises. If the file is damaged, rename it and start over."""
         try:
             content = self._path.read_bytes()
         except FileNotFoundError:
             return {}
-        except OSError as error:  # such as the file of another account, which must stay
+        except OSError as error:  # such as the file of another account, which must not be replaced
             advice = "Each person needs a copy of the course: `snapkit lab --training --folder NAME`"
             raise SourceError(f"can't be read ({error.strerror})", str(self._path), advice) from error
         with suppress(ValueError, KeyError, TypeError, AttributeError, RecursionError):
@@ -104,8 +104,8 @@ class CourseFolder:
             exercises = formats.COURSE.upgrade(document, document.get("version", 1), str(self._path))["exercises"]
             if all(map(_is_valid, exercises.values())):
                 return dict(exercises)
-        if not self.private:  # a trainer only looks
-            raise SourceError("is damaged", str(self._path), "The learner's next answer begins a new file.")
+        if not self.private:  # a trainer has read-only access
+            raise SourceError("is damaged", str(self._path), "The learner's next answer creates a new file.")
         with suppress(SnapshotError, OSError):
             self._path.replace(self._path.with_name(f"{self._path.stem}-unreadable-{now():%Y%m%dT%H%M%SZ}.json"))
             self.write({})  # is_copy() needs a file
@@ -124,7 +124,7 @@ class CourseFolder:
         Meanwhile a private copy is locked, because each notebook has its own process.
         """
         with ExitStack() as stack:
-            if self.private:  # a temporary folder is locked already, and only this process uses it
+            if self.private:  # a temporary directory is locked already, and only this process uses it
                 with suppress(OSError):  # a file system without locks
                     handle = os.open(self.folder, os.O_RDONLY | os.O_CLOEXEC)
                     stack.callback(os.close, handle)
@@ -135,9 +135,9 @@ class CourseFolder:
                 self.write(exercises)
 
     def questions(self, plan: ExerciseContent) -> dict[str, dict[str, Any]]:
-        """Return what is known about each question of an exercise, by letter."""
-        known = self.progress().get(str(plan.number), {}).get("questions", {})
-        return {letter: known.get(letter, {}) for letter in plan.questions}
+        """Return the progress of each question of an exercise, by letter."""
+        stored = self.progress().get(str(plan.number), {}).get("questions", {})
+        return {letter: stored.get(letter, {}) for letter in plan.questions}
 
     def is_solved(self, plan: ExerciseContent) -> bool:
         """Whether all questions of an exercise are answered."""
@@ -149,18 +149,18 @@ def _is_valid(entry: Any) -> bool:
         return False
     questions = entry.get("questions")
     return isinstance(questions, dict) and all(
-        isinstance(one, dict) and all(isinstance(one.get(name, 0), int) for name in ("tries", "hints"))
-        for one in questions.values()
+        isinstance(question, dict) and all(isinstance(question.get(name, 0), int) for name in ("tries", "hints"))
+        for question in questions.values()
     )
 
 
 def is_copy(folder: Path) -> bool:
-    """Whether a folder is a private copy of the course."""
+    """Whether a directory is a private copy of the course."""
     return (folder / PROGRESS).is_file() and (folder / FILES).is_dir()
 
 
 def here() -> CourseFolder:
-    """Return the current folder if it is a private copy, or else a temporary folder."""
+    """Return the current directory if it is a private copy, or else a temporary directory."""
     if is_copy(Path.cwd()):
         return CourseFolder(Path.cwd())
     return _temporary_folder()
@@ -168,14 +168,14 @@ def here() -> CourseFolder:
 
 @cache
 def _temporary_folder() -> CourseFolder:
-    """Create a folder that is deleted when this process ends. If it is killed, the next one deletes the folder."""
+    """Create a directory that is deleted when this process ends. If it is killed, the next process deletes it."""
     folder = ExitStack()
     atexit.register(folder.close)
     return CourseFolder(folder.enter_context(temporary_folder()), private=False)
 
 
 def write_files(folder: Path, number: int) -> Path:
-    """Write the files of an exercise below a folder, and return their folder. Existing files are not changed."""
+    """Write the files of an exercise below a directory, and return their directory. Existing files are kept."""
     target = folder / FILES / str(number)
     target.mkdir(parents=True, exist_ok=True)
     for name, content in files_of(number).items():

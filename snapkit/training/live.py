@@ -1,4 +1,4 @@
-"""The exercises with a cluster. It runs in the notebook's kernel, and answers like a real cluster, even with faults."""
+"""The exercises with a cluster. It is a mock that runs in the notebook's kernel, and can inject faults."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ from snapkit.server.api import ApiError
 from snapkit.server.api.jobspec import same_spec
 from snapkit.server.server import NO_FAULTS, Faults, ServedCluster
 from snapkit.snapshot import Snapshot
-from snapkit.training.answers import Wrong
-from snapkit.training.drill_timer import DrillTimer, parse_moment
+from snapkit.training.answers import Feedback
+from snapkit.training.drill_timer import DrillTimer, parse_time
 from snapkit.training.learner import now
 from snapkit.training.story import stories
 from snapkit.training.tutor import Exercise
 
 LEADERLESS = 6.0  # seconds without a leader, after the first restore of the drill
-#: Nomad's answer if a server loses its leadership after it has accepted a restore. A real one answers after a minute.
+#: Nomad's error if a server loses leadership after accepting a restore. A real server responds after a minute.
 LEADER_LOST = "timed out waiting for re-run of leader actions"
 
 #: A table, followed by the key of a record.
@@ -46,8 +46,8 @@ class LiveExercise(Exercise):
     cluster_type: type[ServedCluster] = ServedCluster
     # start() sets these.
     _cluster: ServedCluster | None = None
-    _initial: bytes  # an archive of the cluster's state at the beginning
-    _answers: list[Any]  # to the requests of the story
+    _initial: bytes  # an archive of the cluster's state at the start
+    _responses: list[Any]  # one for each request of the story
 
     @property
     def backup(self) -> Path:
@@ -59,10 +59,10 @@ class LiveExercise(Exercise):
         return self.backup
 
     def start(self) -> None:
-        """Start the cluster. Each call starts again from the beginning."""
+        """Start the cluster. Each call resets the exercise."""
         self.stop()
         with ServedCluster(self.state_before_story) as before:
-            self._answers = [_ask(before, *request) for request in stories()[self.story]]
+            self._responses = [_request(before, *request) for request in stories()[self.story]]
             self._initial = _archive(before)
         self._cluster = self.cluster_type(self._initial)
 
@@ -73,7 +73,7 @@ class LiveExercise(Exercise):
 
     @property
     def cluster(self) -> ServedCluster:
-        """The cluster. It is started if it does not run."""
+        """The cluster. It is started on first use."""
         if self._cluster is None:
             self.start()
         assert self._cluster is not None
@@ -99,18 +99,18 @@ class LiveExercise(Exercise):
         return snapkit.open(self.backup), snapkit.open(self._initial), snapkit.open(live)
 
     def effects(self) -> list[Effect]:
-        """Return what a restore of the backup would change at the beginning."""
+        """Return the effects of restoring the backup over the initial state."""
         backup, initial, _ = self.states()
         return effects(initial, backup)
 
 
-def _ask(cluster: ServedCluster, method: str, path: str, query: dict[str, str], body: Any) -> Any:
-    """Return the answer of a cluster to a request."""
+def _request(cluster: ServedCluster, method: str, path: str, query: dict[str, str], body: Any) -> Any:
+    """Send a request to a cluster, and return the response body."""
     return cluster.answer(method, quote(path), query, cluster.token, json.dumps(body).encode() if body else b"")[0].body
 
 
 def _archive(cluster: ServedCluster) -> bytes:
-    """Return an archive of a cluster's state. The learner's next download from a `FaultyCluster` still breaks off."""
+    """Return an archive of a cluster's state. The learner's next download from a `FaultyCluster` is still truncated."""
     file, _ = ServedCluster.archive(cluster)
     with file:
         file.seek(0)
@@ -128,29 +128,29 @@ class OneJob(LiveExercise):
     story = "slip"
 
     def lost(self) -> list[Key]:
-        """Return the objects of the backup that the cluster lacks at the beginning."""
+        """Return the objects of the backup that the initial state lacks."""
         return [key_of(effect) for effect in self.effects() if effect.happens == "comes back"]
 
-    def judge_state(self) -> Wrong:
-        """Judge whether the lost objects are back, and nothing else has changed."""
+    def judge_state(self) -> Feedback:
+        """Check that the lost objects are recovered, and nothing else has changed."""
         lost = set(self.lost())
         backup, initial, live = self.states()
         others = [effect for effect in effects(initial, live) if key_of(effect) not in lost]
         # What a restore of the whole backup would still do to the lost objects.
         undone = [effect for effect in effects(live, backup) if key_of(effect) in lost]
         missing = [effect for effect in undone if effect.happens == "comes back"]
-        is_right = not missing and all(_is_the_same(effect, live, backup) for effect in undone)
-        if others and is_right:
+        is_recovered = not missing and all(_is_the_same(effect, live, backup) for effect in undone)
+        if others and is_recovered:
             return (
-                f"Both objects are back, but {len(others)} others changed, too. Other people's work of today is lost. "
+                f"Both objects are recovered, but {len(others)} others changed, too. Today's other work is lost. "
                 "Start again with exercise.start()."
             )
         if others:
             return f"{len(others)} other objects changed, too. Start again with exercise.start()."
         if missing:
             return f"Still missing in the cluster: {len(missing)} of {len(lost)} objects."
-        if not is_right:
-            return "The objects are back, but they are not the same as last night."
+        if not is_recovered:
+            return "The objects exist again, but differ from last night's backup."
         return ""
 
 
@@ -158,15 +158,17 @@ def _is_the_same(effect: Effect, live: Snapshot, backup: Snapshot) -> bool:
     """Whether a lost job or variable has its old content again. Its times, token and encryption are new."""
     if effect.table == "variables":
         return bool(live.unlock()["Items"][effect.key] == backup.unlock()["Items"][effect.key])
-    ours, theirs = (state.get("jobs", *effect.key, reveal=True) | {"NomadTokenID": ""} for state in (live, backup))
-    return same_spec(ours, theirs)
+    live_job, saved_job = (
+        state.get("jobs", *effect.key, reveal=True) | {"NomadTokenID": ""} for state in (live, backup)
+    )
+    return same_spec(live_job, saved_job)
 
 
 class FaultyCluster(ServedCluster):
     """A cluster with two faults that real clusters have, too.
 
-    The first download of a snapshot breaks off, so the Digest header does not match. The first restore is accepted and
-    still answered with an error, because the server lost its leadership (Nomad: nomad/operator_endpoint.go).
+    The first download of a snapshot is truncated, so the Digest header does not match. The first restore is applied
+    but returns an error, because the server lost its leadership (Nomad: nomad/operator_endpoint.go).
     """
 
     def __init__(self, source: Source) -> None:
@@ -200,7 +202,7 @@ class FaultyCluster(ServedCluster):
         raise ApiError(500, LEADER_LOST)
 
     def elect(self) -> None:
-        """End the time without a leader."""
+        """End the leaderless period."""
         self.faults = NO_FAULTS
 
 
@@ -218,7 +220,7 @@ class Drill(LiveExercise):
         return shared("data") / "v2.0.5" / "friday.snap"
 
     def start(self) -> None:
-        """Start the cluster and the clock. Each call starts again from the beginning."""
+        """Start the cluster and the clock. Each call resets the exercise."""
         super().start()
         self._set_clock(now(), None)
 
@@ -226,14 +228,14 @@ class Drill(LiveExercise):
     def token(self) -> str:
         """The management token for this night. The story creates it first, so the backup lacks it."""
         _ = self.cluster  # this starts the cluster
-        created = [answer for answer in self._answers if isinstance(answer, dict) and "SecretID" in answer]
+        created = [response for response in self._responses if isinstance(response, dict) and "SecretID" in response]
         return str(created[0]["SecretID"])
 
     @cached_property
     def clock(self) -> DrillTimer:
-        """The clock. After a restart of the kernel, it goes on."""
-        known = self.place.progress().get(str(self.plan.number), {}).get("clock", {})
-        return DrillTimer(*(parse_moment(known.get(name)) for name in ("begun", "ended")))
+        """The clock. It survives a kernel restart."""
+        stored = self.place.progress().get(str(self.plan.number), {}).get("clock", {})
+        return DrillTimer(*(parse_time(stored.get(name)) for name in ("begun", "ended")))
 
     def _set_clock(self, begun: datetime, ended: datetime | None) -> None:
         self.clock.set(begun, ended)
@@ -248,10 +250,10 @@ class Drill(LiveExercise):
     def backups(self) -> list[Path]:
         return [self.folder / f"{day}.snap" for day in ("monday", "tuesday", "wednesday", "thursday", "friday")]
 
-    def judge_state(self) -> Wrong:
-        """Judge whether the cluster has the state of the right backup, and whether its own state was saved before."""
+    def judge_state(self) -> Feedback:
+        """Check that the correct backup was restored, and that the previous state was saved first."""
         if self._cluster is None:
-            return "The cluster does not run. To start it and the clock, run drill.start()."
+            return "The cluster is not running. To start it and the clock, run drill.start()."
         backup, initial, live = self.states()
         nearest = self._nearest(live, initial)
         if nearest == "":
@@ -262,8 +264,8 @@ class Drill(LiveExercise):
             return "You restored the backup, but something is missing again."
         if not any(_contains(initial, path) for path in self._saved()):
             return (
-                "The restore worked. But the earlier state of the cluster was not saved in this folder, so "
-                "nothing can bring it back. Start again with drill.start(), and save the state first."
+                "The restore worked. But the earlier state of the cluster was not saved in this directory, so "
+                "you can't roll back. Start again with drill.start(), and save the state first."
             )
         return ""
 
@@ -283,7 +285,7 @@ class Drill(LiveExercise):
 
 
 def _contains(state: Snapshot, path: Path) -> bool:
-    """Whether a saved snapshot has everything that people wrote in a state. A restore may bring back more."""
+    """Whether a saved snapshot has all user-managed objects of a state. It may have additional ones."""
     try:
         with snapkit.open(path) as snapshot:
             return not [effect for effect in effects(state, snapshot) if effect.happens != "comes back"]

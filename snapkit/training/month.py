@@ -1,4 +1,4 @@
-"""Makes a month of nightly backups with typical problems from the sample week, for the notebook on many backups."""
+"""Generates a month of nightly backups with typical problems from the sample week, for notebook 6."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ ROLLED_BACK = (20, 21)  # then somebody restored an older state, so the Raft ind
 
 
 def write_month(folder: str | os.PathLike[str]) -> Path:
-    """Write the backups of November 2026 into a folder, and return it. Existing files are kept."""
+    """Write the backups of November 2026 into a directory, and return it. Existing files are kept."""
     folder = Path(folder)
     folder.mkdir(exist_ok=True)
     for night in range(1, 31):

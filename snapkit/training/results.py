@@ -1,4 +1,4 @@
-"""Shows how far people are in the course: one learner in all exercises, or each person of a group."""
+"""Reports the progress of one learner in all exercises, or of each learner in a group."""
 
 from __future__ import annotations
 
@@ -28,38 +28,38 @@ from snapkit.training.learner import (
 if TYPE_CHECKING:
     import pandas as pd
 
-PAGE = "my-course.html"  # what the learner takes home
+PAGE = "my-course.html"  # the learner's summary
 
 
 def group(folder: str | os.PathLike[str] = "..") -> pd.DataFrame:
-    """Return the progress of each person, for a trainer. Their copies of the course have to be in one folder."""
+    """Return the progress of each learner, for a trainer. Their copies of the course must share a parent directory."""
     import pandas as pd
 
     rows = {}
-    for place in sorted(filter(Path.is_dir, Path(folder).iterdir())):
+    for course_folder in sorted(filter(Path.is_dir, Path(folder).iterdir())):
         try:
-            if is_copy(place):
-                rows[place.name] = _progress_of(CourseFolder(place, private=False))
+            if is_copy(course_folder):
+                rows[course_folder.name] = _progress_of(CourseFolder(course_folder, private=False))
         except (SnapshotError, OSError):  # of another account, damaged, or of a newer snapkit
-            rows[place.name] = dict.fromkeys(map(str, PLANS), "") | {"Stuck": "unknown: snapkit can't read it"}
+            rows[course_folder.name] = dict.fromkeys(map(str, PLANS), "") | {"Stuck": "unknown: snapkit can't read it"}
     if not rows:
         raise SnapshotError(
-            "This folder has no copies of the course.", str(folder), "Name the folder above the copies."
+            "This directory has no copies of the course.", str(folder), "Pass the parent directory of the copies."
         )
     return pd.DataFrame.from_dict(rows, orient="index").rename_axis("Person")
 
 
-def _progress_of(place: CourseFolder) -> dict[str, str]:
-    """Return how many answers of each exercise are right, and the question with the most wrong ones."""
+def _progress_of(course_folder: CourseFolder) -> dict[str, str]:
+    """Return the number of solved questions in each exercise, and the unsolved question with the most tries."""
     row, stuck = {}, [(0, "")]  # the tries for a question, and their text, such as `2b, 5 tries`
     for number, plan in PLANS.items():
-        questions = place.questions(plan)
-        right = sum(bool(question.get("solved")) for question in questions.values())
-        row[f"{number}"] = f"{right} of {len(questions)}"
+        questions = course_folder.questions(plan)
+        solved = sum(bool(question.get("solved")) for question in questions.values())
+        row[f"{number}"] = f"{solved} of {len(questions)}"
         stuck += [
-            (known["tries"], f"{number}{letter}, {counted(known['tries'], 'try')}")
-            for letter, known in questions.items()
-            if known.get("tries") and not known.get("solved")
+            (entry["tries"], f"{number}{letter}, {counted(entry['tries'], 'try')}")
+            for letter, entry in questions.items()
+            if entry.get("tries") and not entry.get("solved")
         ]
     return row | {"Stuck": max(stuck)[1]}
 
@@ -67,8 +67,8 @@ def _progress_of(place: CourseFolder) -> dict[str, str]:
 class Course:
     """The progress of a learner in all exercises."""
 
-    def __init__(self, place: CourseFolder) -> None:
-        self._place = place
+    def __init__(self, course_folder: CourseFolder) -> None:
+        self._place = course_folder
 
     @property
     def table(self) -> pd.DataFrame:
@@ -100,27 +100,27 @@ class Course:
             ]
             for plan, row in self._rows()
         ]
-        html = table(rows, ["", "Exercise", "Time", "Right", "Hints", "Took", "State"])
+        html = table(rows, ["", "Exercise", "Time", "Correct", "Hints", "Took", "State"])
         if not self._place.private:
             html += NOT_KEPT
         return html + links_html(self.save_and_link())
 
     def save_and_link(self) -> tuple[tuple[str, str], ...]:
-        """Return the title and file of the next exercise, and of the page to take home. This also writes the page."""
+        """Return the title and file of the next exercise, and of the summary page. This also writes the page."""
         done = [number for number, plan in PLANS.items() if self._place.is_solved(plan)]
         after = max(done, default=0)
-        # First those after the last one that is done, then those that were left out.
+        # First those after the last one that is done, then those that were skipped.
         later = sorted(PLANS.keys() - done, key=lambda number: (number < after, number))
         links = [(f"Next: {number}. {PLANS[number].title}", PLANS[number].notebook) for number in later[:1]]
         if done and self._place.private:
             with suppress(SnapshotError, OSError):  # as on a full disk
                 with atomic(self._place.folder / PAGE, overwrite=True) as file:
                     file.write(self.to_html().encode("ascii"))
-                links.append(("Take home what you found", PAGE))
+                links.append(("Open your course summary", PAGE))
         return tuple(links)
 
     def to_html(self) -> str:
-        """Return a page with what the learner found, how long it took, and the hints."""
+        """Return the summary page: the learner's answers, times and hints used."""
         parts = [f"<p>{now():%Y-%m-%d}. I learned to read the backups of a Nomad cluster, and to restore them.</p>"]
         for plan, row in self._rows():
             if row["State"] == "open":
@@ -133,29 +133,29 @@ class Course:
                 f"<h2>{plan.number}. {escaped(plan.title)}</h2><p>{escaped(plan.goal)}</p><p><b>{answered}.</b></p>"
             )
             if row["Tries"]:
-                parts.append(table(rows, ["Question", "What I found", "What it means", "Hints that I used"]))
+                parts.append(table(rows, ["Question", "My answer", "Explanation", "Hints used"]))
             if plan.ending and row["State"] == "done":
                 parts.append(f"<p>{escaped(plan.ending)}</p>")
         return page("What I found in the snapkit course", parts)
 
 
-def _row(plan: ExerciseContent, place: CourseFolder) -> dict[str, Any]:
+def _row(plan: ExerciseContent, course_folder: CourseFolder) -> dict[str, Any]:
     """Return the progress in an exercise, as a row of `Course.table`."""
-    questions = place.questions(plan).values()
-    right = [question["solved"] for question in questions if question.get("solved")]
+    questions = course_folder.questions(plan).values()
+    solved = [question["solved"] for question in questions if question.get("solved")]
     tries, hints = (sum(question.get(name, 0) for question in questions) for name in ("tries", "hints"))
     state, took = "open", None
     if tries or hints:
         state = "begun"
-    if len(right) == len(questions):
+    if len(solved) == len(questions):
         state = "done"
         with suppress(KeyError, TypeError, ValueError):
-            begun = place.progress()[str(plan.number)]["begun"]
-            took = datetime.fromisoformat(max(right)) - datetime.fromisoformat(begun)
+            begun = course_folder.progress()[str(plan.number)]["begun"]
+            took = datetime.fromisoformat(max(solved)) - datetime.fromisoformat(begun)
     return {
         "Title": plan.title,
         "Minutes": plan.minutes,
-        "Right": len(right),
+        "Right": len(solved),
         "Questions": len(questions),
         "Tries": tries,
         "Hints": hints,
@@ -169,7 +169,7 @@ def _minutes(took: timedelta | None) -> str:
 
 
 def _found(question: Question, entry: Mapping[str, Any]) -> list[str]:
-    """Return a row of the page to take home."""
+    """Return a row of the summary page."""
     answer, meaning = "not yet", ""
     if entry.get("solved"):
         answer, meaning = str(entry.get("answer") or "done"), question.right

@@ -1,4 +1,4 @@
-"""Makes a private copy of the course, and resets it. It never overwrites or deletes the work of a learner."""
+"""Creates a private copy of the course, and resets it. It never overwrites or deletes the work of a learner."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ OLD = "old"
 
 
 def prepare_training(folder: str | os.PathLike[str]) -> Path:
-    """Copy the course, without its solutions, to a folder. Files that exist already are not changed."""
+    """Copy the course, without its solutions, to a directory. Files that exist already are not changed."""
     folder = Path(folder)
     try:
         folder.mkdir(parents=True, exist_ok=True)
@@ -32,15 +32,15 @@ def prepare_training(folder: str | os.PathLike[str]) -> Path:
         if not (folder / PROGRESS).exists():
             CourseFolder(folder).write({})
     except OSError as error:
-        advice = "Choose a folder that you may write to."
+        advice = "Choose a writable directory."
         raise SourceError(f"can't be written ({error.strerror})", str(folder), advice) from error
     return folder / FIRST_PAGE
 
 
 def open_course(root: Path) -> Path:
-    """Return the first notebook of the course below a folder of JupyterLab. If there is no copy yet, make one."""
-    places = [root, root / IN_LAB, root / "snapkit-training"]
-    return prepare_training(next(filter(is_copy, places), places[-1]))
+    """Return the first notebook of the course under JupyterLab's root directory. Create a copy if there is none."""
+    candidates = [root, root / IN_LAB, root / "snapkit-training"]
+    return prepare_training(next(filter(is_copy, candidates), candidates[-1]))
 
 
 def _original(name: str) -> bytes:
@@ -50,27 +50,27 @@ def _original(name: str) -> bytes:
 
 class Reset(NamedTuple):
     numbers: tuple[int, ...]  # the exercises that were reset
-    place: Path | None  # the folder that has the old files now. None: nothing had to be moved
+    place: Path | None  # the directory that has the old files now. None: nothing had to be moved
 
 
 def reset_training(folder: str | os.PathLike[str], number: int | None = None) -> Reset:
     """Reset one exercise, or all. The learner's files are moved to `old/`, with a copy of the progress."""
     folder = Path(folder)
     if not is_copy(folder):
-        raise SourceError("This is no copy of the course.", str(folder), "Make one with `snapkit lab --training`.")
+        raise SourceError("This is not a copy of the course.", str(folder), "Create one with `snapkit lab --training`.")
     if number is not None and number not in PLANS:
         raise SnapshotError(f"There is no exercise {number!r:.20}.", "", f"Choose a number from 1 to {len(PLANS)}.")
     numbers = tuple(PLANS) if number is None else (number,)
     try:
-        place = _move_to_old(folder, numbers, with_first_page=number is None)
+        archive = _move_to_old(folder, numbers, with_first_page=number is None)
         prepare_training(folder)
     except OSError as error:
-        raise SourceError(f"can't be reset ({error.strerror})", str(folder), "Check its mode.") from error
-    return Reset(numbers, place)
+        raise SourceError(f"can't be reset ({error.strerror})", str(folder), "Check its permissions.") from error
+    return Reset(numbers, archive)
 
 
 def _move_to_old(folder: Path, numbers: tuple[int, ...], with_first_page: bool) -> Path | None:
-    """Move the changed files of some exercises to a new folder in `old/`, and forget their progress."""
+    """Move the changed files of some exercises to a new directory in `old/`, and clear their progress."""
     course = CourseFolder(folder)
     entries = course.progress()
     names = [PLANS[number].notebook for number in numbers] + ([FIRST_PAGE] if with_first_page else [])
@@ -79,15 +79,15 @@ def _move_to_old(folder: Path, numbers: tuple[int, ...], with_first_page: bool) 
     begun = [number for number in numbers if entries.get(str(number))]
     if not paths and not begun:
         return None
-    place = folder / OLD / f"{datetime.now(UTC):%Y%m%dT%H%M%S.%fZ}"
-    place.mkdir(parents=True)
-    shutil.copy(folder / PROGRESS, place / PROGRESS)  # with its mode: it has the answers
+    archive = folder / OLD / f"{datetime.now(UTC):%Y%m%dT%H%M%S.%fZ}"
+    archive.mkdir(parents=True)
+    shutil.copy(folder / PROGRESS, archive / PROGRESS)  # preserves its permissions, because it has the answers
     for path in paths:
-        target = place / path.relative_to(folder)
+        target = archive / path.relative_to(folder)
         target.parent.mkdir(parents=True, exist_ok=True)
         path.rename(target)
     course.write({key: entry for key, entry in entries.items() if key not in {str(number) for number in numbers}})
-    return place
+    return archive
 
 
 def _is_changed(path: Path) -> bool:

@@ -1,4 +1,4 @@
-"""Makes the files of the exercises from the snapshots in data/. The same data gives the same bytes.
+"""Generates the files of the exercises from the snapshots in data/, deterministically.
 
 So the project has no damaged snapshots to store. The events of the stories are compressed in `incident.txt`, so that no
 learner reads the solution by chance. The tests have their readable source.
@@ -47,7 +47,7 @@ def unpack_archive(data: bytes) -> dict[str, bytes]:
 
 
 def pack_archive(members: Mapping[str, bytes]) -> bytes:
-    """Return an archive with these members, without any checks. It ends like one of Nomad, which refuses padding."""
+    """Return an archive with these members, without any checks. It has no tar padding, which Nomad rejects."""
     tar = b""
     for name, content in members.items():
         info = tarfile.TarInfo(name)
@@ -57,7 +57,7 @@ def pack_archive(members: Mapping[str, bytes]) -> bytes:
 
 
 def with_state(snapshot: Snapshot, state: bytes, meta: Mapping[str, Any] | None = None) -> bytes:
-    """Return an archive of a state with the metadata of a snapshot, and with other fields in it."""
+    """Return an archive of a state with the metadata of a snapshot. `meta` overrides its fields."""
     file = io.BytesIO()
     archive.write_to(file, dict(snapshot.archive.meta) | dict(meta or {}), [state], len(state))
     return file.getvalue()
@@ -89,8 +89,8 @@ def damaged(data: bytes, kind: str, other: bytes) -> bytes:
             return data[:middle] + bytes([data[middle] ^ 1 << 4]) + data[middle + 1 :]
         case "wrong sums":
             members = unpack_archive(data)
-            right, wrong = (hashlib.sha256(members[STATE] + more).hexdigest().encode() for more in (b"", b"\n"))
-            return pack_archive(members | {SUMS: members[SUMS].replace(right, wrong)})
+            digest, wrong_digest = (hashlib.sha256(members[STATE] + more).hexdigest().encode() for more in (b"", b"\n"))
+            return pack_archive(members | {SUMS: members[SUMS].replace(digest, wrong_digest)})
         case "swapped member":  # the checksums are correct, but meta.json has the size of the old state
             members = {META: unpack_archive(data)[META], STATE: unpack_archive(other)[STATE]}
             lines = [f"{hashlib.sha256(content).hexdigest()}  {name}\n" for name, content in members.items()]
@@ -98,7 +98,7 @@ def damaged(data: bytes, kind: str, other: bytes) -> bytes:
         case "spoilt record" | "other cluster" | "lost keyring":  # the checksums and sizes are correct
             with open_snapshot(data) as snapshot:
                 return with_state(snapshot, _damaged_state(snapshot, kind))
-        case "repacked":  # like `tar czf`, which adds zeros up to 10,240 bytes. A Nomad server refuses that
+        case "repacked":  # like `tar czf`, which adds zeros up to 10,240 bytes. A Nomad server rejects that
             tar = gzip.decompress(data)
             return gzip.compress(tar + bytes(-len(tar) % tarfile.RECORDSIZE or tarfile.RECORDSIZE), mtime=0)
         case "web page":
@@ -150,7 +150,7 @@ def without_last_records(data: bytes) -> bytes:
 
 
 def material(number: int, data: Path) -> dict[str, bytes]:
-    """Return the files of an exercise by name. `data` is the folder with the snapshots of the project."""
+    """Return the files of an exercise by name. `data` is the directory with the snapshots of the project."""
 
     def read(day: str) -> bytes:
         return (data / "v2.0.5" / f"{day}.snap").read_bytes()

@@ -7,27 +7,27 @@ from dataclasses import dataclass
 from typing import Any
 
 from snapkit.report.html import BLUE, escaped, table
-from snapkit.training.answers import NOTHING, is_nothing, written
+from snapkit.training.answers import NO_ANSWER, is_unanswered, written
 from snapkit.training.exercises import judge
 from snapkit.training.learner import CourseFolder, ExerciseContent, coloured, files_of, links_html, now, write_files
 from snapkit.training.results import Course
 
-RIGHT, WRONG = "✔ Right.", "✗ Not yet."
+CORRECT, INCORRECT = "✔ Correct.", "✗ Not yet."
 
 
 @dataclass(frozen=True)
 class Reply:
-    """The text that follows an answer, or a hint."""
+    """The feedback on an answer, or a hint."""
 
-    head: str  # RIGHT, WRONG, or such as `Hint 1 of 2:`
-    message: str  # for a right answer, what it means. For a wrong one, what is wrong, without the solution
+    head: str  # CORRECT, INCORRECT, or such as `Hint 1 of 2:`
+    message: str  # the explanation of a correct answer, or feedback that does not reveal the solution
     #: After the last question: the title and the file of each page that the learner may want next.
     links: tuple[tuple[str, str], ...] = ()
 
     @property
     def ok(self) -> bool:
-        """Whether the answer is right."""
-        return self.head == RIGHT
+        """Whether the answer is correct."""
+        return self.head == CORRECT
 
     def __bool__(self) -> bool:
         return self.ok
@@ -51,7 +51,7 @@ class Exercise:
         self.folder = write_files(place.folder, plan.number)  # the learner may write there too
         self._last_hint: dict[str, int] = {}
         with self._entry():
-            pass  # it has begun
+            pass  # records the start time
 
     def _entry(self) -> AbstractContextManager[dict[str, Any]]:
         return self.place.entry(self.plan.number)
@@ -61,34 +61,34 @@ class Exercise:
         letter = str(question).strip().casefold()
         details = self.plan.questions.get(letter)
         if details is None:
-            return Reply(WRONG, self._unknown(question))
-        if is_nothing(answer) and not details.of_state:
-            return Reply(WRONG, NOTHING)
+            return Reply(INCORRECT, self._unknown(question))
+        if is_unanswered(answer) and not details.of_state:
+            return Reply(INCORRECT, NO_ANSWER)
         text = None
         try:
-            wrong = judge(self, letter, answer)
-            if not wrong:
+            feedback = judge(self, letter, answer)
+            if not feedback:
                 text = written(answer)
         except Exception as error:
-            wrong = f"That can't be read as an answer ({type(error).__name__})."
+            feedback = f"That can't be read as an answer ({type(error).__name__})."
             if details.of_state:
-                wrong = f"The state of the cluster can't be checked now: {error}"
+                feedback = f"The state of the cluster can't be checked now: {error}"
         self._count_try(letter, text)
-        if wrong:
-            return Reply(WRONG, wrong)
+        if feedback:
+            return Reply(INCORRECT, feedback)
         if not self.solved:
-            return Reply(RIGHT, details.right)
+            return Reply(CORRECT, details.right)
         end = f"{details.right} {self.plan.ending}".strip()
-        return Reply(RIGHT, f"{end} That was the last question of this exercise.", Course(self.place).save_and_link())
+        return Reply(CORRECT, f"{end} That was the last question of this exercise.", Course(self.place).save_and_link())
 
     def _count_try(self, letter: str, answer: str | None) -> None:
-        """Remember that an answer was checked. `answer` is the right one; None: it was wrong."""
+        """Record an attempt. `answer` is the correct answer, or None after an incorrect one."""
         with self._entry() as entry:
-            one = entry["questions"].setdefault(letter, {})
-            if not one.get("solved"):
-                one |= {"tries": one.get("tries", 0) + 1, "solved": None}
+            progress = entry["questions"].setdefault(letter, {})
+            if not progress.get("solved"):
+                progress |= {"tries": progress.get("tries", 0) + 1, "solved": None}
                 if answer is not None:
-                    one |= {"solved": now().isoformat(), "answer": answer}
+                    progress |= {"solved": now().isoformat(), "answer": answer}
 
     def hint(self, question: str) -> Reply:
         """Return the next hint for a question."""
@@ -99,12 +99,12 @@ class Exercise:
         number = self._last_hint.get(letter, 0) + 1
         if number > len(details.hints):
             self._last_hint[letter] = 0
-            text = "These were all hints. Run this again to begin with the first one. The trainer has the answers."
+            text = "There are no more hints. Run this again to see the first one. The trainer has the answers."
             return Reply("", text)
         self._last_hint[letter] = number
         with self._entry() as entry:
-            one = entry["questions"].setdefault(letter, {})
-            one["hints"] = max(number, one.get("hints", 0))
+            progress = entry["questions"].setdefault(letter, {})
+            progress["hints"] = max(number, progress.get("hints", 0))
         return Reply(f"Hint {number} of {len(details.hints)}:", details.hints[number - 1])
 
     def _unknown(self, question: str) -> str:
@@ -122,7 +122,7 @@ class Exercise:
             if entry.get("tries"):
                 state = "✗ not yet"
             if entry.get("solved"):
-                state = "✔ right"
+                state = "✔ correct"
             rows.append((letter, self.plan.questions[letter].title, state))
         return rows
 

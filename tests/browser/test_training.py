@@ -44,7 +44,7 @@ def test_a_learner_solves_an_exercise(lab: Lab, browser: Any, course: str) -> No
         wrong = write(page, cell, 'exercise.check("a", len(backup.allocs))')
         expect(wrong).to_contain_text("✗ Not yet. Those are all allocations.")
         right = write(page, cell, 'exercise.check("a", (backup.allocs["ClientStatus"] == "running").sum())')
-        expect(right).to_contain_text("✔ Right. ClientStatus says what")
+        expect(right).to_contain_text("✔ Correct. ClientStatus is the actual state")
         for theme in THEMES:
             use_theme(page, theme)
             assert faint(outputs) == []
@@ -79,7 +79,7 @@ def test_the_clock_ticks_and_the_end_leads_on(lab: Lab, browser: Any, course: st
         answers = "for letter in 'abc': drill._count_try(letter, 'found')\ntraining.course()"
         shown = write(page, page.locator(".jp-CodeCell").last, answers)
         expect(shown.get_by_role("link", name="Next: 1. What a snapshot is")).to_be_visible()
-        shown.get_by_role("link", name="Take home what you found").click()
+        shown.get_by_role("link", name="Open your course summary").click()
         home = page.frame_locator("iframe")
         expect(home.get_by_role("heading", name="6. The restore drill")).to_be_visible()
         picture(page, "my-course")

@@ -29,11 +29,11 @@ from snapkit.errors import SnapshotError, SourceError
 from snapkit.restore.recover import recover
 from snapkit.training import live
 from snapkit.training.answers import (
-    NOTHING,
+    NO_ANSWER,
     judge_mapping,
-    judge_moment,
     judge_names,
     judge_number,
+    judge_time,
     name,
     written,
 )
@@ -111,13 +111,13 @@ def test_names_are_accepted_in_any_form(answer: Any) -> None:
     ("answer", "told"),
     [
         (["web"], "something is still missing"),
-        (["web", "train", "encode"], "1 does not"),
+        (["web", "train", "encode"], "1 is not"),
         (["encode"], "not that one"),
         (["encode", "other"], "None of these"),
         ([], "can't be read as jobs"),
         (17, "not that one"),
         (object(), "can't be read as jobs"),
-        ("web encode", "1 does not"),
+        ("web encode", "1 is not"),
     ],
 )
 def test_wrong_names_get_a_useful_answer(answer: Any, told: str) -> None:
@@ -159,26 +159,26 @@ MOMENT = pd.Timestamp("2026-11-23T22:08:54.918Z")
     ],
 )
 def test_a_time_is_accepted_in_any_form(answer: Any) -> None:
-    assert judge_moment(answer, MOMENT) == ""
+    assert judge_time(answer, MOMENT) == ""
 
 
 @pytest.mark.parametrize(
     ("answer", "told"),
     [
-        ("2026-11-23 22:08", "The minute is right"),
+        ("2026-11-23 22:08", "The minute is correct"),
         ("2026-11-23 23:08:54.918", "time zone"),
         ("2026-11-23 23:08:54", "time zone"),
         ("2026-11-23 21:08:54", "time zone"),
         ("yesterday evening", "can't be read"),
-        (1_795_471_734_918, "another time"),
+        (1_795_471_734_918, "not the correct time"),
         (pd.NaT, "not a time"),
         ([], "can't be read"),
-        (datetime.max, "another time"),
-        ("2026-11-24 22:08:54", "another time"),
+        (datetime.max, "not the correct time"),
+        ("2026-11-24 22:08:54", "not the correct time"),
     ],
 )
 def test_a_wrong_time_is_refused(answer: Any, told: str) -> None:
-    assert told in judge_moment(answer, MOMENT)
+    assert told in judge_time(answer, MOMENT)
 
 
 KIND_OF = {"backup-01.snap": "whole", "backup-02.snap": "cut short"}
@@ -191,9 +191,10 @@ def test_a_mapping_is_checked_for_each_file() -> None:
     assert (
         judge(KIND_OF) == judge(pd.Series(KIND_OF)) == judge({"backup-01": "Whole", "backup-02": " cut  short"}) == ""
     )
-    assert judge(KIND_OF | {"backup-02.snap": "whole"}) == "1 of 2 are right: backup-01.snap."
-    assert judge({"backup-01.snap": "whole", "backup-02.snap": ...}).endswith("1 are without an answer.")
-    assert judge(dict.fromkeys(KIND_OF, ...)) == NOTHING
+    assert judge({"backup-01": "intact", "backup-02": "Truncated"}) == ""
+    assert judge(KIND_OF | {"backup-02.snap": "whole"}) == "1 of 2 are correct: backup-01.snap."
+    assert judge({"backup-01.snap": "whole", "backup-02.snap": ...}).endswith("1 are unanswered.")
+    assert judge(dict.fromkeys(KIND_OF, ...)) == NO_ANSWER
     assert "is not one of the kinds" in judge({"backup-01.snap": "broken"})
     assert "not a dict" in judge(["whole"])
 
@@ -259,7 +260,7 @@ def test_unusual_answers_are_refused_without_an_exception(here: Path, number: in
 def test_the_check_functions_never_raise(answer: Any) -> None:
     assert judge_names(answer, JOBS, "jobs")
     assert judge_number(answer, 0.123456)
-    assert judge_moment(answer, MOMENT)
+    assert judge_time(answer, MOMENT)
     assert judge_mapping(answer, KIND_OF)
 
 
@@ -275,16 +276,16 @@ def test_an_unknown_question_or_exercise_is_an_error(here: Path) -> None:
 #: Common wrong answers, with a part of the reply.
 TYPICAL = [
     (1, "b", "0" * 64, "not that one"),
-    (1, "c", datetime(2026, 11, 23, 22, 8, tzinfo=UTC), "The minute is right"),
+    (1, "c", datetime(2026, 11, 23, 22, 8, tzinfo=UTC), "The minute is correct"),
     (1, "d", 128, "empty map"),
     (1, "d", b"\x80", "empty map"),
     (2, "a", 19, "Those are all allocations"),
     (2, "d", 9, "both groups together"),
     (2, "c", "client0", "not that one"),
     (2, "f", "web", "not that one"),
-    (3, "b", "backup-10.snap", "Look at the id of its cluster"),
+    (3, "b", "backup-10.snap", "Look at the ID of its cluster"),
     (3, "b", "backup-05", "read the variables"),
-    (4, "a", ["jobs/shop/web", "train"], "2 of what you named belong here, and something is still missing"),
+    (4, "a", ["jobs/shop/web", "train"], "2 of your answers are correct, and something is still missing"),
     (4, "b", "Bootstrap Token", "the person on call"),
     (4, "c", "anonymous", "not that one"),
     (4, "f", 4, "It is clean"),
@@ -327,7 +328,7 @@ def test_the_last_answer_leads_on_and_writes_a_page_to_take_home(here: Path) -> 
     last = exercise.check("f", [("payments", "payments")])
     assert last.links == (
         ("Next: 3. Something is wrong with these backups", PLANS[3].notebook),
-        ("Take home what you found", page.name),
+        ("Open your course summary", page.name),
     )
     assert f'<a href="{PLANS[3].notebook}">' in last._repr_html_()
     text = html.unescape(page.read_text())
@@ -349,7 +350,7 @@ def test_hints_are_shown_in_order_and_only_on_request(here: Path) -> None:
     assert not [hint for hint in hints if hint in shown]
     told = [repr(exercise.hint("a")) for _ in hints]
     assert told == [f"Hint {n} of {len(hints)}: {hint}" for n, hint in enumerate(hints, 1)]
-    assert "These were all" in repr(exercise.hint("a"))
+    assert "There are no more" in repr(exercise.hint("a"))
     assert repr(exercise.hint("A ")) == told[0]
     assert repr(training.exercise(4).hint("a")) == told[0], "a new kernel begins with the first"
     assert training.course().table["Hints"][4] == len(hints)
@@ -373,7 +374,7 @@ def test_progress_is_saved_and_counted(here: Path) -> None:
     row = training.course().table.loc[2]
     assert (row["Right"], row["Tries"], row["State"]) == (1, 2, "begun")
     shown = training.exercise(2)._repr_html_()
-    assert "✔ right" in shown
+    assert "✔ correct" in shown
     assert shown.count(">open<") == 5
     assert "1 of 6" in training.course()._repr_html_()
     assert json.loads((here / PROGRESS).read_text())["exercises"]["2"]["questions"]["e"]["solved"]
@@ -511,7 +512,7 @@ def test_resetting_everything_keeps_the_old_work(tmp_path: Path, monkeypatch: py
 
 def test_another_folder_is_not_reset(tmp_path: Path) -> None:
     (tmp_path / "01-what-a-snapshot-is.ipynb").write_text("mine")
-    with pytest.raises(SnapshotError, match="is no copy of the course"):
+    with pytest.raises(SnapshotError, match="is not a copy of the course"):
         training.reset_training(tmp_path)
     assert [path.name for path in tmp_path.iterdir()] == ["01-what-a-snapshot-is.ipynb"]
     training.prepare_training(tmp_path)
@@ -550,7 +551,7 @@ def test_snapkit_lab_resets_exercises(tmp_path: Path, monkeypatch: pytest.Monkey
     assert run("lab", "--training", "--reset", "1").out.startswith("You can start again with exercise 1.\n")
     for wrong in ("0", "7", "-1", "two", "²"):
         assert "There is no exercise" in failed(run("lab", "--training", "--folder", tmp_path, "--reset", wrong))
-    assert "no copy of the course" in failed(run("lab", "--training", "--folder", tmp_path / "no", "--reset", "all"))
+    assert "not a copy of the course" in failed(run("lab", "--training", "--folder", tmp_path / "no", "--reset", "all"))
     assert "--training" in failed(run("lab", "--folder", tmp_path, "--reset", "all"))
 
 
@@ -569,7 +570,7 @@ def test_exercise_5_refuses_a_complete_restore(one_job: live.OneJob) -> None:
     one_job.client.restore(one_job.backup)
     told = one_job.check("c")
     assert not told.ok
-    assert "Other people's work of today is lost" in told.message
+    assert "Today's other work is lost" in told.message
     one_job.start()
     assert "2 of 2 objects" in one_job.check("c").message
 
@@ -581,7 +582,7 @@ def test_exercise_5_refuses_a_partial_recovery(one_job: live.OneJob) -> None:
     path = f"/v1/var/{'/'.join(variable[2:])}"
     body = {"Namespace": variable[1], "Path": variable[2], "Items": {"db_password": "guessed"}}
     one_job.client.put(path, body, namespace=variable[1])
-    assert "not the same as last night" in one_job.check("c").message
+    assert "differ from last night" in one_job.check("c").message
     recover(one_job.client, one_job.backup, [variable], overwrite=True)
     assert one_job.check("c").ok
 
@@ -618,7 +619,7 @@ def elect(exercise: live.Drill) -> None:
 
 
 def test_exercise_6_can_be_solved_by_hand(drill: live.Drill, here: Path) -> None:
-    assert "does not run" in drill.check("b").message
+    assert "is not running" in drill.check("b").message
     assert "start() starts the clock" in repr(drill.clock)
     drill.start()
     assert "The clock runs" in repr(drill.clock)
@@ -659,10 +660,10 @@ def test_exercise_6_needs_a_safety_backup(drill: live.Drill) -> None:
     elect(drill)
     glass = (drill.folder / "envelope.txt").read_text().strip()
     Client(drill.cluster.address, token=glass).restore(drill.folder / "thursday.snap")
-    assert "was not saved in this folder" in drill.check("b").message
+    assert "was not saved in this directory" in drill.check("b").message
     (drill.folder / "safe.snap").write_bytes(path_of("v2.0.5/monday").read_bytes())
     (drill.folder / "worse.snap").write_bytes(b"nothing")
-    assert "was not saved in this folder" in drill.check("b").message
+    assert "was not saved in this directory" in drill.check("b").message
 
 
 def test_the_newest_backup_of_exercise_6_opens_but_is_incomplete(drill: live.Drill) -> None:
@@ -676,8 +677,8 @@ def test_the_newest_backup_of_exercise_6_opens_but_is_incomplete(drill: live.Dri
 
 def test_the_clock_continues_after_the_time_limit() -> None:
     begun = datetime.now(UTC) - timedelta(minutes=44, seconds=5)
-    assert repr(live.DrillTimer(begun, None)).startswith("The clock says 44 min 0")
-    assert "14 min over the limit: it counts all the same" in repr(live.DrillTimer(begun, None))
+    assert repr(live.DrillTimer(begun, None)).startswith("The clock shows 44 min 0")
+    assert "14 min over the limit: the drill still counts" in repr(live.DrillTimer(begun, None))
     assert live.DrillTimer(None, None).minutes == 0
 
 
