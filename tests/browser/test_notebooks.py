@@ -24,7 +24,7 @@ EXPECTED = {
 SHOWN = {
     "01-open-and-verify": "1. Fetch",
     "02-explore-state": "How full is each node?",
-    "03-compare-snapshots": "What did people do?",
+    "03-compare-snapshots": "What did users do?",
     "04-restore-runbook": "The plan",
     "05-forensics": "What looks suspicious?",
     "06-fleet": "Which nights",
