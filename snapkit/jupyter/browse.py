@@ -1,4 +1,4 @@
-"""`snapkit.browse()`: chooses the right browser for a snapshot, a comparison, a timeline and so on."""
+"""`snapkit.browse()`: dispatches a snapshot, a comparison, a timeline and so on to its browser."""
 
 from __future__ import annotations
 
@@ -25,11 +25,11 @@ if TYPE_CHECKING:
     from snapkit.jupyter.changes import ChangesBrowser
     from snapkit.jupyter.explorer import SnapshotBrowser
 
-#: The arguments of `browse()`, for its errors.
-TAKES = (
-    "a snapshot (or its path or URL), changes of compare(), a timeline of timeline(), a table such as snap.jobs, "
-    "several snapshots (their timeline), a Catalog or a pattern such as 'backups/*.snap' (a calendar), a report of "
-    "verify(), or a client (its live state); or two of snapshots, paths and clients, for what changed"
+#: The accepted arguments of `browse()`, for error messages.
+ACCEPTED = (
+    "a snapshot (or its path or URL), the result of compare() or timeline(), a table such as snap.jobs, "
+    "several snapshots (their timeline), a Catalog or a pattern such as 'backups/*.snap' (a calendar), the result of "
+    "verify(), a Client (its live state), or two snapshots, paths or clients (their differences)"
 )
 
 
@@ -45,8 +45,8 @@ def browse(
 ) -> SnapshotBrowser | Browser:
     """Browse a snapshot, changes, a timeline, backups or a report in Jupyter.
 
-    For two or more snapshots, it shows what people did between them, with changes of permissions first, and every
-    object that changed.
+    For two or more snapshots, it shows the user actions between them, permission changes first, and every
+    changed object.
     `browse("monday.snap", client)` shows what happened in the live cluster since that backup, and
     `browse(client, "monday.snap")` what a restore of it would change. A button then compares again.
 
@@ -55,11 +55,11 @@ def browse(
             such as `snap.jobs`; a list of snapshots, for their timeline; a Catalog or a pattern such as
             `backups/*.snap`, for a calendar of backups; a Client, for the current state of its cluster.
         others: Later snapshots to compare it with. Each is a Snapshot, its path or URL, or a Client.
-        log: The Raft log of a server, from `snapkit.open_log()`. It adds exact times and authors to what people did.
+        log: The Raft log of a server, from `snapkit.open_log()`. It adds exact times and authors to the actions.
         at: The table or object of a snapshot to begin with, such as `jobs` or `jobs/shop/web`.
-        keep: The retention rule of the backups in a calendar, such as `daily=14,monthly=12`. What the rule removed is
-            not missing.
-        case: The file that "Add to case" writes to. It can't be in the folder of a snapshot.
+        keep: The retention rule of the backups in a calendar, such as `daily=14,monthly=12`. Pruned backups are
+            not shown as missing.
+        case: The file that "Add to case" writes to. It can't be in the directory of a snapshot.
         reveal: Show secrets. The result of `compare()` has them only after `compare(…, reveal=True)`.
 
     Raises:
@@ -112,16 +112,16 @@ def _browser(
             advice = "Use snapkit.jupyter.wizard.RestoreWizard(client, archive), which restores step by step."
             message = "browse() can't show a plan, because it needs the client and the archive."
             raise SnapshotError(message, "", advice)
-    raise SnapshotError(f"browse() takes no {type(x).__name__}.", "", f"It takes {TAKES}.")
+    raise SnapshotError(f"browse() does not support the type {type(x).__name__}.", "", f"It takes {ACCEPTED}.")
 
 
 def browse_changes(sides: Sequence[Any], log: Log | None = None, reveal: bool = False) -> ChangesBrowser:
-    """Return a browser for the changes between snapshots: the actions of people, and all changed objects."""
+    """Return a browser for the changes between snapshots: user actions, and all changed objects."""
     from snapkit.jupyter.changes import browser_of_changes
 
     for each in sides:
         if not isinstance(each, Snapshot | Client | str | os.PathLike):
-            raise SnapshotError(f"browse() of two takes no {type(each).__name__}.", "", f"It takes {TAKES}.")
+            raise SnapshotError(f"browse() can't compare the type {type(each).__name__}.", "", f"It takes {ACCEPTED}.")
     browser = browser_of_changes(sides, log, reveal)
     browser.browse = browse
     return browser

@@ -1,6 +1,6 @@
-"""The base class of all browsers, and what several of them do: find snapshots in a folder, and write new files.
+"""The base class of all browsers, and shared helpers that find sibling snapshots and write new files.
 
-A browser is a widget while there is a kernel. Without one, as in an export, the notebook shows a short version in HTML.
+A browser is a widget while there is a kernel. Without one, as in an export, the notebook shows static HTML.
 """
 
 from __future__ import annotations
@@ -47,13 +47,13 @@ _SUFFIXES = re.compile(r"(\.snap)?(\.age)?$", re.IGNORECASE)
 
 
 class Browser:
-    """The base class of everything that `snapkit.browse()` returns: lists, a table, and details of the chosen row."""
+    """The base class of everything that `snapkit.browse()` returns: lists, a table, and details of the selected row."""
 
     widget: Any
     grid: Grid  # the table
-    detail: Any  # HTML about the chosen row
-    object_buttons: Sequence[Any] = ()  # each opens something about the chosen row
-    object: Any  # what a button opened last
+    detail: Any  # the details of the selected row, as HTML
+    object_buttons: Sequence[Any] = ()  # actions for the selected row
+    object: Any  # the view that a button opened last
     case = Case()  # the file that "Add to case" writes to
     #: `snapkit.browse()`, which sets this. Browsers open each other through it, so their modules form no cycle.
     browse: Callable[..., Browser]
@@ -63,21 +63,21 @@ class Browser:
     _exports: ClassVar[dict[Path, tuple[Path, bytes]]] = {}  # by case file: its last exported page, and the content
 
     def to_html(self) -> str:
-        """Return a short version for a notebook without a kernel. The same content gives the same HTML."""
+        """Return deterministic, static HTML for a notebook without a kernel."""
         raise NotImplementedError
 
     def mark(self) -> Mark | None:
-        """Return the chosen item, for a case file."""
+        """Return the selected item, for a case file."""
         raise NotImplementedError
 
     def location(self) -> tuple[Snapshot | str, str]:
-        """Return the snapshot with the chosen object, or its path, and its place: `jobs/shop/web`. Empty: none."""
+        """Return the selected object's snapshot or file, and its path, such as `jobs/shop/web`. Empty if none."""
         return "", ""
 
     # -- the widget
 
     def _lay_out(self, above: Iterable[Any], rows: Iterable[Any], steps: Mapping[str, Callable[[], Any]]) -> None:
-        """Create the widget. `steps`: the names of the object buttons, and what creates the widgets that they open."""
+        """Create the widget. `steps` maps the label of each object button to a factory for its view."""
         self.object_buttons = [button(name, partial(self.answer, do), disabled=True) for name, do in steps.items()]
         self.detail = prose()
         self.detail.add_class("snapkit-detail")
@@ -85,7 +85,7 @@ class Browser:
         self._show_panes(above, rows=ipywidgets().VBox(list(rows)), record=ipywidgets().VBox(record))
 
     def _show_panes(self, above: Iterable[Any], **panes: Any) -> None:
-        """Create the widget, with some panes beside each other. front.css has their names."""
+        """Create the widget, with panes side by side. front.css styles them by name."""
         self.object = ipywidgets().VBox([])
         for name, pane in panes.items():
             pane.add_class(f"snapkit-{name}")
@@ -94,7 +94,7 @@ class Browser:
         self.widget = stack([*above, beside, self._case_bar()])
 
     def tell(self, html: str, *, leads_on: bool = True) -> None:
-        """Show details of the chosen row. `leads_on`: the object buttons can show more."""
+        """Show details of the selected row. `leads_on` enables the object buttons."""
         self.detail.value = html
         self.case_message.value = ""  # it was about another row
         for each in self.object_buttons:
@@ -107,7 +107,7 @@ class Browser:
         self.grid.select(None)
 
     def answer(self, create: Callable[[], Any]) -> None:
-        """Show another browser or widget in place of this one, with a button that leads back."""
+        """Show another browser or widget in place of this one, with a Back button."""
         here = self.widget.children
         back = button("Back to the list", lambda: setattr(self.widget, "children", here), icon="arrow-left")
         back.add_class("snapkit-back")
@@ -122,7 +122,7 @@ class Browser:
             self.object.children = [shown]
 
     def _snapshot_at_object(self) -> Browser:
-        """Return the browser of the snapshot that has the chosen object, at that object."""
+        """Return the browser of the snapshot that has the selected object, at that object."""
         source, at = self.location()
         return self.browse(source, at=at)
 
@@ -144,8 +144,8 @@ class Browser:
     # -- the case file
 
     def _case_bar(self) -> Any:
-        """Return a field for a note, and buttons that add the chosen item to the case and export the case."""
-        self.note = field("Case", "a note on what is chosen")
+        """Return a field for a note, and buttons that add the selected item to the case and export the case."""
+        self.note = field("Case", "a note on the selection")
         self.add_button = button("Add to case", lambda: self._do_with_case(self._add_to_case), icon="bookmark")
         self.export_button = button("Export case", lambda: self._do_with_case(self._export_case), icon="file-text-o")
         self.case_message = prose()
@@ -154,7 +154,7 @@ class Browser:
         return strip([self.note, self.add_button, self.export_button, self.case_message, self.case_page])
 
     def _do_with_case(self, step: Callable[[], str]) -> None:
-        """Run the step of a button, and show its message."""
+        """Run a button's action, and show its message."""
         self.case_page.outputs = ()
         with errors_in(self.case_message):
             self.case_message.value = status(step(), GREEN)
@@ -163,7 +163,7 @@ class Browser:
         mark = self.mark()
         if mark is None:
             if not self.note.value.strip():
-                raise SnapshotError("Nothing is chosen. Choose a row, or write a note.")
+                raise SnapshotError("Nothing is selected. Select a row, or write a note.")
             mark = Mark("Note", {})
         self.case.path.parent.mkdir(exist_ok=True)
         self.case.mark(mark, self.note.value)
@@ -171,7 +171,7 @@ class Browser:
         return f"Entry {len(self.case.entries):,} of {self.case.path}: {mark.title}"
 
     def _export_case(self) -> str:
-        """Write the page of the case. It replaces only the previous export, and only if nobody has changed that."""
+        """Write the page of the case. It replaces only the previous export, and only if that is unmodified."""
         case = self.case.path.absolute()
         page, content = self._exports.get(case, (None, b""))
         if page is not None and page.is_file() and page.read_bytes() == content:
@@ -188,7 +188,7 @@ class Browser:
         self._displayed = Displayed(self.widget, self.to_html(), repr(self))
 
     def _update_static(self) -> None:
-        """Update the static version, so that a saved notebook shows the current choice."""
+        """Update the static version, so that a saved notebook shows the current selection."""
         if self._displayed is not None:
             self._displayed.update(self.to_html(), repr(self))
 
@@ -208,7 +208,7 @@ class TableBrowser(Browser):
 
 
 def snapshot_of(x: Snapshot | Client | str | os.PathLike[str]) -> Snapshot:
-    """Return a snapshot, that of a file, or that of a cluster as it is now."""
+    """Return a Snapshot unchanged, open a file, or fetch a cluster's current state."""
     if isinstance(x, Snapshot):
         return x
     if isinstance(x, Client):
@@ -216,7 +216,7 @@ def snapshot_of(x: Snapshot | Client | str | os.PathLike[str]) -> Snapshot:
     return open_snapshot(x)
 
 
-# -- snapshots of the same folder
+# -- sibling snapshots
 
 
 def raft_index(file: str | Path) -> int:
@@ -232,14 +232,14 @@ def by_index(snapshots: Iterable[Snapshot]) -> list[Snapshot]:
 
 
 def neighbours(*snapshots: Snapshot) -> dict[Path, int]:
-    """Return the other files in the folders of some snapshots, with their Raft indexes."""
+    """Return the other files in the directories of some snapshots, with their Raft indexes."""
     files = [Path(snapshot.meta.source) for snapshot in snapshots]
     folders = sorted({file.parent for file in files if file.exists()})  # the source can also be a URL
     return {path: raft_index(path) for folder in folders for path in backups_in(folder) if path not in files}
 
 
 def open_neighbour(path: Path, snapshot: Snapshot) -> Snapshot | None:
-    """Open another snapshot of the same cluster. None: it is damaged, or of another cluster."""
+    """Open another snapshot of the same cluster. Return None if it is damaged, or from another cluster."""
     with suppress(SnapshotError):
         other = open_snapshot(path)
         if other.meta.cluster_id == snapshot.meta.cluster_id:
@@ -255,14 +255,14 @@ def has_object(snapshot: Snapshot, table: str, key: tuple[Any, ...]) -> bool:
 
 
 def snapshot_stem(name: str) -> str:
-    """Return the name of a snapshot's file without its folder and suffixes."""
+    """Return the name of a snapshot's file without its directory and suffixes."""
     return _SUFFIXES.sub("", Path(name).name)
 
 
 def write_new(stem: str, suffix: str, write: Callable[[Path], T]) -> tuple[Path, T]:
-    """Write a new file or folder, with a number in its name if the name is taken.
+    """Write a new file or directory, with a number in its name if the name is taken.
 
-    Return its path, and what `write` returned.
+    Return its path, and the result of `write`.
     """
     number, target = 1, Path(f"{stem}{suffix}")
     while True:
@@ -271,22 +271,22 @@ def write_new(stem: str, suffix: str, write: Callable[[Path], T]) -> tuple[Path,
         except TargetExistsError:
             number += 1
             target = Path(f"{stem}-{number}{suffix}")
-        except OSError as error:  # such as a name that is too long with its new ending
+        except OSError as error:  # such as a name that is too long with its new suffix
             raise SourceError(f"can't be written ({error.strerror})", str(target), "rename the archive") from error
 
 
 def is_recoverable(table: str, key: tuple[Any, ...]) -> bool:
-    """Return whether Nomad takes such an object back. It takes no single run of a job, such as `web/dispatch-…`."""
-    if table == "scaling_policies":  # it comes back with its job
+    """Return whether Nomad's API can recreate an object. It can't recreate a child job, such as `web/dispatch-…`."""
+    if table == "scaling_policies":  # it is recovered with its job
         return True
     is_run = table == "jobs" and RUN.search(str(key[-1]))
     return bool(getattr(table_type(table), "api_path", "")) and not is_run
 
 
 def recovered_files(snapshot: Snapshot, table: str, key: tuple[Any, ...]) -> Any:
-    """Write the files that bring an object back, and return a page with the commands.
+    """Write an object's recovery files, and return a page with the commands.
 
-    They are not beside the snapshot, because its folder may be evidence.
+    They are not written beside the snapshot, because its directory may be evidence.
     """
     from snapkit.restore.object_files import write_files
 
@@ -295,8 +295,8 @@ def recovered_files(snapshot: Snapshot, table: str, key: tuple[Any, ...]) -> Any
     name = escaped(brief("/".join([table, *map(str, key)])))
     commands = "\n".join(escaped(each.command) for each in written)
     return prose(
-        f"<p><b>{name}</b>, as <b>{escaped(snapshot.meta.source)}</b> has it, is now in the folder "
+        f"<p>Wrote <b>{name}</b> from <b>{escaped(snapshot.meta.source)}</b> to the directory "
         f"<code>{escaped(str(folder))}</code>. Its files may contain secrets.</p>"
-        "<p>Nothing was sent to a cluster. To bring the object back, run this in a terminal:</p>"
+        "<p>Nothing was sent to a cluster. To recover the object, run this in a terminal:</p>"
         f'<pre tabindex="0" style="white-space:pre-wrap">{commands}</pre>'
     )

@@ -25,12 +25,12 @@ from snapkit.report.html import COLOURS, RED, brief, escaped, label, plain, tabl
 
 DAYS = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")
 STATES = ("ok", "unread", "missing", "damaged")  # of backups, the worst last. `unread`: the file can't be read
-SHOWN = 26  # weeks in the HTML for a page without a kernel
-LISTED = 24  # backups in a list
+MAX_STATIC = 26  # weeks in the static HTML
+MAX_LISTED = 24  # backups in a list
 
 
 class Night(NamedTuple):
-    """A day of one cluster. Most clusters make their backups at night."""
+    """A day of one cluster. Most clusters are backed up at night."""
 
     cluster: str
     day: date
@@ -40,15 +40,15 @@ class BackupCalendar(Browser):
     """Shows for each cluster and day whether its backups are `ok`, `unread`, `missing` or `damaged`."""
 
     def __init__(self, catalog: Catalog, keep: Keep | None = None) -> None:
-        """Show the backups of a catalog. Those that the retention rule `keep` removed are not missing."""
+        """Show the backups of a catalog. Those that the retention rule `keep` pruned do not count as missing."""
         self._backups, self._undated = _by_night(catalog)
         # Nights after the newest backup (an open gap) are not missing here: its date shows how old it is.
         clusters = catalog.clusters_at(datetime.now(UTC), keep)
         gaps = [(cluster.name, gap) for cluster in clusters for gap in cluster.gaps if not gap.open]
         self._missing = Counter(Night(name, time.date()) for name, gap in gaps for time in gap.times)
         self._missing_total = sum(gap.missing for _, gap in gaps)  # a long gap has no `times`
-        self._night: Night | None = None  # the chosen one
-        self._good_night: Night | None = None  # the one with a good backup that was chosen last
+        self._night: Night | None = None  # the selected one
+        self._good_night: Night | None = None  # the one with a good backup that was selected last
         self._pair: Sequence[Night] = ()  # the two good nights that the button compares
         self._calendar = pd.DataFrame(self._weeks(), columns=["Cluster", "Week of", *DAYS], dtype="str")
         self._calendar = self._calendar.set_index(["Cluster", "Week of"])
@@ -90,11 +90,11 @@ class BackupCalendar(Browser):
         self.tell(f"{title}</p>{_listed(self._backups[night])}", leads_on=other is not None)
 
     def _good_file(self, night: Night) -> str:
-        """Return the last good backup of a night. Empty: there is none."""
+        """Return the last good backup of a night. Empty if there is none."""
         return next((backup.file for backup in reversed(self._backups[night]) if backup.verdict == "ok"), "")
 
     def _partner(self, night: Night) -> Night | None:
-        """Return the night to compare with, if any: the one chosen before, or the previous one with a good backup."""
+        """Return the night to compare with, if any: the one selected before, or the previous one with a good backup."""
         before = self._good_night
         if before is not None and before.cluster == night.cluster and before != night:
             return before
@@ -118,14 +118,14 @@ class BackupCalendar(Browser):
         counts = Counter(each.verdict for each in backups) + Counter(missing=self._missing_total)
         parts = [f"{counts[state]:,} {state}" for state in STATES if counts[state]]
         undated = [f"<br>{escaped(f'{each.file}: {each.verdict}, its time is unknown')}" for each in self._undated]
-        return f"<p><b>Backups: {', '.join(parts) or 'none'}</b>{''.join(undated[:LISTED])}</p>"
+        return f"<p><b>Backups: {', '.join(parts) or 'none'}</b>{''.join(undated[:MAX_LISTED])}</p>"
 
     def __repr__(self) -> str:
         return plain(f"<BackupCalendar of {len(self._calendar):,} weeks>")
 
     def to_html(self) -> str:
         rows = []
-        for index, *states in self._calendar.head(SHOWN).itertuples():
+        for index, *states in self._calendar.head(MAX_STATIC).itertuples():
             labels = [label(state, COLOURS.get(state.partition(" ")[0], RED)) if state else "" for state in states]
             rows.append([*map(escaped, index), *labels])
         return self._head() + table(rows, ("Cluster", "Week of", *DAYS))
@@ -134,7 +134,7 @@ class BackupCalendar(Browser):
 def _by_night(catalog: Catalog) -> tuple[dict[Night, list[Backup]], list[Backup]]:
     """Return the backups of each night, the earliest first, and those whose time is unknown."""
     names, links = cluster_names(catalog.known.backups.values(), catalog.known.names), catalog.links
-    # Leave out deleted files, and links to other ones, such as `latest.snap`.
+    # Omit deleted files, and symlinks such as `latest.snap`.
     backups = [each for each in sorted(catalog.mine, key=moment) if not each.gone and each.path not in links]
     dated: dict[Night, list[Backup]] = {}
     for backup in backups:
@@ -144,7 +144,7 @@ def _by_night(catalog: Catalog) -> tuple[dict[Night, list[Backup]], list[Backup]
 
 
 def _mondays(days: Iterable[date]) -> list[date]:
-    """Return the Mondays from the first day to the last, the newest first. Gaps of more than a year are left out."""
+    """Return the Mondays from the first day to the last, the newest first. Gaps of more than a year are omitted."""
     mondays = {day - timedelta(days=day.weekday()) for day in days}
     for before, after in pairwise(sorted(mondays)):
         if after - before <= timedelta(days=366):
@@ -155,8 +155,8 @@ def _mondays(days: Iterable[date]) -> list[date]:
 def _listed(backups: list[Backup]) -> str:
     """Return the backups of a night as an HTML table."""
     rows = []
-    for each in backups[:LISTED]:
+    for each in backups[:MAX_LISTED]:
         taken = f"{moment(each):%H:%M:%S}" if each.created else ""
         file = f'<span title="{escaped(each.file)}">{escaped(each.name)}</span>'
         rows.append([taken, escaped(each.verdict), file, escaped(brief(each.error))])
-    return table(rows, ("Time (UTC)", "State", "File", "Problem")) + rest(len(backups), LISTED)
+    return table(rows, ("Time (UTC)", "State", "File", "Problem")) + rest(len(backups), MAX_LISTED)

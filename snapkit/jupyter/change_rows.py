@@ -1,4 +1,4 @@
-"""The rows of a browser of changes: actions of people, changed objects or findings, with the details of each.
+"""The rows of a browser of changes: user actions, changed objects or findings, with the details of each.
 
 There is a class for each of these. Its `frame` is the table, and its methods take the position of a row in this frame.
 """
@@ -18,7 +18,7 @@ from snapkit.analysis.diff.result import Changes
 from snapkit.analysis.records.changed_fields import noun
 from snapkit.analysis.triage.leads import Triage
 from snapkit.jupyter.grid import first_rows, rest
-from snapkit.jupyter.grid_columns import cut
+from snapkit.jupyter.grid_columns import truncate
 from snapkit.jupyter.tree import Node, TreeBuilder, record_kind
 from snapkit.jupyter.widgets import sentences
 from snapkit.overview.case import facts_of
@@ -31,21 +31,21 @@ ARROW = "\N{RIGHTWARDS ARROW}"
 MAX_VALUE = 2_000  # characters of a value
 MAX_TEXT = 100_000  # characters of a record or a diff
 MAX_ROWS = 500  # fields or objects in the details of a row
-SHOWN = 50  # objects in the HTML for a page without a kernel, in addition to all changes of rights
+MAX_STATIC = 50  # objects in the static HTML, in addition to all permission changes
 
 
 class ChangeRows:
     """The rows of a view of changes."""
 
     frame: pd.DataFrame
-    objects: Sequence[tuple[str, tuple[Any, ...]]]  # the table and the key of what each row is about
+    objects: Sequence[tuple[str, tuple[Any, ...]]]  # the table and key of each row's object
 
     def detail(self, position: int) -> str:
-        """Return what is known about a row, as HTML."""
+        """Return the details of a row as HTML."""
         raise NotImplementedError
 
     def files(self, position: int) -> tuple[str, str]:
-        """Return the snapshots before and after the change of a row. Empty: the first and the last one."""
+        """Return the snapshots before and after the change of a row. Empty means the first and the last one."""
         return "", ""
 
     def mark(self, position: int) -> tuple[str, dict[str, str]]:
@@ -53,54 +53,56 @@ class ChangeRows:
         raise NotImplementedError
 
     def to_html(self, positions: list[int]) -> str:
-        """Return some rows for a page without a kernel."""
+        """Return some rows as static HTML."""
         return first_rows(self.frame.iloc[positions])
 
 
 class ActionRows(ChangeRows):
-    """The actions of people; those that change permissions come first."""
+    """User actions, with permission changes first."""
 
     def __init__(self, actions: ActionTable, changes: Changes) -> None:
         self._actions, self._changes = actions, changes
-        #: The place in `actions` of each row.
-        self._places = np.argsort(~actions.frame["Rights"].to_numpy(bool), kind="stable").tolist()
-        ordered = actions.frame.iloc[self._places]
+        #: The position in `actions` of each row.
+        self._positions = np.argsort(~actions.frame["Rights"].to_numpy(bool), kind="stable").tolist()
+        ordered = actions.frame.iloc[self._positions]
         self.objects = list(zip(ordered["Table"], ordered["Key"], strict=True))
-        about = ["rights" if name in RIGHTS else noun(name) for name, _ in self.objects]
-        lines = [actions.lines[place] for place in self._places]
+        categories = ["permissions" if name in RIGHTS else noun(name) for name, _ in self.objects]
+        lines = [actions.lines[action] for action in self._positions]
         frame = pd.DataFrame(lines, columns=["When (UTC)", "Token", "What"], dtype="str")
-        frame["About"] = pd.array(about, dtype="str")
-        self.frame = frame[["About", "What", "When (UTC)", "Token"]]  # what comes first is in view beside the details
+        frame["About"] = pd.array(categories, dtype="str")
+        self.frame = frame[
+            ["About", "What", "When (UTC)", "Token"]
+        ]  # the first columns stay visible beside the details
 
     def detail(self, position: int) -> str:
-        place = self._places[position]
-        when, token, what = self._actions.lines[place]
+        action = self._positions[position]
+        when, token, what = self._actions.lines[action]
         parts = [f"<p><b>{escaped(brief(what))}</b><br><small>{escaped(when)} UTC, token: {escaped(token)}</small></p>"]
-        parts.append(_fields(pd.DataFrame(self._actions.changes(place))))
-        if results := self._actions.results(place, self._changes):
+        parts.append(_fields(pd.DataFrame(self._actions.changes(action))))
+        if results := self._actions.results(action, self._changes):
             cells = [[label(o.kind.table), _change_label(o.change), _object_label(o.key)] for o in results[:MAX_ROWS]]
             objects = table(cells, ("Table", "Change", "Object")) + rest(len(results), MAX_ROWS)
-            parts.append(_folded(f"{counted(len(results), 'object')} changed as a result", objects))
-        if (record := self._actions.record(place)) is not None:
-            parts.append(_folded("The whole object", _record(self.objects[position][0], record)))
+            parts.append(_collapsed(f"{counted(len(results), 'object')} changed as a result", objects))
+        if (record := self._actions.record(action)) is not None:
+            parts.append(_collapsed("The whole object", _record(self.objects[position][0], record)))
         return "".join(parts)
 
     def files(self, position: int) -> tuple[str, str]:
-        return self._actions.files(self._places[position])
+        return self._actions.files(self._positions[position])
 
     def mark(self, position: int) -> tuple[str, dict[str, str]]:
-        place = self._places[position]
-        when, token, what = self._actions.lines[place]
+        action = self._positions[position]
+        when, token, what = self._actions.lines[action]
         facts = {"Time (UTC)": when, "Token": token}
         if not self._changes.revealed:  # no secrets in a case file
-            facts |= changed_fields(self._actions, place)
+            facts |= changed_fields(self._actions, action)
         return what, facts
 
     def to_html(self, positions: list[int]) -> str:
         names = ["When (UTC)", "Token", "What"]
         lines = self.frame.iloc[positions][names].to_numpy().tolist()
-        rows = [[escaped(brief(text)) for text in line] for line in lines[:SHOWN]]  # more of a text than in a table
-        return table(rows, names) + rest(len(lines), SHOWN)
+        rows = [[escaped(brief(text)) for text in line] for line in lines[:MAX_STATIC]]  # longer than a grid cell
+        return table(rows, names) + rest(len(lines), MAX_STATIC)
 
 
 class ObjectRows(ChangeRows):
@@ -124,7 +126,7 @@ class ObjectRows(ChangeRows):
         facts: dict[str, str] = {}
         if not self._changes.revealed:  # no secrets in a case file
             rows = self._changes.get(name, *key)
-            # Leave out routine changes, and the checksum that Nomad computes from the other fields.
+            # Omit routine changes, and the checksum that Nomad computes from the other fields.
             for row in rows[(rows["Noise"] == "") & (rows["Path"] != "Hash")].to_dict("records"):
                 if row["Path"]:
                     facts[row["Path"]] = _before_and_after(row)
@@ -135,11 +137,11 @@ class ObjectRows(ChangeRows):
     def to_html(self, positions: list[int]) -> str:
         """Return a line for each table and kind of change, such as all new jobs. It omits no permission change."""
         objects = self._shown.iloc[positions]
-        rights = objects["Table"].isin(RIGHTS)
-        shown = pd.concat([objects[rights], objects[~rights].head(SHOWN)])
+        is_permission = objects["Table"].isin(RIGHTS)
+        shown = pd.concat([objects[is_permission], objects[~is_permission].head(MAX_STATIC)])
         groups: dict[tuple[str, str], list[str]] = {}
-        for name, change, key, called in shown[["Table", "Change", "Key", "Name"]].itertuples(index=False):
-            groups.setdefault((name, change), []).append(_object_label(key, called))
+        for name, change, key, display_name in shown[["Table", "Change", "Key", "Name"]].itertuples(index=False):
+            groups.setdefault((name, change), []).append(_object_label(key, display_name))
         rows = [[label(name), _change_label(change), "<br>".join(some)] for (name, change), some in groups.items()]
         if not rows:
             return ""
@@ -149,14 +151,14 @@ class ObjectRows(ChangeRows):
 class LeadRows(ChangeRows):
     """The findings of `triage()`."""
 
-    def __init__(self, found: Triage, snapshots: Sequence[Snapshot]) -> None:
+    def __init__(self, triage: Triage, snapshots: Sequence[Snapshot]) -> None:
         """Show the findings about some snapshots, the earliest first."""
-        self._leads = found.finding_list
+        self._leads = triage.finding_list
         self._files = [(each.meta.index or 0, each.meta.source) for each in snapshots]
         rows = [(lead.severity, lead.title, lead.message) for lead in self._leads]
         self.frame = pd.DataFrame(rows, columns=["Severity", "What", "How"], dtype="str")
-        places = [lead.place.partition("/") for lead in self._leads]  # such as `jobs/shop/web`
-        self.objects = [(name, split_key(name, key)) for name, _, key in places]
+        paths = [lead.place.partition("/") for lead in self._leads]  # such as `jobs/shop/web`
+        self.objects = [(name, split_key(name, key)) for name, _, key in paths]
 
     def detail(self, position: int) -> str:
         lead = self._leads[position]
@@ -180,7 +182,7 @@ class LeadRows(ChangeRows):
 
 
 def object_html(changes: Changes, name: str, key: tuple[Any, ...]) -> str:
-    """Return the changed fields of an object as HTML. Routine changes are at the end, and folded."""
+    """Return the changed fields of an object as HTML. Routine changes are last, and collapsed."""
     rows = changes.readable(name, *key)
     title = f"<p><b>{escaped(name)} {escaped(brief('/'.join(map(str, key))))}</b>"
     whole = rows[rows["Path"] == ""]
@@ -189,18 +191,18 @@ def object_html(changes: Changes, name: str, key: tuple[Any, ...]) -> str:
         record = first["After"] or first["Before"]
         return f"{title}: {_change_label(first['Change'])}, the whole object:</p>{_record(name, record)}"
     routine = rows["Noise"] != ""  # Noise has the reason why a change is routine
-    # A "summary" is no field: it says how many lines of the submitted job file changed.
+    # A "summary" is not a field, but the number of changed lines in the submitted job file.
     count = int((~routine & (rows["Change"] != "summary")).sum())
     parts = [f"{title}: {counted(count, 'field')} changed</p>", _fields(rows[~routine])]
     if routine.any():
-        parts.append(_folded(f"{routine.sum():,} more are routine updates", _fields(rows[routine])))
+        parts.append(_collapsed(f"{routine.sum():,} more are routine updates", _fields(rows[routine])))
     return "".join(parts)
 
 
 def _record(name: str, record: Any) -> str:
     """Return an object with readable times and durations, and without its empty fields."""
     nodes = TreeBuilder(find_link=lambda *_: None, reveal=False).build(record, record_kind(name))
-    return _pre(map(escaped, cut("\n".join(_outline(nodes)), MAX_TEXT).splitlines()))
+    return _pre(map(escaped, truncate("\n".join(_outline(nodes)), MAX_TEXT).splitlines()))
 
 
 def _outline(nodes: Iterable[Node], indent: str = "") -> Iterator[str]:
@@ -238,14 +240,14 @@ def _fields(rows: pd.DataFrame) -> str:
 
 
 def _values(row: dict[Any, Any]) -> str:
-    """Return what a field was and is, or the diff of a string with several lines."""
+    """Return a field's old and new value, or the diff of a multi-line string."""
     if row["Diff"]:
-        return _pre(map(_diff_line, cut(row["Diff"], MAX_TEXT).splitlines()))
+        return _pre(map(_diff_line, truncate(row["Diff"], MAX_TEXT).splitlines()))
     before, after = (_code(_text(row[name])) for name in ("Before", "After"))
     if row["Change"] != "summary":
         before, after = f'<span style="color:{RED}">{before}</span>', f'<span style="color:{GREEN}">{after}</span>'
     both = f"{before} {ARROW} {after}"
-    shown = {"summary": after, "added": after, "removed": before, "moved": f"in another order: {both}"}
+    shown = {"summary": after, "added": after, "removed": before, "moved": f"reordered: {both}"}
     return shown.get(row["Change"], both)
 
 
@@ -254,7 +256,7 @@ def _diff_line(line: str) -> str:
     return f'<span style="color:{colour}">{escaped(line)}</span>'
 
 
-#: The sign of each change. Readers who can't tell the colours apart need the sign and the word.
+#: The sign of each change. Colour-blind readers need the sign and the word.
 SIGNS = {"added": "+", "removed": "\N{MINUS SIGN}", "changed": "~", "moved": "~"}
 MONO = "font-family:var(--jp-code-font-family,monospace);font-size:var(--jp-code-font-size,13px)"
 
@@ -273,13 +275,13 @@ def _before_and_after(row: Mapping[Any, Any]) -> str:
 
 
 def _text(value: Any) -> str:
-    """Return a value of Nomad's JSON as text that is not too long."""
+    """Format a JSON value as a truncated string."""
     if not isinstance(value, str):
         value = json.dumps(value, ensure_ascii=False)
-    return cut(value, MAX_VALUE)
+    return truncate(value, MAX_VALUE)
 
 
-def _folded(title: str, html: str) -> str:
+def _collapsed(title: str, html: str) -> str:
     return f"<details><summary>{title}</summary>{html}</details>"
 
 

@@ -39,7 +39,7 @@ from snapkit.restore.plan import CONFIRMED
 from snapkit.restore.recover import recover
 from snapkit.snapshot import Snapshot, open_snapshot
 
-FINDINGS = 12  # findings above the table
+MAX_FINDINGS = 12  # findings above the table
 
 
 @dataclass(frozen=True)
@@ -50,7 +50,7 @@ class Comparison:
     """
 
     changes: Changes  # between the first and the last snapshot
-    actions: ActionTable | None = None  # what people did. None: unknown, as between two clusters
+    actions: ActionTable | None = None  # user actions. None if unknown, as between two clusters
     opened: Sequence[Snapshot] = ()
 
     @cached_property
@@ -63,7 +63,7 @@ class Comparison:
         return {snapshot.meta.source: snapshot for snapshot in self.snapshots}
 
     def can_show(self, table: str, key: tuple[Any, ...]) -> bool:
-        """Whether a snapshot has a changed object. The two files of `compare()` need no look: one of them has it."""
+        """Whether a snapshot has a changed object. One of the two files of `compare()` always does."""
         return not self.opened or self.last_with(table, key) is not None
 
     def last_with(self, table: str, key: tuple[Any, ...]) -> Snapshot | None:
@@ -76,7 +76,7 @@ class Comparison:
 
     @cached_property
     def _latest_first(self) -> list[Snapshot | Path]:
-        """The snapshots, and the other files in their folders that were taken between them."""
+        """The snapshots, and the other files in their directories that were taken between them."""
         indexes: dict[Snapshot | Path, int] = {snapshot: snapshot.meta.index or 0 for snapshot in self.snapshots}
         first, last = min(indexes.values()), max(indexes.values())
         indexes |= {file: index for file, index in neighbours(*self.snapshots).items() if first < index < last}
@@ -84,42 +84,42 @@ class Comparison:
 
 
 class ChangesBrowser(Browser):
-    """Shows the changes between snapshots: what to look at `first`, the `actions` of people, or all `objects`."""
+    """Shows the changes between snapshots: triage findings (`first`), user `actions`, or all `objects`."""
 
     def __init__(
-        self, found: Comparison, *, client: Client | None = None, compare: Callable[[], Comparison] | None = None
+        self, comparison: Comparison, *, client: Client | None = None, compare: Callable[[], Comparison] | None = None
     ) -> None:
         """Show a comparison. If one side is a live cluster, `client` is its client, and `compare` compares again."""
         self._client = client
         self._compare = compare
         self.view, self.table, self.change = map(choice, ("Show", "Table", "Change"))
-        self._lists = {"Table": self.table, "Change": self.change}  # by the column that they filter
+        self._dropdowns = {"Table": self.table, "Change": self.change}  # by the column that they filter
         self.noise = ipywidgets().Checkbox(indent=False, layout={"width": "max-content"})
         self.again_button = button("Compare again", self.again, icon="refresh")
         self.message = prose()
         self._head = prose()
         self.grid = Grid(pd.DataFrame(), on_select=self._open, label="Changes")
-        controls = [self.view, *self._lists.values(), self.noise]
+        controls = [self.view, *self._dropdowns.values(), self.noise]
         controls.append(button("Timeline", lambda: self.answer(self._timeline)))
         if client is None:
             controls.append(button("Nomad's web UI", lambda: self.answer(self._web_ui)))
-            bring_back = "Bring it back"
+            recover_label = "Recover"
         else:
             controls += [self.again_button, self.message]
-            bring_back = "Bring it back…"
+            recover_label = "Recover…"
         steps = {
             "Show the object": self._snapshot_at_object,
             "Show in the timeline": self._timeline_at_object,
             "Who could have changed it": self._possible_actors,
-            bring_back: self._bring_back,
+            recover_label: self._recover,
         }
         self._lay_out([self._head, strip(controls)], [self.grid.widget], steps)
         buttons = dict(zip(steps, self.object_buttons, strict=True))
-        self._show_button, self._recover_button = buttons["Show the object"], buttons[bring_back]
-        for control in (self.view, *self._lists.values()):
+        self._show_button, self._recover_button = buttons["Show the object"], buttons[recover_label]
+        for control in (self.view, *self._dropdowns.values()):
             control.observe(self._update_rows, "value")
-        self.noise.observe(lambda _: self._update_lists(), "value")
-        self._show(found)
+        self.noise.observe(lambda _: self._update_dropdowns(), "value")
+        self._show(comparison)
 
     def again(self) -> None:
         """Compare with the current state of the cluster. If that fails, show the error and keep the old changes."""
@@ -133,30 +133,30 @@ class ChangesBrowser(Browser):
 
     # -- the rows
 
-    def _show(self, found: Comparison) -> None:
-        """Show a comparison, beginning with what people did."""
-        self._found = found
-        self._head.value = _head(found.changes, found.actions)
-        self._objects = _objects(found.changes)
+    def _show(self, comparison: Comparison) -> None:
+        """Show a comparison, beginning with the user actions."""
+        self._comparison = comparison
+        self._head.value = _head(comparison.changes, comparison.actions)
+        self._objects = _objects(comparison.changes)
         routine = int(self._objects["Routine"].sum())
-        views = [(f"every object that changed ({len(self._objects) - routine:,})", "objects")]
-        if found.actions is not None and len(found.actions.frame):
-            did = f"what people did ({len(found.actions.frame):,})"
-            views = [(did, "actions"), ("what to look at first", "first"), *views]
+        views = [(f"all changed objects ({len(self._objects) - routine:,})", "objects")]
+        if comparison.actions is not None and len(comparison.actions.frame):
+            actions_label = f"user actions ({len(comparison.actions.frame):,})"
+            views = [(actions_label, "actions"), ("triage findings", "first"), *views]
         self._set_options(self.view, views, views[0][1])
         set_visible(self.view, len(views) > 1)
-        self.noise.description = f"also routine updates ({routine:,})"
+        self.noise.description = f"include routine updates ({routine:,})"
         self.noise.disabled = routine == 0
-        self._update_lists()
+        self._update_dropdowns()
 
     @property
     def changes(self) -> Changes:
-        return self._found.changes
+        return self._comparison.changes
 
-    def _update_lists(self) -> None:
-        """Fill the lists with the tables and kinds of changes, and the number of objects for each."""
+    def _update_dropdowns(self) -> None:
+        """Fill the dropdowns with the tables and kinds of changes, and the number of objects for each."""
         objects = self._included_objects()
-        for column, control in self._lists.items():
+        for column, control in self._dropdowns.items():
             counts = {str(name): int(count) for name, count in objects[column].value_counts(sort=False).items()}
             options = [(f"{SIGNS.get(name, '')} {name} ({count:,})".strip(), name) for name, count in counts.items()]
             chosen = control.value if control.value in counts else ""
@@ -164,7 +164,7 @@ class ChangesBrowser(Browser):
         self._update_rows()
 
     def _set_options(self, control: Any, options: list[tuple[str, str]], chosen: str) -> None:
-        """Set the options of a list and the chosen one. This does not update the rows."""
+        """Set the options and the value of a dropdown. This does not update the rows."""
         control.unobserve(self._update_rows, "value")
         control.options = options
         control.value = chosen
@@ -177,50 +177,50 @@ class ChangesBrowser(Browser):
         return self._objects[~self._objects["Routine"]]
 
     def _update_rows(self, _: Any = None) -> None:
-        """Show the rows of the chosen view that match the lists."""
+        """Show the rows of the selected view that match the dropdowns."""
         for control in (self.table, self.change, self.noise):
             set_visible(control, self.view.value == "objects")
-        self._rows = self._chosen_rows()
+        self._rows = self._view_rows()
         self.grid.show(self._rows.frame, filter=self.grid.filter)
         self.tell("", leads_on=False)
 
-    def _chosen_rows(self) -> ChangeRows:
-        found = self._found
-        if found.actions is not None and self.view.value == "first":
-            return LeadRows(triage(*found.snapshots), found.snapshots)
-        if found.actions is not None and self.view.value == "actions":
-            return ActionRows(found.actions, found.changes)
+    def _view_rows(self) -> ChangeRows:
+        comparison = self._comparison
+        if comparison.actions is not None and self.view.value == "first":
+            return LeadRows(triage(*comparison.snapshots), comparison.snapshots)
+        if comparison.actions is not None and self.view.value == "actions":
+            return ActionRows(comparison.actions, comparison.changes)
         shown = self._included_objects()
-        for column, control in self._lists.items():
+        for column, control in self._dropdowns.items():
             if control.value:
                 shown = shown[shown[column] == control.value]
-        return ObjectRows(shown, found.changes)
+        return ObjectRows(shown, comparison.changes)
 
-    # -- the chosen row
+    # -- the selected row
 
     def _open(self, position: int) -> None:
         """Show the details of a row, and enable the buttons that can show more about its object."""
         self.tell(self._rows.detail(position))
-        about = self._rows.objects[position]
-        can_show = self._found.can_show(*about)
+        selected = self._rows.objects[position]
+        can_show = self._comparison.can_show(*selected)
         self._show_button.disabled = not can_show
-        self._recover_button.disabled = not (can_show and is_recoverable(*about))
+        self._recover_button.disabled = not (can_show and is_recoverable(*selected))
 
-    def _chosen(self) -> tuple[str, tuple[Any, ...]]:
-        """Return the table and the key of the chosen object."""
+    def _selected_object(self) -> tuple[str, tuple[Any, ...]]:
+        """Return the table and the key of the selected object."""
         assert self.grid.selected is not None
         return self._rows.objects[self.grid.selected]
 
     def _around_change(self) -> tuple[Snapshot, Snapshot]:
-        """Return the snapshots before and after the chosen change."""
+        """Return the snapshots before and after the selected change."""
         assert self.grid.selected is not None
         before, after = self._rows.files(self.grid.selected)
-        by_source, snapshots = self._found.by_source, self._found.snapshots
+        by_source, snapshots = self._comparison.by_source, self._comparison.snapshots
         return by_source.get(before, snapshots[0]), by_source.get(after, snapshots[-1])
 
     def location(self) -> tuple[Snapshot | str, str]:
-        name, key = self._chosen()
-        snapshot = self._found.last_with(name, key)
+        name, key = self._selected_object()
+        snapshot = self._comparison.last_with(name, key)
         if snapshot is None:
             return "", ""
         return snapshot, "/".join([name, *map(str, key)])
@@ -231,26 +231,26 @@ class ChangesBrowser(Browser):
         snapshots = [Examined(meta.source, meta.id) for meta in (self.changes.a, self.changes.b)]
         return Mark(*self._rows.mark(self.grid.selected), snapshots)
 
-    # -- what the buttons open
+    # -- the views that the buttons open
 
     def _web_ui(self) -> Any:
         """Return Nomad's web UI, which switches between the snapshots."""
-        return self._serve([snapshot.meta.source for snapshot in self._found.snapshots])
+        return self._serve([snapshot.meta.source for snapshot in self._comparison.snapshots])
 
     def _timeline(self) -> TimelineBrowser:
-        browser = self.browse(self._found.snapshots)
+        browser = self.browse(self._comparison.snapshots)
         assert isinstance(browser, TimelineBrowser)
         return browser
 
     def _timeline_at_object(self) -> TimelineBrowser:
-        """Return the timeline of the snapshots, at the time of the chosen change."""
+        """Return the timeline of the snapshots, at the time of the selected change."""
         browser = self._timeline()
-        browser.show_object(*self._chosen())
+        browser.show_object(*self._selected_object())
         return browser
 
     def _possible_actors(self) -> Any:
-        """Return a table of everybody who could have made the chosen change."""
-        name, key = self._chosen()
+        """Return a table of everybody who could have made the selected change."""
+        name, key = self._selected_object()
         before, after = self._around_change()
         actors = who_could_write(after, name, key, since=before)
         changed = escaped("/".join([name, *map(str, key)]))
@@ -259,25 +259,25 @@ class ChangesBrowser(Browser):
         table = Grid(actors[["Name", "Type", "Could", "Why", "Valid", "AccessorID"]])
         return stack([prose(heading), table.widget])
 
-    def _bring_back(self) -> Any:
-        """Bring the chosen object back: into the live cluster or, if only files were compared, by files to run."""
+    def _recover(self) -> Any:
+        """Recover the selected object into the live cluster, or to files if only files were compared."""
         if self._client is not None:
             return self._confirm_recovery(self._client)
         return self._write_recovered_files()
 
     def _write_recovered_files(self) -> Any:
-        """Write the files that bring the chosen object back. A changed one comes back as it was before."""
-        name, key = self._chosen()
+        """Write the selected object's recovery files. A changed object is recovered in its earlier version."""
+        name, key = self._selected_object()
         before, after = self._around_change()
         was_changed = has_object(before, name, key) and has_object(after, name, key)
-        snapshot = before if was_changed else self._found.last_with(name, key)
+        snapshot = before if was_changed else self._comparison.last_with(name, key)
         assert snapshot is not None
         return recovered_files(snapshot, name, key)
 
     def _confirm_recovery(self, client: Client) -> Any:
-        """Return what bringing the chosen object back into the live cluster would change, with a form to confirm it."""
-        name, key = self._chosen()
-        a, b = (self._found.by_source[side.source] for side in (self.changes.a, self.changes.b))
+        """Return a dry run of recovering the selected object into the live cluster, with a confirmation form."""
+        name, key = self._selected_object()
+        a, b = (self._comparison.by_source[side.source] for side in (self.changes.a, self.changes.b))
         live, backup = (a, b) if a.meta.source == client.address else (b, a)
         wanted = [(name, *map(str, key))]
         plan = recover(client, backup, wanted, dry_run=True, overwrite=True)
@@ -294,13 +294,13 @@ class ChangesBrowser(Browser):
                 result.value = recover(client, backup, wanted, overwrite=True)._repr_html_()
                 self.again()
 
-        bring_back = button("Bring it back", write, button_style="danger", disabled=True)
+        recover_button = button("Recover", write, button_style="danger", disabled=True)
 
         def unlock(_: Any) -> None:
-            bring_back.disabled = not confirmation or typed.value.strip() != confirmation
+            recover_button.disabled = not confirmation or typed.value.strip() != confirmation
 
         typed.observe(unlock, "value")
-        page.children = [result, strip([typed, bring_back])]
+        page.children = [result, strip([typed, recover_button])]
         return page
 
     def __repr__(self) -> str:
@@ -318,7 +318,7 @@ def browser_of_changes(sides: Sequence[Any], log: Log | None = None, reveal: boo
 
 
 def _compare(sides: Sequence[Any], log: Log | None, reveal: bool) -> Comparison:
-    """Compare the first and the last of these snapshots. A client is its cluster as it is now."""
+    """Compare the first and the last of these snapshots. A client stands for its cluster's current state."""
     snapshots = list(map(snapshot_of, sides))
     changes = compare(snapshots[0], snapshots[-1], reveal=reveal)
     actions = actions_between(snapshots, log, reveal)
@@ -331,7 +331,7 @@ def _compare(sides: Sequence[Any], log: Log | None, reveal: bool) -> Comparison:
 
 
 def _find_snapshot_with_deleted(snapshots: Sequence[Snapshot], actions: ActionTable) -> Snapshot | None:
-    """Return a snapshot of the same folder that may have a deleted object whose key the actions lack."""
+    """Return a snapshot of the same directory that may have a deleted object whose key the actions lack."""
     unnamed = actions.frame[(actions.frame["Action"] == "deleted") & (actions.frame["Key"].map(len) == 0)]
     if unnamed.empty:
         return None
@@ -363,16 +363,16 @@ def _taken(snapshot: Snapshot) -> str:
 
 def _head(changes: Changes, actions: ActionTable | None) -> str:
     """Return the number of changes, the two snapshots, and the findings about this pair, as HTML."""
-    did = ""
+    action_count = ""
     if actions is not None:
-        did = f"People did {counted(len(actions.frame), 'thing')}. Objects: "
+        action_count = f"{counted(len(actions.frame), 'user action')}. Objects: "
     sides = " \N{RIGHTWARDS ARROW} ".join(
         escaped(side.source) + (f", {moment(side.created)}" if side.created is not None else "")
         for side in (changes.a, changes.b)
     )
-    found = "".join(
+    findings = "".join(
         f"<p>{label(f.severity, COLOURS[f.severity])} {escaped(brief(f.located))}</p>"
-        for f in changes.finding_list[:FINDINGS]
+        for f in changes.finding_list[:MAX_FINDINGS]
     )
-    more = rest(len(changes.finding_list), FINDINGS, ". changes.findings has all.")
-    return f"<p><b>{did}{escaped(changes.headline)}</b><br><small>{sides}</small></p>{found}{more}"
+    more = rest(len(changes.finding_list), MAX_FINDINGS, ". changes.findings has all.")
+    return f"<p><b>{action_count}{escaped(changes.headline)}</b><br><small>{sides}</small></p>{findings}{more}"

@@ -1,6 +1,6 @@
 // The clock of the restore drill. It ticks in its cell, and in the toolbar of the notebook, where it stays in view.
 
-const LIMIT = 30; // minutes, as in training/live.py
+const LIMIT = 30; // minutes, as in training/drill_timer.py
 
 function render({ model, el }) {
   const face = element("span", "snapkit-clock snapkit-live", el, { role: "timer" });

@@ -1,4 +1,4 @@
-// Draws a timeline that zooms. The kernel sends the symbols in view. All text is inserted as text, never as HTML.
+// Draws a zoomable timeline. The kernel sends the symbols in view. All text is inserted as text, never as HTML.
 
 // Sizes in pixels.
 const LINE = 15; // the height of the line for one kind of event
@@ -48,7 +48,7 @@ function render({ model, el }) {
   const root = element("div", "snapkit-events", el);
   const bar = element("div", "snapkit-bar", root);
   const add = (text, title, act) => button(text, bar, act, { title });
-  add("Zoom in", "Up arrow, or drag over a part of the picture", () => zoom(0.5));
+  add("Zoom in", "Up arrow, or drag over a range of the chart", () => zoom(0.5));
   add("Zoom out", "Down arrow", () => zoom(2));
   add("\u25C0 Earlier", "Left arrow", () => move(-0.25));
   add("Later \u25B6", "Right arrow", () => move(0.25));
@@ -65,13 +65,13 @@ function render({ model, el }) {
   const svg = drawn("svg", "", picture);
   const legend = element("div", "snapkit-legend", root);
   legend.textContent =
-    "Drag over a part to zoom in.   \u25CF the time is known (the larger, the more events)   \u25AD it happened at some time in this period";
+    "Drag over a range to zoom in.   \u25CF the time is known (the larger, the more events)   \u25AD it happened at some time in this period";
   let view = null;
   // The time range that is shown now. The kernel may not have sent its symbols yet.
   let from = 0;
   let to = 1;
-  let waiting = false; // for an answer of the kernel
-  let again = false; // the time range has changed since the kernel was asked
+  let waiting = false; // for the kernel's response
+  let again = false; // the time range has changed since the last request
   let brush = null; // the start and the current end of a drag
 
   const width = () => Math.max(picture.clientWidth, LEFT + 100);
@@ -101,7 +101,7 @@ function render({ model, el }) {
   }
   const move = (part) => show(from + part * (to - from), to + part * (to - from));
   function reset(all) {
-    again = false; // otherwise the next answer would ask for the old time range again
+    again = false; // otherwise the next response would request the old time range again
     send(model, { ask: "reset", all });
   }
 

@@ -1,8 +1,8 @@
-"""Browses a timeline: a picture that zooms, and below it a table of the events in view.
+"""Browses a timeline: a zoomable chart, and a table of the visible events.
 
-The lists and the filter choose events, and the zoom chooses a range of time. After each choice, `events.js` gets the
-symbols in view and draws them. It never gets all events, so it is quick for any number of them. A chart library would
-have megabytes, and no zoom by keyboard.
+The dropdowns and the filter select events, and the zoom selects a time range. After each change, `events.js` receives
+and draws only the visible symbols, so it is fast for any number of events. A chart library would add megabytes, and
+lack keyboard zoom.
 """
 
 from __future__ import annotations
@@ -32,12 +32,12 @@ from snapkit.report.text import format_time
 from snapkit.snapshot import Snapshot
 
 COLUMNS = ("Time", "TimeEarliest", "TimeLatest", "Kind", "Table", "Key", "Namespace", "Job", "Node", "Message", "Index")
-LISTED = 200  # jobs or tokens in a list
-LONGEST = 2_000  # characters of a message or value
-LABEL = 160  # characters of a text in the picture
-NARROWEST = 1_000  # microseconds: the shortest time that the picture can show
-STEPS = 300  # parts of the view: events in the same part are drawn as one symbol
-MOST = 3_000  # symbols in one message
+MAX_OPTIONS = 200  # jobs or tokens in a list
+MAX_LENGTH = 2_000  # characters of a message or value
+MAX_LABEL = 160  # characters of a label in the chart
+MIN_SPAN = 1_000  # microseconds: the shortest range that the chart can show
+STEPS = 300  # bins in the view: events in the same bin are drawn as one symbol
+MAX_SYMBOLS = 3_000  # symbols in one message
 
 
 def is_timeline(frame: pd.DataFrame) -> bool:
@@ -46,19 +46,19 @@ def is_timeline(frame: pd.DataFrame) -> bool:
 
 
 class Span(NamedTuple):
-    """A range of time in Unix microseconds. In nanoseconds, its width may not fit into 64 bits."""
+    """A time range in Unix microseconds. In nanoseconds, its width may not fit into 64 bits."""
 
     begin: int
     end: int
 
     def padded(self) -> Span:
-        """Return it with a margin on both sides, so that no symbol is on the edge of the picture."""
-        room = max((self.end - self.begin) // 50, NARROWEST)
-        return Span(self.begin - room, self.end + room)
+        """Return it with a margin on both sides, so that no symbol is on the edge of the chart."""
+        margin = max((self.end - self.begin) // 50, MIN_SPAN)
+        return Span(self.begin - margin, self.end + margin)
 
     def moved_into(self, widest: Span) -> Span:
         """Return the nearest range that is inside another one, and not too narrow."""
-        width = min(max(self.end - self.begin, NARROWEST), widest.end - widest.begin)
+        width = min(max(self.end - self.begin, MIN_SPAN), widest.end - widest.begin)
         begin = min(max(self.begin, widest.begin), widest.end - width)
         return Span(begin, begin + width)
 
@@ -73,31 +73,31 @@ class Times:
         begin = end = 0
         if len(ends):
             begin, end = int(ends.min()), int(ends.max())
-        self.limits = Span(begin // 1000, end // 1000).padded()  # the most that the picture can show
-        # An event without an earliest or latest time reaches to that end of the picture.
+        self.limits = Span(begin // 1000, end // 1000).padded()  # the widest range that the chart can show
+        # An event without an earliest or latest time reaches to that end of the chart.
         self.first: npt.NDArray[np.int64] = np.where(self.known, time, np.where(first == NAT, begin, first)) // 1000
         self.last: npt.NDArray[np.int64] = np.where(self.known, time, np.where(last == NAT, end, last)) // 1000
-        #: Whether an event is that a snapshot was taken.
+        #: Whether each event marks a snapshot.
         self.taken: Mask = (events["Kind"] == "snapshot.taken").to_numpy(dtype=bool) & self.known
         self._expires: Mask = events["Kind"].str.endswith(".expires").to_numpy(dtype=bool)  # maybe in the future
 
     def span(self, events: Any) -> Span:
-        """Return the range of time of some events: the position of one, or the choice of several."""
+        """Return the time range of some events: a position, or a mask."""
         return Span(int(self.first[events].min()), int(self.last[events].max()))
 
     def within(self, span: Span) -> Mask:
-        """Return for each event whether it may have happened in a range of time."""
+        """Return for each event whether it may have happened in a time range."""
         return (self.first <= span.end) & (self.last >= span.begin)
 
     def past(self, events: Mask) -> Span:
-        """Return the time for the button All: when some events happened. If all are in the future, return that time."""
+        """Return the range for the All button: that of the past events, or of the future ones if there are none."""
         if not events.any():
             return self.limits
         happened = events & ~self._expires
         return self.span(happened if happened.any() else events).padded()
 
     def between_snapshots(self, events: Mask) -> Span:
-        """Return the time for the button Snapshots: from the first to the last, or `past()` if no event is there."""
+        """Return the range for the Snapshots button: first to last snapshot, or `past()` if that has no events."""
         if np.count_nonzero(self.taken) > 1:
             snapshots = self.span(self.taken).padded()
             if (events & self.within(snapshots)).any():
@@ -106,9 +106,9 @@ class Times:
 
 
 class TimelineBrowser(Browser):
-    """Shows the events of a timeline as a picture and as a table. The lists and the filter change both.
+    """Shows the events of a timeline as a chart and as a table. The dropdowns and the filter apply to both.
 
-    After each choice in a list and each new filter, `_draw()` draws both again, and resets the zoom. `Browser` has the
+    After each change of a dropdown or the filter, `_draw()` redraws both, and resets the zoom. `Browser` has the
     details of the selected event and the buttons below them.
     """
 
@@ -118,8 +118,8 @@ class TimelineBrowser(Browser):
         self._snapshots = snapshots
         self._times = Times(self._events)
         kinds = self._events["Kind"].str.replace(r"\..*", "", regex=True)  # such as `job` for `job.submitted`
-        self._lanes = kinds.astype(pd.CategoricalDtype(list(kinds.unique())))  # the line of each event in the picture
-        #: The name of each list -> the value of each event by which it filters.
+        self._lanes = kinds.astype(pd.CategoricalDtype(list(kinds.unique())))  # the line of each event in the chart
+        #: The name of each dropdown -> the value of each event by which it filters.
         self._values = {
             "kind": kinds,
             "job": self._events["Job"],
@@ -127,7 +127,7 @@ class TimelineBrowser(Browser):
             "node": self._events["Node"],
         }
         names = _names(self._events)
-        controls = [_list(name, values, names) for name, values in self._values.items()]
+        controls = [_dropdown(name, values, names) for name, values in self._values.items()]
         self.kind, self.job, self.token, self.node = controls
         for control in controls:
             control.observe(lambda _: self._draw(), "value")
@@ -137,21 +137,23 @@ class TimelineBrowser(Browser):
             pd.concat([_when(self._events), self._events[["Kind", "Message", "Job", "Index"]]], axis=1),
             height=240,
             on_select=self.select,  # only after a click
-            on_filter=self.filter,  # only after somebody typed it
+            on_filter=self.filter,  # only after user input
             code=self._code,
             label="Events in view",
         )
         steps = {"Show the object": self._snapshot_at_object}
         self._lay_out([strip(controls), self.picture], [self.grid.widget], steps)
         self._shows_all = False  # whether the button All was clicked last, or Snapshots
-        self._included: Mask = np.ones(len(events), dtype=bool)  # whether each event matches the lists and the filter
-        self._span = self._times.limits  # the time in the picture
+        self._included: Mask = np.ones(
+            len(events), dtype=bool
+        )  # whether each event matches the dropdowns and the filter
+        self._span = self._times.limits  # the time in the chart
         self._draw()
 
-    # -- the events in view
+    # -- the visible events
 
     def _draw(self, span: Span | None = None) -> None:
-        """Show the events that match the lists and the filter, in a range of time or the nearest possible one.
+        """Show the events that match the dropdowns and the filter, in a time range or the nearest possible one.
 
         Default: the time of the button All or Snapshots, whichever was clicked last.
         """
@@ -168,9 +170,9 @@ class TimelineBrowser(Browser):
         self._update_static()
 
     def _matching(self) -> Mask:
-        """Return for each event whether it matches the lists and the filter."""
+        """Return for each event whether it matches the dropdowns and the filter."""
         included = self.grid.matches.copy()
-        if self.grid.error:  # a mistake in the filter hides no events in the picture
+        if self.grid.error:  # an invalid filter hides no events in the chart
             included[:] = True
         for name, values in self._values.items():
             if chosen := getattr(self, name).value:
@@ -178,7 +180,7 @@ class TimelineBrowser(Browser):
         return included
 
     def _in_view(self) -> Mask:
-        """Return for each event whether the picture and the table show it."""
+        """Return for each event whether the chart and the table show it."""
         return self._included & self._times.within(self._span)
 
     @property
@@ -187,23 +189,23 @@ class TimelineBrowser(Browser):
 
     @property
     def view(self) -> tuple[pd.Timestamp, pd.Timestamp]:
-        """The first and the last time in the picture, in UTC. `zoom()` changes them."""
+        """The first and the last time in the chart, in UTC. `zoom()` changes them."""
         first, last = (pd.Timestamp(time, unit="us", tz="UTC") for time in self._span)
         return first, last
 
     def filter(self, text: str) -> None:
-        """Show only the events that match a filter, in the table and in the picture. See `Grid`."""
+        """Show only the events that match a filter, in the table and in the chart. See `Grid`."""
         self.grid.filter = text
         self._draw()
 
     def zoom(self, first: Any = None, last: Any = None) -> None:
-        """Show the time between two timestamps, or texts such as `2026-11-23 08:00` (UTC). Default: all past events."""
+        """Zoom to a range of timestamps or strings, such as `2026-11-23 08:00` (UTC). Default: all past events."""
         self._shows_all = first is None and last is None
         begin, end = self._times.past(self._included)
         self._draw(Span(_microseconds(first, begin), _microseconds(last, end)))
 
     def _code(self) -> str:
-        """Return the Python that opens this view again."""
+        """Return the Python code that reopens this view."""
         if not self._snapshots:
             return ""
         lines = ["import snapkit", "", f"view = snapkit.browse([{', '.join(map(source_code, self._snapshots))}])"]
@@ -217,17 +219,17 @@ class TimelineBrowser(Browser):
     # -- the selected event
 
     def select(self, position: int) -> None:
-        """Select an event by its position in the timeline, in the picture and in the table. Show its details."""
+        """Select an event by its position in the timeline, in the chart and in the table. Show its details."""
         self.grid.select(position)
         self._send_view()
         event = self._events.iloc[position]
         facts = _facts(event, ("Kind", "Table", "Key", "Namespace", "Job", "Node", "Index"))
-        shown = render("facts.html", pairs=[(name, brief(text, LONGEST)) for name, text in facts.items()])
+        shown = render("facts.html", pairs=[(name, brief(text, MAX_LENGTH)) for name, text in facts.items()])
         first, last = (pd.Timestamp(end, unit="us") for end in self._times.span(position))
         when = moment(first.floor("s"))
         if not self._times.known[position]:
             when = f"sometime between {when} and {moment(last.ceil('s'))}"
-        message = escaped(brief(str(event["Message"]), LONGEST))
+        message = escaped(brief(str(event["Message"]), MAX_LENGTH))
         self.tell(f"<p><b>{message}</b><br><small>{when}</small></p>{shown}", leads_on=bool(self._snapshots))
 
     def show_object(self, table: str, key: tuple[str, ...]) -> None:
@@ -235,13 +237,13 @@ class TimelineBrowser(Browser):
         tables = [table]
         if table == "jobs":
             tables.append("job_versions")  # the registrations, whose keys begin with that of the job
-        about = enumerate(zip(self._events["Table"], self._events["Key"], strict=True))
-        events = [position for position, (name, each) in about if name in tables and each[: len(key)] == key]
+        objects = enumerate(zip(self._events["Table"], self._events["Key"], strict=True))
+        events = [position for position, (name, each) in objects if name in tables and each[: len(key)] == key]
         if not events:
             raise SnapshotError(f"The timeline has no event of {'/'.join([table, *map(str, key)])}.")
         usual, event = self._times.between_snapshots(self._included), self._times.span(events[-1])
-        room = (usual.end - usual.begin) // 20  # on both sides of the event
-        self._draw(Span(event.begin - room, event.end + room))
+        margin = (usual.end - usual.begin) // 20  # on both sides of the event
+        self._draw(Span(event.begin - margin, event.end + margin))
         self.select(events[-1])
 
     def close(self) -> None:
@@ -263,18 +265,18 @@ class TimelineBrowser(Browser):
         return Mark(str(event["Message"]), facts, list(map(examined, self._snapshots)))
 
     def _changed_fields(self, event: pd.Series[Any]) -> dict[str, str]:
-        """Return the fields that somebody changed with an event. Empty: nobody did, or the snapshots are unknown."""
+        """Return the fields that a user changed in an event. Empty for system writes, or without the snapshots."""
         if not self._snapshots or pd.isna(event["Index"]) or self._actions is None:
             return {}
-        about = self._actions.frame[["Index", "Table", "Key"]].itertuples(index=False)
-        found = [action for action, each in enumerate(about) if tuple(each) == tuple(event[["Index", "Table", "Key"]])]
-        return changed_fields(self._actions, found[0]) if found else {}
+        keys = self._actions.frame[["Index", "Table", "Key"]].itertuples(index=False)
+        matches = [action for action, each in enumerate(keys) if tuple(each) == tuple(event[["Index", "Table", "Key"]])]
+        return changed_fields(self._actions, matches[0]) if matches else {}
 
     @cached_property
     def _actions(self) -> ActionTable | None:
         return actions_between(by_index(self._snapshots))
 
-    # -- messages to and from the picture
+    # -- messages to and from the chart
 
     def _receive(self, _: Any, message: dict[str, Any], __: Any) -> None:
         match message:
@@ -290,7 +292,7 @@ class TimelineBrowser(Browser):
                 self.select(position)
 
     def _send_view(self) -> None:
-        """Send everything that events.js needs to draw the picture. Its times are in Unix milliseconds."""
+        """Send everything that events.js needs to draw the chart. Its times are in Unix milliseconds."""
         times, in_view = self._times, self._in_view()
         lanes = self._lanes[in_view].value_counts(sort=False)
         selected = None
@@ -298,7 +300,7 @@ class TimelineBrowser(Browser):
             first, last = times.span(self.grid.selected)
             selected = {"lane": self._lanes[self.grid.selected], "first": first / 1e3, "last": last / 1e3}
         # The key of a `snapshot.taken` is the name of the file, as in ("friday.snap",).
-        files = [plain("".join(key[:1])[:LABEL]) for key in self._events["Key"][times.taken]]
+        files = [plain("".join(key[:1])[:MAX_LABEL]) for key in self._events["Key"][times.taken]]
         self.picture.send(
             {
                 "tell": "view",
@@ -323,20 +325,20 @@ class TimelineBrowser(Browser):
         """
         first, last = self._times.first[positions], self._times.last[positions]
         step = max((self._span.end - self._span.begin) // STEPS, 1)
-        look = {  # events look the same if all of these are equal
+        appearance = {  # events look the same if all of these are equal
             "lane": self._lanes[positions],
             "known": self._times.known[positions],
             "begins": (np.maximum(first, self._span.begin) - self._span.begin) // step,
             "ends": (np.minimum(last, self._span.end) - self._span.begin) // step,
         }
-        events = pd.DataFrame({**look, "first": first / 1e3, "last": last / 1e3, "position": positions})
-        groups = events.groupby(list(look), sort=False, observed=True)
+        events = pd.DataFrame({**appearance, "first": first / 1e3, "last": last / 1e3, "position": positions})
+        groups = events.groupby(list(appearance), sort=False, observed=True)
         symbols = groups.agg({"first": "min", "last": "max", "position": ["min", "size"]}).reset_index()
-        symbols.columns = pd.Index([*look, "first", "last", "position", "count"])
-        largest = symbols.nlargest(MOST, "count").sort_values("position").to_dict("records")
+        symbols.columns = pd.Index([*appearance, "first", "last", "position", "count"])
+        largest = symbols.nlargest(MAX_SYMBOLS, "count").sort_values("position").to_dict("records")
         for symbol in largest:
             if symbol["count"] == 1:
-                symbol["text"] = plain(self._events["Message"][symbol["position"]][:LABEL])
+                symbol["text"] = plain(self._events["Message"][symbol["position"]][:MAX_LABEL])
         return largest
 
     def __repr__(self) -> str:
@@ -353,11 +355,11 @@ class TimelineBrowser(Browser):
             source = f"data:image/svg+xml;base64,{picture}"
             parts.append(f'<img alt="The events over time" src="{source}" style="background:#fff">')
         if self.grid.selected is not None:
-            parts.append(f"<p>Chosen: {escaped(brief(str(self._events['Message'].iloc[self.grid.selected])))}</p>")
+            parts.append(f"<p>Selected: {escaped(brief(str(self._events['Message'].iloc[self.grid.selected])))}</p>")
         return "".join([*parts, first_rows(self.grid.frame.iloc[self.grid.positions])])
 
 
-# -- texts and lists
+# -- labels and dropdowns
 
 
 def _microseconds(time: Any, default: int) -> int:
@@ -371,9 +373,9 @@ def _facts(event: pd.Series[Any], names: Iterable[str]) -> dict[str, str]:
     return {name: text for name in names if name in event and (text := text_of(event[name]))}
 
 
-def _list(name: str, values: pd.Series[Any], names: dict[Any, str]) -> Any:
-    """Return a list of the most frequent values, with the number of events of each. Kinds stay in their order."""
-    counts = values[values.fillna("") != ""].value_counts(sort=name != "kind").head(LISTED)
+def _dropdown(name: str, values: pd.Series[Any], names: dict[Any, str]) -> Any:
+    """Return a dropdown of the most frequent values, with the number of events of each. Kinds stay in their order."""
+    counts = values[values.fillna("") != ""].value_counts(sort=name != "kind").head(MAX_OPTIONS)
     options = [(f"{names.get(value, value)} ({count:,})", value) for value, count in counts.items()]
     return choice(name.title(), [(f"all ({len(values):,})", ""), *options])
 
@@ -381,36 +383,36 @@ def _list(name: str, values: pd.Series[Any], names: dict[Any, str]) -> Any:
 def _tokens(events: pd.DataFrame) -> pd.Series[Any]:
     """Return the AccessorID that belongs to each event: the token that it is about, or the one that was used."""
     used = events.get("Token", pd.Series("", index=events.index)).fillna("")
-    about = events["Key"].map(lambda key: key[0] if len(key) == 1 else "")
-    return used.where(events["Table"] != "acl_tokens", about).astype("str")
+    subject = events["Key"].map(lambda key: key[0] if len(key) == 1 else "")
+    return used.where(events["Table"] != "acl_tokens", subject).astype("str")
 
 
 def _names(events: pd.DataFrame) -> dict[Any, str]:
     """Return the names of the tokens and nodes that the events are about, by ID. Only the messages have them."""
-    about = events[events["Table"].isin(["acl_tokens", "nodes"])]
+    rows = events[events["Table"].isin(["acl_tokens", "nodes"])]
     name = re.compile(r"(?:ACL token|Node) (.+) \([^()]*\)[ :]")  # as in `Node client0 (65e4f3e5): Node registered`
-    found = zip(about["Key"], map(name.match, about["Message"]), strict=True)
-    return {key[0]: match[1] for key, match in found if key and match}
+    matches = zip(rows["Key"], map(name.match, rows["Message"]), strict=True)
+    return {key[0]: match[1] for key, match in matches if key and match}
 
 
 def _when(events: pd.DataFrame) -> pd.Series[Any]:
     """Return the time of each event, such as `2026-11-23 22:00:20.000`, or its range in whole seconds.
 
-    The end of a range leaves out the year or the day if the beginning has the same: `2026-11-23 22:00:05 to 22:00:10`.
+    The end of a range omits a year or date that equals the start's: `2026-11-23 22:00:05 to 22:00:10`.
     """
     earliest, latest = (events[name].to_numpy("datetime64[us]") for name in ("TimeEarliest", "TimeLatest"))
 
-    def texts(moments: Any, unit: str) -> pd.Series[Any]:
+    def formatted(moments: Any, unit: str) -> pd.Series[Any]:
         moments = moments.astype(f"datetime64[{unit}]")
         return pd.Series(np.datetime_as_string(moments), index=events.index).str.replace("T", " ")
 
-    first, last = texts(earliest, "s"), texts(latest + np.timedelta64(999_999, "us"), "s")  # rounded up
+    first, last = formatted(earliest, "s"), formatted(latest + np.timedelta64(999_999, "us"), "s")  # rounded up
     when = (first + " to " + last).case_when(
         [  # the first condition that is true decides
             (np.isnat(earliest) & np.isnat(latest), "unknown"),
             (np.isnat(latest), "after " + first),
             (np.isnat(earliest), "before " + last),
-            (earliest == latest, texts(earliest, "ms")),
+            (earliest == latest, formatted(earliest, "ms")),
             (first.str[:10] == last.str[:10], first + " to " + last.str[11:]),
             (first.str[:4] == last.str[:4], first + " to " + last.str[5:]),
         ]

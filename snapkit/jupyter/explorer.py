@@ -1,7 +1,7 @@
 """Browses a snapshot: an overview, the list of tables, the rows of a table, and a record with links to others.
 
-A `Place` says everything that is in view. Each click leads to another place, and the Back button returns.
-`explorer_rows.py` has this class, and reads the rows of a place. `tree.py` reads its open record.
+A `Place` is the navigation state: each click creates one, and the Back button restores the previous one.
+`explorer_rows.py` defines it and reads its rows. `tree.py` reads its open record.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from snapkit.errors import NotInSnapshotError, SnapshotError, suggest
 from snapkit.jupyter import widgets
 from snapkit.jupyter.browser import Browser, by_index, neighbours, open_neighbour, recovered_files
 from snapkit.jupyter.changes import browser_of_changes
-from snapkit.jupyter.explorer_rows import PLACEMENTS, RIGHTS, Place, RowReader, ShownRows
+from snapkit.jupyter.explorer_rows import PERMISSIONS, PLACEMENTS, Place, RowReader, ShownRows
 from snapkit.jupyter.grid import Grid, first_rows, position_of
 from snapkit.jupyter.grid_columns import filter_for, terms, text_of
 from snapkit.jupyter.tree import Record, RecordReader, key_parts
@@ -43,20 +43,20 @@ from snapkit.snapshot.flat_tables import FLAT_TABLES, KEY_COLUMNS
 OVERVIEW = "Overview"  # the first entry in the list of tables
 GROUPS = ("Workloads", "Machines", "Access", "Secrets", "Internals")  # the headings of the stored tables in this list
 FLAT = "Flat tables"  # the last heading
-#: The kind of a holder of rights -> the table of its record. Requests without a token have the policy `anonymous`.
-HOLDERS = {"anonymous": "acl_policies", "policy": "acl_policies", "token": "acl_tokens", "role": "acl_roles"}
-MAX_STEPS = 200  # steps that the Back button remembers
-LARGE = 20_000_000  # bytes of a state whose overview takes longer than a moment
+#: The kind of an ACL subject -> the table of its record. Requests without a token have the policy `anonymous`.
+SUBJECT_TABLES = {"anonymous": "acl_policies", "policy": "acl_policies", "token": "acl_tokens", "role": "acl_roles"}
+MAX_HISTORY = 200  # steps that the Back button remembers
+LARGE = 20_000_000  # bytes of a state whose overview is loaded in the background
 MAX_FILES = 200  # other snapshots to compare with
-MAX_STORY = 30  # other snapshots in "What happened"
-MAX_TRAIL = 3  # records that led to the open one
+MAX_TRIAGED = 30  # other snapshots in "What happened"
+MAX_TRAIL = 3  # breadcrumbs of the open record
 
 
 class SnapshotBrowser(Browser):
     """Shows a snapshot: the overview, the tables, the rows of one table, and one record as a tree."""
 
     def __init__(self, snapshot: Snapshot, *, at: str = "", reveal: bool = False) -> None:
-        """Show the overview of a snapshot, or a place in it such as `jobs/shop/web`."""
+        """Show the overview of a snapshot, or an object in it such as `jobs/shop/web`."""
         self._snapshot = snapshot
         self._reveal = reveal
         self._workload = Workload(snapshot)
@@ -66,10 +66,10 @@ class SnapshotBrowser(Browser):
         self._positions: dict[str, dict[tuple[str, ...], int]] = {}  # the row of each key, in tables that a link led to
         self._overview: Overview | None = None  # None: not read yet
         self._charts: Sequence[Chart] = ()  # those of the overview that are not drawn yet
-        self._is_seen = False  # whether a web browser shows the widget
+        self._is_visible = False  # whether a web browser shows the widget
         self.place = Place()
-        self._earlier: Sequence[Place] = ()  # to which the Back button leads, the last one first
-        self._later: Sequence[Place] = ()  # to which the Forward button leads, the first one first
+        self._earlier: Sequence[Place] = ()  # the Back history, the most recent first
+        self._later: Sequence[Place] = ()  # the Forward history, the next first
         self._create_widget()
         self._show_place(self._parse(at) if at else Place(), (), ())
 
@@ -106,7 +106,7 @@ class SnapshotBrowser(Browser):
         self.widget.add_class("snapkit-explorer")
 
     def _controls_of_file(self) -> list[Any]:
-        """Return a list of snapshots to compare with, and the buttons for what needs a file."""
+        """Return a dropdown of snapshots to compare with, and the buttons that need a local file."""
         source = Path(self._snapshot.meta.source)
         files = [path for path in backups_in(source.parent)[:MAX_FILES] if path != source]
         others: list[tuple[str, Path | None]] = [(path.name, path) for path in files]
@@ -118,22 +118,22 @@ class SnapshotBrowser(Browser):
         return [
             self.compare_list,
             widgets.button("What happened", lambda: self.answer(self._what_happened)),
-            widgets.button("Check the backup", lambda: self.answer(lambda: self.browse(verify(source)))),
+            widgets.button("Verify", lambda: self.answer(lambda: self.browse(verify(source)))),
             widgets.button("Nomad's web UI", lambda: self.answer(lambda: self._serve(str(source)))),
         ]
 
-    # -- go to another place
+    # -- navigation
 
     def show(self, table: str, filter: str = "") -> None:
         self.go(Place(table, filter=filter))
 
     def search(self, query: str) -> None:
-        """Show the records of all tables that contain a text, in any case."""
+        """Show the records of all tables that contain a string, ignoring case."""
         if query.strip():
             self.go(Place(query=query.strip()))
 
     def open(self, table: str, *key: Any, path: str = "") -> None:
-        """Open a record beside the rows in view. `path` is the field to show first."""
+        """Open a record beside the visible rows. `path` is the field to show first."""
         self.message.value = ""
         with widgets.errors_in(self.message):
             self._open(self._find(table, tuple(map(str, key))), path)
@@ -147,9 +147,9 @@ class SnapshotBrowser(Browser):
         self.go(replace(place, record=record, path=path, trail=trail))
 
     def go(self, place: Place) -> None:
-        """Go to another place. `back()` returns from there."""
+        """Navigate to a place, and add the current one to the Back history."""
         if place != self.place:
-            self._show_place(place, (self.place, *self._earlier)[:MAX_STEPS], ())
+            self._show_place(place, (self.place, *self._earlier)[:MAX_HISTORY], ())
 
     def back(self) -> None:
         if self._earlier:
@@ -164,7 +164,7 @@ class SnapshotBrowser(Browser):
         place = replace(self.place, filter=text)
         if hidden := self._hidden_columns(text):
             self.go(replace(place, more=place.more + hidden))
-        else:  # the same rows, so this is no step for the Back button
+        else:  # the same rows, so the history does not change
             self.place, self.grid.filter = place, text
             self._update_static()
 
@@ -178,7 +178,7 @@ class SnapshotBrowser(Browser):
     # -- show a place
 
     def _show_place(self, place: Place, earlier: Sequence[Place], later: Sequence[Place]) -> None:
-        """Show a place, from which the buttons lead to earlier and later ones. If it can't be read, show the error."""
+        """Show a place, with its Back and Forward history. If it can't be read, show the error."""
         self.message.value = self.case_message.value = ""
         self.title.value = f"Reading {escaped(place.table or 'all tables')}…"
         with widgets.errors_in(self.message):
@@ -204,7 +204,7 @@ class SnapshotBrowser(Browser):
             self.grid.select(position)
 
     def _read_record(self, place: Place) -> dict[str, Any]:
-        """Return the open record of a place as tree.js shows it. Without a table, it closes the tree."""
+        """Return the message for tree.js with the open record. Without a table, it closes the tree."""
         if place.record is None:
             return {"tell": "record", "table": ""}
         return {"tell": "record", **self._records.read(place.record, place.path, place.trail)}
@@ -221,34 +221,34 @@ class SnapshotBrowser(Browser):
             widgets.set_visible(part, is_overview)
         widgets.set_visible(self.grid.widget, not is_overview)
         widgets.set_visible(self.everything, place.table in self._counts)
-        self.grid.show(rows.frame, place.table or f"Hits of {plain(place.query)}", filter=place.filter)
+        self.grid.show(rows.frame, place.table or f"Matches for {plain(place.query)}", filter=place.filter)
         chosen = OVERVIEW if is_overview else place.table
         self.tables.select(position_of(chosen, self.tables.frame.index))
         self.everything.value = place.everything
         self.search_field.value = place.query
 
     def _show_overview(self) -> None:
-        """Show the overview. That of a large snapshot follows, and somebody can use the tables until then."""
+        """Show the overview. For a large snapshot it loads in the background, so the tables are usable at once."""
         if self._snapshot.meta.size > LARGE:
             with suppress(RuntimeError):  # without a kernel, nothing could show it later
-                # Without a reference, Python may end the task.
-                self._follows = asyncio.get_running_loop().create_task(self._follow_up())
+                # Without a reference, the task may be garbage-collected.
+                self._overview_task = asyncio.get_running_loop().create_task(self._load_overview())
                 self.page.value = "<p>Reading the overview…</p>"
                 return
         self._fill_overview(self._read_overview())
 
-    async def _follow_up(self) -> None:
+    async def _load_overview(self) -> None:
         self._fill_overview(await asyncio.to_thread(self._read_overview))
         self._update_static()
 
-    def _fill_overview(self, found: Overview) -> None:
-        self.alerts.value = found.alerts_html()
-        self.page.value = found.tables_html(datetime.now(UTC), links=True)
+    def _fill_overview(self, summary: Overview) -> None:
+        self.alerts.value = summary.alerts_html()
+        self.page.value = summary.tables_html(datetime.now(UTC), links=True)
         self._draw_charts()
 
     def _draw_charts(self) -> None:
-        """Draw the overview's charts once somebody can see them. It takes a second, which papermill need not spend."""
-        if self._is_seen and self._charts:
+        """Draw the overview's charts once they are visible. It takes a second, which papermill need not spend."""
+        if self._is_visible and self._charts:
             self.pictures.value = "".join(chart.to_html() for chart in self._charts)
             self._charts = ()
 
@@ -262,10 +262,10 @@ class SnapshotBrowser(Browser):
     # -- find a record
 
     def _find(self, table: str, key: tuple[str, ...]) -> Record:
-        """Return the record with a key. If the key is there twice, a restore keeps the last one."""
+        """Return the record with a key. Of duplicate keys, a restore keeps the last."""
         if not key:
             if self._counts.get(table, 0) != 1:
-                raise SnapshotError(f"The records of {table} have no keys.", "", "Choose a row of the table.")
+                raise SnapshotError(f"The records of {table} have no keys.", "", "Select a row of the table.")
             return Record(table, key)  # the only one, as in `scheduler_config`
         if table not in self._positions:
             keys = self._snapshot.table(table, []).index
@@ -285,11 +285,11 @@ class SnapshotBrowser(Browser):
             return Place(name)
         return Place(name, record=self._find(name, self._snapshot.find(name, rest)))
 
-    # -- what somebody clicked or typed
+    # -- event handlers
 
     def _choose_table(self, position: int) -> None:
         name = self.tables.frame.index[position]
-        if name in self._counts or name in (PLACEMENTS, RIGHTS, *FLAT_TABLES):
+        if name in self._counts or name in (PLACEMENTS, PERMISSIONS, *FLAT_TABLES):
             self.show(name)
         elif name == OVERVIEW:
             self.go(Place())
@@ -299,10 +299,10 @@ class SnapshotBrowser(Browser):
         frame, table = self.grid.frame, self.place.table
         if table == PLACEMENTS:
             self._open_placement(*frame.index[position])
-        elif table == RIGHTS:
+        elif table == PERMISSIONS:
             holder, id = frame.iloc[position][["Kind", "ID"]]
-            if holder in HOLDERS:
-                self.open(HOLDERS[holder], id or holder)
+            if holder in SUBJECT_TABLES:
+                self.open(SUBJECT_TABLES[holder], id or holder)
         elif table in FLAT_TABLES:
             source = FLAT_TABLES[table].sources[0]
             self.open(source, *frame.iloc[position][list(KEY_COLUMNS[source])])
@@ -311,7 +311,7 @@ class SnapshotBrowser(Browser):
             if getattr(table_type(table), "key", ()):
                 key = tuple(map(text_of, key_parts(frame.index[position])))
             self._open(Record(table, key, position))
-        else:  # a hit of a search
+        else:  # a search result
             name, key, path = frame[["Table", "Key", "Path"]].iloc[position]
             self.open(name, *key, path=path)
 
@@ -337,14 +337,14 @@ class SnapshotBrowser(Browser):
     def _compare_with(self, change: Any) -> None:
         if change["new"] != "":
             self.answer(partial(self._compare, change["new"]))
-            self.compare_list.value = ""  # it can be chosen again
+            self.compare_list.value = ""  # it can be selected again
 
     def _receive(self, _: Any, message: dict[str, Any], __: Any) -> None:
-        """Do what somebody clicked in the overview or in the open record."""
+        """Handle a click in the overview or in the open record."""
         match message:
             case {"ask": "view"}:
                 self.tree.send(self._read_record(self.place))
-                self._is_seen = True
+                self._is_visible = True
                 self._draw_charts()
             case {"ask": "related", "table": str(table), "values": dict(values)}:
                 here = self.place
@@ -365,29 +365,29 @@ class SnapshotBrowser(Browser):
     # -- other browsers
 
     def _compare(self, other: Path | None) -> Browser:
-        """Return what changed between the snapshot and another file. None: and the running cluster."""
+        """Compare the snapshot with another file, or with the live cluster if `other` is None."""
         if other is None:
             return self.browse(self._snapshot, Client.from_env())
         return self.browse(*by_index([self._snapshot, open_snapshot(other)]))
 
     def _what_happened(self) -> Any:
-        """Return the findings of the snapshots in the same folder, and which files were left out."""
+        """Return the findings of the snapshots in the same directory, and the names of the skipped files."""
         snapshot = self._snapshot
         others = neighbours(snapshot)
         nearest = sorted(others, key=lambda path: abs(others[path] - (snapshot.meta.index or 0)))
-        opened = {path: open_neighbour(path, snapshot) for path in nearest[:MAX_STORY]}
+        opened = {path: open_neighbour(path, snapshot) for path in nearest[:MAX_TRIAGED]}
         snapshots = [snapshot, *filter(None, opened.values())]
-        left_out = [path.name for path in nearest if opened.get(path) is None]
+        skipped = [path.name for path in nearest if opened.get(path) is None]
         browser = browser_of_changes(by_index(snapshots))
         browser.case, browser.browse = self.case, self.browse
         browser.view.value = "first"
-        note = f"<p>{counted(len(snapshots), 'snapshot')} of this folder."
-        if left_out:
-            names = escaped(listed(left_out, 5))
-            note += f" Left out (damaged, of another cluster, or too many): {names}."
+        note = f"<p>{counted(len(snapshots), 'snapshot')} in this directory."
+        if skipped:
+            names = escaped(listed(skipped, 5))
+            note += f" Skipped (damaged, from another cluster, or too many): {names}."
         return widgets.stack([widgets.prose(f"{note}</p>"), browser.widget])
 
-    # -- what is in view, for a notebook or a case file
+    # -- the current view, for a notebook or a case file
 
     @property
     def at(self) -> str:
@@ -400,11 +400,11 @@ class SnapshotBrowser(Browser):
         return ""
 
     def _code(self) -> str:
-        """Return the Python that gives the rows in view."""
+        """Return the Python code that returns the visible rows."""
         return self._rows.code(self.place, list(map(str, self.grid.frame)))
 
     def mark(self) -> Mark | None:
-        """Return the open record. If none is open, return the rows in view."""
+        """Return the open record. If none is open, return the visible rows."""
         place = self.place
         if place.record is not None:
             record = place.record
@@ -417,16 +417,16 @@ class SnapshotBrowser(Browser):
         return Mark(f"Table {place.table}", facts, [examined(self._snapshot)], self._code())
 
     def _title(self) -> str:
-        """Return what the rows in view are."""
+        """Return the title of the visible rows."""
         place = self.place
         if place.query:
             return f"Search: <b>{escaped(place.query)}</b>"
         if not place.table:
             return "<b>Overview</b>"
         if place.table == PLACEMENTS:
-            return f"<b>{PLACEMENTS}</b> running allocations. Choose a number to see them."
-        if place.table == RIGHTS:
-            return f"<b>{RIGHTS}</b> who may do what"
+            return f"<b>{PLACEMENTS}</b> running allocations. Click a number to see them."
+        if place.table == PERMISSIONS:
+            return f"<b>{PERMISSIONS}</b> of tokens, roles and policies"
         if place.table in FLAT_TABLES:
             return f"<b>{place.table}</b> each row is {FLAT_TABLES[place.table].row}"
         if place.table not in self._counts:
@@ -460,7 +460,7 @@ class SnapshotBrowser(Browser):
 
     def to_html(self) -> str:
         head = " · ".join([f"<b>{escaped(self._snapshot.meta.source)}</b>", *self._warnings()])
-        page = self.page.value  # says that the overview is being read, if that takes too long to wait for it here
+        page = self.page.value  # a placeholder, while a large overview loads in the background
         if self._overview is not None or self._snapshot.meta.size <= LARGE:
             page = self._read_overview().to_html()
         parts = [f"<p>{head}</p>", page]
@@ -478,7 +478,7 @@ def _list_tables(counts: Mapping[str, int]) -> pd.DataFrame:
     order = [kind.table for kind in TYPES if kind.table in counts]
     for name in dict.fromkeys([*order, *counts]):
         groups[getattr(table_type(name), "group", GROUPS[-1])].append(name)
-    names = [OVERVIEW, PLACEMENTS, RIGHTS]
+    names = [OVERVIEW, PLACEMENTS, PERMISSIONS]
     for group, tables in groups.items():
         if tables:
             names += [group, *tables]

@@ -1,6 +1,6 @@
-"""Reads the rows that the browser of a snapshot shows, and writes the Python that gives them.
+"""Reads the rows that the browser of a snapshot shows, and writes the Python code that returns them.
 
-These are the records of a table, the hits of a search, or a table that snapkit computes: `Jobs by node` or `Rights`.
+These are the records of a table, search results, or a table that snapkit computes: `Jobs by node` or `Permissions`.
 """
 
 from __future__ import annotations
@@ -26,9 +26,9 @@ from snapkit.snapshot import Snapshot
 from snapkit.snapshot.flat_tables import FLAT_TABLES
 from snapkit.snapshot.keyring import note_on_unread
 
-PLACEMENTS, RIGHTS = "Jobs by node", "Rights"  # the computed tables
-COMPUTED = {PLACEMENTS: "placements", RIGHTS: "permissions"}  # with the function that returns each
-JUDGED = ("jobs", "nodes")  # tables with the columns Health and Why
+PLACEMENTS, PERMISSIONS = "Jobs by node", "Permissions"  # the computed tables
+COMPUTED = {PLACEMENTS: "placements", PERMISSIONS: "permissions"}  # with the function that returns each
+WITH_HEALTH = ("jobs", "nodes")  # tables with the columns Health and Why
 FIRST = ("Name", "Status", "ClientStatus")  # the first columns, which are in view even beside an open record
 MAX_NODES = 50  # columns of `Jobs by node`
 MAX_CACHED = 2  # tables in memory
@@ -36,13 +36,13 @@ MAX_CACHED = 2  # tables in memory
 
 @dataclass(frozen=True)
 class Place:
-    """A place to which the browser can go (back): the rows in view, and the open record."""
+    """The navigation state of the browser: the visible rows, and the open record."""
 
-    table: str = ""  # empty for the overview, and for the hits of a search
-    query: str = ""  # the text of the search
+    table: str = ""  # empty for the overview, and for search results
+    query: str = ""  # the search string
     filter: str = ""
-    everything: bool = False  # whether all columns are shown that are not nested
-    more: tuple[str, ...] = ()  # columns in addition to the usual ones
+    everything: bool = False  # whether all non-nested columns are shown
+    more: tuple[str, ...] = ()  # columns in addition to the defaults
     record: Record | None = None
     path: str = ""  # the field of the record to show first
     trail: tuple[Record, ...] = ()  # the records whose links led to it
@@ -57,11 +57,11 @@ class ShownRows(NamedTuple):
     """All rows of a place."""
 
     frame: pd.DataFrame
-    note: str = ""  # what is missing
+    note: str = ""  # explains omitted data
 
 
 class RowReader:
-    """Reads the rows of a snapshot. It keeps those of the last places."""
+    """Reads the rows of a snapshot. It caches the most recent tables."""
 
     def __init__(self, snapshot: Snapshot, workload: Workload, reveal: bool) -> None:
         self._snapshot = snapshot
@@ -76,11 +76,11 @@ class RowReader:
             return ShownRows(hits.drop(columns=KEY_TEXT), note_on_unread(self._snapshot))
         if place.table == PLACEMENTS:
             return self._placements()
-        if place.table == RIGHTS:
+        if place.table == PERMISSIONS:
             return ShownRows(subjects(self._snapshot)[["Kind", "Name", "May", "Through", "Valid", "ID"]])
         if place.table in FLAT_TABLES:
             frame = self._snapshot.table(place.table, reveal=self._reveal)
-            ids = [name for name in frame if name in ("AllocID", "NodeID", "EvalID")]  # long, and they say little
+            ids = [name for name in frame if name in ("AllocID", "NodeID", "EvalID")]  # long and rarely needed, so last
             return ShownRows(frame[[*frame.columns.drop(ids), *ids]])
         if place.table:
             return self._table(place)
@@ -96,7 +96,7 @@ class RowReader:
         return ShownRows(counts.astype("Int64").mask(counts == 0), note)
 
     def _table(self, place: Place) -> ShownRows:
-        """Return the usual columns of a table, with those that the place adds, or all that are not nested."""
+        """Return the default columns of a table, with those that the place adds, or all that are not nested."""
         usual = sorted(getattr(table_type(place.table), "columns", ()), key=lambda name: name not in FIRST)
         columns: tuple[str, ...] | None = None  # all that are not nested
         if usual and not place.everything:
@@ -107,17 +107,17 @@ class RowReader:
         except RecordError as error:
             note = str(error)
             frame = self._readable_columns(place.table, columns)
-        if place.table in JUDGED:
-            with suppress(SnapshotError):  # the overview says what is damaged
+        if place.table in WITH_HEALTH:
+            with suppress(SnapshotError):  # the overview reports the damage
                 frame = add_health(frame, getattr(self._workload, place.table))
             if place.table == "nodes" and "Name" in frame:  # an open record leaves room for three columns
                 frame.insert(0, "Name", frame.pop("Name"))
-        if columns is not None and len(frame):  # leave out columns that this release of Nomad did not have yet
+        if columns is not None and len(frame):  # omit columns that this release of Nomad did not have yet
             frame = frame.loc[:, [name in place.more or bool(frame[name].notna().any()) for name in frame.columns]]
         return ShownRows(frame, note)
 
     def _readable_columns(self, name: str, columns: Sequence[str] | None) -> pd.DataFrame:
-        """Return the columns of a damaged table that can be read. Each one is tried by itself."""
+        """Return the columns of a damaged table that can be read. Each is decoded separately."""
         if columns is None:
             known = fields(getattr(table_type(name), "struct", ""))
             nested = {field.name for field in known.values() if field.type.nested}
@@ -130,16 +130,16 @@ class RowReader:
         return frame
 
     def code(self, place: Place, columns: Sequence[str]) -> str:
-        """Return the Python that gives these columns of the rows of a place that match its filter."""
+        """Return the Python code that returns these columns of the rows of a place that match its filter."""
         imports, reveal = ["import snapkit"], ", reveal=True" if self._reveal else ""
         if not place.table:
             rows = f"snap.search({place.query!r}, ignore_case=True{reveal})"
         elif place.table in COMPUTED:
             rows = f"snapkit.{COMPUTED[place.table]}(snap)"
         else:
-            names = [name for name in columns if place.table not in JUDGED or name not in ("Health", "Why")]
+            names = [name for name in columns if place.table not in WITH_HEALTH or name not in ("Health", "Why")]
             rows = f"snap.table({place.table!r}, {names!r}{reveal})"
-        if place.table in JUDGED:
+        if place.table in WITH_HEALTH:
             imports.append("from snapkit.overview.health import Workload, add_health")
             rows = f"add_health({rows}, Workload(snap).{place.table})"
         lines = [rows]

@@ -21,12 +21,12 @@ from snapkit.snapshot.salvage import write_salvaged
 
 MEANINGS: dict[Severity, str] = {
     "error": "it would not restore, or data would be lost",
-    "warning": "it restores, but read these",
-    "note": "good to know",
+    "warning": "it restores, but review these",
+    "note": "informational",
 }
-NOT_SALVAGED = {"archive.not-a-snapshot", "archive.limit"}  # the checks after which nothing can be saved
-SHOWN = 12  # findings of a severity in the HTML for a page without a kernel
-LONG = 2_000  # characters of a text
+NOT_SALVAGED = {"archive.not-a-snapshot", "archive.limit"}  # the checks after which nothing can be salvaged
+MAX_STATIC = 12  # findings of a severity in the static HTML
+MAX_LENGTH = 2_000  # characters of a string
 TABLE = "table "  # the beginning of `place` in a finding about an object, such as `table jobs, shop/web`
 
 
@@ -49,13 +49,13 @@ class ReportBrowser(Browser):
             rows = [prose("<p>No findings.</p>"), hide_static()]  # as a grid does
         head = [prose(_head(report))]
         if not report.ok and Path(report.source).is_file() and not NOT_SALVAGED & {each.check for each in self._all}:
-            head.append(button("Save what can still be read", lambda: self.answer(self._salvaged)))
+            head.append(button("Salvage intact records", lambda: self.answer(self._salvaged)))
         self._lay_out(head, rows, {"Show the object": self._snapshot_at_object})
         self._update_rows()
         self.view.observe(lambda _: self._update_rows(), "value")
 
     def _salvaged(self) -> Browser:
-        """Write the intact records as a new file in this folder, and return its browser."""
+        """Write the intact records as a new file in this directory, and return its browser."""
         with open_snapshot(self.report.source, salvage=True) as snapshot:
             stem = snapshot_stem(self.report.source)
             path, _ = write_new(f"{stem}-salvaged", ".snap", partial(write_salvaged, snapshot))
@@ -106,8 +106,8 @@ class ReportBrowser(Browser):
                 kinds = by_kind(findings)
                 name = label(counted(len(findings), severity), COLOURS[severity])
                 parts.append(f"<p>{name}: {MEANINGS[severity]}</p>")
-                parts += [_finding(first, others) for first, *others in kinds[:SHOWN]]
-                parts.append(rest(len(kinds), SHOWN, " kinds"))
+                parts += [_finding(first, others) for first, *others in kinds[:MAX_STATIC]]
+                parts.append(rest(len(kinds), MAX_STATIC, " kinds"))
         return "".join(parts)
 
 
@@ -118,12 +118,12 @@ def _head(report: Report) -> str:
 
 
 def _finding(finding: Finding, others: Sequence[Finding] = ()) -> str:
-    """Return a finding as HTML, and the places of others of the same kind."""
-    places = "; ".join(each.place for each in (finding, *others[: SHOWN - 1]))
-    if len(others) >= SHOWN:
-        places += f" and {len(others) + 1 - SHOWN:,} more"
+    """Return a finding as HTML, and the locations of others of the same kind."""
+    places = "; ".join(each.place for each in (finding, *others[: MAX_STATIC - 1]))
+    if len(others) >= MAX_STATIC:
+        places += f" and {len(others) + 1 - MAX_STATIC:,} more"
     facts = {"where": places, "what to do": finding.advice, "check": finding.check}
-    shown = render("facts.html", pairs=[(name, brief(text, LONG)) for name, text in facts.items() if text])
+    shown = render("facts.html", pairs=[(name, brief(text, MAX_LENGTH)) for name, text in facts.items() if text])
     return (
         f'<details open style="overflow-wrap:anywhere"><summary>{escaped(brief(finding.message))}</summary>'
         f'<div style="margin-left:1em">{shown}</div></details>'

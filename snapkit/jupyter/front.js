@@ -28,10 +28,10 @@ function send(model, message) {
   }
 }
 
-const PATIENCE = 3_000; // milliseconds until a widget asks again
+const RETRY_DELAY = 3_000; // milliseconds until a widget retries
 const ATTEMPTS = 4;
 
-// Listen to the kernel, and ask it for the view, again if there is no answer. Return what ends this.
+// Subscribe to the kernel and request the view, with retries. Return the cleanup function.
 function connect(model, root, hear) {
   const release = guard(root);
   let asked = 0;
@@ -41,7 +41,7 @@ function connect(model, root, hear) {
     asked += 1;
     if (asked === ATTEMPTS) clearInterval(asking);
   };
-  const asking = setInterval(ask, PATIENCE);
+  const asking = setInterval(ask, RETRY_DELAY);
   const listen = (message) => {
     clearInterval(asking);
     hear(message);
@@ -62,7 +62,7 @@ function listenDirectly(model) {
   whole.comm?.on_msg(inherited._handle_comm_msg.bind(whole));
 }
 
-// Save a text from the kernel: CSV as a file, anything else to the clipboard.
+// Save a string from the kernel: CSV as a file, anything else to the clipboard.
 async function takeAway({ form, text }, status) {
   if (form === "csv") {
     const url = URL.createObjectURL(new Blob([text], { type: "text/csv" }));

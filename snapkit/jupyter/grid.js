@@ -1,8 +1,8 @@
-// Draws a table. It asks the kernel for the rows in view. All text is inserted as text, never as HTML.
+// Draws a table. It requests the visible rows from the kernel. All text is inserted as text, never as HTML.
 
 const ROW = 26; // pixels: the height of a row, as in grid.css
-const TALLEST = 8_000_000; // pixels: the greatest height that all browsers can scroll
-const SHORT = 160; // pixels: a column that needs less is never cut
+const MAX_HEIGHT = 8_000_000; // pixels: the maximum height that all browsers can scroll
+const SHORT = 160; // pixels: a column that needs less is never truncated
 const NARROW = 160; // pixels: beside sentences, other columns keep this width
 const ROOM = "max(300px, 100vh - 344px)"; // the height that a window has for a table
 const PAGE = 100; // rows in one request, and with a new view (FIRST in grid.py)
@@ -35,9 +35,9 @@ function render({ model, el }) {
   });
   const offers = element("div", "snapkit-offers", field, { role: "listbox", "aria-label": "Columns and values" });
   const status = element("span", "snapkit-status", bar, { role: "status" });
-  const forms = { tsv: ["Copy", "Copy these rows"], code: ["Copy as code", "Copy the Python that gives these rows"], csv: ["CSV", "Save these rows as CSV"] };
+  const forms = { tsv: ["Copy", "Copy these rows"], code: ["Copy as code", "Copy the Python code for these rows"], csv: ["CSV", "Save these rows as CSV"] };
   for (const [form, [name, title]] of Object.entries(forms)) {
-    const act = () => view?.error || send(model, { ask: "text", form }); // no rows of a wrong filter
+    const act = () => view?.error || send(model, { ask: "text", form }); // not with an invalid filter
     button(name, bar, act, { title }, `snapkit-take snapkit-take-${form}`);
   }
   status.textContent = "Waiting for the kernel…";
@@ -48,17 +48,17 @@ function render({ model, el }) {
   let view = null;
   let widths = [];
   let wanted = []; // the width that the longest text of each column needs
-  let usual = []; // the width that four of five texts of each column need
-  let timed = []; // the width of the times in each column, which are never cut
-  let dragged = []; // the widths that a person chose
+  let usual = []; // the width that 80% of the cells of each column need
+  let timed = []; // the width of the times in each column, which are never truncated
+  let dragged = []; // the widths that the user set
   let pages = new Map(); // number of a page -> its rows, or null until they arrive
   let active = [0, 0]; // the row and column with the keyboard focus. Row -1 has the names of the columns
   let chosen = null; // the row that was chosen
   let chosenColumn = 0;
   let typing = 0;
-  let offered = 0; // the marked one of the texts that complete the filter
+  let offered = 0; // the highlighted completion
 
-  const height = () => Math.min(view.count * ROW, TALLEST);
+  const height = () => Math.min(view.count * ROW, MAX_HEIGHT);
   const inView = () => Math.max(1, Math.floor((box.clientHeight - ROW) / ROW));
   const scaled = () => height() < view.count * ROW;
   // With too many rows for the height of a page, the scroll bar gives the share of the rows above the view.
@@ -84,7 +84,7 @@ function render({ model, el }) {
     }
   }
 
-  // The columns only grow, so that they do not jump while somebody types a filter.
+  // The columns only grow, so that they do not jump while the user types a filter.
   function measure() {
     const pen = document.createElement("canvas").getContext("2d");
     const font = getComputedStyle(box);
@@ -94,7 +94,7 @@ function render({ model, el }) {
     };
     view.columns.forEach((column, i) => {
       let texts = view.rows.map((cells) => text(cells[i]));
-      // The first eight digits of an ID are enough. The hint has the complete ID.
+      // The first eight digits of an ID are enough. The tooltip has the complete ID.
       if (texts.some((t) => ID.test(t)) && texts.every((t) => t === "" || ID.test(t))) texts = ["00000000…"];
       const needs = texts.map((t) => long(t.slice(0, 160), column.states ? 600 : 400) + 16).sort((a, b) => a - b);
       const name = long(column.name, 600) + 27; // room for the margins and the arrow
@@ -122,7 +122,7 @@ function render({ model, el }) {
     const [keys, others] = [all.slice(0, view.pinned), all.slice(view.pinned)];
     const sentences = others.filter((i) => view.columns[i].sentences);
     const words = others.filter((i) => !sentences.includes(i));
-    let spare = room - sum(all.length); // columns with a few longer texts get this space
+    let spare = room - sum(all.length); // columns with a few longer values get this space
     for (const i of [...sentences, ...keys, ...words]) {
       const more = dragged[i] === undefined ? Math.min(Math.max(spare, 0), wanted[i] - widths[i]) : 0;
       widths[i] += more;
@@ -140,7 +140,7 @@ function render({ model, el }) {
 
   const sum = (count) => widths.slice(0, count).reduce((total, width) => total + width, 0);
 
-  // The number of columns that stay in view. It is smaller if somebody made them wide.
+  // The number of columns that stay in view. It is smaller if the user widened them.
   function pinned() {
     let count = view.pinned;
     while (count > 1 && sum(count) > 0.7 * box.clientWidth) count -= 1;
@@ -478,8 +478,8 @@ function render({ model, el }) {
   const waiting = setTimeout(() => {
     if (view) return;
     const advice = root.closest(".jp-Notebook") ? "run the cell again" : "close this page and open it again";
-    status.textContent = `No answer yet. If the kernel does nothing, ${advice}.`;
-  }, ATTEMPTS * PATIENCE);
+    status.textContent = `No response yet. If the kernel is idle, ${advice}.`;
+  }, ATTEMPTS * RETRY_DELAY);
   return () => {
     clearTimeout(waiting);
     resized.disconnect();

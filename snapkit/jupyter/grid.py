@@ -1,6 +1,6 @@
-"""A widget that shows a DataFrame as a table. Python sorts and filters, and the browser gets only the rows in view.
+"""A widget that shows a DataFrame as a table. Python sorts and filters, and the browser gets only the visible rows.
 
-ipydatagrid is no alternative. It keeps the whole table in its state (and so in a saved notebook), draws on a canvas
+ipydatagrid is unsuitable. It keeps the whole table in its state (and so in a saved notebook), draws on a canvas
 that screen readers can't read, and filters by one column at a time.
 """
 
@@ -32,14 +32,14 @@ from snapkit.report.html import brief, escaped, plain, table
 from snapkit.report.spreadsheets import harmless_text
 
 FIRST = 100  # rows that are sent with a new view. PAGE in grid.js has to be the same
-LINES, CELLS = 10, 8  # rows and columns in the HTML for a page without a kernel
-MOST = 500  # rows in one message
-#: Columns with sentences, which get the room that the others can spare.
+STATIC_ROWS, STATIC_COLUMNS = 10, 8  # rows and columns in the static HTML
+MAX_ROWS = 500  # rows in one message
+#: Columns with sentences, which get the remaining width.
 SENTENCES = frozenset({"What", "Message"})
 
 
 class Grid:
-    """Shows a DataFrame as a table that stays quick with 100,000 rows and more."""
+    """Shows a DataFrame as a table that stays responsive with 100,000 rows and more."""
 
     # A `position` is that of a row in the frame. A `place` is that in the table, which may be sorted and filtered.
 
@@ -58,13 +58,13 @@ class Grid:
         """Show a frame.
 
         Args:
-            height: The greatest height in pixels. Default: what the window has room for.
-            on_select: Called with the position in the frame of a row that somebody chose.
-            on_filter: Called with a filter that somebody typed. Default: set `filter`.
-            code: Returns the Python that gives the rows in view.
-            label: What the rows are, for screen readers.
-            headings: The texts in the first column that make a row a heading. Nobody can choose it.
-            by_cell: Whether each cell can be chosen, and not only its row. `column` has the column.
+            height: The maximum height in pixels. Default: fit the window.
+            on_select: Called with the position in the frame of the row that the user selected.
+            on_filter: Called with the filter that the user typed. Default: set `filter`.
+            code: Returns the Python code that returns the visible rows.
+            label: The accessible name of the table.
+            headings: Values of the first column that mark a row as a heading, which can't be selected.
+            by_cell: Whether each cell can be selected, and not only its row. `column` has the column.
         """
         self.on_select = on_select
         self._on_filter = on_filter
@@ -77,9 +77,9 @@ class Grid:
         self._label = label
         self._version = 0
         self._sort: tuple[int, bool] | None = None  # the position of the column, and whether it is descending
-        self.selected: int | None = None  # the position in the frame of the row that was chosen last
-        self.column = 0  # the position of the column in which it was chosen
-        self.error = ""  # the mistake in the filter
+        self.selected: int | None = None  # the position in the frame of the row that was selected last
+        self.column = 0  # the position of the column in which it was selected
+        self.error = ""  # the error message of an invalid filter
         self._limit: Mask  # the rows of the frame that can be shown at all
         self.show(frame)
 
@@ -112,13 +112,13 @@ class Grid:
         self._send_view()
 
     def limit(self, rows: Mask) -> None:
-        """Show only some rows of the frame, such as the events in a picture above the table."""
+        """Show only some rows of the frame, such as the events in a chart above the table."""
         self._limit = rows
         self._update_positions()
         self._send_view()
 
     def filter_html(self) -> str:
-        """Return the filter as the end of a sentence. Empty: there is none."""
+        """Return the filter as the end of a sentence. Empty if there is none."""
         if self._filter:
             return f", filtered by <code>{escaped(brief(self._filter))}</code>"
         return ""
@@ -128,15 +128,15 @@ class Grid:
         self.selected = position
         self._send_view()
 
-    def values(self, column: str, begun: str) -> list[str]:
-        """Return the most frequent values of a column that contain a text, as they are written in a filter."""
+    def values(self, column: str, substring: str) -> list[str]:
+        """Return the most frequent values of a column that contain a string, quoted for a filter."""
         for each in self._columns:
             if each.name.casefold() == column.casefold():
-                return list(map(quoted, each.common(begun)))
+                return list(map(quoted, each.common(substring)))
         return []
 
     def text(self, form: str) -> str:
-        """Return the rows that match the filter as `csv` or `tsv`, or the Python that gives them as `code`."""
+        """Return the rows that match the filter as `csv` or `tsv`, or the Python code that returns them as `code`."""
         if form == "code":
             return self._code() if self._code is not None else ""
         columns = [column.series.iloc[self.positions] for column in self._columns]
@@ -146,10 +146,10 @@ class Grid:
         lines.writerows(zip(*(map(_exported, column) for column in columns), strict=True))
         return file.getvalue()
 
-    # -- the rows in view
+    # -- the visible rows
 
     def _update_positions(self) -> None:
-        """Work out which rows are shown, and their order."""
+        """Compute the visible rows and their order."""
         self._version += 1
         self.error = ""
         #: Whether each row of the frame matches the filter.
@@ -217,7 +217,7 @@ class Grid:
             case {"ask": "view"}:
                 self._send_view()
             case {"ask": "rows", "version": self._version, "start": int(start), "count": int(count)}:
-                rows = self.rows(max(start, 0), min(max(count, 0), MOST))
+                rows = self.rows(max(start, 0), min(max(count, 0), MAX_ROWS))
                 self.widget.send({"tell": "rows", "version": self._version, "start": start, "rows": rows})
             case {"ask": "filter", "text": str(text)} if self._on_filter is not None:
                 self._on_filter(text)
@@ -239,21 +239,21 @@ class Grid:
 
 
 def position_of(value: Any, values: Any) -> int | None:
-    """Return where an array has a value first. None: it has not."""
+    """Return the position of the first occurrence of a value in an array, or None."""
     return next(iter(np.flatnonzero(values == value).tolist()), None)
 
 
 def first_rows(frame: pd.DataFrame) -> str:
-    """Return the first rows and columns as HTML, for a page without a kernel."""
-    shown = columns(frame.head(LINES))[:CELLS]
+    """Return the first rows and columns as static HTML."""
+    shown = columns(frame.head(STATIC_ROWS))[:STATIC_COLUMNS]
     cells = zip(*(column.cells(np.arange(len(column.series))) for column in shown), strict=True)
     rows = [[escaped(cell if isinstance(cell, str) else cell[0]) for cell in row] for row in cells]
-    numbers = [place for place, column in enumerate(shown) if column.right]
-    return table(rows, [escaped(column.name) for column in shown], numbers) + rest(len(frame), LINES)
+    numbers = [position for position, column in enumerate(shown) if column.right]
+    return table(rows, [escaped(column.name) for column in shown], numbers) + rest(len(frame), STATIC_ROWS)
 
 
 def rest(count: int, shown: int, ending: str = "") -> str:
-    """Return how many rows are left out, as HTML with an `ending` such as ` kinds`."""
+    """Return the number of omitted rows, as HTML with an `ending` such as ` kinds`."""
     return f"<p>and {count - shown:,} more{ending}</p>" if count > shown else ""
 
 
@@ -263,7 +263,7 @@ def filter_rows(frame: pd.DataFrame, filter: str) -> pd.DataFrame:
 
 
 def _exported(value: Any) -> str:
-    """Return a complete value, as text that no spreadsheet takes for a formula."""
+    """Return an untruncated value as a string, escaped against formula injection."""
     if isinstance(value, str):
         return harmless_text(value)
     if isinstance(value, pd.Timestamp):

@@ -28,7 +28,7 @@ def selection_code(frame: pd.DataFrame, filter: str) -> str | None:
             condition = parse_condition(filter, [column.name for column in writer.columns])
             return f"rows[{condition.fold(writer.comparison, _joined)}]"
         return f"rows[{_joined('and', [writer.term(term) for term in terms(filter)])}]"
-    except (_NoPandasError, SnapshotError):  # the filter can have a mistake
+    except (_NoPandasError, SnapshotError):  # the filter may be invalid
         return None
 
 
@@ -50,8 +50,8 @@ class _Writer:
     def term(self, term: Term) -> str:
         """Return the code of a part of a filter, such as `web` or `Priority>50`."""
         if not term.sign:
-            found = [column for column in self.columns if column.matches("", term.text).any()]
-            return _joined("or", [self._contains(column, term.text) for column in found or self.columns[:1]])
+            matching = [column for column in self.columns if column.matches("", term.text).any()]
+            return _joined("or", [self._contains(column, term.text) for column in matching or self.columns[:1]])
         column = self._column(term.column)
         value: Any = term.text
         if column.kind == "number" and _NUMBER.fullmatch(number := term.text.replace(",", "")):

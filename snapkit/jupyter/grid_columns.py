@@ -1,6 +1,6 @@
-"""The columns of a grid: the texts of their cells, the order of their values, and the filters that somebody types.
+"""The columns of a grid: formatting, sorting and filtering.
 
-pandas searches and sorts the values, which is quick with 100,000 rows. Only lists, maps and other objects of Python are
+pandas searches and sorts the values, which is fast with 100,000 rows. Only lists, maps and other Python objects are
 searched one by one.
 """
 
@@ -26,24 +26,24 @@ from snapkit.schema.codec import go_duration
 from snapkit.snapshot.conditions import parse_condition
 
 HEALTH = "Health"  # the column that comes first
-WIDEST = 200  # characters of a value in a cell
-LONGEST = 2_000  # characters of a value in the hint of a cell
+MAX_CELL = 200  # characters of a value in a cell
+MAX_TOOLTIP = 2_000  # characters of a value in a tooltip
 
 Positions = npt.NDArray[np.int64]
 Mask = npt.NDArray[np.bool_]
-#: The text of a cell. A tuple adds a time in Unix milliseconds (None: it is no time), and the text of the hint.
+#: The text of a cell. A tuple adds a time in Unix milliseconds (or None), and a tooltip.
 Cell = str | tuple[str, float | None, str]
 
 
 def columns(frame: pd.DataFrame) -> list[Column]:
-    """Return the columns: the health, then the index unless it only numbers the rows, then the rest."""
+    """Return the columns: the health, then the index unless it is positional, then the rest."""
     index = frame.index
-    found = []
+    result = []
     if index.nlevels > 1 or index.name is not None or not isinstance(index, pd.RangeIndex):
         names = ["" if name is None else str(name) for name in index.names]
-        found = [Column(name, index.get_level_values(level)) for level, name in enumerate(names)]
-    found += [Column(str(name), frame.iloc[:, place]) for place, name in enumerate(frame.columns)]
-    return sorted(found, key=lambda column: column.name != HEALTH)
+        result = [Column(name, index.get_level_values(level)) for level, name in enumerate(names)]
+    result += [Column(str(name), frame.iloc[:, position]) for position, name in enumerate(frame.columns)]
+    return sorted(result, key=lambda column: column.name != HEALTH)
 
 
 #: The letter of a dtype in NumPy -> the kind of its values. The others are `text`, or an `object` such as a list.
@@ -51,7 +51,7 @@ KINDS = {"i": "number", "u": "number", "f": "number", "b": "boolean", "M": "time
 
 
 class Column:
-    """A column, with the ways to show, sort and search its values."""
+    """A column that formats, sorts and filters its values."""
 
     def __init__(self, name: str, values: Any) -> None:
         self.name = name
@@ -90,17 +90,17 @@ class Column:
             keys = keys.map({text: f"{_rank(text)} {text}" for text in keys.dropna().unique()})
         return keys.sort_values(ascending=not descending, kind="stable").index.to_numpy()
 
-    def common(self, begun: str) -> list[str]:
-        """Return the eight most frequent values that contain a text, in any case. Times, lists and maps have none."""
+    def common(self, substring: str) -> list[str]:
+        """Return the top eight values that contain a string, ignoring case. Times, lists and maps have none."""
         if self.kind in ("time", "object"):
             return []
         texts = map(text_of, self.series.dropna().value_counts().index)
-        return list(islice((text for text in texts if begun.casefold() in text.casefold()), 8))
+        return list(islice((text for text in texts if substring.casefold() in text.casefold()), 8))
 
     # -- filter
 
     def matches(self, sign: str, text: str) -> Mask:
-        """Return for each value whether it fits a part of a filter, such as `>50`. No sign: it contains the text."""
+        """Return the mask for a filter term, such as `>50`. Without an operator, it is a substring search."""
         match sign:
             case "":
                 return self._contains(text)
@@ -108,29 +108,29 @@ class Column:
                 return self._equals(text)
             case "!=":
                 return ~self._equals(text)
-        # The other signs mean the same as in `snapkit show --where`.
+        # The other operators mean the same as in `snapkit show --where`.
         value = "'" + text.replace("'", "\\'") + "'"
-        if self.kind == "number" and re.fullmatch(r"-?\d+(\.\d+)?", self._as_in_texts(text)):
-            value = self._as_in_texts(text)
+        if self.kind == "number" and re.fullmatch(r"-?\d+(\.\d+)?", self._normalized(text)):
+            value = self._normalized(text)
         return parse_condition(f"{self.name} {sign} {value}").mask(pd.DataFrame({self.name: self.series}))
 
     def _contains(self, word: str) -> Mask:
-        """Return for each value whether its text contains a word, in any case."""
-        if self.kind == "object":  # all texts at once can need too much memory
+        """Return for each value whether its text contains a word, ignoring case."""
+        if self.kind == "object":  # converting all values at once can use too much memory
             return np.array([word.casefold() in text_of(value).casefold() for value in self.series], dtype=bool)
-        return np.asarray(self._texts.str.contains(self._as_in_texts(word), case=False, regex=False), dtype=bool)
+        return np.asarray(self._strings.str.contains(self._normalized(word), case=False, regex=False), dtype=bool)
 
     def _equals(self, word: str) -> Mask:
-        """Return for each value whether its text, or one text in a list or map, is this word."""
+        """Return for each value whether its text, or one string in a list or map, is this word."""
         if self.kind == "object":
             return np.array([word in _leaves(value) for value in self.series], dtype=bool)
         if self.kind == "time":  # `Time=2026-11-23` finds the whole day
             return self._contains(word)
-        return np.asarray(self._texts == self._as_in_texts(word), dtype=bool)
+        return np.asarray(self._strings == self._normalized(word), dtype=bool)
 
     @cached_property
-    def _texts(self) -> Any:
-        """The values as texts in which a filter searches, such as `web`, `1000` or `2026-11-23 22:08:21`."""
+    def _strings(self) -> Any:
+        """The values as searchable strings, such as `web`, `1000` or `2026-11-23 22:08:21`."""
         match self.kind:
             case "text":
                 return self.series
@@ -140,8 +140,8 @@ class Column:
                 return self.series.map(text_of).astype("str")
         return self.series.astype("str").str.removesuffix(".0")
 
-    def _as_in_texts(self, word: str) -> str:
-        """Return a word of a filter as `_texts` has it, so that `1,000`, `22:08:21Z` and `true` are found."""
+    def _normalized(self, word: str) -> str:
+        """Normalize a word of a filter like `_strings`, so that `1,000`, `22:08:21Z` and `true` are found."""
         match self.kind:
             case "number":
                 return word.replace(",", "")
@@ -156,7 +156,7 @@ class Column:
 
 
 class Term(NamedTuple):
-    """A part of a filter: a text, or the comparison of a column with a text."""
+    """A term of a filter: a search string, or a comparison of a column with a value."""
 
     column: str  # empty: any
     sign: str  # empty: search for the text
@@ -167,7 +167,7 @@ _TERM = re.compile(r"""(?:([A-Za-z_][\w.]*)\s*(!=|!~|<=|>=|==|[=<>~])\s*)?(?:"((
 
 
 def terms(text: str) -> Iterator[Term]:
-    """Yield the parts of a filter."""
+    """Yield the terms of a filter."""
     for match in _TERM.finditer(text):
         column, sign, quoted, single, bare = match.groups()
         if quoted is not None:
@@ -182,7 +182,7 @@ def filter_for(values: Mapping[str, Any]) -> str:
 
 
 def quoted(value: Any) -> str:
-    """Return a value as it is written in a filter: with quotation marks if it needs them."""
+    """Return a value for a filter, quoted if necessary."""
     text = str(value).replace('"', '""')
     if re.fullmatch(r"""[^\s"'=][^\s"]*""", text):
         return text
@@ -192,7 +192,7 @@ def quoted(value: Any) -> str:
 def matching(columns: Sequence[Column], count: int, filter: str) -> Mask:
     """Return for each of `count` rows whether it matches a filter.
 
-    - `web "my job" Priority>50`: the row has both texts, each in any column, and the comparison is true.
+    - `web "my job" Priority>50`: the row has both strings, each in any column, and the comparison is true.
     - `Priority>50 or not Type=batch`: a condition, as in `snapkit show --where`.
     """
     names = [column.name for column in columns]
@@ -206,16 +206,16 @@ def matching(columns: Sequence[Column], count: int, filter: str) -> Mask:
         searched = [column for column in columns if name.casefold() in ("", column.name.casefold())]
         if name and not searched:
             raise SnapshotError(f"There is no column {name!r:.60}", "", suggest(name, names))
-        found = np.zeros(count, dtype=bool)
+        term_matches = np.zeros(count, dtype=bool)
         for column in searched:
-            found |= column.matches(sign, text)
-        matches &= found
+            term_matches |= column.matches(sign, text)
+        matches &= term_matches
     return matches
 
 
 def is_condition(filter: str) -> bool:
     """Whether a filter is a condition. Without a comparison or a parenthesis, `or` is only a word to search for."""
-    # `not` is no operator in `do-not-delete`, in quotation marks, or as the value of a comparison.
+    # `not` is not an operator in `do-not-delete`, in quotation marks, or as the value of a comparison.
     words = " ".join(bare for _, sign, _, _, bare in _TERM.findall(filter) if not sign)
     has_operator = re.search(r"(?i)(?<![^\s()])(?:(?:and|or|not)(?![^\s()])|in\s*[(\[])", words)
     return bool(has_operator) and ("(" in filter or any(term.sign for term in terms(filter)))
@@ -225,16 +225,16 @@ def is_condition(filter: str) -> bool:
 
 
 def _cell_of_text(value: Any) -> Cell:
-    """Return a value as text. The cell of a long one has its beginning and its length, and the hint has more of it."""
-    if isinstance(value, str):  # it can have megabytes, and only the part that is shown is cleaned
-        text, count = plain(value[:LONGEST]), len(value)
+    """Format a value as a cell. A long one is truncated, with its length, and the tooltip shows more."""
+    if isinstance(value, str):  # it can have megabytes, and only the visible part is sanitized
+        text, count = plain(value[:MAX_TOOLTIP]), len(value)
     else:
         text = text_of(value)
         count = len(text)
-    if count <= WIDEST:
+    if count <= MAX_CELL:
         return text
     ending = f"… ({count:,} characters)"
-    return text[:WIDEST] + ending, None, text[:LONGEST] + (ending if count > LONGEST else "")
+    return text[:MAX_CELL] + ending, None, text[:MAX_TOOLTIP] + (ending if count > MAX_TOOLTIP else "")
 
 
 def text_of(value: Any) -> str:
@@ -267,7 +267,7 @@ def text_of(value: Any) -> str:
 
 
 def _leaves(value: Any) -> Iterator[str]:
-    """Yield the texts in nested lists and maps. Nomad's values have only a few levels."""
+    """Yield the strings in nested lists and maps. Nomad's values have only a few levels."""
     if isinstance(value, list | dict):
         for each in value.values() if isinstance(value, dict) else value:
             yield from _leaves(each)
@@ -283,11 +283,11 @@ def _bytes(value: bytes) -> str:
     return f"{value[:16].hex()}{'…' if len(value) > 16 else ''} ({len(value):,} bytes)"
 
 
-def cut(text: str, most: int) -> str:
-    """Return a string, cut after `most` characters and then with its length."""
-    if len(text) <= most:
+def truncate(text: str, limit: int) -> str:
+    """Truncate a string to `limit` characters, and append its full length."""
+    if len(text) <= limit:
         return text
-    return f"{text[:most]}… ({len(text):,} characters)"
+    return f"{text[:limit]}… ({len(text):,} characters)"
 
 
 # -- states
@@ -300,12 +300,12 @@ STATES = frozenset(
 #: The tones of objects, changes and backups, by the first word of a state.
 STATE_TONES: Mapping[str, Tone] = {
     **TONES,
-    **{"added": "good", "removed": "bad", "changed": "warn", "moved": "quiet", "rights": "warn"},
+    **{"added": "good", "removed": "bad", "changed": "warn", "moved": "quiet", "permissions": "warn"},
     **{"ok": "good", "damaged": "bad", "missing": "bad", "unread": "warn"},
 }
 
 
 def _rank(state: str) -> int:
-    """Return the place of a state, such as `failed` or `~ changed, routine`, when the worst is first."""
+    """Return the sort rank of a state, such as `failed` or `~ changed, routine`, when the worst is first."""
     word = re.split(r"\W", state.lstrip("~+ \N{MINUS SIGN}"), maxsplit=1)[0]
     return ("bad", "warn", "good", "quiet", None).index(STATE_TONES.get(word))

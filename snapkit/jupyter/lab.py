@@ -12,7 +12,7 @@ from snapkit.bundled import IN_LAB, notebook_for_this_python, shared
 from snapkit.compat import with_moved_names
 from snapkit.errors import SnapshotError, how_to_install
 
-#: What is copied from each folder. Running a notebook can leave a backup or a report beside it.
+#: The files to copy from each directory. Running a notebook can leave a backup or a report beside it.
 SHARED = {"notebooks": "*.ipynb", "data": "*"}
 START = "00-start-here.ipynb"
 
@@ -20,7 +20,7 @@ __getattr__ = with_moved_names(__name__)
 
 
 def prepare_lab(folder: str | os.PathLike[str]) -> Path:
-    """Copy the notebooks and their data to `folder`, and return the folder of notebooks. It replaces no files."""
+    """Copy the notebooks and their data to `folder`, and return the directory of notebooks. It replaces no files."""
     from snapkit.training.setup import prepare_training  # imports pandas
 
     folder = Path(folder)
@@ -52,7 +52,7 @@ def require_lab(arguments: list[str]) -> None:
 
 
 def lab_command(notebooks: Path, arguments: list[str]) -> list[str]:
-    """Return the command that starts JupyterLab with a folder of notebooks."""
+    """Return the command that starts JupyterLab with a directory of notebooks."""
     require_lab(arguments)
     given = {_option(argument) for argument in arguments if argument.startswith("--")}
     start = f"/{START}" if (notebooks / START).exists() else ""
@@ -60,13 +60,13 @@ def lab_command(notebooks: Path, arguments: list[str]) -> list[str]:
     options = [
         f"--ServerApp.root_dir={root}",
         f"--LabApp.default_url=/lab/tree/{notebooks.name}{start}",
-        f"--LabApp.workspaces_dir={root / '.workspaces'}",  # each folder keeps its own open tabs
+        f"--LabApp.workspaces_dir={root / '.workspaces'}",  # each directory keeps its own open tabs
         "--ServerApp.ip=127.0.0.1",
         "--LabApp.news_url=None",
         "--LabApp.check_for_updates_class=jupyterlab.NeverCheckForUpdate",
         f"--LabApp.extra_labextensions_path={Path(__file__).parent / 'labextensions'}",
     ]
-    # JupyterLab refuses an option that it gets twice.
+    # JupyterLab rejects duplicate options.
     options = [option for option in options if _option(option) not in given]
     return [sys.executable, "-m", "jupyterlab", *options, *arguments]
 
@@ -80,7 +80,7 @@ def _option(argument: str) -> str:
 
 
 def lab_environment() -> dict[str, str]:
-    """Return this environment, with the folder of snapkit's settings for Jupyter added."""
+    """Return this environment, with the directory of snapkit's settings for Jupyter added."""
     path = os.environ.get("JUPYTER_CONFIG_PATH", "")
     settings = str(Path(__file__).parents[1] / "config")
     return os.environ | {"JUPYTER_CONFIG_PATH": f"{settings}{os.pathsep}{path}" if path else settings}

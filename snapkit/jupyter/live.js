@@ -1,5 +1,5 @@
 // Marks a browser that has no table as one with a kernel. It keeps the keys there, and gives the focus to the first
-// button if the one that was pressed is gone.
+// button if the one that was pressed has been removed.
 
 export default {
   render({ el }) {

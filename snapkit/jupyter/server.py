@@ -1,10 +1,10 @@
 """A Jupyter server extension for what JupyterLab's extension (labextensions/snapkit) can't do in a kernel.
 
-It copies the course, and passes Nomad's web UI on, so that remote users can open it too: a served snapshot listens only
-on the machine that runs Jupyter. The UI's files may come from an agent that somebody broke into, so its page runs
-without the permissions of the Jupyter session: the browser gives it an origin of its own, without cookies.
-`PageHandler` answers only users of the Jupyter server. Everything else that the page needs comes from an address that
-nobody else can guess (`ServedHandler`).
+It copies the course, and proxies Nomad's web UI, so that remote users can open it too: a served snapshot listens only
+on the machine that runs Jupyter. The UI's files may come from a compromised agent, so its page runs
+without the permissions of the Jupyter session: the browser gives it an opaque origin, without cookies.
+`PageHandler` serves only authenticated users of the Jupyter server. Everything else that the page needs comes from an
+unguessable URL (`ServedHandler`).
 """
 
 from __future__ import annotations
@@ -35,14 +35,14 @@ from snapkit.version import __version__
 __all__ = ["__version__"]  # `jupyter server extension list` shows it
 
 T = TypeVar("T")
-LONGEST = 660.0  # seconds for an answer, because the web UI waits up to ten minutes for changes
-#: The headers that are passed on.
+TIMEOUT = 660.0  # seconds; the web UI's blocking queries take up to ten minutes
+#: The headers that are forwarded.
 _REQUEST = ("Accept", "Accept-Encoding", "Content-Type", "X-Nomad-Token")
 _RESPONSE = re.compile("(content-(type|encoding)|location|vary|x-nomad-.*)", re.IGNORECASE)
-#: What the page may do. `allow-same-origin` would give it the rights of the Jupyter session.
+#: The CSP sandbox of the page. `allow-same-origin` would give it the permissions of the Jupyter session.
 SANDBOX = "sandbox allow-scripts allow-forms allow-modals allow-popups allow-downloads"
-#: The headers with which the page may read answers, although it has another origin.
-_FOR_THE_PAGE = {f"Access-Control-{name}": "*" for name in ("Allow-Origin", "Allow-Headers", "Expose-Headers")}
+#: The CORS headers that let the page read responses from its opaque origin.
+_CORS_HEADERS = {f"Access-Control-{name}": "*" for name in ("Allow-Origin", "Allow-Headers", "Expose-Headers")}
 
 
 def _jupyter_server_extension_points() -> list[dict[str, str]]:
@@ -79,7 +79,7 @@ def _load_jupyter_server_extension(app: Any) -> None:
 
 
 class CourseHandler(APIHandler):
-    """Makes a copy of the course, unless there is one, and answers with the `path` of its first notebook."""
+    """Creates a copy of the course, unless there is one, and responds with the `path` of its first notebook."""
 
     auth_resource = "contents"
 
@@ -99,7 +99,7 @@ class CourseHandler(APIHandler):
 
 
 def in_thread(work: Callable[[], T]) -> asyncio.Future[T]:
-    """Run a function in a thread. Unlike the threads of a pool, it does not keep the server from stopping."""
+    """Run a function in a thread. Unlike the threads of a pool, it does not block shutdown."""
     outcome: Future[T] = Future()
     outcome.set_running_or_notify_cancel()
 
@@ -128,8 +128,8 @@ class Page:
     """A page that a user of the Jupyter server opened."""
 
     port: int  # of the served snapshot
-    name: str  # the random text by which the served snapshot is known, because another server can get its port
-    key: str = field(default_factory=secrets.token_urlsafe)  # a part of the address of everything that the page loads
+    name: str  # the random ID of the served snapshot, because another server can reuse its port
+    key: str = field(default_factory=secrets.token_urlsafe)  # the secret URL segment of all the page's requests
     token: str = ""  # with which the page is logged in
 
 
@@ -142,36 +142,38 @@ class ProxyConnection:
 
     def __init__(self, page: Page) -> None:
         self._name = page.name
-        self._http = HTTPConnection("127.0.0.1", page.port, timeout=LONGEST)
+        self._http = HTTPConnection("127.0.0.1", page.port, timeout=TIMEOUT)
         self._closed = False
 
-    def ask(self, method: str, path: str, headers: Mapping[str, str], body: bytes = b"") -> tuple[HTTPResponse, bytes]:
-        """Send a request if the served snapshot still has its port. Return the answer and its content."""
+    def request(
+        self, method: str, path: str, headers: Mapping[str, str], body: bytes = b""
+    ) -> tuple[HTTPResponse, bytes]:
+        """Send a request if the served snapshot still has its port. Return the response and its body."""
         from snapkit.server.web_ui import NAME
 
         try:
             with closing(self._http):
                 self._http.request("GET", f"/ui/{NAME}")  # this file has the name of the served snapshot
                 if self._http.getresponse().read(100) != self._name.encode():
-                    raise web.HTTPError(404, "No snapshot with a web UI is served there. It may have ended.")
-                self._http.auto_open = 0  # the request goes to the server that answered, or to none
+                    raise web.HTTPError(404, "No snapshot with a web UI is served there. It may have stopped.")
+                self._http.auto_open = 0  # the request goes to the server that responded, or to none
                 self._http.request(method, path, body or None, dict(headers))
-                answer = self._http.getresponse()
-                return answer, answer.read()
+                response = self._http.getresponse()
+                return response, response.read()
         except (OSError, OverflowError, HTTPException) as error:
             if self._closed:
-                raise web.Finish from error  # nobody waits for an answer
-            raise web.HTTPError(404, "The served snapshot has ended.") from error
+                raise web.Finish from error  # the client has disconnected
+            raise web.HTTPError(404, "The served snapshot has stopped.") from error
 
     def close(self) -> None:
-        """Stop waiting for the answer, because the browser no longer does."""
+        """Abort the request, because the browser has disconnected."""
         self._closed = True
         with suppress(OSError, AttributeError):  # it is not connected
             self._http.sock.shutdown(socket.SHUT_RDWR)
 
 
 class PageHandler(JupyterHandler):
-    """Answers with the page of the web UI. Its login link works once; then this server remembers the token."""
+    """Serves the page of the web UI. Its login link is single-use; then this server remembers the token."""
 
     auth_resource = "contents"
 
@@ -184,24 +186,24 @@ class PageHandler(JupyterHandler):
             page.token = await in_thread(lambda: _log_in(page, login))
         prefix = url_path_join(self.base_url, "snapkit", "served", page.key)
         headers = {"X-Forwarded-Prefix": prefix, "X-Nomad-Token": page.token}
-        answer, content = await in_thread(lambda: ProxyConnection(page).ask("GET", "/ui/", headers))
-        self.set_status(answer.status)
+        response, content = await in_thread(lambda: ProxyConnection(page).request("GET", "/ui/", headers))
+        self.set_status(response.status)
         self.set_header("Content-Security-Policy", _policy())
         self.set_header("Cache-Control", "no-store")
         self.finish(content)
 
 
 def _log_in(page: Page, login: str) -> str:
-    """Return the token for a one-time token. Empty if that was used before."""
+    """Exchange a one-time token for a secret ID. Empty if it was already used."""
     body = json.dumps({"OneTimeSecretID": login}).encode()
-    answer, content = ProxyConnection(page).ask("POST", "/v1/acl/token/onetime/exchange", {}, body)
-    if answer.status == 200:
+    response, content = ProxyConnection(page).request("POST", "/v1/acl/token/onetime/exchange", {}, body)
+    if response.status == 200:
         return str(json.loads(content)["Token"]["SecretID"])
     return ""
 
 
 class ServedHandler(web.RequestHandler):
-    """Passes a request of the page on to its served snapshot. The page has no cookies, but knows its key."""
+    """Proxies a request of the page to its served snapshot. The page has no cookies, but knows its key."""
 
     _connection: ProxyConnection | None = None
 
@@ -210,7 +212,7 @@ class ServedHandler(web.RequestHandler):
 
     def set_default_headers(self) -> None:
         self.set_header("Content-Security-Policy", _policy())
-        for name, value in _FOR_THE_PAGE.items():
+        for name, value in _CORS_HEADERS.items():
             self.set_header(name, value)
 
     def on_connection_close(self) -> None:
@@ -227,13 +229,13 @@ class ServedHandler(web.RequestHandler):
         if page is None:
             raise web.HTTPError(404)
         headers = {name: self.request.headers[name] for name in _REQUEST if name in self.request.headers}
-        before, _, target = str(self.request.uri).partition(key)  # `path` is unescaped, and can't be sent on
+        before, _, target = str(self.request.uri).partition(key)  # `path` is unescaped, and can't be forwarded
         headers["X-Forwarded-Prefix"] = before + key
         connection = self._connection = ProxyConnection(page)
         method, body = self.request.method or "GET", self.request.body
-        answer, content = await in_thread(lambda: connection.ask(method, target, headers, body))
-        self.set_status(answer.status)
-        for name, value in answer.getheaders():
+        response, content = await in_thread(lambda: connection.request(method, target, headers, body))
+        self.set_status(response.status)
+        for name, value in response.getheaders():
             if _RESPONSE.fullmatch(name):
                 self.set_header(name, value)
         self.finish(content or None)

@@ -12,9 +12,9 @@ function render({ model, el }) {
   const head = element("div", "snapkit-tree-head", root);
   const title = element("div", "snapkit-title", head, { tabindex: "-1", role: "heading", "aria-level": "3" });
   const add = (text, title, act) => button(text, head, act, { title });
-  const copy = add("Copy as code", "Copy the Python that gives this record", () => send(model, { ask: "text" }));
+  const copy = add("Copy as code", "Copy the Python code for this record", () => send(model, { ask: "text" }));
   const writeFiles = () => send(model, { ask: "recover" });
-  const recover = add("Bring it back", "Write the files that bring this object back", writeFiles);
+  const recover = add("Recover", "Write the files that recover this object", writeFiles);
   button("Close", head, leave, { title: "Close this record (Escape)" }, "snapkit-leave");
   const note = element("div", "snapkit-note", root);
   const related = element("div", "snapkit-related", root);
@@ -106,7 +106,7 @@ function render({ model, el }) {
     element("span", "snapkit-of", title).textContent = message.table;
     element("span", "snapkit-which", title, { title: message.title }).textContent = message.title;
     related.replaceChildren();
-    if (message.related.length) element("span", "", related).textContent = "Belongs to it:";
+    if (message.related.length) element("span", "", related).textContent = "Related:";
     message.related.forEach(([name, table, values]) => {
       button(name, related, () => {
         send(model, { ask: "related", table, values });
@@ -142,7 +142,7 @@ function render({ model, el }) {
     }
   });
 
-  // Open a record when somebody clicks its name in the overview, which is HTML from the kernel.
+  // Open a record when the user clicks its name in the overview, which is HTML from the kernel.
   function openNamed(event) {
     const named = event.target.closest?.("[data-open]");
     if (named?.closest(".snapkit-explorer")?.contains(root)) {

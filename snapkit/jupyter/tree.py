@@ -19,7 +19,7 @@ import pandas as pd
 from snapkit.analysis.health.workload import Workload
 from snapkit.errors import SnapshotError
 from snapkit.jupyter.browser import is_recoverable
-from snapkit.jupyter.grid_columns import Column, columns, cut
+from snapkit.jupyter.grid_columns import Column, columns, truncate
 from snapkit.overview.health import TONES, failure_reason
 from snapkit.report.html import brief, plain
 from snapkit.report.text import size_text
@@ -27,10 +27,10 @@ from snapkit.schema.codec import go_duration
 from snapkit.schema.types import ANY, BY_TABLE, TYPES, Type, fields, table_type
 from snapkit.snapshot import Snapshot
 
-LONGEST = 4_000  # characters of one value
-MOST = 500  # shown entries of one list or map
-ALL = 20_000  # shown entries of one record
-DEEPEST = 100  # shown levels
+MAX_LENGTH = 4_000  # characters of one value
+MAX_CHILDREN = 500  # shown entries of one list or map
+MAX_ENTRIES = 20_000  # shown entries of one record
+MAX_DEPTH = 100  # shown levels
 EMPTY: tuple[Any, ...] = (None, "", [], {})
 MAX_SCANNED = 5_000  # records of a table that is read only to count or name related records
 
@@ -64,14 +64,14 @@ class Related(NamedTuple):
     values: Mapping[str, str]
 
 
-#: An entry of the tree, as the browser gets it. It has a `name`, and perhaps `text` (one line), `hint` (a longer text),
+#: An entry of the tree, as the browser gets it. It has a `name`, and perhaps `text` (one line), `hint` (a tooltip),
 #: `moment` (Unix milliseconds), `block` (several lines), `link` (the table and the key of a record) and `nodes` (those
 #: inside).
 Node = dict[str, Any]
 
 
 class RecordReader:
-    """Reads single records of a snapshot, with what other tables know about them."""
+    """Reads single records of a snapshot, with their links to other tables."""
 
     def __init__(self, snapshot: Snapshot, workload: Workload, reveal: bool) -> None:
         self._snapshot = snapshot
@@ -84,19 +84,19 @@ class RecordReader:
         self._names: dict[str, dict[tuple[str, ...], str]] = {}  # by table and key
 
     def read(self, record: Record, path: str, trail: Iterable[Record]) -> dict[str, Any]:
-        """Return a record as tree.js shows it.
+        """Return a record in the format of tree.js.
 
         Args:
             path: The field to show first.
             trail: The records whose links led to this one.
         """
         value = self._snapshot.at(record.table, record.position, reveal=self._reveal)
-        belonging = []
+        related_tables = []
         for relation in related(record.table, record.key, self.counts):
             count = self._count(relation)
             title = relation.table if count is None else f"{relation.table} ({count:,})"
             if count != 0:
-                belonging.append((title, *relation))
+                related_tables.append((title, *relation))
         tree = TreeBuilder(partial(self._find_link, record), self._reveal)
         state, reason = self._health(record, value)
         return {
@@ -108,7 +108,7 @@ class RecordReader:
             "state": plain(state),
             "tone": TONES.get(state, "quiet"),
             "note": plain(brief(reason)),
-            "related": belonging,
+            "related": related_tables,
             "nodes": tree.build(value, record_kind(record.table)),
             "path": path,
             "recoverable": bool(record.key) and self._is_file and is_recoverable(record.table, record.key),
@@ -126,19 +126,19 @@ class RecordReader:
         return "", ""
 
     def _count(self, relation: Related) -> int | None:
-        """Return the number of related records. None: the table is too large to count them quickly."""
+        """Return the number of related records. None if the table is too large to count them quickly."""
         if self.counts[relation.table] > MAX_SCANNED:
             return None
         names = (relation.table, *relation.values)
         if names not in self._related_columns:
-            found = columns(self._snapshot.table(relation.table, names[1:]))
-            self._related_columns[names] = {column.name: column for column in found}
+            table_columns = columns(self._snapshot.table(relation.table, names[1:]))
+            self._related_columns[names] = {column.name: column for column in table_columns}
         by_name = self._related_columns[names]
         matches = [by_name[name].matches("=", value) for name, value in relation.values.items()]
         return int(np.logical_and.reduce(matches).sum())
 
     def _find_link(self, record: Record, field: str, value: Any, namespace: str) -> Record | None:
-        """Return a link to the record that a value names. None: it names no record, or the open one."""
+        """Return a link to the record that a value names. None if it names no record, or the open one."""
         target = link(field, value, namespace, self.counts)
         if target is None or (target.table, target.key) == (record.table, record.key):
             return None
@@ -158,7 +158,7 @@ class RecordReader:
 
 
 def key_parts(key: Any) -> tuple[Any, ...]:
-    """Return the parts of a key in the index of a table. pandas has a key with one part as that part."""
+    """Return the parts of a key in the index of a table. pandas stores a one-part key as a scalar."""
     return key if isinstance(key, tuple) else (key,)
 
 
@@ -174,7 +174,7 @@ def record_kind(table: str) -> Type:
 
 
 def link(field: str, value: Any, namespace: str, tables: Collection[str]) -> Record | None:
-    """Return a link to the record that a value names. None: it names none, or the snapshot lacks the table.
+    """Return a link to the record that a value names. None if it names none, or the snapshot lacks the table.
 
     Args:
         field: The field that has the value, after its struct, such as `Allocation.NodeID`.
@@ -222,26 +222,26 @@ FindLink = Callable[[str, Any, str], Record | None]
 
 
 class TreeBuilder:
-    """Turns a value of Nomad's JSON into nodes for the browser. The schema says what is a time, a size or a link."""
+    """Turns a value of Nomad's JSON into nodes for the browser. The schema identifies times, sizes and links."""
 
     def __init__(self, find_link: FindLink, reveal: bool) -> None:
         self._find_link = find_link
         self._reveal = reveal
-        self._entries_left = ALL
+        self._entries_left = MAX_ENTRIES
 
     def build(self, value: Any, kind: Type) -> list[Node]:
         """Return the nodes of a record."""
         if isinstance(value, dict | list):
-            return self._nodes(value, Spec(kind), "", DEEPEST)
-        return [self._node("", value, Spec(kind), "", DEEPEST)]
+            return self._nodes(value, Spec(kind), "", MAX_DEPTH)
+        return [self._node("", value, Spec(kind), "", MAX_DEPTH)]
 
     def _nodes(self, value: dict[str, Any] | list[Any], spec: Spec, namespace: str, depth: int) -> list[Node]:
         """Return a node for each entry of a list or map. The empty entries of a map are in one node at the end."""
         if depth == 0:
-            return [_note(f"nested more than {DEEPEST} levels deep. snapshot.get() returns all.")]
+            return [_note(f"nested more than {MAX_DEPTH} levels deep. snapshot.get() returns all.")]
         element = spec.type.element or ANY
         entries: Iterable[tuple[Any, Any]] = value.items() if isinstance(value, dict) else enumerate(value)
-        shown = list(islice(entries, min(MOST, self._entries_left)))
+        shown = list(islice(entries, min(MAX_CHILDREN, self._entries_left)))
         self._entries_left -= len(shown)
         full: list[Node] = []
         empty: list[Node] = []
@@ -280,7 +280,7 @@ def _note(text: str) -> Node:
 
 @cache
 def _specs_by_json(struct: str) -> Mapping[str, Spec]:
-    """Return what the schema says about each field of a struct, by its name in Nomad's JSON."""
+    """Return the `Spec` of each field of a struct, by its name in Nomad's JSON."""
     known = [field for field in fields(struct).values() if field.json is not None]
     return {str(field.json): Spec(field.type, f"{struct}.{field.name}", field.time_unit) for field in known}
 
@@ -310,7 +310,7 @@ def _few(values: Sequence[Any]) -> str:
 
 
 def _scalar(value: Any, spec: Spec, reveal: bool) -> Node:
-    """Return the part of a node that shows a value which is no list or map."""
+    """Return the part of a node that shows a scalar."""
     match value:
         case None:
             return {"text": "null"}
@@ -319,20 +319,20 @@ def _scalar(value: Any, spec: Spec, reveal: bool) -> Node:
         case 0 if spec.time_unit:
             return {"text": "0", "hint": "not set"}
         case int() if spec.time_unit:
-            return _moment(value, spec.time_unit)
+            return _time_node(value, spec.time_unit)
         case int() if spec.type.kind == "duration":
             return {"text": go_duration(value), "hint": f"{value:,} ns"}
         case int() if spec.field.endswith("Bytes"):
             return {"text": size_text(value), "hint": f"{value:,} bytes"}
         case str() if spec.type.kind == "time" and value:
-            return _moment(value, "")
+            return _time_node(value, "")
         case str():
             return _text(value, reveal)
     return {"text": plain(str(value))}
 
 
-def _moment(value: Any, unit: str) -> Node:
-    """Return the node of a time: a number with a unit, or a text with none. What is no valid time stays as it is."""
+def _time_node(value: Any, unit: str) -> Node:
+    """Return the node of a time: a number with a unit, or a string. An invalid time is shown unchanged."""
     try:
         if unit:
             stamp = pd.Timestamp(value, unit=unit, tz="UTC")
@@ -349,8 +349,8 @@ def _text(value: str, reveal: bool) -> Node:
     if not value:
         return {"text": '""'}
     if not reveal and value.startswith("masked:"):
-        return {"text": plain(value[:LONGEST]), "hint": "a secret: browse(snapshot, reveal=True) shows it"}
-    shown = cut(value, LONGEST)
+        return {"text": plain(value[:MAX_LENGTH]), "hint": "a secret: browse(snapshot, reveal=True) shows it"}
+    shown = truncate(value, MAX_LENGTH)
     if "\n" in value.strip():
         block = "\n".join(plain(line.replace("\t", "    ")) for line in shown.split("\n"))
         count = value.count("\n") + 1

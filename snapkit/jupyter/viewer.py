@@ -1,7 +1,7 @@
-"""Shows the snapshots that somebody opens in JupyterLab's list of files.
+"""Shows the snapshots that are opened from JupyterLab's file browser.
 
 The extension of JupyterLab (labextensions/snapkit/viewer.js) runs `show()` in a kernel without a notebook. That kernel
-works in the folder above the snapshot, because the folder of a snapshot may be evidence.
+runs in the parent of the snapshot's directory, because that directory may be evidence.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class EncryptedFile(Browser):
 
     def __init__(self, name: str) -> None:
         self._name = name
-        self.identity = field("File with the identity", "such as key.txt")
+        self.identity = field("Identity file", "such as key.txt")
         self.open_button = button("Open", lambda: self.answer(self._open), button_style="primary")
         self.object = ipywidgets().VBox([])
         self.widget = strip([hide_static(), prose(self.to_html()), self.identity, self.open_button])
@@ -52,30 +52,30 @@ class EncryptedFile(Browser):
         )
 
 
-#: Checks that began after a browser was shown. Python may end those that nobody refers to.
+#: Background checks. Without a reference, a task may be garbage-collected.
 _checks: list[asyncio.Task[None]] = []
-#: What the page shows: the browser, and the names of its files.
+#: The current page: its browser, and the names of its files.
 _page: tuple[Browser, Sequence[str]]
 
 
 def show(*names: str, view: str = "") -> Browser:
     """Return the browser of a snapshot. With a `view` of `ChangesBrowser`, such as `first`, return that of changes."""
     global _page
-    ipywidgets().Widget.close_all()  # of the last time
+    ipywidgets().Widget.close_all()  # those of the previous call
     Browser.close_servers()
     if view:
         names = tuple(sorted(names, key=raft_index))
     try:
         browser = _changes(names, view) if view else _open(names[0])
     except KeyboardInterrupt as error:  # the button "Stop reading"
-        raise SnapshotError("This was stopped.", ", ".join(names), "The button “Read again” is above.") from error
+        raise SnapshotError("Reading was interrupted.", ", ".join(names), "Click “Read again” above.") from error
     browser.case = Case(_own_folder(names) / CASE_FILE)
     _page = browser, names
     return browser
 
 
 def _own_folder(names: Sequence[str]) -> Path:
-    """Return the folder for new files. It is the kernel's, unless a snapshot is there: in JupyterLab's top folder."""
+    """Return the directory for new files. It is the kernel's, unless a snapshot is there: in JupyterLab's root."""
     return Path("case") if any(Path(name).parent == Path() for name in names) else Path()
 
 
@@ -87,9 +87,9 @@ def _changes(names: Sequence[str], view: str) -> Browser:
 
 
 def _open(name: str) -> Browser:
-    """Return the browser of a snapshot, or what helps with a file that is damaged or encrypted."""
+    """Return the browser of a snapshot, the findings for a damaged file, or a prompt for an encrypted one."""
     try:
-        browser = browse(Path(name))  # a text with a star would be a pattern
+        browser = browse(Path(name))  # a string with `*` would be treated as a glob
     except age.IdentityMissingError:
         return EncryptedFile(name)
     except SnapshotError:
@@ -104,10 +104,10 @@ def _open(name: str) -> Browser:
 
 
 async def _warn(browser: SnapshotBrowser, name: str) -> None:
-    """Warn about a file that a server would refuse, although its records can be read."""
+    """Warn about a file that a server would reject, although its records can be read."""
     report = await asyncio.to_thread(verify, name, level="framing")  # it decodes no records, so it is quick
     if not report.ok:
-        browser.warn("A server would refuse this file. “Check the backup” says why.")
+        browser.warn("A server would reject this file. “Verify” shows why.")
 
 
 def write_notebook() -> Any:
@@ -117,8 +117,8 @@ def write_notebook() -> Any:
     browser, names = _page
     title = plain(", ".join(Path(name).name for name in names))
     title = re.sub(r"([^\w\s])", r"\\\1", title, flags=re.ASCII)  # Markdown's special characters
-    about = f"# {title}\n\nTo run all cells, choose **Run All Cells** in the menu **Run**."
-    cells: list[dict[str, Any]] = [{"cell_type": "markdown", "id": "about", "metadata": {}, "source": about}]
+    introduction = f"# {title}\n\nTo run all cells, choose **Run All Cells** in the menu **Run**."
+    cells: list[dict[str, Any]] = [{"cell_type": "markdown", "id": "about", "metadata": {}, "source": introduction}]
     empty: dict[str, Any] = {"cell_type": "code", "execution_count": None, "metadata": {}, "outputs": []}
     folder = _own_folder(names)
     first, *others = _code(browser, names, folder)
@@ -136,11 +136,11 @@ def write_notebook() -> Any:
 
 
 def _code(browser: Browser, names: Sequence[str], folder: Path) -> list[str]:
-    """Return the Python that shows the same as a browser, by cell. For a damaged file, it shows the intact records."""
+    """Return the code cells that reproduce a browser's view. For a damaged file, it shows the intact records."""
     absolute = repr(str(Path(names[0]).absolute()))
-    names = [os.path.relpath(name, folder) for name in names]  # the notebook is in this folder
+    names = [os.path.relpath(name, folder) for name in names]  # the notebook is in this directory
     files = ", ".join(map(repr, names))
-    if "*" in files:  # browse() would take the name for a pattern
+    if "*" in files:  # browse() would treat the name as a glob
         files = ", ".join(f"snapkit.open({name!r})" for name in names)
     match browser:
         case EncryptedFile():
@@ -150,6 +150,6 @@ def _code(browser: Browser, names: Sequence[str], folder: Path) -> list[str]:
         case ChangesBrowser():
             return [f"browser = snapkit.browse({files})\nbrowser.view.value = {browser.view.value!r}\nbrowser"]
         case SnapshotBrowser() if browser.at and (mark := browser.mark()) is not None:
-            code = mark.code.replace(absolute, repr(names[0]))  # the notebook may move with its folder
+            code = mark.code.replace(absolute, repr(names[0]))  # the notebook may move with its directory
             return [f"snapkit.browse({files}, at={browser.at!r})", code]
     return [f"snapkit.browse({files})"]

@@ -1,7 +1,7 @@
 """Creates the widgets that all browsers are made of: those of ipywidgets, in one style, and snapkit's own.
 
-The scripts and style sheets of snapkit's own widgets are in this folder. They load nothing from a network. The content
-of a snapshot is sent to the browser in messages, and only the part in view. It is never in the state of a widget,
+The scripts and style sheets of snapkit's own widgets are in this directory. They load nothing from a network.
+Only the visible part of a snapshot is sent to the browser, in messages. It is never in the state of a widget,
 because a notebook is saved with that state.
 """
 
@@ -21,7 +21,7 @@ from snapkit.report.html import RED, brief, escaped
 
 
 def ipywidgets() -> Any:
-    """Return the package ipywidgets, or raise an error that says how to install it."""
+    """Return the package ipywidgets, or raise an error with installation advice."""
     with requires("browse()", "ipywidgets", "anywidget"):
         import ipywidgets
     return ipywidgets
@@ -42,7 +42,7 @@ def button(text: str, action: Callable[[], Any], **traits: Any) -> Any:
 
 
 def choice(name: str, options: Iterable[Any] = ()) -> Any:
-    """Return a list to choose from. An option is a text, or a pair of its text and its value."""
+    """Return a dropdown. An option is a string, or a (label, value) pair."""
     layout = {"width": "max-content", "max_width": "24em"}
     return ipywidgets().Dropdown(
         description=name, options=list(options), style={"description_width": "initial"}, layout=layout
@@ -59,14 +59,14 @@ def field(name: str, hint: str = "", widget: str = "Text", **traits: Any) -> Any
 
 
 def stack(parts: Iterable[Any]) -> Any:
-    """Return widgets one below the other, in the colours of JupyterLab's theme (front.css)."""
+    """Return a vertical box of widgets, in the colours of JupyterLab's theme (front.css)."""
     box = ipywidgets().VBox(list(parts))
     box.add_class("snapkit-browser")
     return box
 
 
 def strip(parts: Iterable[Any]) -> Any:
-    """Return widgets in a line, or in several if there is no room."""
+    """Return a horizontal box of widgets that wraps."""
     box = ipywidgets().HBox(list(parts))
     box.add_class("snapkit-strip")
     return box
@@ -81,19 +81,19 @@ def set_visible(control: Any, visible: bool) -> None:
 # -- messages
 
 
-def sentences(text: str, most: int = 500) -> str:
+def sentences(text: str, limit: int = 500) -> str:
     """Return sentences as HTML, with the names in backticks as code."""
-    return re.sub("`([^`]+)`", r"<code>\1</code>", escaped(brief(text, most)))
+    return re.sub("`([^`]+)`", r"<code>\1</code>", escaped(brief(text, limit)))
 
 
 def status(text: str, colour: str = "inherit", role: str = "status") -> str:
-    """Return a message as HTML that screen readers say: a `status` when they have time, an `alert` at once."""
+    """Return a message as an ARIA live region: a `status` is announced when idle, an `alert` at once."""
     return f'<span role="{role}" style="color:{colour}" title="{escaped(brief(text))}">{sentences(text)}</span>'
 
 
 @contextmanager
 def errors_in(message: Any) -> Iterator[None]:
-    """Run the step of a button. If it fails, show the error in a widget for HTML."""
+    """Show any error of a button's action in an HTML widget."""
     try:
         yield
     except SnapshotError as error:
@@ -130,7 +130,7 @@ def hide_static() -> Any:
     return create_widget("live")
 
 
-#: Hides a widget until it has heard from a kernel. Without a kernel, JupyterLab would show "model not found" there.
+#: Hides a widget until a kernel responds. Without a kernel, JupyterLab would show "model not found".
 _STYLE = (
     "<style>.jp-OutputArea-child:has(.snapkit-static)+.jp-OutputArea-child:not(:has(.snapkit-live))"
     "{display:none}</style>"
@@ -140,10 +140,12 @@ _STYLE = (
 class Displayed:
     """A widget in a notebook, with its static version for a notebook without a kernel."""
 
-    # If both were in one output, JupyterLab would show only the widget. So the static version is an output of its own,
-    # before the widget. The widget hides it (front.css) when it has heard from a kernel.
+    # If both were in one output, JupyterLab would show only the widget. So the static version is a separate output,
+    # before the widget. The widget hides it (front.css) when a kernel responds.
 
-    def __init__(self, widget: Any, html: str, text: str, hint: str = "Run this cell to click through it.") -> None:
+    def __init__(
+        self, widget: Any, html: str, text: str, hint: str = "Run this cell for the interactive view."
+    ) -> None:
         from IPython.display import DisplayHandle, display
 
         self._hint = f"<p><small>{hint}</small></p>" if hint else ""
@@ -155,7 +157,7 @@ class Displayed:
         display(live, raw=True)  # type: ignore[no-untyped-call]
 
     def update(self, html: str, text: str) -> None:
-        """Replace the static version, so that a saved notebook shows the current choice."""
+        """Replace the static version, so that a saved notebook shows the current selection."""
         self._handle.update(self._static(html, text), raw=True)  # type: ignore[no-untyped-call]
 
     def _static(self, html: str, text: str) -> dict[str, str]:

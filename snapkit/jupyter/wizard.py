@@ -43,24 +43,24 @@ PROGRESS = {
     "preflight": "Checking that nothing has changed since the plan…",
     "safety-save": "Saving the current state…",
     "upload": "Uploading the backup…",
-    "read-back": "Reading what the cluster has now…",
+    "read-back": "Reading back the cluster's state…",
     "check": "Waiting for a leader, then comparing the cluster with the backup…",
-    "running": "Recording what runs now…",
-    "restart-lost": "Restarting jobs that do not run…",
+    "running": "Recording the running jobs…",
+    "restart-lost": "Restarting jobs that are not running…",
     "rollback": "Rolling back…",
     "rollback-save": "Saving the current state…",
     "rollback-upload": "Uploading the saved state…",
-    "rollback-read-back": "Reading what the cluster has now…",
+    "rollback-read-back": "Reading back the cluster's state…",
     "rollback-check": "Waiting for a leader, then comparing the cluster with the saved state…",
 }
-POLL = 0.3  # seconds between two looks at the journal
+POLL = 0.3  # seconds between two polls of the journal
 
 
 class RestoreWizard(Browser):
     """Restore a backup into a live cluster in four steps.
 
     Nothing is written before a check without errors, a typed confirmation and a save of the current state. A rollback
-    needs a confirmation of its own. Tab reaches all buttons and fields.
+    needs a separate confirmation. Tab reaches all buttons and fields.
 
     Attributes:
         plan: The effects of the restore. None before the check.
@@ -86,12 +86,12 @@ class RestoreWizard(Browser):
         Args:
             client: The live cluster.
             src: The backup.
-            journal: The file for every step. The current state is saved beside it. Default: `restore-<time>.jsonl`.
-            keystore: A copy of a server's keystore folder.
+            journal: The journal's path. The current state is saved beside it. Default: `restore-<time>.jsonl`.
+            keystore: A copy of a server's keystore directory.
             identity: The age identity that opens an encrypted backup. Default: SNAPKIT_IDENTITY.
-            token_after: A management token that the backup has, if the client's token will not exist after the restore.
+            token_after: A management token from the backup, if the client's token will not exist after the restore.
                 Default: SNAPKIT_TOKEN_AFTER.
-            timeout: Seconds to wait until the cluster works again.
+            timeout: Seconds to wait for the cluster to recover.
             servers: The HTTP addresses of servers to compare after the restore.
             allow_changes: Restore even if the cluster has changed since the check.
 
@@ -106,16 +106,16 @@ class RestoreWizard(Browser):
         self._options: dict[str, Any] = dict(with_environment(given))
         self._run_options: dict[str, Any] = {"progress": self._show_bytes, "timeout": timeout}  # not for the check
         self._run_options |= {"servers": servers, "allow_changes": allow_changes}
-        self._about = _read_about(src, self._options["identity"])
+        self._description = _describe_backup(src, self._options["identity"])
         self.head = prose()
         self.message = prose()
-        self.token = field("Token that the backup has:", widget="Password")
+        self.token = field("Token from the backup:", widget="Password")
         self.confirm = field("")
         self.plan_button = self._button("Check", self._check, "primary")
         self.restore_button = self._button("Restore", self._restore, "danger")
         self.go_on_button = self._button("Continue", self._resume, "primary")
         restart = partial(self._resume, restart_lost=True)
-        self.restart_button = self._button("Restart jobs that do not run", restart, "primary")
+        self.restart_button = self._button("Restart jobs that are not running", restart, "primary")
         self.back_button = self._button("Roll back", self._roll_back, "danger")
         self.progress = ipywidgets().IntProgress()
         self.outcome_view = prose()
@@ -139,7 +139,7 @@ class RestoreWizard(Browser):
                 self._client.self_token()
             except PermissionDeniedError:
                 return self._client.with_token(token)
-            except ClusterError:  # this says nothing about the token
+            except ClusterError:  # unrelated to the token
                 pass
         return self._client
 
@@ -175,7 +175,7 @@ class RestoreWizard(Browser):
         self.plan_button.description = "Check" if stage == "new" else "Check again"
         self.go_on_button.description = "Check again" if stage == "ended" else "Continue"
         self.head.value = self._head(STEP_OF[stage])
-        self._say(self._status(stage))
+        self._set_status(self._status(stage))
         needs_token = self.plan is not None and any(e.check == "preflight.token-lost" for e in self.plan.errors())
         workloads = self.outcome.workloads if self.outcome is not None else None
         is_undone = self.outcome is not None and self.outcome.status == "rolled back"
@@ -201,21 +201,23 @@ class RestoreWizard(Browser):
     def _head(self, current: str) -> str:
         """Return the source, the target and the four steps, as HTML. `current` is one of `STEPS`."""
         source, cluster = describe(self._src).rpartition("/")[2], self._client.address
-        about = self._about
+        description = self._description
         if self.plan is not None:
             taken = self.plan.archive["created"]
-            about = _age(datetime.fromisoformat(taken)) if taken else ""
+            description = _age(datetime.fromisoformat(taken)) if taken else ""
             cluster += f" (ClusterID {self.plan.live['cluster_id']})"
-        source += f" ({about})" if about else ""
+        source += f" ({description})" if description else ""
         steps, done = [f"{number}. {name}" for number, name in enumerate(STEPS, 1)], STEPS.index(current)
         steps[:done] = [f"{step} ✓" for step in steps[:done]]
         steps[done] = f'<b style="color:{BLUE}" aria-current="step">{steps[done]}</b>'
         progress = " \N{RIGHTWARDS ARROW} ".join(steps)
-        place = f"The journal is {self._journal.absolute()}. The state from before the restore is saved beside it."
-        return f"<b>Restore {escaped(source)}</b> into {escaped(cluster)}<br>{progress}<br>{escaped(place)}"
+        journal_note = (
+            f"The journal is {self._journal.absolute()}. The state from before the restore is saved beside it."
+        )
+        return f"<b>Restore {escaped(source)}</b> into {escaped(cluster)}<br>{progress}<br>{escaped(journal_note)}"
 
     def _status(self, stage: str) -> str:
-        """Return what the status line says about a stage."""
+        """Return the status line for a stage."""
         result = ""
         if self.outcome is not None:
             result = f"{as_sentence(self.outcome.message)} "
@@ -232,11 +234,11 @@ class RestoreWizard(Browser):
             if first.check == "preflight.token-lost":
                 lost = "Your token will not exist after this restore."
                 if self._options["token_after"]:
-                    lost = "The pasted token is not in the backup, or is no management token."
+                    lost = "The pasted token is not in the backup, or is not a management token."
                 show = shlex.join(["snapkit", "show", describe(self._src), "acl_tokens", "--reveal"])
                 reason = (
-                    f"{lost} Paste a management token that the backup has. To see them, type `{show} --columns "
-                    "Name,Type,SecretID` in a terminal. The runbook restore-cluster finds one by itself."
+                    f"{lost} Paste a management token from the backup. To list them, run `{show} --columns "
+                    "Name,Type,SecretID` in a terminal. The runbook restore-cluster finds one automatically."
                 )
             more = f"{counted(len(others), 'more error')} below." if others else ""
             return _line(f"{reason} {more}", RED)
@@ -249,7 +251,7 @@ class RestoreWizard(Browser):
         return _result(self.outcome)
 
     def _confirmation(self) -> str:
-        """Return the text that has to be typed. It is in the plan, or in the journal after a restart of the kernel."""
+        """Return the confirmation string. It is in the plan, or in the journal after a restart of the kernel."""
         if self.plan is not None:
             return self.plan.confirmation
         begun = [e.about["confirmed"] for e in self._entries() if e.step == "begin"]
@@ -263,7 +265,7 @@ class RestoreWizard(Browser):
         typed = self.confirm.value.strip()
         self.restore_button.disabled = self.back_button.disabled = not typed or typed != self._confirmation()
 
-    def _say(self, line: str) -> None:
+    def _set_status(self, line: str) -> None:
         self.message.value = f'<span role="status">{_name_buttons(line, self.go_on_button.description)}</span>'
 
     def _details(self, title: str, shown: Plan | Outcome | None, is_open: bool) -> str:
@@ -280,7 +282,7 @@ class RestoreWizard(Browser):
         free = (self.plan_button, self.go_on_button, self.restart_button)
         for control in (*free, self.restore_button, self.back_button):  # _unlock() enables the last two
             control.disabled = True
-        self._say(_line("Checking the backup and the cluster…", BLUE))
+        self._set_status(_line("Checking the backup and the cluster…", BLUE))
         before = 0
         with suppress(SnapshotError):
             before = len(self._entries())
@@ -306,15 +308,15 @@ class RestoreWizard(Browser):
         except SnapshotError as error:  # the journal can't be read
             errors.append(str(error))
         if errors:
-            self._say(_line(errors[0], RED))
+            self._set_status(_line(errors[0], RED))
 
     def _follow(self, finished: threading.Event, before: int) -> None:
-        """Say which step runs, until it has finished. `before` is the number of older entries in the journal."""
+        """Show the current step until the action finishes. `before` is the number of older entries in the journal."""
         while not finished.wait(POLL):
             with suppress(SnapshotError, OSError):  # a line that is not complete yet
                 entries = self._entries()[before:]
                 if entries and not finished.is_set():
-                    self._say(_line(PROGRESS.get(entries[-1].step, "Working…"), BLUE))
+                    self._set_status(_line(PROGRESS.get(entries[-1].step, "Working…"), BLUE))
 
     def _check(self) -> None:
         self.plan = self.outcome = None
@@ -344,7 +346,7 @@ class RestoreWizard(Browser):
         set_visible(self.progress, done != total)
 
     def to_html(self) -> str:
-        """Return the current stage as HTML, for a page without a kernel."""
+        """Return the current stage as static HTML."""
         parts = [self.head.value, self.message.value, self.outcome_view.value, self.plan_view.value]
         return "".join(f"<div>{part}</div>" for part in parts if part)
 
@@ -354,9 +356,9 @@ class RestoreWizard(Browser):
 
 # Plans and results name commands and options of the terminal. The wizard shows them as HTML, with its own buttons.
 
-GO_ON = "“Continue”"  # after the end of a restore, the button has another name
+RESUME_LABEL = "“Continue”"  # after the end of a restore, the button has another name
 #: Advice for the command line -> the button or argument of the wizard that does the same. The order matters, because a
-#: shorter text, such as `--restart-lost`, can be a part of a longer one.
+#: shorter pattern, such as `--restart-lost`, can be a substring of a longer one.
 SAME_IN_WIZARD = {
     r"add `--restart-job (?:&#39;)?(.+?)(?:&#39;)?` to `snapkit restore --resume JOURNAL`": (
         "call the wizard's method restart() with the name \\1"
@@ -365,34 +367,34 @@ SAME_IN_WIZARD = {
     "add --allow-changes": "create the wizard with allow_changes=True",
     "Set SNAPKIT_TOKEN_AFTER to the secret": "Paste the secret",
     "Name a file on another disk with --safety": "Put the journal on another disk",
-    r"type `snapkit restore --resume \S+`": f"click {GO_ON}",
+    r"type `snapkit restore --resume \S+`": f"click {RESUME_LABEL}",
     "With --rollback in place of --resume, it": "“Roll back”",
-    "--restart-lost, now or after the restore": "“Restart jobs that do not run” after the restore",
-    r"`snapkit restore --resume \S+ --restart-lost`|--restart-lost": "“Restart jobs that do not run”",
-    r"`snapkit restore --resume \S+`|--resume": GO_ON,
+    "--restart-lost, now or after the restore": "“Restart jobs that are not running” after the restore",
+    r"`snapkit restore --resume \S+ --restart-lost`|--restart-lost": "“Restart jobs that are not running”",
+    r"`snapkit restore --resume \S+`|--resume": RESUME_LABEL,
     r"--rollback": "“Roll back”",
     r"`snapkit restore FILE --plan [^`]*`": "“Check again”",
     r"--keystore": "the argument keystore",
 }
 
 
-def _name_buttons(html: str, go_on: str) -> str:
-    """Replace options of the command line by what does the same in the wizard. `go_on` is the text of that button."""
+def _name_buttons(html: str, resume_label: str) -> str:
+    """Replace command line options with their equivalents in the wizard. `resume_label` is a button's label."""
     for option, name in SAME_IN_WIZARD.items():
         html = re.sub(option, name, html)
-    return html.replace(GO_ON, f"“{go_on}”")
+    return html.replace(RESUME_LABEL, f"“{resume_label}”")
 
 
 def _line(text: str, colour: str = "", warning: str = "") -> str:
     """Return the status line as HTML."""
-    # Not one in the other: each colour is mixed with that of the text around it.
+    # Not nested: each colour is mixed with that of the text around it.
     style = f' style="color:{colour}"' if colour else ""
     more = f' <b style="color:{AMBER}">{escaped(warning)}</b>' if warning else ""
     return f"<b{style}>{escaped(text)}</b>{more}"
 
 
 def _result(outcome: Outcome) -> str:
-    """Return what the status line says about a finished restore. It is red if nothing runs that should."""
+    """Return the status line for a finished restore. It is red if no job is running."""
     text = as_sentence(outcome.message)
     if not outcome.state_ok:
         return _line(text, RED)
@@ -407,7 +409,7 @@ def _result(outcome: Outcome) -> str:
     return _line(f"{text} {runs}", GREEN)
 
 
-def _read_about(src: Source, identity: Identity | None) -> str:
+def _describe_backup(src: Source, identity: Identity | None) -> str:
     """Return when a local backup was taken, and by which servers. Only the beginning of the file is read."""
     if not isinstance(src, str | os.PathLike) or not Path(src).is_file():
         return ""
@@ -440,8 +442,8 @@ def require_confirmation(action: str, live: Snapshot, confirm: str | float = "")
         print(f"{action} To confirm, type {expected}, the beginning of the ClusterID. To stop, press Enter.")
         try:
             confirm = input("ClusterID: ")
-        except (NotImplementedError, EOFError) as error:  # a notebook that runs without a person
-            advice = f'Run the notebook by hand, or set the parameter confirm = "{expected}"'
+        except (NotImplementedError, EOFError) as error:  # a notebook that runs unattended
+            advice = f'Run the notebook interactively, or set the parameter confirm = "{expected}"'
             raise ConfirmationError("Nobody can confirm this write. Nothing was written", "", advice) from error
     if not expected or not confirms(confirm, cluster_id):
         message = f"The confirmation does not match the ClusterID {cluster_id}. Nothing was written"

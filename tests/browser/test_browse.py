@@ -119,7 +119,7 @@ def look_through_changes(page, cell) -> None:
     cell.get_by_role("button", name="Show in the timeline").click()
     expect(cell.locator(".snapkit-detail")).to_contain_text("Job metrics-agent in namespace default was submitted")
     cell.get_by_role("button", name="Back to the list").click()
-    cell.get_by_role("combobox", name="Show").select_option(label="every object that changed (17)")
+    cell.get_by_role("combobox", name="Show").select_option(label="all changed objects (17)")
     expect(cell.get_by_role("status").first).to_have_text("17 rows")
     rows = cell.get_by_role("grid")
     rows.evaluate("grid => grid.scrollTop = 60")  # Now the rows are behind the column titles.
@@ -207,11 +207,11 @@ def bring_a_job_back(page, cell) -> None:
     cell.evaluate("cell => cell.scrollIntoView({block: 'start'})")
     cell.get_by_role("combobox", name="Compare with").select_option(label="the running cluster")
     cell.get_by_role("row").filter(has_text="purged job payments/payments").click()
-    cell.get_by_role("button", name="Bring it back…").click()
+    cell.get_by_role("button", name="Recover…").click()
     expect(cell.get_by_text("Would create 1 job. Nothing was written.")).to_be_visible()
     picture(page, "bring-back")
     cell.locator("input[type=text]").fill("f806eeae")
-    cell.get_by_role("button", name="Bring it back").click()
+    cell.get_by_role("button", name="Recover").click()
     expect(cell.get_by_text("1 written")).to_be_visible()
 
 

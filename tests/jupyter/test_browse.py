@@ -94,17 +94,17 @@ def test_a_comparison_of_two_archives_can_not_be_repeated(week: tuple[snapkit.Sn
     revealed = snapkit.browse(TUESDAY, WEDNESDAY, reveal=True)
     assert isinstance(revealed, ChangesBrowser)
     assert revealed.changes.revealed
-    with pytest.raises(SnapshotError, match=r"takes no int.*two of snapshots, paths and clients"):
+    with pytest.raises(SnapshotError, match=r"compare the type int.*two snapshots, paths or clients"):
         snapkit.browse(tuesday, 42)
 
 
 @pytest.mark.parametrize(
     ("x", "words"),
     [
-        (42, r"takes no int. It takes a snapshot"),
-        (None, r"takes no NoneType"),
-        ([], r"takes no list"),
-        ([1, 2], r"takes no list"),
+        (42, r"does not support the type int. It takes a snapshot"),
+        (None, r"does not support the type NoneType"),
+        ([], r"does not support the type list"),
+        ([1, 2], r"does not support the type list"),
         (Path("there-is-no-such.snap"), r"there-is-no-such\.snap"),
     ],
 )

@@ -73,8 +73,8 @@ def test_people_s_actions_come_first_and_rights_on_top() -> None:
     browser = snapkit.browse(*days)
     assert isinstance(browser, ChangesBrowser)
     shown = browser.grid.frame
-    assert shown["About"].tolist()[:5] == ["rights"] * 5
-    assert "rights" not in shown["About"].tolist()[5:]
+    assert shown["About"].tolist()[:5] == ["permissions"] * 5
+    assert "permissions" not in shown["About"].tolist()[5:]
     place = shown["What"].tolist().index("registered job default/metrics-agent: version 0")
     assert shown["Token"][place] == "svc-backup"
     browser.grid.select(place)
@@ -275,16 +275,16 @@ def test_the_files_of_a_deleted_job_come_from_the_last_snapshot_that_has_it(
     browser = snapkit.browse(monday, friday)
     assert isinstance(browser, ChangesBrowser)
     choose(browser, What="purged job payments/payments")
-    told = click(browser, "Bring it back")
+    told = click(browser, "Recover")
     folder = tmp_path / "work" / "recovered"
-    assert f"as  {tmp_path}/thursday.snap  has it" in told
+    assert f"from  {tmp_path}/thursday.snap  to the directory" in told
     assert f"nomad job run -json {folder}/payments_payments.job.json\n" in told
     assert "may contain secrets" in told
     expected = write_files(tmp_path / "thursday.snap", [("jobs", "payments", "payments")], tmp_path / "expected")
     for file in expected:
         assert (folder / file.path.name).read_bytes() == file.path.read_bytes()
     (folder / expected[0].path.name).write_text("somebody's")
-    assert f"{folder}-2/payments_payments.job.json" in click(browser, "Bring it back")
+    assert f"{folder}-2/payments_payments.job.json" in click(browser, "Recover")
     assert (folder / expected[0].path.name).read_text() == "somebody's"
     click(browser, "Show the object")
     assert "thursday.snap" in browser.object.children[0].children[0].value
@@ -302,7 +302,7 @@ def test_a_finding_leads_to_the_days_of_its_own_action(tmp_path: Path, monkeypat
     [finding] = [how for how in browser.grid.frame["How"] if how.startswith("Somebody purged job payments/payments")]
     choose(browser, How=finding)
     assert click(browser, "Who could have changed it") == who
-    assert "thursday.snap" in click(browser, "Bring it back")
+    assert "thursday.snap" in click(browser, "Recover")
     [file] = (tmp_path / "work" / "recovered").glob("*.job.json")
     assert json.loads(file.read_text())["Job"]["TaskGroups"][0]["Count"] == 3
 
@@ -313,18 +313,18 @@ def test_a_changed_object_comes_back_as_it_was_before(tmp_path: Path, monkeypatc
     assert isinstance(browser, ChangesBrowser)
     browser.view.value = "objects"
     choose(browser, Table="acl_policies", Key="('anonymous',)")
-    told = click(browser, "Bring it back")
+    told = click(browser, "Recover")
     assert "tuesday.snap" in told
     assert 'namespace "*"' not in (tmp_path / "recovered" / "anonymous.policy.hcl").read_text()
     choose(browser, Table="job_summaries", Change="+ added")
-    assert {button.description for button in browser.object_buttons if button.disabled} == {"Bring it back"}
+    assert {button.description for button in browser.object_buttons if button.disabled} == {"Recover"}
 
 
 def test_only_objects_that_can_come_back_have_the_button(changes: Changes) -> None:
     browser = snapkit.browse(changes)
     assert isinstance(browser, ChangesBrowser)
     choose(browser, Table="allocs", Change="+ added")
-    assert {button.description for button in browser.object_buttons if button.disabled} == {"Bring it back"}
+    assert {button.description for button in browser.object_buttons if button.disabled} == {"Recover"}
     choose(browser, Table="jobs", Change="~ changed")
     assert not any(button.disabled for button in browser.object_buttons)
     assert {table for table in BY_TABLE if is_recoverable(table, ("web",))} == {*TABLES, "scaling_policies"}
@@ -338,13 +338,13 @@ def test_no_button_leads_to_an_object_that_no_snapshot_has(tmp_path: Path, monke
     assert isinstance(browser, ChangesBrowser)
     choose(browser, What=what)
     disabled = {button.description for button in browser.object_buttons if button.disabled}
-    assert disabled == {"Show the object", "Bring it back"}
+    assert disabled == {"Show the object", "Recover"}
     assert browser.location() == ("", "")
     copied(tmp_path, "wednesday")
     browser = snapkit.browse(*files)
     assert isinstance(browser, ChangesBrowser)
     choose(browser, What=what)
-    assert "wednesday.snap" in click(browser, "Bring it back")
+    assert "wednesday.snap" in click(browser, "Recover")
 
 
 def test_another_snapshot_of_the_folder_names_what_was_deleted(tmp_path: Path) -> None:
@@ -364,7 +364,7 @@ def test_a_deleted_job_can_be_brought_back_into_the_live_cluster() -> None:
         assert isinstance(browser, ChangesBrowser)
         browser.view.value = "objects"
         choose(browser, Table="jobs", Key="('payments', 'payments')")
-        assert "Would create 1 job. Nothing was written." in click(browser, "Bring it back…")
+        assert "Would create 1 job. Nothing was written." in click(browser, "Recover…")
         _, form = browser.object.children[0].children
         typed, button = form.children
         assert button.disabled

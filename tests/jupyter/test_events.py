@@ -14,7 +14,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 import snapkit
-from snapkit.jupyter.events import COLUMNS, MOST, STEPS, TimelineBrowser, is_timeline
+from snapkit.jupyter.events import COLUMNS, MAX_SYMBOLS, STEPS, TimelineBrowser, is_timeline
 
 from ..conftest import path_of
 
@@ -164,7 +164,7 @@ def test_many_events_are_combined_into_few_marks() -> None:
     browser = TimelineBrowser(many)
     said = told(browser)
     assert sum(mark["count"] for mark in said["symbols"]) == 20_000
-    assert len(said["symbols"]) <= STEPS + 1 < MOST
+    assert len(said["symbols"]) <= STEPS + 1 < MAX_SYMBOLS
     assert len(browser.to_html()) < 15_000
 
 

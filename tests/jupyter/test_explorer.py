@@ -23,7 +23,7 @@ pytest.importorskip("anywidget")
 
 from snapkit.jupyter.explorer import SnapshotBrowser
 from snapkit.jupyter.explorer_rows import Place
-from snapkit.jupyter.tree import ALL, LONGEST, MOST, Node, Record, TreeBuilder, link, related
+from snapkit.jupyter.tree import MAX_CHILDREN, MAX_ENTRIES, MAX_LENGTH, Node, Record, TreeBuilder, link, related
 from snapkit.snapshot.flat_tables import FLAT_TABLES
 
 Open = Callable[..., snapkit.Snapshot]
@@ -100,7 +100,7 @@ def test_the_overview_of_a_large_snapshot_follows(
         browser = SnapshotBrowser(opened("v2.0.5/wednesday"))
         first, static = browser.page.value, browser.to_html()
         browser.show("allocs")
-        await browser._follows
+        await browser._overview_task
         return first, static, browser.page.value
 
     with ThreadPoolExecutor(1) as thread:  # this one may have the event loop of a browser test
@@ -132,7 +132,7 @@ def test_tables_are_grouped_under_headings(friday: SnapshotBrowser) -> None:
     assert headings[:-10] == [
         "Overview",
         "Jobs by node",
-        "Rights",
+        "Permissions",
         "Workloads",
         "Machines",
         "Access",
@@ -519,7 +519,7 @@ def test_unusual_values_are_shown(open_: Open) -> None:
         "ID": b"\xff\xfe",
         "Name": giant,
         "Attributes": {"many": "line\n" * 50_000, "bidi": "a\u202eb"},
-        "Events": [{"Message": str(i), "Timestamp": forge.GO_TIME} for i in range(MOST + 5)],
+        "Events": [{"Message": str(i), "Timestamp": forge.GO_TIME} for i in range(MAX_CHILDREN + 5)],
         "StatusUpdatedAt": 1_795_471_701,
         "NodeResources": {"Memory": {"MemoryMB": 512}},
     }
@@ -527,13 +527,13 @@ def test_unusual_values_are_shown(open_: Open) -> None:
     browser._choose_row(0)
     assert browser.message.value == ""
     assert shown(browser)["title"].endswith("x… (\N{REPLACEMENT CHARACTER}\N{REPLACEMENT CHARACTER})")
-    assert node(browser, "Name")["text"] == "x" * LONGEST + "… (50,000 characters)"
+    assert node(browser, "Name")["text"] == "x" * MAX_LENGTH + "… (50,000 characters)"
     assert node(browser, "many")["text"] == "50,001 lines"
-    assert len(node(browser, "many")["block"]) < 2 * LONGEST
+    assert len(node(browser, "many")["block"]) < 2 * MAX_LENGTH
     assert node(browser, "bidi")["text"] == "a\N{REPLACEMENT CHARACTER}b"
-    assert len(node(browser, "Events")["nodes"]) == MOST + 1
+    assert len(node(browser, "Events")["nodes"]) == MAX_CHILDREN + 1
     rest = node(browser, "Events")["nodes"][-1]["text"]
-    assert rest == f"{MOST} of {MOST + 5} are shown. snapshot.get() returns all."
+    assert rest == f"{MAX_CHILDREN} of {MAX_CHILDREN + 5} are shown. snapshot.get() returns all."
     assert node(browser, "Timestamp")["text"] == "2026-11-23T22:08:21Z"
     assert node(browser, "StatusUpdatedAt")["hint"] == "2026-11-23T22:08:21Z"
     assert node(browser, "StatusUpdatedAt")["moment"] == 1_795_471_701_000
@@ -612,8 +612,8 @@ def test_the_size_of_a_shown_record_is_limited() -> None:
     def none(*_: Any) -> None:
         return None
 
-    wide = {str(i): {str(j): j for j in range(MOST)} for i in range(MOST)}
-    assert len(list(nodes(TreeBuilder(none, False).build(wide, ANY)))) < ALL + 2 * MOST
+    wide = {str(i): {str(j): j for j in range(MAX_CHILDREN)} for i in range(MAX_CHILDREN)}
+    assert len(list(nodes(TreeBuilder(none, False).build(wide, ANY)))) < MAX_ENTRIES + 2 * MAX_CHILDREN
     deep: Any = "end"
     for _ in range(150):
         deep = {"next": deep}

@@ -16,8 +16,8 @@ from ..conftest import path_of
 
 pytest.importorskip("anywidget")
 
-from snapkit.jupyter.grid import FIRST, MOST, Grid
-from snapkit.jupyter.grid_columns import LONGEST, WIDEST, filter_for, terms, text_of
+from snapkit.jupyter.grid import FIRST, MAX_ROWS, Grid
+from snapkit.jupyter.grid_columns import MAX_CELL, MAX_TOOLTIP, filter_for, terms, text_of
 
 HOSTILE = "<img src=x onerror=alert(1)>"
 
@@ -42,7 +42,7 @@ def frame() -> pd.DataFrame:
 
 def texts(grid: Grid, column: str) -> list[str]:
     names = [each.name for each in grid._columns]
-    cells = [row[names.index(column)] for row in grid.rows(0, MOST)]
+    cells = [row[names.index(column)] for row in grid.rows(0, MAX_ROWS)]
     return [cell if isinstance(cell, str) else cell[0] for cell in cells]
 
 
@@ -70,7 +70,7 @@ def said(grid: Grid, monkeypatch: pytest.MonkeyPatch) -> list[dict[str, Any]]:
 def test_cells_contain_formatted_text() -> None:
     grid = Grid(frame())
     assert texts(grid, "Name")[:4] == ["web", "Web api", "", HOSTILE]
-    assert texts(grid, "Name")[4] == "x" * WIDEST + "… (5,000 characters)"
+    assert texts(grid, "Name")[4] == "x" * MAX_CELL + "… (5,000 characters)"
     assert texts(grid, "Name")[5] == "line break\N{REPLACEMENT CHARACTER}"
     assert texts(grid, "Count") == ["3", "20", "", "1,000", "5", "6"]
     assert texts(grid, "Bytes") == ["0 B", "999 B", "1.0 kB", "148 kB", "", "2.0 GB"]
@@ -88,7 +88,7 @@ def test_tooltips_have_the_exact_values() -> None:
     moment = pd.Timestamp("2026-11-23T22:08:21.682512345Z").timestamp() * 1000
     assert first[3] == ("2026-11-23T22:08:21Z", moment, "2026-11-23T22:08:21.682512345Z")
     assert isinstance(long[0], tuple)
-    assert long[0][2] == "x" * LONGEST + "… (5,000 characters)"
+    assert long[0][2] == "x" * MAX_TOOLTIP + "… (5,000 characters)"
 
 
 def test_only_the_visible_part_of_a_long_text_is_processed(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -101,8 +101,8 @@ def test_only_the_visible_part_of_a_long_text_is_processed(monkeypatch: pytest.M
     monkeypatch.setattr("snapkit.jupyter.grid_columns.plain", plain)
     [[cell]] = Grid(pd.DataFrame({"Name": pd.array(["x" * 3_000_000], dtype="str")})).rows(0, 1)
     told = "… (3,000,000 characters)"
-    assert cell == ("x" * WIDEST + told, None, "x" * LONGEST + told)
-    assert max(looked) <= LONGEST
+    assert cell == ("x" * MAX_CELL + told, None, "x" * MAX_TOOLTIP + told)
+    assert max(looked) <= MAX_TOOLTIP
 
 
 def test_a_filter_finds_words_in_any_column() -> None:
@@ -251,7 +251,7 @@ def test_the_browser_gets_only_the_visible_rows(monkeypatch: pytest.MonkeyPatch)
     hear(grid, ask="rows", version=grid._version, start=4900, count=10**9)
     assert [row[0] for row in messages[-1]["rows"]] == [str(n) for n in range(4900, 5000)]
     hear(grid, ask="rows", version=grid._version, start=0, count=10**9)
-    assert len(messages[-1]["rows"]) == MOST
+    assert len(messages[-1]["rows"]) == MAX_ROWS
     hear(grid, ask="sort", column=0)
     hear(grid, ask="sort", column=0)
     assert messages[-1]["sort"] == (0, True)
@@ -284,7 +284,7 @@ def test_every_column_of_every_table_can_be_shown() -> None:
         for table in snapshot.tables.index:
             rows = snapshot.table(table, snapshot.columns(table))
             grid = Grid(rows)
-            assert len(grid.rows(0, MOST)) == len(rows)
+            assert len(grid.rows(0, MAX_ROWS)) == len(rows)
             click_title(grid, grid._columns[-1].name)
             grid.filter = "a"
 

@@ -62,7 +62,7 @@ def test_the_next_steps_are_buttons(folder: Path) -> None:
     browser = show("week/wednesday.snap")
     assert isinstance(browser, SnapshotBrowser)
     found = buttons(browser.widget)
-    found["Check the backup"].click()
+    found["Verify"].click()
     assert "It would restore, but read the warnings." in browser.object.children[0].children[0].value
     buttons(browser.widget)["Back to the list"].click()
     assert buttons(browser.widget) == found
@@ -82,7 +82,7 @@ def test_one_snapshot_leads_to_what_happened_in_its_folder(folder: Path) -> None
     assert "Tuesday.SNAP" in dict(browser.compare_list.options)
     buttons(browser.widget)["What happened"].click()
     note, story = browser.object.children[0].children
-    assert "3 snapshots of this folder." in note.value
+    assert "3 snapshots in this directory." in note.value
     assert "cut.snap" in note.value
     assert "other.snap" in note.value
     assert "week/monday.snap" in story.children[0].value
@@ -117,7 +117,7 @@ def test_every_kind_of_damage_is_reported_as_by_verify(damage: Any) -> None:
         assert browser.report.finding_list == report.finding_list
     else:
         assert isinstance(browser, SnapshotBrowser)
-        assert ("A server would refuse this file." in browser.head.value) is not snapkit.verify(
+        assert ("A server would reject this file." in browser.head.value) is not snapkit.verify(
             "x.snap", level="framing"
         ).ok
 
@@ -128,12 +128,12 @@ def test_what_is_intact_is_saved_in_the_folder_above(folder: Path) -> None:
     Path("cut-salvaged.snap").write_text("somebody's")
     browser = show("week/cut.snap")
     assert "It would not restore" in browser.to_html()
-    buttons(browser.widget)["Save what can still be read"].click()
+    buttons(browser.widget)["Salvage intact records"].click()
     assert "salvaged-2.snap" in browser.object.children[0].children[0].value
     assert Path("cut-salvaged.snap").read_text() == "somebody's"
     assert len(list(folder.iterdir())) == 1
     Path("page.snap").write_text("<html>")
-    assert "Save what can still be read" not in buttons(show("page.snap").widget)
+    assert "Salvage intact records" not in buttons(show("page.snap").widget)
     with pytest.raises(snapkit.SnapshotError, match="No such file"):
         show("gone.snap")
 

@@ -61,7 +61,7 @@ def test_each_step_enables_the_next_one(cluster: ServedCluster, tmp_path: Path) 
     assert steps.plan is not None
     assert "payments" in steps.plan_view.value
     assert "Count 2 → 4" in re.sub("<[^>]*>", "", steps.plan_view.value)
-    assert "Restart them with “Restart jobs that do not run” after the restore" in steps.plan_view.value
+    assert "Restart them with “Restart jobs that are not running” after the restore" in steps.plan_view.value
     assert steps.restore_button.disabled
     steps.confirm.value = "y"
     assert steps.restore_button.disabled
@@ -130,7 +130,7 @@ def test_it_asks_for_a_token_if_the_backup_lacks_the_current_one(cluster: Served
     steps = RestoreWizard(snapkit.Client(cluster.address, token=made["SecretID"]), THURSDAY, tmp_path / "journal")
     steps.plan_button.click()
     assert steps.stage == "stopped"
-    assert "Paste a management token that the backup has." in steps.message.value
+    assert "Paste a management token from the backup." in steps.message.value
     assert controls(steps) == ["token", "plan_button"]
     steps.token.value = made["SecretID"]
     steps.plan_button.click()
@@ -154,7 +154,7 @@ def test_it_continues_from_the_journal_and_can_roll_back(cluster: ServedCluster,
     assert again.outcome.status == "restored"
     for steps in (first, again):
         assert steps.confirm.value == ""
-        assert steps.back_button.disabled, "a rollback needs a confirmation of its own"
+        assert steps.back_button.disabled, "a rollback needs a separate confirmation"
         steps.back_button.click()
         assert status(steps) == "restored"
     again.confirm.value = first.plan.confirmation

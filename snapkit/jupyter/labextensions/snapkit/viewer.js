@@ -1,4 +1,4 @@
-// Shows snapshots that are opened in JupyterLab's list of files: with `browse()`, in a kernel without a notebook.
+// Shows snapshots that are opened from JupyterLab's file browser: with `browse()`, in a kernel without a notebook.
 //
 // JupyterLab loads this file directly, so there is nothing to build. It has the form of a container of webpack's module
 // federation: an object with `init`, which gets the shared modules, and `get`.
@@ -53,7 +53,7 @@
         const { contents, kernelspecs: specsManager, sessions: sessionManager } = serviceManager;
         Object.assign(this, { view, paths, _commands: commands });
         this.addClass("snapkit-Viewer");
-        // The kernel works in the folder above, because the folder of a snapshot may be evidence.
+        // The kernel works in the directory above, because the directory of a snapshot may be evidence.
         this._folder = PathExt.dirname(PathExt.dirname(paths[0]));
         const path = PathExt.join(this._folder, crypto.randomUUID()); // a page has its own kernel
         // By the end of this name, snapkit/jupyter/server.py knows that the kernel needs PYTHONSAFEPATH.
@@ -80,7 +80,7 @@
         if (undecided) await new apputils.SessionContextDialogs().selectKernel(this._session);
       }
 
-      /** End the kernel when the person leaves JupyterLab. */
+      /** Shut down the kernel when the user leaves JupyterLab. */
       _endKernel() {
         const settings = ServerConnection.makeSettings();
         const url = URLExt.join(settings.baseUrl, "api", "sessions", this._session.session?.id ?? "");
@@ -90,7 +90,7 @@
       /** Read the files, and show their browser. */
       async read() {
         const names = this.paths.map((path) => PathExt.relative(this._folder, path));
-        // Python files in the kernel's folder may be evidence too, and must not be imported.
+        // Python files in the kernel's directory may be evidence too, and must not be imported.
         const code = `
           import sys
           sys.path[:] = [folder for folder in sys.path if folder not in ("", ".")]
@@ -116,12 +116,12 @@
         }
       }
 
-      /** Interrupt what the kernel does. */
+      /** Interrupt the kernel. */
       stop() {
         return this._session.session?.kernel?.interrupt();
       }
 
-      /** Open a notebook that shows the same. */
+      /** Open a notebook with the same view. */
       async openNotebook() {
         const asked = { code: "", silent: true, store_history: false, user_expressions: { written: "write_notebook()" } };
         const { content } = await this._session.session.kernel.requestExecute(asked).done;
@@ -236,7 +236,7 @@
         icon,
       });
       defaultDrive.contentProviderRegistry.register("snapkit", provider(defaultDrive));
-      // The server creates a folder for checkpoints when it lists them. The folder of a snapshot may be evidence.
+      // The server creates a directory for checkpoints when it lists them. The directory of a snapshot may be evidence.
       const list = defaultDrive.listCheckpoints.bind(defaultDrive);
       defaultDrive.listCheckpoints = async (path) => (SNAPSHOT.test(path) ? [] : list(path));
       docRegistry.addModelFactory(new ModelFactory());
@@ -309,7 +309,7 @@
         },
         happened: {
           label: STORIES.first,
-          caption: "See what to look at first, and what people did",
+          caption: "See suspicious changes by priority, and all user actions",
           icon: icons.historyIcon,
           inMenu: () => STORIES.first,
           async run(paths) {
