@@ -1,4 +1,4 @@
-"""How the pages are built: `make docs`. The reference of the command and of the library is made from the code."""
+"""Sphinx configuration for `make docs`. The CLI and API references are generated from the code."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from snapkit import cli
 from snapkit.cli.app import app as command
 
 ROOT = Path(__file__).parent.parent
-WIDTH = 90  # characters of what a command says of itself
+WIDTH = 90  # columns of the help text
 
 project = "snapkit"
 author = "the snapkit authors"
@@ -48,7 +48,7 @@ python_use_unqualified_type_names = True
 
 
 class Commands(SphinxDirective):
-    """A section for each subcommand: its usage, description, options and examples, as `--help` has them."""
+    """A section for each subcommand: its usage, description, options and examples, from `--help`."""
 
     def run(self) -> list[nodes.Node]:
         cli.load()
@@ -85,7 +85,7 @@ class Commands(SphinxDirective):
 
 
 def markdown(text: str) -> str:
-    """Return a text of `--help` as Markdown, with options as code."""
+    """Convert help text to Markdown, with options as code."""
     parts = text.split("`")
     parts[::2] = [re.sub(r"([*_<|\\\[])", r"\\\1", part) for part in parts[::2]]
     parts[::2] = [re.sub(r"(?<!\S)--[a-z-]+", r"`\g<0>`", part) for part in parts[::2]]
@@ -93,7 +93,7 @@ def markdown(text: str) -> str:
 
 
 class Names(SphinxDirective):
-    """Names of a module with their docstrings; without names, all that it offers."""
+    """Document the given names of a module, or its `__all__`."""
 
     required_arguments = 1
     optional_arguments = 20
@@ -119,12 +119,12 @@ OUTSIDE = re.compile(r"\[([^\]]*)\]\(\.\./([^)#]+)\)")
 
 
 def link_outside(app: Sphinx, docname: str, source: list[str]) -> None:
-    """Links to files of the project that are no pages lead to copies of them, as they lead to them on a code host."""
+    """Rewrite links to project files outside docs/ so that they point to copies."""
     source[0] = OUTSIDE.sub(r'<a href="project/\2">\1</a>', source[0])
 
 
 def copy_outside(app: Sphinx, error: Exception | None) -> None:
-    """The files that pages link to."""
+    """Copy the project files that pages link to."""
     for page in ROOT.glob("docs/*.md") if error is None else ():
         for _, name in OUTSIDE.findall(page.read_text(encoding="utf-8")):
             target = app.outdir / "project" / name
@@ -133,19 +133,19 @@ def copy_outside(app: Sphinx, error: Exception | None) -> None:
 
 
 def skip_old_arguments(app: Sphinx, what: str, name: str, *_: object) -> bool | None:
-    """Leave out the entries for deprecated arguments, such as `growth(top)`."""
+    """Skip the entries for deprecated arguments, such as `growth(top)`."""
     return True if "(" in name else None
 
 
 def code(app: Sphinx, what: str, name: str, found: object, options: object, lines: list[str]) -> None:
-    """What docstrings have in backticks, as reStructuredText has code; before napoleon looks for colons."""
+    """Convert backticks in docstrings to reStructuredText literals, before napoleon parses colons."""
     lines[:] = re.sub(r"(?<!`)`([^`]+)`(?!`)", r"``\1``", "\n".join(lines)).split("\n")
 
 
 def setup(app: Sphinx) -> None:
     app.add_directive("commands", Commands)
     app.add_directive("names", Names)
-    for language in ("cron", "hcl"):  # the one for HCL knows Terraform alone
+    for language in ("cron", "hcl"):  # Pygments' HCL lexer supports only Terraform
         app.add_lexer(language, TextLexer)
     app.connect("autodoc-process-docstring", code, priority=400)
     app.connect("autodoc-skip-member", skip_old_arguments)

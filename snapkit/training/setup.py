@@ -62,11 +62,11 @@ def reset_training(folder: str | os.PathLike[str], number: int | None = None) ->
         raise SnapshotError(f"There is no exercise {number!r:.20}.", "", f"Choose a number from 1 to {len(PLANS)}.")
     numbers = tuple(PLANS) if number is None else (number,)
     try:
-        archive = _move_to_old(folder, numbers, with_first_page=number is None)
+        old_folder = _move_to_old(folder, numbers, with_first_page=number is None)
         prepare_training(folder)
     except OSError as error:
         raise SourceError(f"can't be reset ({error.strerror})", str(folder), "Check its permissions.") from error
-    return Reset(numbers, archive)
+    return Reset(numbers, old_folder)
 
 
 def _move_to_old(folder: Path, numbers: tuple[int, ...], with_first_page: bool) -> Path | None:
@@ -79,15 +79,15 @@ def _move_to_old(folder: Path, numbers: tuple[int, ...], with_first_page: bool) 
     begun = [number for number in numbers if entries.get(str(number))]
     if not paths and not begun:
         return None
-    archive = folder / OLD / f"{datetime.now(UTC):%Y%m%dT%H%M%S.%fZ}"
-    archive.mkdir(parents=True)
-    shutil.copy(folder / PROGRESS, archive / PROGRESS)  # preserves its permissions, because it has the answers
+    old_folder = folder / OLD / f"{datetime.now(UTC):%Y%m%dT%H%M%S.%fZ}"
+    old_folder.mkdir(parents=True)
+    shutil.copy(folder / PROGRESS, old_folder / PROGRESS)  # preserves its permissions, because it has the answers
     for path in paths:
-        target = archive / path.relative_to(folder)
+        target = old_folder / path.relative_to(folder)
         target.parent.mkdir(parents=True, exist_ok=True)
         path.rename(target)
     course.write({key: entry for key, entry in entries.items() if key not in {str(number) for number in numbers}})
-    return archive
+    return old_folder
 
 
 def _is_changed(path: Path) -> bool:
