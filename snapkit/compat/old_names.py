@@ -103,6 +103,8 @@ NAMES = {
     "Catalog.tables": f"{_BACKUPS}:tables",
     "Catalog.target": f"{_RECORDS}:target",
     "Catalog.went_back": f"{_BACKUPS}:went_back",
+    "ChangedObject.by_no_person": "is_system_write",
+    "ChangedObject.concerns_people": "is_user_managed",
     "Changes.found": "finding_list",
     "Changes.told": "readable",
     "Redaction.left": "kept_fields",

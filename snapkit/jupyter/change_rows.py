@@ -12,7 +12,7 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
-from snapkit.analysis.actions import RIGHTS
+from snapkit.analysis.actions import ACL_TABLES
 from snapkit.analysis.diff.history import ActionTable
 from snapkit.analysis.diff.result import Changes
 from snapkit.analysis.records.changed_fields import noun
@@ -66,7 +66,7 @@ class ActionRows(ChangeRows):
         self._positions = np.argsort(~actions.frame["Rights"].to_numpy(bool), kind="stable").tolist()
         ordered = actions.frame.iloc[self._positions]
         self.objects = list(zip(ordered["Table"], ordered["Key"], strict=True))
-        categories = ["permissions" if name in RIGHTS else noun(name) for name, _ in self.objects]
+        categories = ["permissions" if name in ACL_TABLES else noun(name) for name, _ in self.objects]
         lines = [actions.lines[action] for action in self._positions]
         frame = pd.DataFrame(lines, columns=["When (UTC)", "Token", "What"], dtype="str")
         frame["About"] = pd.array(categories, dtype="str")
@@ -137,7 +137,7 @@ class ObjectRows(ChangeRows):
     def to_html(self, positions: list[int]) -> str:
         """Return a line for each table and kind of change, such as all new jobs. It omits no permission change."""
         objects = self._shown.iloc[positions]
-        is_permission = objects["Table"].isin(RIGHTS)
+        is_permission = objects["Table"].isin(ACL_TABLES)
         shown = pd.concat([objects[is_permission], objects[~is_permission].head(MAX_STATIC)])
         groups: dict[tuple[str, str], list[str]] = {}
         for name, change, key, display_name in shown[["Table", "Change", "Key", "Name"]].itertuples(index=False):

@@ -11,7 +11,7 @@ from typing import Any
 import pandas as pd
 
 from snapkit.analysis.access.who import who_could_write
-from snapkit.analysis.actions import RIGHTS
+from snapkit.analysis.actions import ACL_TABLES
 from snapkit.analysis.diff.compare import compare
 from snapkit.analysis.diff.history import ActionTable, actions_between
 from snapkit.analysis.diff.result import Changes
@@ -351,7 +351,7 @@ def _objects(changes: Changes) -> pd.DataFrame:
     """Return all changed objects, permissions first. The column Routine marks those with only routine updates."""
     both = pd.concat([changes.objects.assign(Routine=False), changes.noise.assign(Routine=True)])
     both = both.drop_duplicates(["Table", "Key"])  # an object with routine and other changes is there twice
-    return both.sort_values("Table", key=lambda names: ~names.isin(RIGHTS), kind="stable", ignore_index=True)
+    return both.sort_values("Table", key=lambda names: ~names.isin(ACL_TABLES), kind="stable", ignore_index=True)
 
 
 def _taken(snapshot: Snapshot) -> str:

@@ -196,7 +196,7 @@ def test_an_existing_file_is_replaced_only_with_overwrite(tmp_path: Path) -> Non
 @pytest.mark.parametrize(
     ("arguments", "expected"),
     [
-        ([THURSDAY, path_of("v1.8.4/monday")], "are of different clusters"),
+        ([THURSDAY, path_of("v1.8.4/monday")], "are from different clusters"),
         ([THURSDAY, "--since", "yesterday-ish"], "The time 'yesterday-ish' can't be read. Examples: 2026-"),
         ([THURSDAY, "--until", "NaT"], "The time 'NaT' can't be read"),
         ([THURSDAY, "--table", "jbos"], "There is no table 'jbos'. Did you mean jobs"),

@@ -42,5 +42,5 @@ def test_an_older_version_of_a_job_is_recovered() -> None:
 
 def test_an_index_after_the_deletion_is_an_error_that_names_the_right_one(tmp_path: Path) -> None:
     words = ("recover", "--from-log", data_directory("v2.0.5"), *VARIABLE, "--to", tmp_path)
-    assert failed(run(*words)).endswith("was already deleted (at index 175). Give --index 174.")
+    assert failed(run(*words)).endswith("was already deleted (at index 175). Use --index 174.")
     assert "has no version of variables payments/psp/credentials at index 20" in failed(run(*words, "--index", 20))

@@ -1,8 +1,8 @@
-"""Lists what people did, in words and as a table.
+"""Lists user actions, as summaries and as a table.
 
 Registering a job also writes a version, a submission, evaluations, allocations, a summary and a deployment. Here that
-is one action, with the number of evaluations and allocations that followed. A Raft log names the time and the author of
-each action. Without one, snapshots still bound the time. `snapkit.analysis.actions.ledger` finds the actions.
+is one action, with the number of evaluations and allocations that followed. A Raft log provides the time and the author
+of each action. Without one, snapshots still bound the time. `snapkit.analysis.actions.ledger` finds the actions.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 from snapkit.analysis.access.scopes import MANAGEMENT, explain, explain_acl
 from snapkit.analysis.actions.ledger import ledger
-from snapkit.analysis.actions.objects import BY_NOMAD, RIGHTS, Action, rights_of
+from snapkit.analysis.actions.objects import ACL_TABLES, BY_NOMAD, Action, rights_of
 from snapkit.analysis.records.changed_fields import content_of, describe_changes, describe_programs, noun
 from snapkit.analysis.records.excerpts import Excerpt
 from snapkit.analysis.records.one_cluster import require_one_cluster
@@ -35,9 +35,9 @@ if TYPE_CHECKING:
     from snapkit.analysis.actions.clock import Clock
     from snapkit.analysis.log import Log
 
-__all__ = ["BY_NOMAD", "RIGHTS", "Action", "content_of"]  # other modules import these from here
+__all__ = ["ACL_TABLES", "BY_NOMAD", "Action", "content_of"]  # other modules import these from here
 
-#: The actions whose details say what is different.
+#: The actions whose details describe the changed fields.
 _DESCRIBED = ("created", "changed", "registered", "dispatched", "bootstrapped", "copied")
 SAME_CONTENT = "same content as before; it may have been different in between"
 
@@ -46,7 +46,7 @@ SAME_CONTENT = "same content as before; it may have been different in between"
 
 
 def actions(*snapshots: Source | Snapshot, log: Log | None = None, reveal: bool = False) -> pd.DataFrame:
-    """Return what people did, one row for each action.
+    """Return the user actions, one row each.
 
     Args:
         snapshots: One or more snapshots of a cluster, in any order.
@@ -57,11 +57,11 @@ def actions(*snapshots: Source | Snapshot, log: Log | None = None, reveal: bool 
         Time, TimeEarliest, TimeLatest (datetime64[ns, UTC]; Time is NaT if only the window is known), Token (str; its
         name, empty if unknown), Action, Table (str), Key (object; tuples), Summary (str; a sentence without its
         subject), Accessor (str), Index (UInt64; without a log, that of a deletion is the highest possible one), Rights
-        (boolean; whether it changed who may do what), Consequences (Int64; how many evaluations and allocations
+        (boolean; whether it changed permissions), Consequences (Int64; how many evaluations and allocations
         followed from it). In order of time.
 
     Raises:
-        SnapshotError: A snapshot can't be read, or they are of different clusters.
+        SnapshotError: A snapshot can't be read, or they are from different clusters.
     """
     with ExitStack() as stack:
         opened = [enter_snapshot(stack, each) for each in snapshots]
@@ -69,7 +69,7 @@ def actions(*snapshots: Source | Snapshot, log: Log | None = None, reveal: bool 
 
 
 def names_of_tokens(snapshots: Iterable[Snapshot], log: Log | None = None) -> dict[str, str]:
-    """Return the name of each token that snapshots or a log know, by AccessorID."""
+    """Return the name of each token in the snapshots or the log, by AccessorID."""
     names = {} if log is None else dict(log.tokens)
     for snapshot in snapshots:
         for (accessor,), record in snapshot.records("acl_tokens").items():
@@ -103,7 +103,7 @@ def summary(action: Action, tokens: Mapping[str, str]) -> str:
 
 
 def name_of(action: Action, tokens: Mapping[str, str]) -> str:
-    """Return what a person calls the object of an action: `policy anonymous`, `job shop/web`."""
+    """Return the display name of the object of an action: `policy anonymous`, `job shop/web`."""
     key = key_text(action.key)
     if not action.key:
         if action.table == "scheduler_config":
@@ -125,7 +125,7 @@ def name_of(action: Action, tokens: Mapping[str, str]) -> str:
 def describe_actions(
     actions: Sequence[Action], tokens: Mapping[str, str], times: ActionTimes
 ) -> Iterator[tuple[str, str, str]]:
-    """Yield when each action happened, by which token, and what it was."""
+    """Yield the time, token name and summary of each action."""
     tokens = told_apart(tokens)
     for action, when in zip(actions, times.describe(actions), strict=True):
         token = tokens.get(action.accessor) or action.accessor[:8] or "unknown"
@@ -148,16 +148,16 @@ class ActionTimes:
         """Return the earliest and latest possible time of each action, in Unix nanoseconds; None if it is unknown."""
         undated = [action for action in actions if action.time is None]
         since, until = ([action.limits[side] for action in undated] for side in (0, 1))
-        limits = iter(self._clock.limits(since, until) if undated else ())  # reading the clock takes time
+        limits = iter(self._clock.limits(since, until) if undated else ())  # building the clock is slow
         return [next(limits) if action.time is None else (action.time, action.time) for action in actions]
 
     def describe(self, actions: Sequence[Action]) -> Iterator[str]:
-        """Yield when each action happened, to the second: the moment, or the time between two."""
+        """Yield the time or time range of each action, to the second."""
         return (time_text(first, last) for first, last in self.windows(actions))
 
 
 def time_text(first: int | None, last: int | None) -> str:
-    """Return a moment or the time between two, given in Unix nanoseconds: `2026-12-24 09:00:00 to 10:00:00`."""
+    """Format a time or a time range, given in Unix nanoseconds: `2026-12-24 09:00:00 to 10:00:00`."""
     if last is not None and last != first:
         last += 10**9 - 1  # round up, because the action may have happened within this second
     seconds = (None if time is None else datetime.fromtimestamp(time // 10**9, UTC) for time in (first, last))
@@ -171,27 +171,27 @@ def time_text(first: int | None, last: int | None) -> str:
     return f"{earliest} to {latest.removeprefix(earliest[:11])}"  # the same day is not repeated
 
 
-# -- finding them
+# -- finding actions
 
 
 def find_actions(
     snapshots: Sequence[Snapshot], log: Log | None = None, *, reveal: bool = False, **options: Any
 ) -> list[Action]:
-    """Return what people did, in order, with the differences in words. `options` are passed to `ledger()`."""
+    """Return the user actions in order, with their changes in `detail`. `options` are passed to `ledger()`."""
     require_one_cluster(snapshots, log)
-    words = _Words(snapshots, reveal)
-    return [words.describe(action) for action in ledger(snapshots, log, **options)]
+    describer = _Describer(snapshots, reveal)
+    return [describer.describe(action) for action in ledger(snapshots, log, **options)]
 
 
-#: Returns what people did after the first snapshot; with only one, all that it shows.
+#: Returns the user actions after the first snapshot. With only one snapshot, returns all actions in it.
 find_actions_between = partial(find_actions, between=True)
 
 
-# -- in words
+# -- describing changes
 
 
 def mask_of(snapshots: Sequence[Snapshot], reveal: bool) -> Mask:
-    """Return the mask of the last snapshot, or that of a log if there is none."""
+    """Return the mask of the last snapshot, or the default mask if there is no snapshot."""
     if reveal:
         return None
     if snapshots:
@@ -199,8 +199,8 @@ def mask_of(snapshots: Sequence[Snapshot], reveal: bool) -> Mask:
     return masker()
 
 
-class _Words:
-    """Says in the details of actions what is different after them: rights in words, else the fields that changed."""
+class _Describer:
+    """Adds the changes to the details of actions: capabilities for ACL objects, and otherwise the changed fields."""
 
     def __init__(self, snapshots: Sequence[Snapshot], reveal: bool) -> None:
         self._snapshots = sorted(snapshots, key=lambda snapshot: snapshot.meta.index or 0)
@@ -208,16 +208,18 @@ class _Words:
         self._mask = mask_of(self._snapshots, reveal)
 
     def describe(self, action: Action) -> Action:
-        """Return an action with the difference in its details."""
+        """Return an action with its changes described in `detail`."""
         if action.message is not None:
             action = replace(action, detail=action.detail + action.message.shown(self._mask))
         if action.action not in _DESCRIBED or action.was_overwritten:
             return action
-        words = self._items(action) if action.table == "variables" else _difference(action, self._mask)
-        words = mask_credentials(words, self._mask) if action.table.startswith("acl_") else words  # names in rights
-        if not words:
+        changes = self._items(action) if action.table == "variables" else _describe_change(action, self._mask)
+        changes = (
+            mask_credentials(changes, self._mask) if action.table.startswith("acl_") else changes
+        )  # namespaces and paths
+        if not changes:
             return action
-        return replace(action, detail=f"{action.detail}, {words}" if action.detail else words)
+        return replace(action, detail=f"{action.detail}, {changes}" if action.detail else changes)
 
     def _items(self, action: Action) -> str:
         """Return which items of a variable changed. Their values are shown only if secrets are revealed."""
@@ -247,10 +249,10 @@ class _Words:
         return "a new value"
 
 
-def _difference(action: Action, mask: Mask) -> str:
-    """Return what is different after an action. For a new job, return what it runs, if secrets are revealed.
+def _describe_change(action: Action, mask: Mask) -> str:
+    """Describe the changes of an action. For a new job, describe its programs if secrets are revealed.
 
-    Command lines and variables can hold secrets, and no schema says where.
+    Command lines and variables can hold secrets, and the schema does not mark them.
     """
     before, after = action.before, action.after
     if after is None:
@@ -258,9 +260,9 @@ def _difference(action: Action, mask: Mask) -> str:
     if action.changes_rights and before is not None and content_of(before) == content_of(after):
         return SAME_CONTENT
     if action.table == "acl_policies":
-        return _rights(action)
+        return _describe_policy(action)
     if action.table == "acl_tokens":
-        return _rights_of_token(after)
+        return _describe_token(after)
     if action.table == "nodes" and before is not None:
         before, after = (pack(pick(node, {"Meta": None})) for node in (before, after))
     if before is not None:
@@ -270,14 +272,14 @@ def _difference(action: Action, mask: Mask) -> str:
     return ""
 
 
-def _rights(action: Action) -> str:
-    """Return what a policy allows, and what it allowed before."""
-    whom = "its tokens"
+def _describe_policy(action: Action) -> str:
+    """Describe the capabilities that a policy grants, and those that it granted before."""
+    subject = "its tokens"
     if action.key == ("anonymous",):
-        whom = "everybody, even without a token,"
+        subject = "everybody, even without a token,"
     elif workload := _workload_of(action.after):
-        whom = f"the tasks of {workload}, and its tokens,"
-    allows = f"{whom} may {rights_of(action.after, explain_acl) or 'do nothing'}"
+        subject = f"the tasks of {workload}, and its tokens,"
+    allows = f"{subject} may {rights_of(action.after, explain_acl) or 'do nothing'}"
     if action.before is None:
         return allows
     if rights_of(action.before) == rights_of(action.after):
@@ -289,11 +291,11 @@ def _rights(action: Action) -> str:
 
 def _workload_of(policy: bytes | None) -> str:
     """Return the workloads that a policy is attached to, such as `job shop/web`; empty if there are none."""
-    attached = pick(policy, {"JobACL": None}).get(b"JobACL") if policy else None
-    if not isinstance(attached, dict):
+    job_acl = pick(policy, {"JobACL": None}).get(b"JobACL") if policy else None
+    if not isinstance(job_acl, dict):
         return ""
     namespace, job, group, task = (
-        text_field(attached.get(name)) for name in (b"Namespace", b"JobID", b"Group", b"Task")
+        text_field(job_acl.get(name)) for name in (b"Namespace", b"JobID", b"Group", b"Task")
     )
     if not job:
         return f"all jobs in namespace {namespace}" if namespace else ""
@@ -301,7 +303,7 @@ def _workload_of(policy: bytes | None) -> str:
     return ", ".join(filter(None, parts))
 
 
-def _rights_of_token(packed: bytes) -> str:
+def _describe_token(packed: bytes) -> str:
     token = unpack(packed)
     if token.get(b"Type") == b"management":
         return f"may do {explain(MANAGEMENT, 'all')}"
@@ -316,10 +318,9 @@ def _rights_of_token(packed: bytes) -> str:
 def resembles(was: str, now: str) -> str:
     """Describe a change that is easy to overlook. Return "" for other changes.
 
-    A new password differs in nearly all characters. A changed account number, or a key of somebody else that was
-    chosen to look alike, does not.
+    A new password differs in nearly all characters. A changed account number, or an attacker's lookalike key, does not.
     """
-    if len(was) != len(now) or len(now) < 12 or was == now:  # short texts are often alike by chance
+    if len(was) != len(now) or len(now) < 12 or was == now:  # short strings are often similar by chance
         return ""
     different = sum(old != new for old, new in zip(was, now, strict=True))
     if different * 6 <= len(now):

@@ -1,12 +1,13 @@
-"""Dates Raft indexes, with the help of records that have both an index and a time.
+"""Estimates the times of Raft indexes from records that have both an index and a timestamp.
 
 Raft indexes grow with time. So a policy that was changed at index 138 was changed after the last known time below 138
 and before the first known time above it.
 
 A pair of index and time is reliable only if one write set both. `INDEX_TIME_PAIRS` lists such fields. Each server takes
 the time from its own clock, before it passes the entry to Raft, so times can be off by `TOLERANCE`. A pair can still be
-wrong: a clock was set back, or the record comes from another region. So the clock uses the longest run of pairs whose
-times never fall while the indexes grow. `Clock.contradictions` lists the others. bench/dating.md measures the accuracy.
+wrong: a clock was set back, or the record comes from another region. So the clock uses the longest sequence of pairs
+whose times do not decrease as the indexes increase. `Clock.contradictions` lists the others. bench/dating.md measures
+the accuracy.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from weakref import WeakKeyDictionary
 
 import numpy as np
 
-from snapkit.analysis.records.packed import MAX_SECONDS, REPLICATED, copies_rights, moment, number
+from snapkit.analysis.records.packed import MAX_SECONDS, REPLICATED, moment, number, replicates_acls
 from snapkit.errors import RecordError
 from snapkit.report.frames import TIME, typed_frame
 from snapkit.schema.codec import pick, split_list
@@ -37,14 +38,14 @@ if TYPE_CHECKING:
     Flags: TypeAlias = NDArray[np.bool_]
     Indexes: TypeAlias = Sequence[int] | pd.Series[int] | NDArray[np.uint64]
 
-#: How far the time in a record may be from the moment that its entry was applied, in nanoseconds. It covers the way
-#: through Raft (client updates wait up to 0.2 s to be written in one entry), and differences between the clocks of
-#: servers. The time of a snapshot has no tolerance, because nothing in it is later.
+#: How far the time in a record may be from the moment that its entry was applied, in nanoseconds. It covers the latency
+#: of Raft (client updates wait up to 0.2 s to be written in one entry), and clock skew between servers. The time of a
+#: snapshot has no tolerance, because nothing in it is later.
 TOLERANCE = 10**9
 
 NAT: int = np.iinfo(np.int64).min  # stands for an unknown time, as in pandas' NaT
-_MAX_INDEX = 2**62 - 1  # larger indexes are reduced to this, so that twice an index fits into 64 bits
-_MAX_TIME = 2**62  # Unix nanoseconds, in the year 2116. Later times can't be true
+_MAX_INDEX = 2**62 - 1  # larger indexes are clamped to this, so that twice an index fits into 64 bits
+_MAX_TIME = 2**62  # Unix nanoseconds, in the year 2116. Later times are invalid
 
 
 class Pair(NamedTuple):
@@ -61,7 +62,7 @@ class Pair(NamedTuple):
 
 #: The pairs of each snapshot, because one report needs several clocks. An entry lives as long as its snapshot.
 _PAIRS: WeakKeyDictionary[Snapshot, Sequence[Pair]] = WeakKeyDictionary()
-#: A rollback, blocking an evaluation again and releasing a lock write a new index and keep these times.
+#: A rollback, reblocking an evaluation and releasing a lock write a new index and keep these times.
 _MAY_KEEP_AN_OLD_TIME = ("job_versions.SubmitTime", "evals.ModifyTime", "variables.ModifyTime")
 
 
@@ -85,24 +86,24 @@ class Clock:
         position = _positions([pair.Index for pair in pairs]) + np.array([pair.After for pair in pairs], bool)
         time = np.array([pair.Time for pair in pairs], np.int64)
         order = np.lexsort((time, position))
-        self.pairs = [pairs[place] for place in order.tolist()]
+        self.pairs = [pairs[offset] for offset in order.tolist()]
         position, time = position[order], time[order]
-        # Of each index, only the last pair counts. Its time is the latest, so it is the closest to the write: servers
-        # take the time before they apply the entry. Of these pairs, the clock uses those whose times rise. Example:
+        # For each index, only the last pair counts. Its time is the latest, so it is the closest to the write: servers
+        # take the time before they apply the entry. Of these pairs, the clock uses those whose times increase. Example:
         #     index             10   10   20   30   40
         #     time              90  100  200   60  300
-        #     last_of_index           1    2    3    4    (places in the other arrays)
+        #     last_of_index           1    2    3    4    (offsets in the other arrays)
         #     used                    1    2         4
         last_of_index = np.flatnonzero(np.diff(position, append=-1))
         used = last_of_index[longest_run(time[last_of_index])]
         self.is_used = np.isin(np.arange(len(time)), used)
-        # The times of the used pairs answer `last_known()`, and show how much each pair contradicts them.
+        # The times of the used pairs serve `last_known()`, and give the deviation of each pair.
         self._used_times = _Times(position[used], time[used], end=np.iinfo(np.int64).max)
-        self._off_by = self._off(position, time)
-        # `windows()` also needs the tolerance of each pair, and the wrong clocks.
-        tolerance = np.array([self.pairs[place].Tolerance for place in used.tolist()], np.int64)
+        self._off_by = self._deviation(position, time)
+        # `windows()` also needs the tolerance of each pair, and the periods of clock skew.
+        tolerance = np.array([self.pairs[offset].Tolerance for offset in used.tolist()], np.int64)
         self._earliest, self._latest = _possible_times(position[used], time[used], tolerance)
-        self._wrong_clocks = _WrongClocks(position[last_of_index], time[last_of_index], self._off_by[last_of_index])
+        self._skew = _ClockSkew(position[last_of_index], time[last_of_index], self._off_by[last_of_index])
 
     @classmethod
     def of(cls, *snapshots: Snapshot) -> Clock:
@@ -118,7 +119,7 @@ class Clock:
 
         If there are many with similar indexes, or in several tables, a server's clock was set back, or a server whose
         clock is ahead was the leader for a while. If there is only one, and it is too early, its record kept an old
-        time or is a copy from another region.
+        time or was replicated from another region.
         """
         pairs = zip(self.pairs, self._off_by.tolist(), strict=True)
         rows = dict.fromkeys((*pair[:5], off) for pair, off in pairs if abs(off) > TOLERANCE)
@@ -132,10 +133,10 @@ class Clock:
         may_be_old = (wrong["Table"] + "." + wrong["Field"]).isin(_MAY_KEEP_AN_OLD_TIME)
         if (may_be_old & (wrong["Off"].dt.total_seconds() < 0)).all():
             return ""
-        first, last, most = wrong["Index"].min(), wrong["Index"].max(), wrong["Off"].abs().max().total_seconds()
+        first, last, max_offset = wrong["Index"].min(), wrong["Index"].max(), wrong["Off"].abs().max().total_seconds()
         return (
             f"{len(wrong):,} of {len(self.pairs):,} pairs of index and time contradict the rest (indexes {first} to "
-            f"{last}, by up to {most:,.1f} s): a server's clock was set back, or these records kept an old time"
+            f"{last}, by up to {max_offset:,.1f} s): a server's clock was set back, or these records kept an old time"
         )
 
     def limits(self, since: Indexes, until: Indexes | None = None) -> list[tuple[int | None, int | None]]:
@@ -151,64 +152,64 @@ class Clock:
         """
         low, high = _positions(since), _positions(since if until is None else until)
         low = np.where(low == high, low, low + 1)  # right after the write of an index in `since`
-        return self._wrong_clocks.widen(low, high, self._earliest.up_to(low), self._latest.since(high))
+        return self._skew.widen(low, high, self._earliest.up_to(low), self._latest.since(high))
 
     def last_known(self, indexes: Indexes, *, after: bool | Flags = False) -> Integers:
         """Return the last known time up to each index, or with `after` up to the next one."""
         return self._used_times.up_to(_positions(indexes) + after)
 
     def agrees(self, indexes: Indexes, moments: Integers) -> Flags:
-        """Return for each index whether it can have been written at its moment (Unix nanoseconds)."""
-        agree: Flags = np.abs(self._off(_positions(indexes), moments)) <= TOLERANCE
+        """Return for each index whether it can have been written at the given time (Unix nanoseconds)."""
+        agree: Flags = np.abs(self._deviation(_positions(indexes), moments)) <= TOLERANCE
         return agree
 
-    def _off(self, position: Integers, time: Integers) -> Integers:
+    def _deviation(self, position: Integers, time: Integers) -> Integers:
         """Return how much each time is later (or, if negative, earlier) than the used pairs allow."""
         return time - np.clip(time, self._used_times.up_to(position), self._used_times.since(position))
 
 
 class _Times:
-    """Times at some positions in the log, which rise. Before them, the time is `NAT`, and after them `end`."""
+    """Non-decreasing times at some positions in the log. Before them, the time is `NAT`, and after them `end`."""
 
     def __init__(self, positions: Integers, times: Integers, end: int = NAT) -> None:
         self._positions = positions
         self._times: Integers = np.concatenate(([NAT], times, [end]))
 
     def up_to(self, positions: Integers) -> Integers:
-        """Return for each position the last time up to there; `NAT` if there is none."""
+        """Return for each position the last time at or before it; `NAT` if there is none."""
         return self._times[np.searchsorted(self._positions, positions, "right")]
 
     def since(self, positions: Integers) -> Integers:
-        """Return for each position the first time from there on."""
+        """Return for each position the first time at or after it."""
         return self._times[np.searchsorted(self._positions, positions, "left") + 1]
 
 
 def _possible_times(positions: Integers, times: Integers, tolerance: Integers) -> tuple[_Times, _Times]:
-    """Return the earliest and the latest possible times of the writes at some positions. Both never fall."""
+    """Return the earliest and the latest possible times of the writes at some positions. Neither decreases."""
     earliest = np.maximum.accumulate(times - tolerance)  # no write is earlier than those before it
     latest = np.minimum.accumulate((times + tolerance)[::-1])[::-1]  # and none is later than those after it
     return _Times(positions, earliest), _Times(positions, latest)
 
 
-class _WrongClocks:
+class _ClockSkew:
     """Widens windows where the clock of a server was wrong for a while.
 
     Example: the pairs of the indexes 30 and 40 are wrong.
         index     10     20     30     40     50
         time   12:00  12:02  11:05  11:10  12:15
-    Index 35 is between two wrong pairs whose times rise, like those of a clock that was set back. Nobody knows which
-    clock was right, so the window of 12:02 to 12:15 becomes 11:05 to 12:15. Index 25 has a wrong pair on one side only.
-    This may be a single record that kept an old time, so the window stays the same. At index 30, the same wrong pair is
-    on both sides.
+    Index 35 is between two wrong pairs whose times increase, like those of a clock that was set back. It is unknown
+    which clock was correct, so the window of 12:02 to 12:15 becomes 11:05 to 12:15. Index 25 has a wrong pair on one
+    side only. This may be a single record that kept an old time, so the window stays the same. At index 30, the same
+    wrong pair is on both sides.
     """
 
     def __init__(self, positions: Integers, times: Integers, off_by: Integers) -> None:
-        is_right, is_wrong = off_by == 0, np.abs(off_by) > TOLERANCE
-        known = is_right | is_wrong  # a pair that is off by less than the tolerance says nothing
-        self._wrong_times = _Times(positions[known], np.where(is_wrong, times, NAT)[known])  # `NAT` for right pairs
+        is_correct, is_wrong = off_by == 0, np.abs(off_by) > TOLERANCE
+        known = is_correct | is_wrong  # a pair that is off by less than the tolerance is inconclusive
+        self._wrong_times = _Times(positions[known], np.where(is_wrong, times, NAT)[known])  # `NAT` for correct pairs
 
     def widen(self, low: Integers, high: Integers, earliest: Integers, latest: Integers) -> tuple[Integers, Integers]:
-        """Return the windows of writes from `low` to `high`, which were `earliest` to `latest` so far."""
+        """Return the windows of writes from `low` to `high`, widened from `earliest` to `latest`."""
         before, after = self._wrong_times.up_to(low), self._wrong_times.since(high)
         was_wrong = (before != NAT) & (after != NAT) & (before <= after)
         earliest = np.where(was_wrong & (earliest != NAT), np.minimum(earliest, before - TOLERANCE), earliest)
@@ -217,24 +218,24 @@ class _WrongClocks:
 
 
 def longest_run(times: Integers) -> Integers:
-    """Return the positions of the longest sequence of times that never falls.
+    """Return the positions of the longest non-decreasing subsequence of times.
 
     If several are equally long, prefer late times. Wrong times are usually too early, because a record kept an old one.
     Example: of the times 10, 30, 20 and 40, the run is 10, 30, 40, so the positions are 0, 1 and 3.
     """
     # This is patience sorting (https://en.wikipedia.org/wiki/Longest_increasing_subsequence) from the end, which
-    # prefers late times. Negative times make the sequence rise in this direction.
+    # prefers late times. Negating the times makes the sequence increase in this direction.
     last: list[int] = []  # for each length of a run, the smallest value that can end it
-    place_of_last: list[int] = []
+    position_of_last: list[int] = []
     previous: dict[int, int] = {}  # the position before each one in its run; missing for the first
-    for place, time in reversed(list(enumerate(times.tolist()))):
+    for position, time in reversed(list(enumerate(times.tolist()))):
         value = -time
         length = bisect_right(last, value)
         if length:
-            previous[place] = place_of_last[length - 1]
+            previous[position] = position_of_last[length - 1]
         last[length : length + 1] = [value]
-        place_of_last[length : length + 1] = [place]
-    run = place_of_last[-1:]
+        position_of_last[length : length + 1] = [position]
+    run = position_of_last[-1:]
     while run and run[-1] in previous:
         run.append(previous[run[-1]])
     return np.array(run, np.int64)
@@ -255,7 +256,7 @@ class IndexTimePair:
 
 
 #: The pairs that one write sets together. The server that creates the entry takes the time. bench/dating.py has pairs
-#: that only look reliable.
+#: that seem reliable but are not.
 INDEX_TIME_PAIRS: tuple[IndexTimePair, ...] = (
     IndexTimePair("evals", "CreateIndex", "CreateTime", "job, node and alloc endpoints, drainer, worker.go"),
     # A plan changes only the index of an evaluation (state_store.go, updateEvalModifyIndex).
@@ -277,12 +278,12 @@ INDEX_TIME_PAIRS: tuple[IndexTimePair, ...] = (
 
 
 def read_pairs(snapshot: Snapshot, kinds: Iterable[IndexTimePair]) -> Iterator[Pair]:
-    """Yield the pairs of some kinds in a snapshot. Those of one table must follow each other."""
-    copied = REPLICATED if copies_rights(snapshot) else ()  # these have the times of their originals
+    """Yield the pairs of some kinds in a snapshot. The kinds of one table must be adjacent."""
+    replicated = REPLICATED if replicates_acls(snapshot) else ()  # they keep their original times
     for table, in_table in groupby(kinds, key=lambda kind: kind.table):
         if table == "scaling_events":
             yield from chain.from_iterable(_scaling_pairs(snapshot, kind) for kind in in_table)
-        elif table not in copied:
+        elif table not in replicated:
             yield from _pairs_in_table(snapshot, table, list(in_table))
 
 
@@ -297,8 +298,8 @@ def _pairs_in_table(snapshot: Snapshot, table: str, kinds: Sequence[IndexTimePai
         values = pick(record, requested)
         for name in numbers:
             if (value := values.get(name)) is not None and not isinstance(value, int):
-                place = f"{BY_TABLE[table].name} records, field {name.decode()}"
-                raise RecordError(f"The value is not a number: {value!r:.60}", place)
+                location = f"{BY_TABLE[table].name} records, field {name.decode()}"
+                raise RecordError(f"The value is not a number: {value!r:.60}", location)
         for kind in kinds:
             if kind.unless and values.get(kind.unless[0].encode()) == kind.unless[1]:
                 continue
@@ -315,15 +316,15 @@ def _scaling_pairs(snapshot: Snapshot, kind: IndexTimePair) -> Iterator[Pair]:
             events = [event for group in (record.get("ScalingEvents") or {}).values() for event in group or ()]
             pairs = [[operator.index(event.get(name) or 0) for name in (kind.index, kind.time)] for event in events]
         except (AttributeError, TypeError) as error:
-            place = "ScalingEvents records, field ScalingEvents"
-            raise RecordError("The value has no lists of events by task group.", place) from error
+            location = "ScalingEvents records, field ScalingEvents"
+            raise RecordError("The value has no lists of events by task group.", location) from error
         for index, time in pairs:
             if index > 0 and MAX_SECONDS < time < _MAX_TIME:  # before 1.4: seconds, which are not exact
                 yield Pair(index, time, kind.table, key, kind.time)
 
 
 def _bounds(snapshot: Snapshot) -> Iterator[Pair]:
-    """Yield the pairs that limit a snapshot's records: the creation of the cluster and the time of the snapshot."""
+    """Yield the pairs that bound a snapshot's records: the creation of the cluster and the time of the snapshot."""
     for record in snapshot.records("cluster_metadata").values():
         created = moment(pick(record, {"CreateTime": None}), "CreateTime") or 0
         if 0 < created < _MAX_TIME:

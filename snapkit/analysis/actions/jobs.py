@@ -1,8 +1,9 @@
-"""Finds what people did to jobs in a period, and what Nomad did that looks like it.
+"""Finds the user actions on jobs in a period, and the system writes that resemble them.
 
 Each registration, stop or rollback leaves a version of the job, and each scaling an event. A purge deletes all of that,
-and leaves only an evaluation. Of a job that was registered and purged within one period, a copy may be left in its
-allocations. actions/README.md says how to tell the work of people from that of Nomad.
+and leaves only an evaluation. If a job was registered and purged within one period, its allocations may still have a
+copy of it. A run is a child job of a periodic or parameterized job. README.md in this directory explains how to
+distinguish user actions from system writes.
 """
 
 from __future__ import annotations
@@ -40,13 +41,13 @@ from snapkit.schema.codec import EMPTY_MAP, NIL, Buffer, pack, pick, split_map, 
 from snapkit.snapshot.actors import job_registrations
 from snapkit.snapshot.ids import RUN, job_of_run
 
-#: The detail of a purge that perhaps came too late.
+#: The detail of a purge that may have come after garbage collection.
 ALREADY_GONE = "perhaps Nomad had already deleted it, because it had ended"
-#: The end of the detail of a collection that only a Raft log can tell from a purge.
+#: The suffix of the detail of a garbage collection that only a Raft log can distinguish from a purge.
 OR_PURGED = ", or somebody purged it"
 #: The trigger that stands for `job-deregister` in the evaluations that garbage collection created.
 _COLLECTION = "garbage collection"
-KEPT_VERSIONS = 6  # of each job, by default: a revert can't go back further
+RETAINED_VERSIONS = 6  # per job, by default; older versions can't be reverted to
 #: Fields that always differ between a job and its runs.
 _RUN_FIELDS = (b"ID", b"Name", b"ParentID", b"Periodic", b"Dispatched", b"DispatchIdempotencyToken")
 _EVALUATION_FIELDS = ("TriggeredBy", "CreateIndex", "CreateTime", "JobModifyIndex")
@@ -81,8 +82,8 @@ class JobActions:
             count = consequences[action]
             yield replace(action, consequences=count) if count else action
 
-    def _action(self, action: str, job: Key, detail: str = "", **more: Any) -> Action:
-        return Action(action, "jobs", job, self._period.indexes, detail, **more)
+    def _action(self, action: str, job: Key, detail: str = "", **fields: Any) -> Action:
+        return Action(action, "jobs", job, self._period.indexes, detail, **fields)
 
     def _differing(self, table: str) -> list[tuple[Key, bytes | None, bytes | None]]:
         """Return `Period.differing()` for the selected jobs. The keys of the table must start with that of a job."""
@@ -97,12 +98,12 @@ class JobActions:
     # -- versions: registered, stopped, rolled back, or the start of a run
 
     def _new_versions(self) -> Iterator[Action]:
-        """Yield the action that made each new version of a job. Later versions of a run are Nomad's work."""
+        """Yield the action that created each new job version. Later versions of a run are system writes."""
         names = dict.fromkeys(("SubmitTime", "Stop", "ParentID", "CreateIndex"))
         for (namespace, name, _), old, record in self._changed_versions:
             job, index = (namespace, name), index_of(record, "JobModifyIndex")
             if record is None or index <= self._period.since or index == index_of(old, "JobModifyIndex"):
-                continue  # it is gone, a restore brought it back, or a server only marked it as stable
+                continue  # it was deleted or restored, or a server only marked it as stable
             fields, before = pick(record, names), self._version_before(job, index)
             time, parent = moment(fields, "SubmitTime"), text_field(fields.get(b"ParentID"))
             run = str(name).removeprefix(parent)  # `/periodic-1766536800` of `backup/periodic-1766536800`
@@ -117,7 +118,7 @@ class JobActions:
                 yield self._registration(job, index, record, before)
 
     def _stop(self, job: Key, index: int, record: bytes, before: bytes | None) -> Action | None:
-        """Return the stop that made a stopped version. None if somebody scaled the job or reverted it to this."""
+        """Return the stop that created a stopped version. None if a scaling or a revert created it."""
         triggers = self._triggers.get((job, index), {})
         stop = self._action("stopped", job, index=index, time=triggers.get("job-deregister"))
         stop = replace(stop, before=before, after=record)
@@ -125,7 +126,7 @@ class JobActions:
             return stop
         if "job-register" in triggers or "job-scaling" in triggers:
             return None
-        # The evaluation was collected, or the job is periodic or parameterized, and has none.
+        # The evaluation was garbage collected, or the job is periodic or parameterized, and has none.
         if before is not None and index_of(before, "Version") + 1 == index_of(record, "Version"):
             changed = (change.path for change in changes_of("jobs", before, record))
             if any(path != "Stop" and not path.endswith("Scaling.Enabled") for path in changed):
@@ -137,7 +138,7 @@ class JobActions:
         return stop
 
     def _is_scaling(self, job: Key, index: int, record: bytes) -> bool:
-        """Whether a scaling event has the time of a version, or follows it at once."""
+        """Whether a scaling event has the time of a version, or immediately follows it."""
         events = [event for _, event in scaling_events(self._period.state("scaling_events").get(job, EMPTY_MAP))]
         submitted = index_of(record, "SubmitTime")
         return any(
@@ -161,7 +162,7 @@ class JobActions:
         """Return the number of the last earlier version with the same content; None if no snapshot has one."""
         versions = self._versions[job]
         created = index_of(record, "CreateIndex")
-        earlier = [versions[at] for at in sorted(versions, reverse=True) if created <= at < index][:KEPT_VERSIONS]
+        earlier = [versions[at] for at in sorted(versions, reverse=True) if created <= at < index][:RETAINED_VERSIONS]
         content = content_of(record) if earlier else None
         return next((index_of(each, "Version") for each in earlier if content_of(each) == content), None)
 
@@ -200,22 +201,22 @@ class JobActions:
         """Return the action that started a run of a job, such as `/dispatch-…` or `/periodic-1766536800`.
 
         These are the cases, in order:
-            dispatched     somebody dispatched the job, or gave the run other values than the job has
-            launched       it was due by the schedule
+            dispatched     a user dispatched the job, or the run differs from the job
+            launched       it was scheduled
             forced         it was not due, and no earlier run was missed
-            unclear        perhaps a leader made up for a missed run, as it does after its election and after a restore
+            unclear        perhaps a leader caught up on a missed run, as it does after its election and after a restore
         """
         version = self._version_before(job, index)
         request = run_as_job(record, version)
         current = version if version is not None and self._was_current(job, version, index) else None
         if run.startswith("/dispatch-") or (current is not None and changes_of("jobs", current, request)):
             return self._action("dispatched", job, index=index, time=time, before=current, after=request)
-        planned = _planned(run)
+        launch_time = _launch_time(run)
         if version is None:
             return self._action("launched", job, "by its schedule, or somebody forced it", index=index, time=time)
-        if not planned or _next_due(version, planned - 10**9) in (0, planned):
+        if not launch_time or _next_due(version, launch_time - 10**9) in (0, launch_time):
             return self._action("launched", job, "by its schedule", index=index, time=time)
-        if _next_due(version, self._last_launch(job, planned, version)) >= planned:
+        if _next_due(version, self._last_launch(job, launch_time, version)) >= launch_time:
             return self._action("forced a run of", job, index=index, time=time)
         detail = "late by a new leader, or somebody forced it"
         return self._action("launched", job, detail, index=index, time=time, is_unclear=True)
@@ -246,15 +247,15 @@ class JobActions:
         launches = defaultdict(list)
         for namespace, child in self._versions:
             parent, separator, seconds = str(child).rpartition("/periodic-")
-            launches[namespace, parent].append(_planned(separator + seconds))
+            launches[namespace, parent].append(_launch_time(separator + seconds))
         return {job: sorted(times) for job, times in launches.items()}
 
     def _rollback(self, job: Key, index: int, record: bytes, before: bytes | None) -> Action | None:
-        """Return the action of a version that Nomad itself made of an older one. None for other versions.
+        """Return the action for a version that Nomad created by an automatic revert. None for other versions.
 
-        The deployment that failed says so. If it is gone, the time tells: such a version keeps that of the older one.
-        Example: version 1 was submitted at 9:00, version 2 at 10:00, and version 3 again at 9:00. Whatever a person
-        registers, scales or reverts has a new time.
+        The failed deployment records the revert. If it was deleted, the SubmitTime shows it: a revert keeps the old
+        one. Example: version 1 was submitted at 9:00, version 2 at 10:00, and version 3 again at 9:00. A version that a
+        user registers, scales or reverts to gets a new time.
         """
         failure, original = self._failures.get((job, index)), self._original(job, index, record)
         if failure is None and original is None:
@@ -291,15 +292,15 @@ class JobActions:
             if "rolling back to job version" in text_field(fields.get(b"StatusDescription"))
         }
 
-    # -- purges, and what is left of purged jobs
+    # -- purges, and traces of purged jobs
 
     def _purges(self) -> Iterator[Action]:
         """Yield the purges of jobs and of single runs that left an evaluation.
 
-        These are the cases, in order. A job that was only stopped still exists, and is none of them:
-            a run            Nomad removes finished runs without an evaluation, so somebody purged it
-            a deleted job    somebody purged it, unless it had ended and Nomad deleted it first
-            an unknown job   somebody registered and purged it between the two snapshots
+        These are the cases, in order. A job that was only stopped still exists, and matches none of them:
+            a run            Nomad removes finished runs without an evaluation, so a user purged it
+            a deleted job    a user purged it, unless it was dead and garbage collected first
+            an unknown job   a user registered and purged it between the two snapshots
         """
         for job, evaluation in self._deregistrations.items():
             last = self._deleted[job].record if job in self._deleted else None
@@ -315,11 +316,11 @@ class JobActions:
                 yield purge
             elif job not in self._known_jobs and job[1]:
                 registration = self._registrations_of_purged.get(job)
-                holders = "neither of these two snapshots has" if self._period.before else "this snapshot does not have"
-                yield replace(purge, detail=f"{holders} it", before=registration.after if registration else None)
+                absence = "neither of these two snapshots has" if self._period.before else "this snapshot does not have"
+                yield replace(purge, detail=f"{absence} it", before=registration.after if registration else None)
 
     def _deletions_without_evaluation(self) -> Iterator[Action]:
-        """Yield the other deletions of jobs: by Nomad after they ended, or by a purge whose evaluation is gone."""
+        """Yield the other job deletions: garbage collections, and purges whose evaluation was deleted."""
         for job, deletion in self._deleted.items():
             if job in self._deregistrations or deletion.record is None:
                 continue
@@ -345,7 +346,7 @@ class JobActions:
 
     @cached_property
     def _deleted(self) -> Mapping[Key, Deletion]:
-        """The deletions of known jobs. Runs are left out."""
+        """The deletions of known jobs. Runs are omitted."""
         deletions = self._period.deletions("jobs")
         selected = (each for each in deletions if each.record is not None and self._is_selected(each.key))
         return {each.key: each for each in selected if not RUN.search(str(each.key[1]))}
@@ -354,15 +355,15 @@ class JobActions:
     def _deregistrations(self) -> Mapping[Key, _Evaluation]:
         """The evaluation of the last stop or purge of each job, apart from stops of the job that exists now."""
         jobs = self._period.state("jobs")
-        found = {}
+        evaluations = {}
         for each in self._evaluations:
             if each.trigger == "job-deregister" and not 0 < index_of(jobs.get(each.job), "CreateIndex") <= each.at:
-                found[each.job] = each
-        return found
+                evaluations[each.job] = each
+        return evaluations
 
     @cached_property
     def _collections(self) -> Mapping[Key, _Evaluation]:
-        """The evaluation that garbage collection left of each job."""
+        """The evaluation that garbage collection created for each job."""
         return {each.job: each for each in self._evaluations if each.trigger == _COLLECTION}
 
     @cached_property
@@ -377,7 +378,7 @@ class JobActions:
     @cached_property
     def _registrations_of_purged(self) -> Mapping[Key, Action]:
         """The registration of each job that survives only as a copy in an allocation."""
-        found = {}
+        registrations = {}
         for job, _, record in self._allocations:
             if job in self._known_jobs or RUN.search(job[1]):
                 continue
@@ -388,11 +389,11 @@ class JobActions:
                 if not copy.get(b"Version"):  # later versions may keep the token of an earlier one
                     accessor = text_field(copy.get(b"NomadTokenID"))
                 index, time = number(copy, "JobModifyIndex"), moment(copy, "SubmitTime")
-                found[job] = self._action(
+                registrations[job] = self._action(
                     "registered", job, f"version {copy.get(b'Version')}, and purged since",
                     index=index, time=time, accessor=accessor, after=bytes(fields["Job"]),
                 )  # fmt: skip
-        return found
+        return registrations
 
     # -- scaling
 
@@ -474,16 +475,16 @@ class JobActions:
 
 
 def run_as_job(run: bytes, job: bytes | None) -> bytes:
-    """Return a run with those fields of its job that always differ, so that the two can be compared."""
+    """Return a run with `_RUN_FIELDS` copied from its parent job, so that the two can be compared."""
     record, parent = unpack(run), {} if job is None else unpack(job)
     record |= {name: parent[name] for name in _RUN_FIELDS if name in parent}
     return pack(record)
 
 
-def _planned(run: str) -> int:
-    """Return the time of a run such as `/periodic-1766536800`, in Unix nanoseconds; 0 for other texts."""
-    found = re.match(r"/periodic-(\d{1,10})", run)
-    return int(found[1]) * 10**9 if found else 0
+def _launch_time(run: str) -> int:
+    """Return the time of a run such as `/periodic-1766536800`, in Unix nanoseconds; 0 for other strings."""
+    match = re.match(r"/periodic-(\d{1,10})", run)
+    return int(match[1]) * 10**9 if match else 0
 
 
 def _next_due(job: bytes, time: int) -> int:

@@ -1,7 +1,7 @@
-"""Lists what was written to a cluster, from a series of snapshots and a Raft log.
+"""Lists the writes to a cluster, from a series of snapshots and a Raft log.
 
-Snapshots show the difference between two moments. A log also has the writes in between, with their times and authors.
-`diff`, `history`, `triage` and the timeline are views of this list.
+Snapshots show the difference between two points in time. A log also has the writes in between, with their times and
+authors. `diff`, `history`, `triage` and the timeline are views of this list.
 """
 
 from __future__ import annotations
@@ -27,9 +27,8 @@ from snapkit.snapshot.ids import RUN, job_of_run
 if TYPE_CHECKING:
     from snapkit.analysis.log import Log, LogWrite
 
-#: Actions that snapshots know better. For example, the log says that a job was registered, and not that Nomad rolled it
-#: back.
-_BETTER_IN_SNAPSHOTS = (*BY_NOMAD, "forced a run of", "restored")
+#: Actions that snapshots identify more precisely. For example, the log records an automatic revert as a registration.
+_PREFER_SNAPSHOTS = (*BY_NOMAD, "forced a run of", "restored")
 SAME_TIME = 10**9  # nanoseconds between two records of one action
 #: For each snapshot, the actions in the period before it, and the series that they were last computed for. A report
 #: needs them for triage, the timeline and its charts. An entry lives as long as its snapshot.
@@ -44,12 +43,12 @@ def ledger(
     routine: bool = False,
     selection: Selection = ALL,
 ) -> list[Action]:
-    """Return what people wrote, in order, and what Nomad did that looks like it.
+    """Return the user actions in order, and the system writes that resemble them.
 
     Args:
         snapshots: Snapshots of a cluster, in any order.
         log: The Raft log of one of its servers.
-        between: Only what was written after the first snapshot, if there are several.
+        between: Only the writes after the first snapshot, if there are several.
         routine: Include the actions in `ROUTINE`.
         selection: Only the actions on these objects.
     """
@@ -73,7 +72,7 @@ def _is_routine(action: Action) -> bool:
 
 
 def actions_in(period: Period) -> Sequence[Action]:
-    """Return what people did in a period, and what Nomad did that looks like it, in no order.
+    """Return the user actions in a period, and the system writes that resemble them, unordered.
 
     With a selection, the result can also contain some actions on other objects.
     """
@@ -104,14 +103,14 @@ def _find_actions(period: Period) -> Iterator[Action]:
         yield Action("restored", "cluster_metadata", (), period.indexes, detail)
 
 
-# -- what a Raft log adds
+# -- merging with a Raft log
 
 
 def _with_log(actions: Sequence[Action], log: Log, snapshots: Sequence[Snapshot]) -> list[Action]:
     """Return the actions of the log, and those that only snapshots have.
 
-    If both have an action, it comes from the log, with details from the snapshots. Those that are better in snapshots
-    come from there.
+    If both have an action, it comes from the log, with details from the snapshots. Those that snapshots identify more
+    precisely come from the snapshots.
     """
     in_snapshots = {(action.table, action.key, action.index): action for action in actions}
     combined = []
@@ -121,7 +120,7 @@ def _with_log(actions: Sequence[Action], log: Log, snapshots: Sequence[Snapshot]
         same = in_snapshots.get((action.table, action.key, action.index))
         if same is None:
             combined.append(action)
-        elif not _is_better_in_snapshots(same):
+        elif not _prefers_snapshots(same):
             combined.append(_with_details(action, same))
     for indexes in written.values():
         indexes.sort()
@@ -130,29 +129,29 @@ def _with_log(actions: Sequence[Action], log: Log, snapshots: Sequence[Snapshot]
         if action.detail.endswith(OR_PURGED) and _is_in_log(action, log, in_log):
             if not _has_index(in_log, *action.limits):  # Otherwise, the log has the purge.
                 combined.append(replace(action, detail=action.detail.removesuffix(OR_PURGED), is_unclear=False))
-        elif _is_better_in_snapshots(action) or not _is_in_log(action, log, in_log):
+        elif _prefers_snapshots(action) or not _is_in_log(action, log, in_log):
             combined.append(action)
     return combined
 
 
 def _collections_only_in_log(actions: Sequence[Action], log: Log) -> list[Action]:
-    """Return the garbage collections of jobs that no snapshot shows. Runs are left out."""
+    """Return the garbage collections of jobs that no snapshot shows. Runs are omitted."""
     known = {action.key for action in actions if action.action == "collected"}
-    found = []
+    collections = []
     for row in log.rows(people=False, table="jobs"):
         key, index = row.write.key, row.entry.index
         if row.type == "JobBatchDeregisterRequestType" and key and key not in known and not RUN.search(str(key[1])):
             collection = Action("collected", "jobs", key, (index - 1, index), "because it had ended", index)
-            found.append(replace(collection, time=row.entry.time, before=row.before))
-    return found
+            collections.append(replace(collection, time=row.entry.time, before=row.before))
+    return collections
 
 
-def _is_better_in_snapshots(action: Action) -> bool:
+def _prefers_snapshots(action: Action) -> bool:
     """Whether an action comes from the snapshots, although the log covers it.
 
-    A node registers itself, so the log does not count new nodes and changed metadata as writes of people.
+    A node registers itself, so the log does not count new nodes and changed metadata as user writes.
     """
-    return action.action in _BETTER_IN_SNAPSHOTS or (action.table == "nodes" and action.action in ("added", "changed"))
+    return action.action in _PREFER_SNAPSHOTS or (action.table == "nodes" and action.action in ("added", "changed"))
 
 
 def _is_in_log(action: Action, log: Log, written: Sequence[int]) -> bool:
@@ -175,11 +174,11 @@ def _has_index(indexes: Sequence[int], since: int, until: int) -> bool:
 
 
 def _with_details(action: Action, same: Action) -> Action:
-    """Return an action of the log with what the same action in snapshots has."""
+    """Return an action of the log with the details of the same action in the snapshots."""
     return replace(
         action,
         detail=action.detail if same.is_unclear or same.action != action.action else same.detail or action.detail,
-        is_unclear=False,  # A snapshot has this very write.
+        is_unclear=False,  # A snapshot confirms this write.
         doubt="",
         message=same.message or action.message,
         before=action.before or same.before,
@@ -190,7 +189,7 @@ def _with_details(action: Action, same: Action) -> Action:
 
 
 def _actions_of_log(log: Log, snapshots: Sequence[Snapshot]) -> Iterator[Action]:
-    """Yield what people did according to the log."""
+    """Yield the user actions in the log."""
     indexes = [0, *(snapshot.meta.index or 0 for snapshot in snapshots), 2**63]
 
     def period(index: int) -> tuple[int, int]:
@@ -212,18 +211,18 @@ def _actions_of_log(log: Log, snapshots: Sequence[Snapshot]) -> Iterator[Action]
 def _from_log(row: LogWrite, period: tuple[int, int], jobs: Mapping[Key, bytes]) -> Action:
     """Return a write of the log as an action. `jobs` has the last version of each job.
 
-    The first version of a run, such as `batch/dispatch-1`, means that somebody dispatched the job `batch`. Then the
+    The first version of a run, such as `batch/dispatch-1`, means that a user dispatched the job `batch`. Then the
     action is on this job, and shows how the run differs from it.
     """
     write, entry = row.write, row.entry
-    done = write.action.removesuffix(" the ACLs with")  # `bootstrapped the ACLs with`
+    verb = write.action.removesuffix(" the ACLs with")  # `bootstrapped the ACLs with`
     key, before, after = write.key, row.before, write.record
     if write.table == "jobs" and before is None and after is not None and RUN.search(str(key[1])):
-        done, key = "dispatched", (key[0], job_of_run(str(key[1])))
+        verb, key = "dispatched", (key[0], job_of_run(str(key[1])))
         before = jobs.get(key)
         after = run_as_job(after, before)
     accessor = row.author.id if row.author.kind == "token" else ""
-    action = Action(done, write.table, key, period, write.detail, entry.index, entry.time, accessor, before, after)
+    action = Action(verb, write.table, key, period, write.detail, entry.index, entry.time, accessor, before, after)
     if write.verdict.outcome == "undecidable":
         action = replace(action, doubt=write.verdict.reason, is_unclear=True)
     return replace(action, message=write.message)
@@ -266,21 +265,21 @@ def _hash(content: Mapping[bytes, Any]) -> int:
 
 
 def _merge_scalings(actions: Sequence[Action]) -> list[Action]:
-    """Return actions in order. Each scaling takes the place of the version of the job that it created.
+    """Return actions in order. Each scaling replaces the registration of the job version that it created.
 
     Nomad writes the version first, and then the scaling event.
     """
     merged: list[Action | None] = list(actions)
-    newest: dict[Key, int] = {}  # the place of the newest registration of each job
-    for place, action in enumerate(actions):
+    newest: dict[Key, int] = {}  # the position of the newest registration of each job
+    for position, action in enumerate(actions):
         if action.action == "registered":
-            newest[action.key] = place
+            newest[action.key] = position
         elif action.action == "scaled" and action.key in newest:
-            place_of_version = newest.pop(action.key)
-            version = actions[place_of_version]
+            version_position = newest.pop(action.key)
+            version = actions[version_position]
             if version.time is None or abs((action.time or 0) - version.time) <= SAME_TIME:
-                merged[place_of_version] = None
-                merged[place] = replace(
+                merged[version_position] = None
+                merged[position] = replace(
                     action,
                     accessor=action.accessor or version.accessor,
                     before=version.before,

@@ -1,7 +1,7 @@
 """Compares a cluster before and after a period: the time between two snapshots.
 
-A `Period` says which records differ, which ones were deleted, and whether somebody restored the cluster in between.
-Records stay packed, because decoding whole tables takes long.
+A `Period` reports which records differ, which were deleted, and whether the cluster was restored in between.
+Records stay packed, because decoding whole tables is slow.
 """
 
 from __future__ import annotations
@@ -13,12 +13,12 @@ from functools import cache, cached_property
 from typing import NamedTuple, TypeAlias
 
 from snapkit.analysis.actions.selection import ALL, Selection
-from snapkit.analysis.records.packed import Key, Records, differing, index_of, went_back
+from snapkit.analysis.records.packed import Key, Records, differing, index_of, was_restored
 from snapkit.schema.types import BY_TABLE, index_row
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.keyring import VariableReader
 
-#: A function that returns the records of a table, given its name. It reads a table only when it is asked for it.
+#: A function that returns the records of a table, given its name. It reads tables lazily.
 State: TypeAlias = Callable[[str], Records]
 #: The tables that are compared to detect a restore. They are small, and one of them usually changes soon.
 _RESTORE_TABLES = (
@@ -40,7 +40,7 @@ def periods(snapshots: Sequence[Snapshot], selection: Selection = ALL) -> Iterat
 
 
 def _state_of(snapshot: Snapshot, state_before: State) -> State:
-    """Return the state at the time of a snapshot. It takes what a salvaged snapshot lost from the state before."""
+    """Return the state of a snapshot. Records that a salvaged snapshot lost come from the previous state."""
     if snapshot.salvage is None:
         return cache(snapshot.records)
     return cache(lambda table: {**state_before(table), **snapshot.records(table)})
@@ -71,7 +71,7 @@ class Deletion(NamedTuple):
     key: Key  # empty if no snapshot holds the record
     record: bytes | None
     latest: int  # the Raft index at or before which it was deleted
-    candidates: int = 0  # how many records may have been deleted at `latest`: one of them was. 0: this one was before
+    candidates: int = 0  # how many records may have been deleted at `latest`: one of them was. 0: this one was earlier
 
     @property
     def likely_index(self) -> int | None:
@@ -115,23 +115,23 @@ class Period:
 
     @cached_property
     def restored(self) -> list[int]:
-        """The indexes of the older versions that a restore brought back. Empty if there was no restore."""
+        """The indexes of the older versions that a restore reverted to. Empty if there was no restore."""
         if self.before is None or self.before.salvage is not None:
-            return []  # missing records may have been lost with the damage
+            return []  # missing records may have been in the damaged parts
         indexes = [
             (index_of(old), index_of(new))
             for table in _RESTORE_TABLES
             for _, old, new in self.differing(table)
             if new is not None
         ]
-        return [now for was, now in indexes if went_back(was, now, self.since)]
+        return [now for was, now in indexes if was_restored(was, now, self.since)]
 
     # -- deletions
 
     def deletions(self, table: str) -> list[Deletion]:
-        """Return what was deleted from a table.
+        """Return the deletions from a table.
 
-        Nomad's Index table has the index of the last write to each table. Example: it says 50 for `nodes`, but no node
+        Nomad's Index table has the index of the last write to each table. Example: it has 50 for `nodes`, but no node
         has the ModifyIndex 50. So the last write deleted a node. The nodes that are missing now are the candidates:
 
             missing      deleted at 50
@@ -166,7 +166,7 @@ class Period:
         return last_write, False
 
     def _missing_records(self, table: str, last_write: int) -> Iterator[Deletion]:
-        """Yield the records that the end of the period lacks, or that were created again."""
+        """Yield the records that are missing at the end of the period, or that were recreated."""
         if not BY_TABLE[table].key:
             return  # the only record of such a table is never deleted
         for key, old, new in self.differing(table):
@@ -174,6 +174,6 @@ class Period:
                 continue
             created = index_of(new, "CreateIndex")
             if new is None or created != index_of(old, "CreateIndex"):
-                # A record that was created again must have been deleted before that. A restore can bring back an old
-                # index, which does not limit the time of the deletion.
+                # A recreated record must have been deleted before that. A restore can revert to an old index, which
+                # does not bound the time of the deletion.
                 yield Deletion(key, old, min(last_write, created - 1) if created > self.since else last_write)

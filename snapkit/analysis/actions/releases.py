@@ -1,6 +1,6 @@
-"""Recognises the writes that differ between Nomad's releases. actions/README.md has the same list.
+"""Recognises the writes that differ between Nomad's releases. README.md in this directory has the same list.
 
-A snapshot does not name its release, and can span an upgrade. So each function looks at the record itself.
+A snapshot does not record its Nomad version, and can span an upgrade. So each function inspects the record itself.
 """
 
 from __future__ import annotations

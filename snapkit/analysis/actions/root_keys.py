@@ -1,4 +1,4 @@
-"""Finds the rotations of root keys in a period, and the variables that servers encrypted again after them."""
+"""Finds the rotations of root keys in a period, and the variables that servers re-encrypted after them."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from snapkit.schema.codec import pick, text_field
 
 TABLES = ("root_key_meta", "root_keys")  # before 1.9, and since
 _FIELDS = dict.fromkeys(("KeyID", "State", "CreateIndex", "ModifyIndex", "CreateTime", "PublishTime"))
-#: A server that is interrupted while it encrypts variables again continues within this time, by default.
+#: A server that is interrupted while it re-encrypts variables resumes within this time, by default.
 REKEY_INTERVAL = 600 * 10**9
 VARIABLES_PER_SECOND = 100  # core_sched.go, rotateVariables
 
 
 class Rotation(NamedTuple):
-    """A new root key that a user may have asked for."""
+    """A new root key that a user may have requested."""
 
     table: str
     key_id: str
@@ -44,7 +44,7 @@ class RootKeys:
         return dict(sorted(keys.items(), key=lambda item: number(item[1][1], "CreateTime")))
 
     def rotations(self) -> Iterator[Rotation]:
-        """Yield the new keys, except for a cluster's first one and those that servers surely created by themselves."""
+        """Yield the new keys, except for a cluster's first one and those that were certainly created automatically."""
         known_before = {key[0] for table in TABLES for key in self._period.state_before(table)}
         previous: Mapping[bytes, Any] | None = None
         for key_id, (table, key) in self._keys.items():
@@ -56,9 +56,9 @@ class RootKeys:
             previous = key
 
     def may_have_reencrypted(self, variable: bytes) -> bool:
-        """Whether the last write to a variable can be a server's, after `keyring rotate -full`.
+        """Whether the last write to a variable can be a re-encryption after `keyring rotate -full`.
 
-        A plain rotation deactivates the previous key in the same write. A full one first encrypts all variables again.
+        A plain rotation deactivates the previous key in the same write. A full one first re-encrypts all variables.
         """
         fields = pick(variable, dict.fromkeys(("KeyID", "CreateIndex", "ModifyIndex", "ModifyTime")))
         key_id = text_field(fields.get(b"KeyID"))

@@ -1,4 +1,4 @@
-"""Says what changed in an object between two snapshots, and whether that is only routine."""
+"""Describes the changes to an object between two snapshots, and classifies routine ones as noise."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from snapkit.analysis.actions.objects import USER_CREATED_TABLES, USER_TABLES
 from snapkit.analysis.records.changed_fields import changes_of
 from snapkit.analysis.records.field_diff import FieldChange, differences
 from snapkit.analysis.records.packed import index_of
+from snapkit.compat import with_old_attributes
 from snapkit.errors import RecordError
 from snapkit.report.text import key_text
 from snapkit.schema.codec import NIL, is_list, is_map, pick, split_map, text_field, unpack
@@ -18,20 +19,21 @@ from snapkit.schema.types import RecordType, names_set_by_server, set_by_server
 from snapkit.snapshot.ids import RUN, job_of_run
 
 ObjectChange: TypeAlias = Literal["added", "removed", "changed"]
-#: Tables about other tables. Every write to the cluster changes them.
+#: Tables with metadata about other tables. Every write to the cluster changes them.
 BOOKKEEPING = {"indexes", "time_table"}
-#: Fields of any record that say when, or at which index, it was last written. Every routine update changes them.
+#: Fields with the time or index of a record's last write. Every routine update changes them.
 _AGE = names_set_by_server("age")
 #: Fields that a client updates with every fingerprint of its host.
 _FINGERPRINT = re.compile(r'^Attributes\["unique\.storage\.bytes(?:free|total)"\]$')
 
 
+@with_old_attributes
 @dataclass(frozen=True)
 class ChangedObject:
     """An object that differs between two snapshots.
 
-    Three properties say how much that matters. `compare()` leaves out what `is_equal`. It hides what `is_noise`, unless
-    somebody asks for noise. What `concerns_people` is listed first.
+    Three properties classify the change. `compare()` omits an object that `is_equal`, and hides one that `is_noise`
+    unless `noise=True`. An object that `is_user_managed` is listed first.
     """
 
     kind: RecordType
@@ -39,7 +41,7 @@ class ChangedObject:
     change: ObjectChange
     before: bytes | None  # the earlier record, packed; None if it was added
     after: bytes | None  # the later record, packed; None if it was removed
-    by_no_person: bool = False  # what `routine_of()` finds: Nomad deleted an ended job, or encrypted a variable again
+    is_system_write: bool = False  # such as garbage collection of a dead job, or re-encryption of a variable
 
     @cached_property
     def fields(self) -> tuple[FieldChange, ...]:
@@ -65,14 +67,14 @@ class ChangedObject:
 
     def _noise_of(self, change: FieldChange) -> str:
         table, path = self.kind.table, change.path
-        if self.by_no_person and table == "variables" and path in ("Data", "KeyID"):
+        if self.is_system_write and table == "variables" and path in ("Data", "KeyID"):
             return "re-encrypted"
         if path.rpartition(".")[2] in _AGE:
             return "age"
         if table == "nodes" and _FINGERPRINT.match(path):
             return "heartbeat"
         if table == "acl_policies" and path.startswith("RulesJSON"):
-            return "copy"  # of Rules. Servers add it when somebody reads the policy
+            return "copy"  # of Rules. Servers add it when the policy is read
         is_copy_of_job = table == "allocs" and path.startswith("Job.") and path != "Job.Version"
         if is_copy_of_job and any(other.path == "Job.Version" for other in self.fields):
             return "copy"  # of a new version, which is itself listed
@@ -85,24 +87,24 @@ class ChangedObject:
 
     @property
     def is_equal(self) -> bool:
-        """Whether only the order of its maps differs."""
+        """Whether only the order of map keys differs."""
         is_compared = self.change == "changed" and self.kind.table not in BOOKKEEPING
-        return is_compared and not (self._is_surely_no_noise or self.fields)
+        return is_compared and not (self._has_significant_scalar_change or self.fields)
 
     @cached_property
     def is_noise(self) -> bool:
-        """Whether only routine updates, such as heartbeats, changed the object. An added or removed one is no noise."""
+        """Whether only routine updates, such as heartbeats, changed the object. False if added or removed."""
         if self.kind.table in BOOKKEEPING:
             return True
-        return self.change == "changed" and not self._is_surely_no_noise and all(self.noise)
+        return self.change == "changed" and not self._has_significant_scalar_change and all(self.noise)
 
     @cached_property
-    def _is_surely_no_noise(self) -> bool:
-        """Whether a quick look finds a text or number that no routine update changes. If not, `noise` decides.
+    def _has_significant_scalar_change(self) -> bool:
+        """Whether a scalar field changed that no routine update changes. If not, `noise` decides.
 
-        It skips whatever may have a reason in `_noise_of()`. Finding the `fields` takes `compare()` much longer.
+        This fast check avoids computing `fields`. It skips every field for which `_noise_of()` may return a reason.
         """
-        if self.before is None or self.after is None or self.by_no_person or not self.kind.struct:
+        if self.before is None or self.after is None or self.is_system_write or not self.kind.struct:
             return False
         fields_before, rewritten = split_map(self.before), set_by_server(self.kind.struct, "rewrite")
         for name, packed in split_map(self.after).items():
@@ -116,11 +118,11 @@ class ChangedObject:
         return False
 
     @property
-    def concerns_people(self) -> bool:
-        """Whether people manage the object, and it has other content, is gone, or went down."""
+    def is_user_managed(self) -> bool:
+        """Whether users manage the object, and it was added, removed or modified, or went down."""
         table = self.kind.table
         is_run = table == "jobs" and RUN.search(str(self.key[1]))  # such as `backup/periodic-1798065869`
-        if self.by_no_person or self.is_noise or is_run:
+        if self.is_system_write or self.is_noise or is_run:
             return False
         if self.before is None or self.after is None:
             return table in (*USER_TABLES, *USER_CREATED_TABLES, "jobs", "nodes")
@@ -156,7 +158,7 @@ class ChangedObject:
 
 
 def _went_down(table: str, before: bytes, after: bytes) -> bool:
-    """Whether a node went down, or a job ended that should always run."""
+    """Whether a node went down, or a service or system job died."""
     was, now = (pick(record, {"Status": None, "Type": None}) for record in (before, after))
     if was.get(b"Status") == now.get(b"Status"):
         return False

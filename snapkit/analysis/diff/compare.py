@@ -15,7 +15,7 @@ from snapkit.analysis.actions.objects import routine_of
 from snapkit.analysis.diff.changed_object import BOOKKEEPING, ChangedObject, ObjectChange
 from snapkit.analysis.diff.result import Changes, Sources
 from snapkit.analysis.records.field_diff import FieldChange
-from snapkit.analysis.records.packed import differing, index_of, is_dead, tagged_jobs, went_back
+from snapkit.analysis.records.packed import differing, index_of, is_dead, tagged_jobs, was_restored
 from snapkit.archive import Progress, Source
 from snapkit.errors import NotInSnapshotError
 from snapkit.progress import with_progress
@@ -27,7 +27,7 @@ from snapkit.snapshot import Meta, Snapshot, enter_snapshot
 from snapkit.snapshot.keyring import VariableReader
 from snapkit.snapshot.secrets import masker
 
-_MAX_RESTORED = 5  # restored objects that their finding names; it counts the rest
+_MAX_RESTORED = 5  # restored objects that the finding lists by name
 _ALTERED = "One snapshot was altered. Compare with other copies."
 _MAX_ALTERED = 10  # altered objects that get a finding each; one more finding counts the rest
 
@@ -50,9 +50,9 @@ def compare(
         b: The later snapshot.
         tables: Compare only these tables.
         noise: Include routine updates, such as new indexes and times, heartbeats, the Index table, copies of jobs in
-            allocations, and objects that were written again with the same content.
+            allocations, and objects that were rewritten with the same content.
         reveal: Show secrets.
-        key: The key of the fingerprints that replace secrets. The default is that of a snapshot that is already open.
+        key: The key for the fingerprints that replace secrets. The default is that of a snapshot that is already open.
         progress: Called with the bytes read so far and the total, first for opening the files, then for comparing.
 
     Raises:
@@ -72,7 +72,7 @@ def compare(
 
 
 def _tables(a: Snapshot, b: Snapshot, names: Iterable[str] | None) -> list[str]:
-    """Return the requested tables, or all tables of both snapshots, those that snapkit knows first."""
+    """Return the requested tables, or all tables of both snapshots, known tables first."""
     available = {str(name) for side in (a, b) for name in side.table_sizes}
     known = [kind.table for kind in TYPES if kind.table in available]
     if names is None:
@@ -87,10 +87,10 @@ def _compare_tables(
     names: Sequence[str], a: Snapshot, b: Snapshot, progress: Progress | None
 ) -> Iterator[ChangedObject]:
     sizes = [sum(side.table_sizes.get(name, 0) for side in (a, b)) for name in names]
-    for place, name in enumerate(names, 1):
+    for count, name in enumerate(names, 1):
         yield from _compare_table(name, a, b)
         if progress is not None:
-            progress(sum(sizes[:place]), sum(sizes))
+            progress(sum(sizes[:count]), sum(sizes))
 
 
 def _compare_table(name: str, a: Snapshot, b: Snapshot) -> Iterator[ChangedObject]:
@@ -104,12 +104,12 @@ def _compare_table(name: str, a: Snapshot, b: Snapshot) -> Iterator[ChangedObjec
             change = "added"
         elif after is None:
             change = "removed"
-        # Nomad deletes a job that has ended, for example. Such an object differs, but `Changes.managed` leaves it out.
+        # For example, Nomad garbage collects dead jobs. Such an object differs, but `Changes.managed` omits it.
         if name == "jobs":
-            by_no_person = before is not None and after is None and is_dead(before) and key not in tagged()
+            is_system_write = before is not None and after is None and is_dead(before) and key not in tagged()
         else:
-            by_no_person = routine_of(name, before, after, variables, taken=b.meta.taken) != ""
-        item = ChangedObject(kind, key, change, before, after, by_no_person)
+            is_system_write = routine_of(name, before, after, variables, taken=b.meta.taken) != ""
+        item = ChangedObject(kind, key, change, before, after, is_system_write)
         if not item.is_equal:
             yield item
 
@@ -128,13 +128,13 @@ def _source(snapshot: Snapshot, key: tuple[Any, ...]) -> str | None:
     try:
         submission = snapshot.get("job_submissions", *key, reveal=True)
     except NotInSnapshotError:
-        return None  # Nomad before 1.6.6 stores no submissions, and later releases none that are too large
+        return None  # Nomad before 1.6.6 stores no submissions, and later releases skip large ones
     if not isinstance(submission, dict) or not isinstance(submission.get("Source"), str):
         return None
     flags = submission.get("VariableFlags")
     variables = sorted(flags.items()) if isinstance(flags, dict) else ()
-    given = [f"-var {name}={unquote_plus(str(value))}" for name, value in variables]  # the state has them escaped
-    lines = [submission["Source"], *given, submission.get("Variables")]
+    flag_lines = [f"-var {name}={unquote_plus(str(value))}" for name, value in variables]  # they are stored URL-encoded
+    lines = [submission["Source"], *flag_lines, submission.get("Variables")]
     return "".join(f"{str(line).rstrip()}\n" for line in lines if line)
 
 
@@ -142,29 +142,29 @@ def _source(snapshot: Snapshot, key: tuple[Any, ...]) -> str | None:
 
 
 def _find_problems(a: Snapshot, b: Snapshot, objects: Sequence[ChangedObject]) -> Iterator[Finding]:
-    """Yield findings about the pair of snapshots, such as another cluster or a restore between them."""
+    """Yield findings about the pair of snapshots, such as different clusters or a restore between them."""
     old, new = a.meta, b.meta
     for side, name in ((a, "first"), (b, "second")):
         if side.salvage is not None:
-            message = f"The {name} snapshot was salvaged, so missing objects may have been lost with the damage."
+            message = f"The {name} snapshot was salvaged, so missing objects may have been in its damaged parts."
             yield Finding("compare.salvaged", "warning", "", message, "Compare with an undamaged copy.")
     if old.cluster_id and new.cluster_id and old.cluster_id != new.cluster_id:
-        message = f"The snapshots are of different clusters ({old.cluster_id} and {new.cluster_id})."
-        yield Finding("compare.other-cluster", "warning", "", message, "Compare two snapshots of one cluster.")
+        message = f"The snapshots are from different clusters ({old.cluster_id} and {new.cluster_id})."
+        yield Finding("compare.other-cluster", "warning", "", message, "Compare two snapshots from the same cluster.")
         return
     if old.taken is not None and new.taken is not None and new.taken < old.taken and new.index != old.index:
         times = f"{format_time(new.taken)} and {format_time(old.taken)}"
         message = f"The second snapshot was taken before the first ({times} UTC)."
-        advice = "Additions shown here were removals. Give the earlier snapshot first."
+        advice = "Additions shown here were removals. Pass the earlier snapshot first."
         yield Finding("compare.order", "note", "", message, advice)
         return
     # A salvaged first snapshot may lack records that the second has. They would look restored, so ignore its index.
     since = 0 if a.salvage is not None else old.index or 0
-    # The ModifyIndex of an object says what happened to it. Example: the first snapshot has the index 200. There, an
-    # object has 150. In the second snapshot, it has
+    # The ModifyIndex shows what happened to an object. Example: the first snapshot has index 200, and an object in it
+    # has ModifyIndex 150. In the second snapshot, the object has
     #     100: it was restored
-    #     150: nobody wrote it. If it differs, the snapshot was altered
-    #     250: somebody wrote it in between. Perhaps it was recreated, or rewritten with the same content
+    #     150: it was not written. If it differs, the snapshot was altered
+    #     250: it was written in between. Perhaps it was recreated, or rewritten with the same content
     yield from _find_restore(old, new, since, objects)
     changed = [item for item in objects if item.change == "changed"]
     yield from _find_rewritten(changed, since)
@@ -172,37 +172,37 @@ def _find_problems(a: Snapshot, b: Snapshot, objects: Sequence[ChangedObject]) -
     altered = list(_find_altered(changed))
     yield from altered[:_MAX_ALTERED]
     if len(altered) > _MAX_ALTERED:
-        message = f"{len(altered) - _MAX_ALTERED:,} more objects differ although nobody wrote them."
+        message = f"{len(altered) - _MAX_ALTERED:,} more objects differ although their ModifyIndex is unchanged."
         yield Finding("compare.altered", "warning", "", message, _ALTERED)
 
 
 def _find_restore(old: Meta, new: Meta, since: int, objects: Sequence[ChangedObject]) -> Iterator[Finding]:
     """Report a restore between the two snapshots, if the later one has an older state. `since`: the earlier index."""
-    advice = "Somebody restored an earlier state in between."
+    advice = "An earlier state was restored in between."
     index = new.index if new.id else None  # a bare state.bin may be of any index after its last write
     for name, before, after in (("index", old.index, index), ("term", old.term, new.term)):
         if before is not None and after is not None and after < before:
-            message = f"Raft's {name} went back from {before} to {after}."
+            message = f"The Raft {name} decreased from {before} to {after}."
             yield Finding("compare.went-back", "warning", "", message, advice)
     restored = []  # the name of each object, and its index in both snapshots
     for item in objects:
         if item.after is None or item.kind.table in BOOKKEEPING:
             continue
         was, now = item.modify_indexes
-        if went_back(was, now, since):
+        if was_restored(was, now, since):
             restored.append((f"{item.kind.table} {key_text(item.key)}", was, now))
     if restored:
         version = f", of index {max(now for _, _, now in restored)} or before"
         # With 100 and then 150, an object was restored, too: the first snapshot, of index 200, would have that version.
         if any(was < now for _, was, now in restored):
             version = f": from before the first snapshot (index {since}), which does not have it"
-        message = f"{counted(len(restored), 'object')} went back to an earlier version{version}."
+        message = f"{counted(len(restored), 'object')} reverted to an earlier version{version}."
         names = [f"{name} ({was or 'none'} to {now})" for name, was, now in restored]
         yield Finding("compare.restored", "warning", listed(names, _MAX_RESTORED), message, advice)
 
 
 def _find_rewritten(changed: Iterable[ChangedObject], since: int) -> Iterator[Finding]:
-    """Report objects that somebody wrote with the same content. `since`: the index of the earlier snapshot."""
+    """Report objects that were rewritten with the same content. `since`: the index of the earlier snapshot."""
     for item in changed:
         was, now = item.modify_indexes
         was_written = now > max(was, since)
@@ -213,8 +213,8 @@ def _find_rewritten(changed: Iterable[ChangedObject], since: int) -> Iterator[Fi
         if item.kind.only_people_write or is_registered:
             indexes = f"ModifyIndex {was} became {now}"
             message = f"It has the same content again, and may have been different in between ({indexes})."
-            advice = "`snapkit history` shows it, with snapshots from in between."
-            yield Finding("compare.rewritten", "note", _place(item), message, advice)
+            advice = "To check, run `snapkit history` with snapshots from in between."
+            yield Finding("compare.rewritten", "note", _location(item), message, advice)
 
 
 def _find_recreated(changed: Iterable[ChangedObject], since: int) -> Iterator[Finding]:
@@ -222,8 +222,8 @@ def _find_recreated(changed: Iterable[ChangedObject], since: int) -> Iterator[Fi
     for item in changed:
         if _is_recreated(item, since):
             was, now = (index_of(record, "CreateIndex") for record in (item.before, item.after))
-            message = f"The object was deleted and created again in between (CreateIndex {was} became {now})."
-            yield Finding("compare.recreated", "note", _place(item), message, "`snapkit timeline` shows when.")
+            message = f"The object was deleted and recreated in between (CreateIndex {was} became {now})."
+            yield Finding("compare.recreated", "note", _location(item), message, "`snapkit timeline` shows when.")
 
 
 def _is_recreated(item: ChangedObject, since: int) -> bool:
@@ -234,7 +234,7 @@ def _is_recreated(item: ChangedObject, since: int) -> bool:
 
 
 def _find_altered(changed: Iterable[ChangedObject]) -> Iterator[Finding]:
-    """Report objects that differ although nobody wrote them. Servers change the index with every write."""
+    """Report objects that differ although their ModifyIndex is unchanged. Servers update it with every write."""
     for item in changed:
         index_before, index = item.modify_indexes
         if item.kind.tracks_writes and index == index_before > 0:
@@ -242,11 +242,11 @@ def _find_altered(changed: Iterable[ChangedObject]) -> Iterator[Finding]:
             paths = [field.path for field, noise in fields if not noise and _is_alteration(field)]
             if paths:
                 shown = f"{', '.join(paths[:3])}{' and more' if len(paths) > 3 else ''}"
-                message = f"It differs ({shown}) although nobody wrote it (ModifyIndex {index} in both)."
-                yield Finding("compare.altered", "warning", _place(item), message, _ALTERED)
+                message = f"It differs ({shown}) although its ModifyIndex is unchanged ({index} in both)."
+                yield Finding("compare.altered", "warning", _location(item), message, _ALTERED)
 
 
-def _place(item: ChangedObject) -> str:
+def _location(item: ChangedObject) -> str:
     return f"table {item.kind.table}, {key_text(item.key)}"
 
 

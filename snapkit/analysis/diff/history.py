@@ -1,4 +1,4 @@
-"""Lists actions with every field that they changed: those on one object, which are its history, or all in a period."""
+"""Lists actions with the fields that they changed: the history of one object, or all actions in a period."""
 
 from __future__ import annotations
 
@@ -42,13 +42,13 @@ def history(name: str, *snapshots: Source | Snapshot, log: Log | None = None, re
 
     Args:
         name: The table and the key of the object, such as `jobs/shop/web`. Short IDs work.
-        snapshots: Snapshots of a cluster, in any order. None are needed if there is a log.
+        snapshots: Snapshots of a cluster, in any order. Optional if there is a log.
         log: The Raft log of one of its servers, from `snapkit.open_log()`. It adds exact times and authors.
         reveal: Show secrets.
 
     Raises:
-        NotInSnapshotError: Nobody wrote such an object.
-        SnapshotError: A snapshot can't be read, or they are of different clusters.
+        NotInSnapshotError: No snapshot or log has a write to this object.
+        SnapshotError: A snapshot can't be read, or they are from different clusters.
     """
     with ExitStack() as stack:
         opened = [enter_snapshot(stack, each) for each in snapshots]
@@ -58,14 +58,14 @@ def history(name: str, *snapshots: Source | Snapshot, log: Log | None = None, re
             raise SnapshotError("history() needs a snapshot or a log.")
         actions = _actions_on(name, opened, log)
         versions = ActionTable(list(_condense(actions)), opened, log, reveal)
-        versions.to_frame()  # finds and keeps all changes. Those of variables can't be read from closed snapshots
+        versions.to_frame()  # caches all changes: variables can't be decrypted after the snapshots are closed
         return versions
 
 
 def actions_between(snapshots: Sequence[Snapshot], log: Log | None = None, reveal: bool = False) -> ActionTable | None:
-    """Return what people did after the first snapshot; with only one, all that it shows.
+    """Return the user actions after the first snapshot. With only one snapshot, return all actions in it.
 
-    None: going back in time, or to another cluster, has no actions.
+    Return None if the snapshots are in reverse order or from different clusters.
     """
     since, until = (snapshot.meta.index or 0 for snapshot in (snapshots[0], snapshots[-1]))
     if len({snapshot.meta.cluster_id for snapshot in snapshots}) > 1 or until < since:
@@ -74,11 +74,11 @@ def actions_between(snapshots: Sequence[Snapshot], log: Log | None = None, revea
 
 
 class ActionTable:
-    """Some actions, with the fields that each changed and the objects that changed as a result.
+    """A list of actions, with the fields that each changed and the objects that changed as a result.
 
     Attributes:
         frame: The actions, as `actions()` returns them.
-        lines: When each happened, by which token, and what it was, as text.
+        lines: The time, token and summary of each action, as strings.
     """
 
     def __init__(
@@ -88,7 +88,7 @@ class ActionTable:
         self.frame = frame_of(actions, tokens, times)
         self.lines = list(describe_actions(actions, tokens, times))
         self._actions = actions
-        # Snapshots that belong to the log, such as the state beside it, are no files that a user could open.
+        # Omit the snapshots that the log opened, such as those in its data directory: the user did not pass them.
         files = [snapshot for snapshot in snapshots if log is None or snapshot not in log.snapshots]
         self._files = sorted((snapshot.meta.index or 0, snapshot.meta.source) for snapshot in files)
         self._changes: dict[int, list[dict[str, Any]]] = {}
@@ -96,7 +96,7 @@ class ActionTable:
         self._mask = mask_of(snapshots, reveal)
 
     def changes(self, place: int) -> list[dict[str, Any]]:
-        """Return each field that an action changed: Path, Change, Before, After, and Diff for text of several lines."""
+        """Return each field that an action changed: Path, Change, Before, After, and Diff for multi-line text."""
         if place not in self._changes:
             self._changes[place] = list(_changes(self._actions[place], self._variables, self._mask))
         return self._changes[place]
@@ -110,35 +110,35 @@ class ActionTable:
 
     def to_frame(self) -> pd.DataFrame:
         """Return `frame` with Earlier and Later (str; see `files()`) and Changes (object; see `changes()`)."""
-        places = range(len(self._actions))
-        earlier, later = ([shown(self.files(place)[side]) for place in places] for side in (0, 1))
-        changes = pd.Series([self.changes(place) for place in places], index=self.frame.index, dtype="object")
+        positions = range(len(self._actions))
+        earlier, later = ([shown(self.files(position)[side]) for position in positions] for side in (0, 1))
+        changes = pd.Series([self.changes(position) for position in positions], index=self.frame.index, dtype="object")
         return own_frame(self.frame.assign(Earlier=earlier, Later=later, Changes=changes))
 
     def to_text(self) -> str:
         """Return each action, and below it the snapshots around it and the fields that it changed."""
         lines = []
-        for place, line in enumerate(self.lines):
+        for position, line in enumerate(self.lines):
             lines.append(plain("  ".join(line)))
-            if between := _between(*self.files(place)):
+            if between := _between(*self.files(position)):
                 lines.append(plain(f"    {between}"))
-            lines += [text for change in self.changes(place) for text in field_lines(change)]
+            lines += [text for change in self.changes(position) for text in field_lines(change)]
         return "".join(f"{line}\n" for line in lines)
 
     __repr__ = to_text
 
     def _repr_html_(self) -> str:
         rows = []
-        for place, (when, token, summary) in enumerate(self.lines):
-            fields = "".join(field_html(change) for change in self.changes(place))
-            files = f"<div><small>{escaped(_between(*self.files(place)))}</small></div>"
+        for position, (when, token, summary) in enumerate(self.lines):
+            fields = "".join(field_html(change) for change in self.changes(position))
+            files = f"<div><small>{escaped(_between(*self.files(position)))}</small></div>"
             rows.append([escaped(when), escaped(token), f"{escaped(summary)}{files}{fields}"])
         return table(rows, ("When (UTC)", "Token", "What"))
 
     def results(self, place: int, changes: Changes) -> list[ChangedObject]:
         """Return the other objects that changed because of an action on a job, such as its allocations.
 
-        Example: a job was registered at the indexes 50 and 80. What was written from 50 to 79 is a result of the first.
+        Example: a job was registered at the indexes 50 and 80. Writes at 50 to 79 result from the first registration.
         """
         action = self._actions[place]
         if action.table != "jobs" or action.index is None:
@@ -149,7 +149,7 @@ class ActionTable:
         return [item for item in others if action.index <= item.index < next_action]
 
     def record(self, place: int) -> Any:
-        """Return the whole object after an action, or before it if it was deleted; None if nothing has it."""
+        """Return the whole object after an action, or before it if it was deleted; None if it is unknown."""
         action = self._actions[place]
         if action.was_overwritten:
             return None
@@ -176,7 +176,7 @@ def _actions_on(name: str, snapshots: Sequence[Snapshot], log: Log | None) -> li
         advice = f"Did you mean {', '.join(matches[:5])}?" if matches else suggest(table, list(BY_TABLE))
         raise NotInSnapshotError(f"There is no table {table!r:.60}.", "", advice)
     keys = [key]
-    if table == "jobs":  # A child job is in the history of its parent. In `shop/periodic-backup`, `shop` is no job.
+    if table == "jobs":  # A child job is in the history of its parent. In `shop/periodic-backup`, `shop` is not a job.
         namespace, slash, job = key.partition("/")
         keys = [f"{namespace}{slash}{job_of_run(job)}", job_of_run(key)]
     for each in dict.fromkeys(keys):
@@ -184,7 +184,7 @@ def _actions_on(name: str, snapshots: Sequence[Snapshot], log: Log | None) -> li
             return actions
     names = _names_with_actions(snapshots, log, Selection(table))
     advice = suggest(name, names) if names else "`snapkit timeline` lists all actions."
-    raise NotInSnapshotError(f"No snapshot or log shows that somebody wrote {name!r:.100}.", "", advice)
+    raise NotInSnapshotError(f"No snapshot or log has a write to {name!r:.100}.", "", advice)
 
 
 def _actions_by_key(table: str, key: str, snapshots: Sequence[Snapshot], log: Log | None) -> list[Action]:
@@ -212,21 +212,27 @@ def _names_with_actions(snapshots: Sequence[Snapshot], log: Log | None, selectio
 
 
 def _condense(actions: Sequence[Action]) -> Iterator[Action]:
-    """Yield actions without details that the list of changes repeats. Consecutive runs by a schedule become one."""
+    """Yield actions without the details that their changes repeat. Merge consecutive scheduled runs."""
     for action, group in groupby(actions, key=lambda each: each.action):
-        alike = list(group)
-        if action == "launched" and len(alike) > 1 and all(each.detail == "by its schedule" for each in alike):
-            yield replace(alike[-1], detail=f"{len(alike):,} runs by its schedule, the last one at this time")
+        consecutive = list(group)
+        if (
+            action == "launched"
+            and len(consecutive) > 1
+            and all(each.detail == "by its schedule" for each in consecutive)
+        ):
+            yield replace(
+                consecutive[-1], detail=f"{len(consecutive):,} runs by its schedule, the last one at this time"
+            )
         elif action == "dispatched":
-            yield from (replace(each, detail="") for each in alike)
+            yield from (replace(each, detail="") for each in consecutive)
         elif action == "registered":  # of `version 4, image 1.4.2 → 1.5.0`, keep the version
-            yield from (replace(each, detail=each.detail.partition(",")[0]) for each in alike)
+            yield from (replace(each, detail=each.detail.partition(",")[0]) for each in consecutive)
         else:
-            yield from alike
+            yield from consecutive
 
 
 def _changes(action: Action, variables: VariableReader, mask: Mask) -> Iterator[dict[str, Any]]:
-    """Yield each field of an object that an action changed: the items of a variable, and what a new job runs."""
+    """Yield each field that an action changed. This includes the items of a variable, and the programs of a new job."""
     if action.was_overwritten:
         return
     if action.table == "variables":
@@ -241,7 +247,7 @@ def _changes(action: Action, variables: VariableReader, mask: Mask) -> Iterator[
     elif action.before is not None and action.after is not None:
         for field in changes_of(action.table, action.before, action.after):
             before, after = field.values(mask)
-            if before is None:  # a whole task, say: a row for each of its fields
+            if before is None:  # such as a whole new task: one row for each of its fields
                 yield from (_row(path, None, value) for path, value in _leaves(field.path, after))
             elif after is None:
                 yield from (_row(path, value, None) for path, value in _leaves(field.path, before))
@@ -252,14 +258,14 @@ def _changes(action: Action, variables: VariableReader, mask: Mask) -> Iterator[
 
 
 def _leaves(path: str, value: Any) -> Iterator[tuple[str, Any]]:
-    """Yield each value in an object that is not empty, with its path."""
+    """Yield each non-empty leaf value of an object, with its path."""
     if isinstance(value, dict):
         for name, item in value.items():
             yield from _leaves(f"{path}.{name}", item)
     elif isinstance(value, list) and any(isinstance(item, dict | list) for item in value):
-        for place, item in enumerate(value):
+        for position, item in enumerate(value):
             name = item.get("Name") if isinstance(item, dict) else None
-            yield from _leaves(f'{path}["{name}"]' if name else f"{path}[{place}]", item)
+            yield from _leaves(f'{path}["{name}"]' if name else f"{path}[{position}]", item)
     elif value not in (None, "", 0, False, []):
         yield path, value
 

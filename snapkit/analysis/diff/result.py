@@ -1,6 +1,6 @@
 """Presents the differences between two snapshots as DataFrames, text, JSON and HTML.
 
-All of them are made from the same rows: a dict for each changed field, with the columns of `Changes.fields`.
+All formats are built from the same rows: a dict for each changed field, with the columns of `Changes.fields`.
 """
 
 from __future__ import annotations
@@ -27,8 +27,8 @@ from snapkit.snapshot import Meta
 if TYPE_CHECKING:
     import pandas as pd
 
-SHOWN = 100  # objects that a notebook cell shows; to_html() shows all
-WIDE = 200  # characters of a value in HTML and text; the DataFrames have the complete values
+MAX_OBJECTS = 100  # objects that a notebook cell shows; to_html() shows all
+MAX_VALUE_LENGTH = 200  # characters of a value in HTML and text; the DataFrames have the complete values
 
 
 class Sources(NamedTuple):
@@ -119,13 +119,13 @@ class Changes:
     @cached_property
     def managed_objects(self) -> list[ChangedObject]:
         """The objects in `managed`."""
-        return [item for item in self._all if item.concerns_people]
+        return [item for item in self._all if item.is_user_managed]
 
     @property
     def managed(self) -> pd.DataFrame:
-        """The objects that people manage and that differ: jobs, nodes, permissions, variables and so on.
+        """The user-managed objects that differ: jobs, nodes, permissions, variables and so on.
 
-        It lacks what Nomad does itself, such as evaluations, and objects that were changed and put back. So it is empty
+        It omits system writes, such as evaluations, and objects that were changed and then reverted. So it is empty
         after a successful recovery. It has the columns of `objects`.
         """
         return _objects_frame(self.managed_objects, self._mask)
@@ -149,7 +149,7 @@ class Changes:
 
     @cached_property
     def _submitted(self) -> dict[tuple[Any, ...], dict[str, Any]]:
-        """The rows of `sources` by key. They are kept because a diff takes long and every output needs it."""
+        """The rows of `sources` by key. They are cached because a text diff is slow and every output needs it."""
         rows = {}
         for source in self._sources:
             diff = text_diff(source.before, source.after)
@@ -192,9 +192,9 @@ class Changes:
         return typed_frame(_FIELDS, rows)
 
     def readable(self, table: str, *key: Any) -> pd.DataFrame:
-        """Return the changes of `get()` in a form for people.
+        """Return the changes of `get()` in human-readable form.
 
-        Times are texts in UTC. For a job, one more row has the change of the submitted job file.
+        Times are strings in UTC. For a job, one more row has the change of the submitted job file.
 
         Raises:
             NotInSnapshotError: The object did not change.
@@ -205,14 +205,16 @@ class Changes:
         return typed_frame(_FIELDS, self._readable_rows(item, with_noise=True))
 
     def _item(self, table: str, key: tuple[Any, ...]) -> ChangedObject:
-        """Return one changed object. The key may be given as one tuple, and its parts as text."""
+        """Return one changed object. The key may be given as one tuple, and its parts as strings."""
         if len(key) == 1 and isinstance(key[0], tuple):
             key = key[0]
         text_key = tuple(map(str, key))
         for item in self._all:
             if item.kind.table == table and tuple(map(str, item.key)) == text_key:
                 return item
-        raise NotInSnapshotError(f"{table} {key_text(key)} did not change.", advice="`changes.objects` lists what did.")
+        raise NotInSnapshotError(
+            f"{table} {key_text(key)} did not change.", advice="`changes.objects` lists the changed objects."
+        )
 
     # -- output
 
@@ -290,23 +292,23 @@ class Changes:
             yield {"Path": path, "Change": "summary", "Before": "", "After": counts, "Diff": row["Diff"], "Noise": ""}
 
     def to_html(self) -> str:
-        """Return a complete HTML page that loads nothing else, for people without Jupyter."""
+        """Return a self-contained HTML page, for use without Jupyter."""
         return page("snapkit diff", [self._html(None)])
 
     def _repr_html_(self) -> str:
-        return self._html(SHOWN)
+        return self._html(MAX_OBJECTS)
 
-    def _html(self, most: int | None) -> str:
-        """Return the changes as HTML, with at most so many objects."""
-        rows = list(islice(self.cells(), most))
+    def _html(self, limit: int | None) -> str:
+        """Return the changes as HTML, with at most `limit` objects."""
+        rows = list(islice(self.cells(), limit))
         counts = self.summary.reset_index().to_numpy().tolist() if self._all else []
         titles = _title(self.a), _title(self.b)
         return render(
-            "changes.html", changes=self, titles=titles, counts=counts, rows=rows, count=len(self._objects), most=most
+            "changes.html", changes=self, titles=titles, counts=counts, rows=rows, count=len(self._objects), most=limit
         )
 
     def cells(self, most: int | None = None) -> Iterator[list[str]]:
-        """Yield a row of HTML cells for each changed object, with at most so many fields, and lines of a diff."""
+        """Yield a row of HTML cells for each changed object, with at most `most` fields and diff lines."""
         for item in self._objects:
             name = escaped(short_value(key_text(item.key)))
             if readable_name := _readable_name(item, self._mask):
@@ -346,7 +348,7 @@ def _readable_name(item: ChangedObject, mask: Mask) -> str:
 def _field_rows(
     item: ChangedObject, mask: Mask, with_noise: bool, *, readable: bool = False
 ) -> Iterator[dict[str, Any]]:
-    """Yield a row for each changed field, a routine one only `with_noise`. With `readable`, all times are texts."""
+    """Yield a row for each changed field, routine ones only if `with_noise`. `readable` formats times as strings."""
     for change, reason in zip(item.fields, item.noise, strict=True):
         if (with_noise or not reason) and not (readable and change.is_shift):
             before, after = change.values(mask)
@@ -361,7 +363,7 @@ def _field_rows(
 
 def _readable_time(value: Any, unit: str) -> Any:
     """Return an integer time in readable form, and anything else unchanged."""
-    if not unit or not isinstance(value, int) or value == 0:  # 0 is no time: it was never set
+    if not unit or not isinstance(value, int) or value == 0:  # 0 means not set
         return value
     if unit == "ns":
         return str(GoTime(*divmod(value, 10**9)))
@@ -376,17 +378,17 @@ def object_json(packed: bytes | None, kind: RecordType, mask: Mask) -> Any:
 
 
 def text_diff(before: Any, after: Any) -> str:
-    """Return a unified diff of multi-line texts; "" for anything else."""
+    """Return a unified diff of multi-line strings; "" for anything else."""
     if not isinstance(before, str) or not isinstance(after, str) or "\n" not in before + after:
         return ""
     lines = difflib.unified_diff(before.splitlines(), after.splitlines(), "before", "after", lineterm="", n=2)
-    return "\n".join(islice(lines, 2, None))  # skip the two lines with names
+    return "\n".join(islice(lines, 2, None))  # skip the two header lines
 
 
 def _side(meta: Meta) -> dict[str, Any]:
     created = meta.taken and meta.taken.isoformat()
-    known = {"id": meta.id, "index": meta.index, "created": created, "cluster_id": meta.cluster_id}
-    return {"source": plain(meta.source)} | known
+    details = {"id": meta.id, "index": meta.index, "created": created, "cluster_id": meta.cluster_id}
+    return {"source": plain(meta.source)} | details
 
 
 def _title(meta: Meta) -> str:
@@ -395,10 +397,10 @@ def _title(meta: Meta) -> str:
 
 
 def short_value(value: Any) -> str:
-    """Return a value as one line of at most `WIDE` characters, without control characters."""
+    """Return a value as one line of at most `MAX_VALUE_LENGTH` characters, without control characters."""
     if not isinstance(value, str):
         value = json.dumps(value, ensure_ascii=False)
-    return brief(plain(value), WIDE)
+    return brief(plain(value), MAX_VALUE_LENGTH)
 
 
 def field_lines(row: Mapping[str, Any]) -> Iterator[str]:
@@ -419,7 +421,7 @@ def field_lines(row: Mapping[str, Any]) -> Iterator[str]:
 
 
 def _value_html(row: Mapping[str, Any]) -> str:
-    """Return the line of `field_lines()` as HTML, with what was removed in red and what was added in green."""
+    """Return the line of `field_lines()` as HTML, with removed values in red and added values in green."""
     if row["Change"] == "changed":
         path, before, after = (escaped(short_value(row[name])) for name in ("Path", "Before", "After"))
         return f'{path}: <span style="color:{RED}">{before}</span> → <span style="color:{GREEN}">{after}</span>'
@@ -428,13 +430,13 @@ def _value_html(row: Mapping[str, Any]) -> str:
     return f'<span style="color:{colour}">{escaped(line.strip())}</span>'
 
 
-def field_html(row: Mapping[str, Any], most: int | None = None) -> str:
-    """Return a changed field as HTML. With `most`, a diff has at most that many lines, and these are shortened."""
+def field_html(row: Mapping[str, Any], limit: int | None = None) -> str:
+    """Return a changed field as HTML. With `limit`, a diff has at most that many lines, and each is truncated."""
     if not row["Diff"]:
         return f"<div>{_value_html(row)}</div>"
     colours = {"+": GREEN, "-": RED, "@": BLUE}
     lines_of_diff = row["Diff"].splitlines()
-    shown = lines_of_diff if most is None else map(short_value, lines_of_diff[:most])
+    shown = lines_of_diff if limit is None else map(short_value, lines_of_diff[:limit])
     lines = [f'<span style="color:{colours.get(line[:1], "inherit")}">{escaped(line)}</span>' for line in shown]
     if len(lines_of_diff) > len(lines):
         lines.append(f"and {len(lines_of_diff) - len(lines):,} more lines")

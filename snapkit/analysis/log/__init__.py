@@ -1,6 +1,6 @@
 """Lists the writes in a server's Raft log: who changed which object, and when.
 
-The log has only authorized writes. It never has reads, forbidden requests, `alloc exec` or the addresses of clients.
+The log has only authorized writes. It never has reads, denied requests, `alloc exec` or client addresses.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ import pandas as pd
 
 from snapkit.analysis.log.authors import SERVER, UNKNOWN, Author, Authors
 from snapkit.analysis.log.outcomes import Evidence
-from snapkit.analysis.log.versions import GONE, REFUSED, ObjectVersions, ObjectWrite, objects_of, request_json
+from snapkit.analysis.log.versions import DELETIONS, REJECTED, ObjectVersions, ObjectWrite, objects_of, request_json
 from snapkit.analysis.records.changed_fields import describe_changes, noun
 from snapkit.analysis.records.one_cluster import require_one_cluster
 from snapkit.archive import Source, copies
@@ -33,14 +33,14 @@ from snapkit.snapshot import Snapshot, open_snapshot
 from snapkit.snapshot.ids import UUID, resolve_prefix
 from snapkit.snapshot.secrets import masker
 
-#: The limits of every Raft log, as text for reports.
+#: The limitations of every Raft log, as text for reports.
 LIMITS = (
-    "This is a log of authorized writes, not of access. It never holds reads, `alloc exec`, refused requests or "
-    "callers' addresses. A write may have had no effect, and the newest ones may not be committed."
+    "This is a log of authorized writes, not of access. It never contains reads, `alloc exec`, denied requests or "
+    "client addresses. A write may have had no effect, and the newest ones may not be committed."
 )
-NOTHING = ObjectWrite("", (), "")  # of an entry that changes no object, or can't be read
-MOST_TEXT = 61  # characters of the message of a scaling event
-#: The words for a rejected write, by the action that it requested.
+NO_WRITE = ObjectWrite("", (), "")  # of an entry that changes no object, or can't be read
+MAX_MESSAGE_LENGTH = 61  # characters of the message of a scaling event
+#: The verb for a rejected write, by the requested action.
 _ATTEMPTS = {
     "deleted": "tried to delete",
     "locked": "tried to lock",
@@ -48,8 +48,8 @@ _ATTEMPTS = {
     "tagged a version of": "tried to tag a version of",
     "removed the tag of a version of": "tried to remove a tag of",
 }
-EVAL_GC_THRESHOLD = 3600 * 10**9  # nanoseconds that Nomad keeps an evaluation, unless eval_gc_threshold is set
-ONE_COLLECTION = 60 * 10**9  # nanoseconds in which all deletions belong to one garbage collection
+EVAL_GC_THRESHOLD = 3600 * 10**9  # nanoseconds that Nomad retains an evaluation, unless eval_gc_threshold is set
+COLLECTION_WINDOW = 60 * 10**9  # nanoseconds in which all deletions belong to one garbage collection
 
 
 @with_progress("Reading")
@@ -63,31 +63,32 @@ def open_log(
     """Open the Raft log of a server. The server can be running, because nothing is locked or changed.
 
     Args:
-        source: The server's data directory, its raft folder, a raft.db, or a wal folder.
+        source: The server's data directory, its raft directory, a raft.db, or a wal directory.
         snapshots: Snapshots of the same cluster. They have the names of tokens that were deleted since.
         recovered: Include deleted entries that are still in the files. They may be damaged.
-        key: The key of the fingerprints that replace secrets. The default is a new key for each process.
+        key: The key for the fingerprints that replace secrets. The default is a new key for each process.
         progress: Called with the bytes read so far and the total, while snapshots are opened.
 
     Raises:
-        SnapshotError: There is no log, none of it can be read, or a snapshot can't be opened or is of another cluster.
+        SnapshotError: There is no log, none of it can be read, or a snapshot can't be opened or is from another
+            cluster.
     """
     entries = read_entries(Path(source), recovered=recovered)
-    states, notes, folder = [], list(entries.damage), entries.source.parent
+    states, notes, directory = [], list(entries.damage), entries.source.parent
     if entries.lost_end is not None:
         notes.append(continuity((), entries.entries[-1].index if entries.entries else 0, entries.lost_end).loss())
-    for state in copies(folder / "snapshots").values() or [folder]:  # older ones have the names of deleted tokens
+    for state in copies(directory / "snapshots").values() or [directory]:  # older ones have the names of deleted tokens
         try:
             states.append(open_snapshot(state, key=key, progress=progress))
         except SnapshotError as error:
             # A new server has no snapshot yet. Its log has every write from the beginning.
-            if state != folder or not isinstance(error, SourceError):
-                notes.append(f"The state beside the log can't be read, so names of tokens may be missing. {error}")
-    beside = Log(entries, states, notes, key=key, recovered=recovered)
-    # One from before a restore can be of another cluster.
-    states = [state for state in states if state.meta.cluster_id == beside.cluster_id]
+            if state != directory or not isinstance(error, SourceError):
+                notes.append(f"A snapshot in the data directory can't be read, so token names may be missing. {error}")
+    log = Log(entries, states, notes, key=key, recovered=recovered)
+    # A snapshot from before a restore can be from another cluster.
+    states = [state for state in states if state.meta.cluster_id == log.cluster_id]
     given = [s if isinstance(s, Snapshot) else open_snapshot(s, key=key, progress=progress) for s in snapshots]
-    require_one_cluster(given, beside)
+    require_one_cluster(given, log)
     return Log(entries, [*states, *given], notes, key=key, recovered=recovered)
 
 
@@ -97,26 +98,26 @@ class LogWrite(NamedTuple):
     entry: Entry
     author: Author
     type: str  # Nomad's name of the request
-    write: ObjectWrite  # the object, and what was done to it
+    write: ObjectWrite  # the object and the action
     before: bytes | None = None  # the previous version of the object, packed; None if unknown or if there was none
     summary: str = ""  # a sentence without its subject, such as `registered shop/web, version 4`
 
     @property
     def was_refused(self) -> bool:
-        """Whether the servers did not do what the entry asks for."""
-        return self.write.action == REFUSED
+        """Whether the servers rejected the request."""
+        return self.write.action == REJECTED
 
 
 class Log:
     """The Raft log of a server.
 
     Attributes:
-        source: The raft.db or the folder of the WAL.
+        source: The raft.db or the WAL directory.
         first: The index of the first entry.
         last: The index of the last entry.
-        gaps: The first and last index of each run of entries that is missing.
-        notes: What could not be read, as sentences.
-        snapshots: The state beside the log and the given snapshots, the newest last.
+        gaps: The first and last index of each range of missing entries.
+        notes: Warnings about data that could not be read.
+        snapshots: The snapshots in the data directory and the given ones, the newest last.
     """
 
     def __init__(
@@ -143,7 +144,7 @@ class Log:
         self.close()
 
     def newer(self) -> Log:
-        """Return the log again, with the entries that the server wrote in the meantime."""
+        """Reread the log, including the entries that the server has written since."""
         entries = read_entries(Path(self.source), recovered=self._recovered)
         log = Log(entries, self.snapshots, dict.fromkeys((*self.notes, *entries.damage)), recovered=self._recovered)
         log._mask = self._mask  # so that a secret keeps its fingerprint
@@ -178,17 +179,17 @@ class Log:
 
     @cached_property
     def writes(self) -> pd.DataFrame:
-        """The writes of people, one row for each object.
+        """The user writes, one row for each object.
 
-        A write counts as a person's if it was sent with an ACL token. It also counts if the log does not say who sent
-        it, and Nomad's servers, clients and tasks do not send such requests by themselves.
+        A write counts as a user write if it was sent with an ACL token. It also counts if the sender is unknown, and
+        Nomad's servers, clients and tasks do not send such requests by themselves.
 
         Returns:
             The index Index (UInt64; the entry, which may have several rows) and these columns:
 
             - Time (datetime64[ns, UTC]): the time by the leader's clock.
             - Token, Accessor (str): the name and the AccessorID of the token; empty if unknown.
-            - Action (str): what was done, such as `registered`; `tried to write` if the write had no effect.
+            - Action (str): a verb, such as `registered`; `tried to write` if the write had no effect.
             - Table (str), Key (object; a tuple): the object.
             - Summary (str): a sentence without its subject.
             - Recovered (boolean): whether the entry was deleted from the log.
@@ -206,11 +207,11 @@ class Log:
         return _frame(self.rows(people=False))
 
     def _of_object(self, table: str, key: tuple[Any, ...]) -> list[LogWrite]:
-        """Return the writes of one object, whose ID may be shortened."""
+        """Return the writes of one object, given by its key or ID prefix."""
         if table not in BY_TABLE:
             raise NotInSnapshotError(f"There is no table {table!r:.60}.", "", "`snapkit inspect FILE` lists all.")
         if len(key) == 1 and isinstance(key[0], tuple):
-            key = key[0]  # as the column Key has it
+            key = key[0]  # as in the column Key
         requested = tuple(map(str, key))
         rows = list(self.rows(people=False, table=table))
         keys = [tuple(map(str, row.write.key)) for row in rows]
@@ -227,32 +228,32 @@ class Log:
             NotInSnapshotError: The log has no complete version of the object, or it was deleted by then.
         """
         rows = [row for row in self._of_object(table, key) if row.entry.index <= index]
-        versions = [row for row in rows if row.write.record is not None or row.write.action in GONE]
+        versions = [row for row in rows if row.write.record is not None or row.write.action in DELETIONS]
         name = f"{table} {'/'.join(map(str, key))}"
         if not versions:
-            advice = f"Give a later --index: the log has the entries {self.first:,} to {self.last:,}."
+            advice = f"Use a later --index: the log has the entries {self.first:,} to {self.last:,}."
             raise NotInSnapshotError(f"The log has no version of {name} at index {index:,}.", "", advice)
         last, record = versions[-1].entry.index, versions[-1].write.record
         if record is None:
             message = f"The object {name} was already deleted (at index {last:,})."
-            raise NotInSnapshotError(message, "", f"Give --index {last - 1}.")
+            raise NotInSnapshotError(message, "", f"Use --index {last - 1}.")
         return record
 
     @property
     def tokens(self) -> Mapping[str, str]:
-        """The name of each ACL token that the log and its snapshots know, by AccessorID."""
+        """The name of each ACL token in the log and its snapshots, by AccessorID."""
         return self._authors.names["acl_tokens"]
 
     def records(self, table: str, index: int) -> dict[tuple[Any, ...], bytes]:
         """Return the objects of a table as they were right after an entry, by key.
 
-        The result lacks an object if the log has no complete version of it.
+        An object is omitted if the log has no complete version of it.
         """
         records: dict[tuple[Any, ...], bytes] = {}
         for row in self.rows(people=False, table=table):
             if row.entry.index > index:
                 break
-            if row.write.action in GONE:
+            if row.write.action in DELETIONS:
                 records.pop(row.write.key, None)
             elif row.write.record is not None:
                 records[row.write.key] = row.write.record
@@ -273,8 +274,8 @@ class Log:
         if entry is None:
             advice = f"It has the entries {self.first:,} to {self.last:,}."
             raise NotInSnapshotError(f"The log has no entry {index:,}.", self.source, advice)
-        moment = to_json(entry.appended, Type("time"))
-        result: dict[str, Any] = {"Index": index, "Term": entry.term, "LogType": entry.log_type, "Time": moment}
+        time = to_json(entry.appended, Type("time"))
+        result: dict[str, Any] = {"Index": index, "Term": entry.term, "LogType": entry.log_type, "Time": time}
         request = request_type_of(entry)
         if request is not None:
             fields = fields_of(entry)
@@ -289,9 +290,9 @@ class Log:
         return result
 
     def forced_collections(self) -> Iterator[tuple[Entry, int]]:
-        """Yield the garbage collections that somebody forced, each with the age in seconds of a deleted evaluation.
+        """Yield the forced garbage collections, each with the age in seconds of a deleted evaluation.
 
-        Nomad deletes an evaluation an hour after it ended. If younger ones are deleted, somebody asked for it.
+        Nomad deletes an evaluation an hour after it ended. If newer ones are deleted, a user forced the collection.
         """
         written: dict[tuple[Any, ...], int] = {}  # the time of the last write of each evaluation
         last = 0  # the time of the last forced collection
@@ -299,12 +300,12 @@ class Log:
             key, time = row.write.key, row.entry.time
             if time is None:
                 continue
-            if row.write.action not in GONE:
+            if row.write.action not in DELETIONS:
                 written[key] = time
                 continue
             age = time - written.get(key, 0)  # of an evaluation from before the log: more than an hour
-            # `nomad eval delete` also deletes young ones, but it sends a token.
-            if row.author.kind != "token" and age < EVAL_GC_THRESHOLD and time - last > ONE_COLLECTION:
+            # `nomad eval delete` also deletes new ones, but it sends a token.
+            if row.author.kind != "token" and age < EVAL_GC_THRESHOLD and time - last > COLLECTION_WINDOW:
                 yield row.entry, age // 10**9
                 last = time
 
@@ -314,7 +315,7 @@ class Log:
         """Yield the writes in the log, in order.
 
         Args:
-            people: Only writes of people, as in `writes`.
+            people: Only user writes, as in `writes`.
             table: Only writes to this table.
         """
         first = self.gaps[-1][1] + 1 if self.gaps else self.first
@@ -323,12 +324,12 @@ class Log:
         if table == "jobs":
             written_by.add("deployments")  # a deployment that fails can roll back its job
         elif table == "namespaces":
-            written_by.add("variables")  # they keep a namespace from being deleted
+            written_by.add("variables")  # they prevent the deletion of a namespace
         for entry in self._entries.values():
             request = request_type_of(entry)
             if request is None:
                 if not people and table is None:
-                    yield LogWrite(entry, SERVER, entry.log_type, NOTHING, summary="wrote an internal Raft entry")
+                    yield LogWrite(entry, SERVER, entry.log_type, NO_WRITE, summary="wrote an internal Raft entry")
             elif table is None or request.table in written_by:
                 try:
                     rows = self._writes(entry, request, versions, people)
@@ -336,19 +337,21 @@ class Log:
                 except (SnapshotError, KeyError, TypeError, ValueError) as error:
                     reason = error.message if isinstance(error, SnapshotError) else "its fields have other types"
                     summary = f"sent a damaged request: {reason}"
-                    yield LogWrite(entry, UNKNOWN, command_type(request), NOTHING, summary=summary)
+                    yield LogWrite(entry, UNKNOWN, command_type(request), NO_WRITE, summary=summary)
 
-    def _writes(self, entry: Entry, request: RequestType, versions: ObjectVersions, people: bool) -> Iterator[LogWrite]:
-        """Yield the objects that a request wrote, and add them to `versions`. `people`: only yield writes of people."""
+    def _writes(
+        self, entry: Entry, request: RequestType, versions: ObjectVersions, users_only: bool
+    ) -> Iterator[LogWrite]:
+        """Yield the objects that a request wrote, and add them to `versions`. `users_only`: yield only user writes."""
         fields = fields_of(entry)
         author = self._authors.of(request, fields)
-        by_people = author.kind in ("token", "unknown")
-        if people and not by_people and request.sender == "nomad" and request.table not in ("deployments", "jobs"):
-            return  # people do not write these objects, so nobody asks for their previous versions
+        by_user = author.kind in ("token", "unknown")
+        if users_only and not by_user and request.sender == "nomad" and request.table not in ("deployments", "jobs"):
+            return  # users do not write these objects, so their previous versions are not needed
         for write in objects_of(request, fields):
             write, before = versions.add(entry.index, write)
-            if by_people or not people:
-                compared = before if by_people else None  # other summaries do not say what changed
+            if by_user or not users_only:
+                compared = before if by_user else None  # other summaries do not list changes
                 summary = _describe(write, compared, self._authors, self._mask)
                 if entry.index in self._authors.scaled_versions:
                     summary += " (part of the scaling that follows)"
@@ -380,7 +383,7 @@ def _describe(write: ObjectWrite, before: bytes | None, authors: Authors, mask: 
         return write.action
     verb = _ATTEMPTS.get(write.attempt, write.action)
     sentence = mask_credentials(f"{verb} {_name(write, before, authors)}", mask)
-    if detail := write.detail + (write.message.shown(mask, MOST_TEXT) if write.message else ""):
+    if detail := write.detail + (write.message.shown(mask, MAX_MESSAGE_LENGTH) if write.message else ""):
         sentence += f", {detail}"
     if write.verdict.outcome == "rejected":
         return f"{sentence}, {write.verdict.reason}"
@@ -392,7 +395,7 @@ def _describe(write: ObjectWrite, before: bytes | None, authors: Authors, mask: 
 
 
 def _name(write: ObjectWrite, before: bytes | None, authors: Authors) -> str:
-    """Return what people call an object: `node client1`, or `node 1b2c3d4e` if its name is unknown."""
+    """Return the display name of an object: `node client1`, or `node 1b2c3d4e` if its name is unknown."""
     key = key_text(write.key)
     if write.table == "jobs":
         return key
@@ -427,8 +430,8 @@ def select(
         until: Only writes at this time or earlier.
     """
     if tokens:
-        short = tuple(token for token in tokens if len(token) >= 4)
-        frame = frame[frame["Token"].isin([*tokens]) | frame["Accessor"].str.startswith(short)]
+        prefixes = tuple(token for token in tokens if len(token) >= 4)
+        frame = frame[frame["Token"].isin([*tokens]) | frame["Accessor"].str.startswith(prefixes)]
     if namespace is not None:
         frame = frame.loc[[each == namespace for each in namespaces(frame)]]
     if since is not None:

@@ -1,8 +1,8 @@
-"""Keeps an audit log: a file with all writes by people, in which later changes are detected.
+"""Maintains a tamper-evident audit log of all user writes.
 
-Nomad deletes old entries of its Raft log, on a busy cluster after a quarter of an hour. So run it regularly. Each run
-appends the writes since the last one, and a line that says which entries it covers. Each line has the hash of the
-previous one.
+Nomad deletes old entries of its Raft log, on a busy cluster after a quarter of an hour. So append regularly. Each run
+appends the writes since the last one, and a line with the range of entries that it covers. Each line has the hash of
+the previous one.
 """
 
 from __future__ import annotations
@@ -22,7 +22,13 @@ from snapkit.report.frames import TIME, typed_frame
 from snapkit.report.hash_chain import ChainWriter, read_chain, require_end
 
 WRITE, COVERED = "write", "covered"  # the kinds of lines: a write, and at the end of each run the entries that it read
-TEXTS = ("Token", "Accessor", "Action", "Table", "Summary")  # columns of `Log.writes`; in a line, `token` and so on
+STRING_COLUMNS = (
+    "Token",
+    "Accessor",
+    "Action",
+    "Table",
+    "Summary",
+)  # columns of `Log.writes`; in a line, `token` and so on
 TIMEOUT = 60.0  # seconds to wait for another process that writes
 
 
@@ -54,7 +60,7 @@ def append(log: Log, path: str | os.PathLike[str]) -> Appended:
         if audit.last:  # the end of the last run
             since = int(audit.last["last"])
         if log.last < since:
-            advice = "Read a server that is up to date. If the cluster was created again, name a new audit log."
+            advice = "Read a server that is up to date. If the cluster was recreated, start a new audit log."
             message = f"The Raft log ends at entry {log.last:,}, and the audit log already covers {since:,}."
             raise SnapshotError(message, str(path), advice)
         if log.last == since:
@@ -62,15 +68,15 @@ def append(log: Log, path: str | os.PathLike[str]) -> Appended:
         missing = (since + 1, log.first - 1) if log.first > since + 1 else None
         rows = log.writes[log.writes.index > since]
         covered = {"kind": COVERED, "first": max(log.first, since + 1), "last": log.last, "missing": missing}
-        audit.append(*({"kind": WRITE, **row} for row in _plain(rows)), covered)
+        audit.append(*({"kind": WRITE, **row} for row in _json_rows(rows)), covered)
     return Appended(len(rows), missing)
 
 
-def _plain(rows: pd.DataFrame) -> Iterator[dict[str, Any]]:
+def _json_rows(rows: pd.DataFrame) -> Iterator[dict[str, Any]]:
     for index, row in zip(rows.index, rows.to_dict("records"), strict=True):
         time = None if pd.isna(row["Time"]) else row["Time"].isoformat().replace("+00:00", "Z")
-        texts = {name.lower(): row[name] for name in TEXTS}
-        yield {"index": int(index), "time": time, "key": [str(part) for part in row["Key"]], **texts}
+        strings = {name.lower(): row[name] for name in STRING_COLUMNS}
+        yield {"index": int(index), "time": time, "key": [str(part) for part in row["Key"]], **strings}
 
 
 def is_audit_log(path: str | os.PathLike[str]) -> bool:
@@ -95,9 +101,9 @@ def read(path: str | os.PathLike[str]) -> tuple[pd.DataFrame, list[tuple[int, in
         raise chain.error
     require_end(chain, Path(path), AUDIT)
     gaps = [tuple(line["missing"]) for line in chain.lines if line.get("missing")]
-    columns = {"Index": "UInt64", "Time": TIME, **dict.fromkeys(TEXTS, "str"), "Key": "object"}
+    columns = {"Index": "UInt64", "Time": TIME, **dict.fromkeys(STRING_COLUMNS, "str"), "Key": "object"}
     writes = [
-        (row["index"], pd.Timestamp(row["time"]), *(row[name.lower()] for name in TEXTS), tuple(row["key"]))
+        (row["index"], pd.Timestamp(row["time"]), *(row[name.lower()] for name in STRING_COLUMNS), tuple(row["key"]))
         for row in chain.lines
         if row["kind"] == WRITE
     ]

@@ -1,7 +1,7 @@
-"""Finds out who sent the requests in a Raft log: people, tasks, nodes, or the servers themselves.
+"""Identifies the senders of the requests in a Raft log: users, tasks, nodes, or the servers themselves.
 
 Each entry has the secret of the token that its request was sent with. The owner of the secret is looked up in snapshots
-and in the log itself. `docs/raft-log.md` has the rule for what counts as written by a person.
+and in the log itself. `docs/raft-log.md` has the rule for what counts as a user write.
 
 Source: Nomad's nomad/auth/auth.go, nomad/leader.go, nomad/alloc_endpoint.go, nomad/structs/identity.go.
 """
@@ -24,17 +24,17 @@ from snapkit.schema.credentials import Mask, mask_credentials
 from snapkit.snapshot import Snapshot
 
 #: The sender: an ACL token, a task by its workload identity, a node or a server by themselves, or `unknown` if the log
-#: does not say.
+#: does not record it.
 Kind: TypeAlias = Literal["token", "task", "node", "server", "unknown"]
 
-#: The triggers of the evaluations in AllocUpdateDesiredTransition if a person stopped allocations.
-_TRIGGERS_BY_PEOPLE = ("alloc-stop", "job-register")
-#: The first words of the description in DeploymentStatusUpdate if a person paused, resumed or failed a deployment.
-_DESCRIPTIONS_BY_PEOPLE = ("Deployment is paused", "Deployment is running", "Deployment marked as failed")
-#: Nomad's own requests that people can send with their token.
+#: The triggers of the evaluations in AllocUpdateDesiredTransition if a user stopped allocations.
+_USER_TRIGGERS = ("alloc-stop", "job-register")
+#: The first words of the description in DeploymentStatusUpdate if a user paused, resumed or failed a deployment.
+_USER_DESCRIPTIONS = ("Deployment is paused", "Deployment is running", "Deployment marked as failed")
+#: Nomad's own requests that users can also send with their token.
 _ALSO_WITH_TOKENS = ("EvalDelete", "ServiceRegistrationDeleteByID")
-_REKEYING_STARTS = 60 * 10**9  # nanoseconds after a full rotation in which an ownerless secret is the leader's
-#: The tables whose records have a secret -> what sends requests with it, and the field with the ID.
+_REKEYING_WINDOW = 60 * 10**9  # nanoseconds after a full rotation in which an unknown secret is the leader's
+#: The tables whose records have a secret -> the kind of sender, and the field with the ID.
 _OWNERS: Mapping[str, tuple[Kind, str]] = {"acl_tokens": ("token", "AccessorID"), "nodes": ("node", "ID")}
 
 
@@ -70,7 +70,7 @@ class Authors:
         self._add_rekeying_leaders()
 
     def _add_rekeying_leaders(self) -> None:
-        """Add the secrets with which leaders encrypted variables again, right after `keyring rotate -full`."""
+        """Add the secrets with which leaders re-encrypted variables, right after `keyring rotate -full`."""
         rekeying_until = 0
         for entry in self._entries.values():
             request = request_type_of(entry)
@@ -81,7 +81,7 @@ class Authors:
                 secret = str(field_of(fields, "AuthToken") or "")
                 is_rekeying_step = request.table != "variables" or field_of(fields, "Op") == "cas"
                 if field_of(fields, "Rekey"):
-                    rekeying_until = entry.time + _REKEYING_STARTS
+                    rekeying_until = entry.time + _REKEYING_WINDOW
                 elif entry.time <= rekeying_until and is_rekeying_step and secret and "." not in secret:
                     self._secrets.setdefault(secret, SERVER)
 
@@ -107,7 +107,7 @@ class Authors:
         # No table has the secrets of leaders. They are found in requests that only leaders send.
         secret = str(field_of(fields, "AuthToken") or "")
         if request.sender == "nomad" and request.name not in _ALSO_WITH_TOKENS and "." not in secret:
-            self._secrets.setdefault(secret, SERVER)  # a JWT has dots, and names its owner itself
+            self._secrets.setdefault(secret, SERVER)  # a JWT has dots, and identifies its owner
 
     def _add(self, table: str, record: Mapping[str, Any]) -> None:
         """Add a token or a node."""
@@ -118,16 +118,16 @@ class Authors:
             self._secrets[secret] = Author(kind, identity, name)
 
     def of(self, request: RequestType, fields: Mapping[str, Buffer]) -> Author:
-        """Return who sent a request."""
+        """Return the sender of a request."""
         if secret := str(field_of(fields, "AuthToken") or ""):
-            known = self._secrets.get(secret) or _from_jwt(secret) or UNKNOWN
-            # A leader also uses its own secret to create a token when a person logs in by single sign-on.
-            if known is SERVER and request.name == "ACLTokenUpsert":
+            author = self._secrets.get(secret) or _from_jwt(secret) or UNKNOWN
+            # A leader also uses its own secret to create a token when a user logs in with single sign-on.
+            if author is SERVER and request.name == "ACLTokenUpsert":
                 return UNKNOWN
-            return known
+            return author
         if request.name == "ScalingEventRegister":
             return self._of_scaling(fields)
-        if request.name == "OneTimeTokenUpsert":  # only the owner of a token can ask for its one-time secret
+        if request.name == "OneTimeTokenUpsert":  # only the owner of a token can request its one-time secret
             accessor = str(field_of(fields, "AccessorID") or "")
             return Author("token", accessor, self.names["acl_tokens"].get(accessor, ""))
         return SERVER if _is_from_server(request, fields) else UNKNOWN
@@ -147,20 +147,20 @@ def _is_from_server(request: RequestType, fields: Mapping[str, Buffer]) -> bool:
         if not field_of(fields, "Allocs"):
             return True  # It only creates an evaluation, as `job eval` does.
         evals = (pick(item, {"TriggeredBy": None}) for item in split_list(fields.get("Evals", EMPTY_LIST)))
-        return not any(text_field(each.get(b"TriggeredBy")) in _TRIGGERS_BY_PEOPLE for each in evals)
+        return not any(text_field(each.get(b"TriggeredBy")) in _USER_TRIGGERS for each in evals)
     if request.name == "DeploymentStatusUpdate":
         update = pick(fields.get("DeploymentUpdate", EMPTY_MAP), {"StatusDescription": None})
-        return not text_field(update.get(b"StatusDescription")).startswith(_DESCRIPTIONS_BY_PEOPLE)
+        return not text_field(update.get(b"StatusDescription")).startswith(_USER_DESCRIPTIONS)
     if request.sender == "nomad":
         return True
     if request.name == "VarApplyState" and field_of(fields, "Op") == "lock-release":
         return True  # the lock has expired
-    # Requests from outside must name a region. A server leaves it empty in its own requests.
+    # Requests from outside must specify a region. A server leaves it empty in its own requests.
     return "Region" in fields and not field_of(fields, "Region") and request.table not in REPLICATED
 
 
 def _from_jwt(secret: str) -> Author | None:
-    """Return the task or node whose identity a JWT is; None if it is not a JWT of Nomad.
+    """Return the task or node that a JWT identifies; None if it is not a Nomad JWT.
 
     The signature is not checked, because a server did that before it accepted the request.
     """

@@ -1,4 +1,4 @@
-"""Accounts for the bytes of a server's data directory: log entries, free pages and saved states."""
+"""Reports the disk usage of a server's data directory: log entries, free pages and Raft snapshots."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 import pandas as pd
 
-from snapkit.analysis.log.versions import GONE, ObjectWrite, objects_of
+from snapkit.analysis.log.versions import DELETIONS, ObjectWrite, objects_of
 from snapkit.archive import copies
 from snapkit.archive.data_directory import DataDirectory
 from snapkit.errors import SnapshotError
@@ -21,8 +21,8 @@ from snapkit.raftlog.requests import RequestType, fields_of, request_type_of
 from snapkit.report.frames import typed_frame
 from snapkit.report.text import key_text
 
-_COMPACT = "BoltDB reuses this space but never returns it. Stop the server and run `bbolt compact`."
-#: What makes each part smaller.
+_COMPACT = "BoltDB reuses this space but never releases it. Stop the server and run `bbolt compact`."
+#: How to shrink each part.
 REMEDIES = {
     "log: entries in a saved state": "Lower raft_trailing_logs. Nomad then frees their space after its next snapshot.",
     "log: newer entries": "Lower raft_snapshot_threshold and raft_trailing_logs, so that Nomad deletes them sooner.",
@@ -30,19 +30,19 @@ REMEDIES = {
     "log: preallocated": "BoltDB grows in steps, and uses this space next. `bbolt compact` removes it too.",
     "log: page overhead": "It shrinks with the entries.",
     "log: preallocated or deleted": "Nothing: a WAL has segments of 64 MiB, and deletes only whole ones.",
-    "saved states": "Delete objects, and run `nomad system gc`. Nomad keeps the two newest states.",
-    "unfinished states": "Stop the server, and delete the folders raft/snapshots/*.tmp.",
+    "saved states": "Delete objects, and run `nomad system gc`. Nomad retains the two newest snapshots.",
+    "unfinished states": "Stop the server, and delete the directories raft/snapshots/*.tmp.",
     "other files": "Delete a raft.db.migrated.* once the server runs on its WAL. Nomad needs the rest.",
 }
 
 
 class DiskUsage(NamedTuple):
-    """The bytes of a data directory. Each frame has the largest row first, and Share is a fraction of all its rows."""
+    """The disk usage of a data directory. Each frame is sorted by size, and Share is a fraction of its total."""
 
     parts: pd.DataFrame  # by Part: Bytes, Share, Remedy. They add up to the size of the server's files
     types: pd.DataFrame  # the log's entries by Type: Entries, Bytes, Share
     objects: pd.DataFrame  # the same by Table and Key, and Deleted: whether the log's last write deleted the object
-    notes: tuple[str, ...]  # what could not be read
+    notes: tuple[str, ...]  # warnings about data that could not be read
 
 
 @dataclass
@@ -64,7 +64,7 @@ class _Totals:
 
 
 def disk_usage(directory: DataDirectory) -> DiskUsage:
-    """Read a data directory once, and return what takes its space."""
+    """Read a data directory once, and return its disk usage."""
     states = directory.raft / "snapshots"
     saved_index = max(copies(states), default=0)
     parts: Counter[str] = Counter()
@@ -80,7 +80,7 @@ def disk_usage(directory: DataDirectory) -> DiskUsage:
                 group = write.table, key_text(write.key)
                 objects.add(group, size // len(writes) + (number < size % len(writes)))
                 if request is None or request.name != "ApplyPlanResults":
-                    deleted[group] = write.action in GONE
+                    deleted[group] = write.action in DELETIONS
         parts.update(_unused(log, parts.total()))
     unfinished = sum(map(_size, states.glob("*.tmp")))
     parts.update({"saved states": _size(states) - unfinished, "unfinished states": unfinished})
@@ -110,8 +110,8 @@ def _unused(log: Path, in_entries: int) -> dict[str, int]:
     rest = _size(log) - in_entries
     if log.is_dir():
         return {"log: preallocated or deleted": rest}
-    with read_errors(log), open_regular(log) as opened:
-        file = BoltFile(opened)
+    with read_errors(log), open_regular(log) as stream:
+        file = BoltFile(stream)
         free = file.free
     if free is None:
         return {"log: page overhead": rest}
@@ -124,7 +124,7 @@ def _unused(log: Path, in_entries: int) -> dict[str, int]:
 
 
 def _size(path: Path) -> int:
-    """Return the bytes of a file, or of the files in a folder."""
+    """Return the size in bytes of a file, or of all files in a directory."""
     total = 0
     for each in [path, *path.rglob("*")]:
         with suppress(OSError):  # a running server has just deleted it

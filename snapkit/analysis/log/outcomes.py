@@ -43,7 +43,7 @@ UNCHECKED_DELETIONS = (
 
 @dataclass
 class Evidence:
-    """What a whole log and its snapshots show about the outcomes of single writes."""
+    """Facts from a whole log and its snapshots that decide the outcomes of individual writes."""
 
     evaluations: set[str] = field(default_factory=set)  # the IDs of those that are known to have existed
     ever_locked: set[Key] = field(default_factory=set)  # the variables that a record or request shows with a lock
@@ -51,7 +51,7 @@ class Evidence:
 
     @classmethod
     def of(cls, entries: Iterable[Entry], snapshots: Sequence[Snapshot]) -> Evidence:
-        """Collect the evidence. A damaged entry gives none, and is reported when it is listed."""
+        """Collect the evidence. A damaged entry is skipped, and is reported when it is listed."""
         evidence = cls()
         for entry in entries:
             request = request_type_of(entry)
@@ -88,7 +88,7 @@ def lock_of(variable: Buffer | None) -> str:
 
 
 class VariableState(NamedTuple):
-    """What decides whether a server accepts a write to a variable. None means unknown."""
+    """The state that determines whether a server accepts a write to a variable. None means unknown."""
 
     modify_index: int | None  # 0 if the variable does not exist
     lock: str | None  # the ID of its lock; empty if it is not locked
@@ -145,7 +145,7 @@ def promotion_verdict(evaluation: str, known_evaluations: Collection[str]) -> Ve
 
 
 def later_verdict(record: Buffer | None, index: int, is_deletion: bool) -> Verdict | None:
-    """Return the outcome that an object proves for the write at an index, if a later snapshot has it like this."""
+    """Return the outcome of the write at an index, from its record in a later snapshot; None if inconclusive."""
     created = index_of(record, "CreateIndex")
     modified = index_of(record)
     if is_deletion:

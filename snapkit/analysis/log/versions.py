@@ -1,8 +1,8 @@
-"""Finds the objects that each request in the Raft log wrote, and what they were before.
+"""Finds the objects that each request in the Raft log wrote, and their previous versions.
 
 A request has either whole objects, such as the new version of a policy, or only the IDs of objects, such as a deletion.
-`objects_of()` makes an `ObjectWrite` of each. `ObjectVersions` follows the writes from the beginning of the log, so
-that it knows the previous version of each object.
+`objects_of()` creates an `ObjectWrite` for each. `ObjectVersions` replays the writes from the beginning of the log to
+track the previous version of each object.
 """
 
 from __future__ import annotations
@@ -41,9 +41,9 @@ from snapkit.snapshot import Snapshot
 from snapkit.snapshot.keys import keys
 
 #: Actions after which an object does not exist.
-GONE = ("deleted", "purged")
+DELETIONS = ("deleted", "purged")
 #: The action of a write that the servers rejected.
-REFUSED = "tried to write"
+REJECTED = "tried to write"
 #: The tables whose objects are never complete in a request: clients send only the state of their allocations, servers
 #: plan allocations without their job, and they fill in the scheduler configuration.
 _ALWAYS_PARTIAL = ("allocs", "scheduler_config")
@@ -57,11 +57,11 @@ class ObjectWrite(NamedTuple):
 
     table: str  # the object's table; empty if the request changes no table
     key: Key
-    action: str  # what was done, such as `deleted`; empty if the object was created or changed
+    action: str  # a verb, such as `deleted`; empty if the object was created or changed
     record: bytes | None = None  # the complete object, packed; None if the request has only a part of it
     detail: str = ""  # an addition to the action, such as `group cache to 5`
     expected: int | None = None  # the ModifyIndex that the object must have; 0 if it must not exist. None: any
-    message: Excerpt | None = None  # what the author wrote about it
+    message: Excerpt | None = None  # the author's message
     request: Mapping[str, Buffer] = MappingProxyType({})  # the packed fields of the whole request
     verdict: Verdict = ACCEPTED  # whether it took effect. `ObjectVersions` decides this
     attempt: str = ""  # for a rejected write, the action that was requested
@@ -71,22 +71,22 @@ class ObjectWrite(NamedTuple):
 
 
 def objects_of(request: RequestType, values: Mapping[str, Buffer]) -> Iterator[ObjectWrite]:
-    """Yield the objects that a request wrote, given its packed fields. If it names none, yield one without a key.
+    """Yield the objects that a request wrote, given its packed fields. If it has none, yield one without a key.
 
     If a later part of the request is damaged, the objects before it are yielded first.
     """
     action, detail, message = _action(request, values), _detail(request, values), _message(request, values)
     is_complete = request.table not in _ALWAYS_PARTIAL and action not in _PARTIAL_ACTIONS
     is_conditional = request.name == "VarApplyState" and field_of(values, "Op") in ("cas", "delete-cas")
-    names_any = False
+    has_objects = False
     for key, record in _keys_and_records(request, values):
-        names_any = True
+        has_objects = True
         expected = index_of(record) if is_conditional else None
         complete = record if is_complete else None
         yield ObjectWrite(request.table, key, action, complete, detail, expected, message, values)
-    if not names_any and request.name == "AllocUpdateDesiredTransition":  # `job eval`, or a deployment's progress
+    if not has_objects and request.name == "AllocUpdateDesiredTransition":  # `job eval`, or a deployment's progress
         yield ObjectWrite("", (), "requested an evaluation")
-    elif not names_any:
+    elif not has_objects:
         yield ObjectWrite(request.table, (), action)
     job = values.get("Job", NIL)
     if request.table == "deployments" and is_map(memoryview(job)[0]):
@@ -95,7 +95,7 @@ def objects_of(request: RequestType, values: Mapping[str, Buffer]) -> Iterator[O
 
 
 def _action(request: RequestType, values: Mapping[str, Buffer]) -> str:
-    """Return what was done to the objects. Some requests say it in a field and not only in their type."""
+    """Return the action of a request. For some request types, it depends on a field."""
     match request.name:
         case "JobDeregister" if not field_of(values, "Purge"):
             return "stopped"
@@ -119,7 +119,7 @@ def _action(request: RequestType, values: Mapping[str, Buffer]) -> str:
 
 
 def _transition(values: Mapping[str, Buffer]) -> str:
-    """Return what a request asks the scheduler to do with allocations."""
+    """Return the action for the desired transitions of allocations."""
     transitions = field_of(values, "Allocs")
     if isinstance(transitions, dict) and any(
         isinstance(each, dict) and each.get(b"Migrate") for each in transitions.values()
@@ -178,7 +178,7 @@ def _keys_and_records(request: RequestType, values: Mapping[str, Buffer]) -> Ite
 def _jobs(packed: Buffer) -> dict[tuple[str, str], dict[str, Any]]:
     """Return the jobs that a JobBatchDeregister deletes, with its options: `{("shop", "web"): {"Purge": True}}`.
 
-    Its keys are maps, such as `{"ID": "web", "Namespace": "shop"}`, which Python does not allow. So all maps are read
+    Its keys are maps, such as `{"ID": "web", "Namespace": "shop"}`, which a dict does not allow. So all maps are read
     as lists of pairs.
     """
     jobs = {}
@@ -191,7 +191,7 @@ def _jobs(packed: Buffer) -> dict[tuple[str, str], dict[str, Any]]:
     return jobs
 
 
-#: Fields that have IDs in some requests, although `REQUEST` says that they have objects.
+#: Fields that have IDs in some requests, although `REQUEST` declares objects.
 _IDS_OR_OBJECTS = ("Allocs", "Evals", "Namespaces")
 
 
@@ -223,13 +223,13 @@ def _tags_by_job(snapshot: Snapshot) -> Mapping[Key, dict[str, int]]:
 
 
 class ObjectVersions:
-    """Knows the last version of each object, while the writes of a log are added in order.
+    """Tracks the last version of each object, while the writes of a log are added in order.
 
     It begins with the newest snapshot before a write, and adds the writes since then.
     """
 
     def __init__(self, snapshots: Sequence[Snapshot], complete: range, evidence: Evidence) -> None:
-        """Begin. The log has every entry in the range `complete`. If that begins at 1, what it lacks never existed."""
+        """Initialize. The log has every entry in the range `complete`. If that starts at 1, it has all objects."""
         self._snapshots = snapshots  # the newest last
         self._complete = complete
         self._evidence = evidence
@@ -254,21 +254,21 @@ class ObjectVersions:
         before = self._last_version(write.table, write.key)
         write = write._replace(verdict=self._verdict(index, write, before))
         if write.verdict.outcome == "rejected":
-            return write._replace(action=REFUSED, attempt=write.action, record=None), before
-        done = "changed" if before is not None else self._first_write(index, write.table, write.key)
+            return write._replace(action=REJECTED, attempt=write.action, record=None), before
+        default_action = "changed" if before is not None else self._first_write(index, write.table, write.key)
         # Some writes have only a part of the object, such as a node's new status. Then the last complete version stays.
-        if write.action in GONE or write.record is not None:
+        if write.action in DELETIONS or write.record is not None:
             self._written[write.table, write.key] = write.record
         if write.table == "variables":
             self._variables[write.key] = self._variable_after(index, write)
-        elif write.table == "jobs" and write.action in GONE:
+        elif write.table == "jobs" and write.action in DELETIONS:
             self._tags[write.key] = {}
             self._newest_version.pop(write.key, None)
         elif write.table == "jobs" and (write.action == "stopped" or write.record is not None):
-            number = self._number_version(index, write.key, is_new=done == "created")
+            number = self._number_version(index, write.key, is_new=default_action == "created")
             if number is not None and write.record is not None and write.action != "dispatched":
                 write = write._replace(detail=f"version {number}")
-        return write._replace(action=write.action or done), before
+        return write._replace(action=write.action or default_action), before
 
     @property
     def _has_all_writes(self) -> bool:
@@ -292,9 +292,9 @@ class ObjectVersions:
             return promotion_verdict(evaluation, self._evidence.evaluations)
         elif write.action in _TAGGING:
             return MISSING if is_known and before is None else self._tag_verdict(write, exists=before is not None)
-        is_open = verdict.outcome == "undecidable" or (write.table, write.action) == ("namespaces", "deleted")
-        # Across a gap, somebody may have restored the cluster.
-        if is_open and self._ahead and index in self._complete and self._ahead[0].meta.index in self._complete:
+        is_undecided = verdict.outcome == "undecidable" or (write.table, write.action) == ("namespaces", "deleted")
+        # The cluster may have been restored during a gap.
+        if is_undecided and self._ahead and index in self._complete and self._ahead[0].meta.index in self._complete:
             later = self._records(self._ahead[0], write.table).get(write.key)
             return later_verdict(later, index, is_deletion=write.action == "deleted") or verdict
         return verdict
@@ -365,10 +365,10 @@ class ObjectVersions:
         return None if record is None else bytes(record)
 
     def _first_write(self, index: int, table: str, key: Key) -> str:
-        """Return what a write did to an object without a known version: `created`, `changed`, or `wrote` if unknown."""
+        """Return the action for an object without a known version: `created`, `changed`, or `wrote` if unknown."""
         if (table, key) in self._written or self._has_all_writes:
             return "created"
-        # A later snapshot can say when the object was created. For an entry at index 20, a `CreateIndex` of 10 proves
+        # A later snapshot can show when the object was created. For an entry at index 20, a `CreateIndex` of 10 proves
         # that it existed, and 20 that this entry created it. 30 proves nothing: it may be a new object.
         for snapshot in self._ahead:
             created = index_of(self._records(snapshot, table).get(key), "CreateIndex")

@@ -1,6 +1,6 @@
-"""Finds the fields of an object that people changed, and says the changes in a sentence.
+"""Finds the fields of an object that users changed, and summarizes the changes in one line.
 
-The marks `set by server` in the schema decide which fields count.
+Fields that the schema marks as `set by server` are ignored.
 """
 
 from __future__ import annotations
@@ -21,33 +21,33 @@ from snapkit.schema.types import ANY, BY_TABLE, Type, fields, names_set_by_serve
 
 #: A missing value, and nil, "", 0, {}, [], False and b"" as they are packed.
 _EMPTY = (None, b"\xc0", b"\xa0", b"\x00", b"\x80", b"\x90", b"\xc2", b"\xc4\x00")
-MAX_CHANGES = 3  # changes in a sentence
-MAX_LENGTH = 60  # characters of a value in a sentence
-MAX_PARTS = 10  # images, commands, argument lists and variables of a new job in a sentence
+MAX_CHANGES = 3  # changes in a summary
+MAX_LENGTH = 60  # characters of a value in a summary
+MAX_PARTS = 10  # images, commands, argument lists and variables of a new job in a summary
 MAX_PART_LENGTH = 200  # characters of each of them
-#: The options of a driver that say what a task runs.
+#: The driver options that specify the program of a task.
 _PROGRAM = ("image", "entrypoint", "command", "args")
 _CONFIG = fields("Task")["Config"].type
 
-#: Fields that are no change of an object's content. A tag belongs to one version of a job, and goes with it.
+#: Fields that are not part of an object's content. A tag belongs to one job version, not to the job.
 _SET_BY_SERVERS = names_set_by_server("age", "rewrite", "state")
 _VERSION_TAG = "VersionTag"
-#: The path of a scaling policy, which is a record of its own inside a job.
+#: The path of a scaling policy, which is a separate record embedded in a job.
 _SCALING = re.compile(r"^TaskGroups\[[^]]*\]\.Scaling\.")
 #: The part of a path between two dots. A name in quotes can have dots: `Templates["local/app.conf"]`.
 _STEP = re.compile(r'(?:"(?:[^"\\]|\\.)*+"|[^."])++')
 #: A step of a path: a name in brackets, a position, or a plain name.
 _PATH_STEP = re.compile(r'\[("(?:[^"\\]|\\.)*+")\]|\[\d+\]|([^.\[]+)')
-#: What people set for a node.
+#: The node fields that users set.
 _SET_FOR_NODES = ("SchedulingEligibility", "DrainStrategy", "Meta")
 
 
 @lru_cache(maxsize=10_000)
-def is_set_by_people(path: str, table: str = "") -> bool:
-    """Whether people set a field. Only that is a change for `diff`, its exit status, `history` and `triage`."""
+def is_set_by_users(path: str, table: str = "") -> bool:
+    """Whether users set a field. Only such fields count for `diff`, its exit status, `history` and `triage`."""
     if table == "nodes":
         return path.startswith(_SET_FOR_NODES)
-    # Only the outermost name counts, because people use the same names in maps such as Env.
+    # Only the outermost name counts, because users can use the same names in maps such as Env.
     name, _, _ = _SCALING.sub("", path).partition(".")
     return name not in _SET_BY_SERVERS and path != _VERSION_TAG
 
@@ -56,7 +56,7 @@ def is_set_by_people(path: str, table: str = "") -> bool:
 def split_path(table: str, path: str) -> tuple[str, str]:
     """Split the path of a change into the field, which has only Nomad's names, and the map key that a user chose.
 
-    `TaskGroups["web"].Tasks["app"].Env.MODE` gives `TaskGroups.Tasks.Env` and `MODE`. The option of a driver is part of
+    `TaskGroups["web"].Tasks["app"].Env.MODE` gives `TaskGroups.Tasks.Env` and `MODE`. A driver option is part of
     the field: `TaskGroups.Tasks.Config.image`.
     """
     type_ = BY_TABLE[table].type
@@ -65,19 +65,19 @@ def split_path(table: str, path: str) -> tuple[str, str]:
         if type_.kind == "list":  # the step is the name or position of an item
             type_ = type_.element or ANY
             continue
-        name, known = json.loads(quoted) if quoted else plain, fields(type_.struct)
-        if not known and names[-2:] != ["Tasks", "Config"]:
+        name, schema_fields = json.loads(quoted) if quoted else plain, fields(type_.struct)
+        if not schema_fields and names[-2:] != ["Tasks", "Config"]:
             return ".".join(names), name
         names.append(name)
-        if name not in known:
+        if name not in schema_fields:
             break
-        type_ = known[name].type
+        type_ = schema_fields[name].type
     return ".".join(names), ""
 
 
 @lru_cache(maxsize=32)  # each version of a job is compared with the versions before it
 def content_of(record: bytes | None) -> Mapping[bytes, Any] | None:
-    """Return an object without what servers set themselves."""
+    """Return the fields of an object, except for those that servers set."""
     values = None if record is None else unpack(record)
     if not isinstance(values, dict):
         return None
@@ -86,14 +86,14 @@ def content_of(record: bytes | None) -> Mapping[bytes, Any] | None:
 
 @lru_cache(maxsize=1_000)
 def _is_content(field: bytes) -> bool:
-    return is_set_by_people(text_field(field))
+    return is_set_by_users(text_field(field))
 
 
-@lru_cache(maxsize=10_000)  # triage needs the same changes for its rules and for several sentences
+@lru_cache(maxsize=10_000)  # triage needs the same changes for its rules and for several summaries
 def changes_of(table: str, before: bytes, after: bytes) -> Sequence[FieldChange]:
     """Return the differences between two versions of a packed object, without the fields that servers set.
 
-    Payloads are decompressed and shown as text. The items of variables are encrypted, so they are left out.
+    Payloads are decompressed and shown as text. The items of variables are encrypted, so they are omitted.
     """
     changes = []
     for change in differences(before, after, BY_TABLE[table].type):
@@ -102,7 +102,7 @@ def changes_of(table: str, before: bytes, after: bytes) -> Sequence[FieldChange]
             change = change._replace(before=was, after=now, kind=Type("string"))
         is_encrypted = (table, change.path) == ("variables", "Data")
         is_empty = change.before in _EMPTY and change.after in _EMPTY
-        if is_encrypted or is_empty or change.is_shift or not is_set_by_people(change.path, table):
+        if is_encrypted or is_empty or change.is_shift or not is_set_by_users(change.path, table):
             continue
         changes.append(change)
     return changes
@@ -116,9 +116,9 @@ def _decompressed(payload: bytes) -> bytes:
 
 
 def programs_of(job: bytes, mask: Mask) -> Iterator[tuple[str, str]]:
-    """Yield what the tasks of a job run: the path and the text of each image, command, argument list and variable.
+    """Yield the path and value of each image, command, argument list and environment variable in a job.
 
-    With a mask, only images and commands: the others would be nothing but masks.
+    With a mask, yield only images and commands, because the other values would be fully masked.
     """
     for group in maps(json_of("jobs", job), "TaskGroups"):
         for task in maps(group, "Tasks"):
@@ -135,11 +135,11 @@ def programs_of(job: bytes, mask: Mask) -> Iterator[tuple[str, str]]:
                 yield from ((f"{path}.Env.{name}", str(value)) for name, value in entries(task, "Env"))
 
 
-# -- sentences
+# -- summaries
 
 
 def noun(table: str) -> str:
-    """Return the word for an object of a table, such as `node`."""
+    """Return the singular noun for the objects of a table, such as `node`."""
     return ((BY_TABLE[table].event if table in BY_TABLE else "") or table).replace("_", " ").removeprefix("acl ")
 
 
@@ -150,7 +150,7 @@ def describe_changes(table: str, before: bytes, after: bytes, mask: Mask) -> str
 
 
 def describe_programs(job: bytes) -> str:
-    """Return what the tasks of a job run as one line, with secrets: `image redis:7, args --port 6379`."""
+    """Return the programs of a job's tasks as one line, with secrets revealed: `image redis:7, args --port 6379`."""
     parts = [
         f"{_label(path)} {shortened(' '.join(value.split()), MAX_PART_LENGTH)}"
         for path, value in programs_of(job, None)
@@ -172,7 +172,7 @@ def _describe(change: FieldChange, mask: Mask) -> str:
     repository = f"{was.rpartition(':')[0]}:"
     if change.path.endswith(".Config.image") and now.startswith(repository):  # only the tag differs
         was, now = was.removeprefix(repository), now.removeprefix(repository)
-    was, now = _where_different(was, now)
+    was, now = _around_first_difference(was, now)
     if change.change == "added":
         return f"{label} {now} added"
     if change.change == "removed":
@@ -180,8 +180,8 @@ def _describe(change: FieldChange, mask: Mask) -> str:
     return f"{label} {was} → {now}"
 
 
-def _where_different(was: str, now: str) -> Iterator[str]:
-    """Truncate two texts to a part that includes their first difference."""
+def _around_first_difference(was: str, now: str) -> Iterator[str]:
+    """Truncate two strings to a range that includes their first difference."""
     common = len(commonprefix([was, now]))  # noqa: RUF071
     start = common - MAX_LENGTH // 4 if common > MAX_LENGTH * 3 // 4 and max(len(was), len(now)) > MAX_LENGTH else 0
     for text in (was, now):
@@ -195,7 +195,7 @@ def _label(path: str) -> str:
         return f"{'group' if match[1] == 'TaskGroups' else 'task'} {match[2]}"
     if match := re.search(r'TaskGroups\["([^"]+)"\]\.(\w+)$', path):
         return f"{match[1]} {match[2]}"
-    # `Env.LEVEL`, or `image` for `Config.image`. Of all other paths, the last name is enough.
+    # `Env.LEVEL`, or `image` for `Config.image`. For all other paths, the last name is enough.
     if match := re.search(r"(?:^|\.)((?:Env|Meta|Config)(?:\.|\[).*)$", path):
         return match[1].removeprefix("Config.")
     if match := re.search(r'(?:Reserved|Dynamic)Ports\["([^"]+)"\](?:\.Value|(\.\w+))?$', path):

@@ -1,4 +1,4 @@
-"""Carries text from a record to the place where it is shown, so that no sentence can leak it on the way."""
+"""Wraps text from a record until it is displayed, so that a message can't leak it unmasked."""
 
 from __future__ import annotations
 
@@ -13,26 +13,26 @@ _MASK = masker()
 
 @dataclass(frozen=True, slots=True, repr=False)
 class Excerpt:
-    """Text from a record, with some words of ours around it.
+    """A value from a record, with a template for displaying it.
 
-    It is no `str`: an f-string and `str()` give the masked text, and `join()` refuses it. Show it with `shown()`, and
-    use `real` only to judge and compare. What is cut from a sensitive field is as sensitive as the field, so it is
-    masked as a whole unless you say `public=True`.
+    It is not a `str`: an f-string and `str()` return the masked text, and `join()` rejects it. Display it with
+    `shown()`, and use `real` only in rules and comparisons. A substring of a sensitive field is as sensitive as the
+    field, so it is fully masked unless you pass `public=True`.
     """
 
-    words: str  # such as `contacts {}`, with a place for the value
+    words: str  # the template, such as `contacts {}`
     value: str = ""
-    #: Whether output shows the field that the value is from. Then only the credentials in it are masked.
+    #: Whether the value comes from a field that is not secret. If so, only the credentials in it are masked.
     public: bool = field(default=False, compare=False)
-    free_text: bool = field(default=False, compare=False)  # whether random text in a public value is a credential
+    free_text: bool = field(default=False, compare=False)  # whether random-looking strings in a public value are masked
 
     @property
     def real(self) -> str:
-        """The text with its secrets."""
+        """The text with secrets revealed."""
         return self.shown(None)
 
     def shown(self, mask: Mask, most: int | None = None) -> str:
-        """Return the text for output. The value is shortened to `most` characters after it is masked."""
+        """Return the text for output. The value is truncated to `most` characters after it is masked."""
         value = self.value
         if self.public:
             value = mask_credentials(value, mask, free_text=self.free_text)
@@ -45,5 +45,5 @@ class Excerpt:
 
 
 def message_of(text: str) -> Excerpt | None:
-    """Return a message that somebody wrote as the end of a sentence. None if it is empty."""
+    """Return a user's message in parentheses, for the end of a summary; None if it is empty."""
     return Excerpt(" ({})", text, public=True, free_text=True) if text else None

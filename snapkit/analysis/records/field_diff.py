@@ -31,7 +31,7 @@ from snapkit.schema.masking import entry_type, is_shown
 from snapkit.schema.types import ANY, LIST_NAMES, Type, fields
 
 NIL = b"\xc0"  # msgpack's nil
-MAX_PAIRS = 1_000_000  # pairs of items of two lists; for more, only the beginning and the end are compared
+MAX_PAIRS = 1_000_000  # pairs of items of two lists; above this, only the common prefix and suffix are matched
 _WORD = re.compile(r"[A-Za-z_][\w-]*", re.ASCII)
 
 Change: TypeAlias = Literal["added", "removed", "changed", "moved"]
@@ -40,8 +40,8 @@ Change: TypeAlias = Literal["added", "removed", "changed", "moved"]
 class FieldChange(NamedTuple):
     """A value that differs between two records, or is missing in one of them."""
 
-    path: str  # such as `TaskGroups["cache"].Count` or `Args[0]`: the place in the later record, if it is there
-    change: Change  # `moved`: items with names changed their order, and the values are the names
+    path: str  # such as `TaskGroups["cache"].Count` or `Args[0]`: the path in the later record, if it exists there
+    change: Change  # `moved`: named items were reordered, and the values are lists of their names
     before: bytes | None  # the earlier value, packed; None if it was added
     after: bytes | None  # the later value, packed; None if it was removed
     kind: Type
@@ -49,12 +49,12 @@ class FieldChange(NamedTuple):
     time_unit: str = ""  # "ns" or "s" if the value is a time as an integer, else ""
 
     def is_hidden(self, mask: Mask) -> bool:
-        """Whether only masks are shown in place of the values."""
+        """Whether the values are fully masked."""
         return self.secret and not is_shown(self.kind, mask)
 
     @property
     def is_shift(self) -> bool:
-        """Whether the items of a list moved only because others were added or removed, which says nothing new."""
+        """Whether the items of a list moved only because others were added or removed."""
         if self.change != "moved":
             return False
         old, new = unpack(self.before or NIL), unpack(self.after or NIL)
@@ -71,15 +71,15 @@ class FieldChange(NamedTuple):
 
 
 def differences(before: Buffer, after: Buffer, kind: Type) -> Iterator[FieldChange]:
-    """Yield the differences between two packed records, in Nomad's order of fields.
+    """Yield the differences between two packed records, in Nomad's field order.
 
     A field that is missing in a struct counts as nil, as it does for a server.
     """
-    return _compare(bytes(before), bytes(after), _Place("", kind))
+    return _compare(bytes(before), bytes(after), _Location("", kind))
 
 
-class _Place(NamedTuple):
-    """The place of two values that are compared, and their type in the schema."""
+class _Location(NamedTuple):
+    """The path of two values that are compared, and their type in the schema."""
 
     path: str
     kind: Type
@@ -87,31 +87,33 @@ class _Place(NamedTuple):
     time_unit: str = ""
     depth: int = MAX_DEPTH  # how many more levels are allowed
 
-    def below(self, step: str, kind: Type, secret: bool, time_unit: str = "") -> _Place:
-        """Return the place of a field or item. `step` is the last part of its path, such as `.Count` or `[0]`."""
+    def child(self, step: str, kind: Type, secret: bool, time_unit: str = "") -> _Location:
+        """Return the location of a field or item. `step` is the last part of its path, such as `.Count` or `[0]`."""
         path = f"{self.path}{step}".removeprefix(".")
-        return _Place(path, kind, self.secret or secret, time_unit, self.depth - 1)
+        return _Location(path, kind, self.secret or secret, time_unit, self.depth - 1)
 
 
-def _compare(before: Buffer | None, after: Buffer | None, place: _Place) -> Iterator[FieldChange]:
+def _compare(before: Buffer | None, after: Buffer | None, location: _Location) -> Iterator[FieldChange]:
     """Compare two packed values. None: the value is missing."""
     was, now = (None if packed is None else bytes(packed) for packed in (before, after))
     if was is None or now is None:
-        yield FieldChange(place.path, "added" if was is None else "removed", was, now, place.kind, place.secret)
-    elif _certainly_equal(was, now, place.depth):
-        return  # Most values with different bytes are equal. Checking that at once is faster than map by map.
-    elif place.depth == 0:
+        yield FieldChange(
+            location.path, "added" if was is None else "removed", was, now, location.kind, location.secret
+        )
+    elif _certainly_equal(was, now, location.depth):
+        return  # Most values with different bytes are equal. This check is faster than a full comparison.
+    elif location.depth == 0:
         raise RecordError(f"The record is nested more than {MAX_DEPTH} deep.")
     elif is_map(was[0]) and is_map(now[0]):
-        yield from _compare_maps(was, now, place)
+        yield from _compare_maps(was, now, location)
     elif is_list(was[0]) and is_list(now[0]):
-        yield from _compare_lists(was, now, place)
+        yield from _compare_lists(was, now, location)
     elif _canonical(was) != _canonical(now):
-        yield FieldChange(place.path, "changed", was, now, place.kind, place.secret, place.time_unit)
+        yield FieldChange(location.path, "changed", was, now, location.kind, location.secret, location.time_unit)
 
 
 def _certainly_equal(before: bytes, after: bytes, depth: int) -> bool:
-    """Whether at most the order of maps differs in two packed values. If not, they can still be equal."""
+    """Whether two packed values differ at most in the order of map keys. If False, they can still be equal."""
     if before == after:
         return True
     if len(before) != len(after) or depth == 0:
@@ -131,19 +133,19 @@ def _certainly_equal(before: bytes, after: bytes, depth: int) -> bool:
     return all(_certainly_equal(bytes(was), bytes(now), depth - 1) for was, now in differing)
 
 
-def _compare_maps(before: bytes, after: bytes, place: _Place) -> Iterator[FieldChange]:
-    """Compare two structs, whose fields are in the schema, or two maps with any keys."""
-    known = fields(place.kind.struct)
+def _compare_maps(before: bytes, after: bytes, location: _Location) -> Iterator[FieldChange]:
+    """Compare two structs, whose fields are in the schema, or two maps with arbitrary keys."""
+    schema_fields = fields(location.kind.struct)
     old, new = split_map(before), split_map(after)
     names = [name for name in {**old, **new} if old.get(name) != new.get(name)]
-    for name in names if known else sorted(names):  # Nomad writes the keys of a map in another order each time
+    for name in names if schema_fields else sorted(names):  # Nomad writes map keys in random order
         was, now = old.get(name), new.get(name)
         step = f".{name}" if _WORD.fullmatch(name) else _in_brackets(name)
-        if field := known.get(name):
-            child = place.below(step, field.type, field.secret, field.time_unit)
+        if field := schema_fields.get(name):
+            child = location.child(step, field.type, field.secret, field.time_unit)
             yield from _compare(was or NIL, now or NIL, child)
         else:
-            child = place.below(step, entry_type(place.kind, name), hides_items(place.kind, "map"))
+            child = location.child(step, entry_type(location.kind, name), hides_items(location.kind, "map"))
             yield from _compare(was, now, child)
 
 
@@ -151,10 +153,10 @@ def _in_brackets(name: str) -> str:
     return f"[{json.dumps(name, ensure_ascii=False)}]"
 
 
-def _compare_lists(before: bytes, after: bytes, place: _Place) -> Iterator[FieldChange]:
-    """Compare two lists: items with names by their names, and others by their positions."""
+def _compare_lists(before: bytes, after: bytes, location: _Location) -> Iterator[FieldChange]:
+    """Compare two lists: named items by name, and other items by position."""
     old, new = ([bytes(item) for item in split_list(packed)] for packed in (before, after))
-    item = place.below("", place.kind.element or ANY, hides_items(place.kind, "list"))
+    item = location.child("", location.kind.element or ANY, hides_items(location.kind, "list"))
     old_by_name, new_by_name = _by_name(old, item.kind), _by_name(new, item.kind)
     if old_by_name is not None and new_by_name is not None:
         yield from _compare_named(old_by_name, new_by_name, item)
@@ -172,10 +174,10 @@ def _by_name(items: Sequence[bytes], kind: Type) -> dict[str, bytes] | None:
     return named if len(named) == len(items) else None
 
 
-def _compare_named(old: Mapping[str, bytes], new: Mapping[str, bytes], item: _Place) -> Iterator[FieldChange]:
+def _compare_named(old: Mapping[str, bytes], new: Mapping[str, bytes], item: _Location) -> Iterator[FieldChange]:
     for name in dict.fromkeys([*old, *new]):
         yield from _compare(old.get(name), new.get(name), item._replace(path=item.path + _in_brackets(name)))
-    # Look in both directions, so that a comparison in the other direction also finds the move.
+    # Check both directions, so that the reverse comparison also reports the move.
     if not _keeps_order(old, new) or not _keeps_order(new, old):
         names = pack(list(old)), pack(list(new))
         yield FieldChange(item.path, "moved", *names, Type("list", Type("string")), item.secret)
@@ -186,7 +188,7 @@ def _keeps_order(old: Mapping[str, bytes], new: Mapping[str, bytes]) -> bool:
     return [name for name in old if name in new] + [name for name in new if name not in old] == list(new)
 
 
-def _compare_positions(old: Sequence[bytes], new: Sequence[bytes], item: _Place) -> Iterator[FieldChange]:
+def _compare_positions(old: Sequence[bytes], new: Sequence[bytes], item: _Location) -> Iterator[FieldChange]:
     unchanged = _unchanged_items([_canonical(packed) for packed in old], [_canonical(packed) for packed in new])
     if len(old) == len(new) and all(i == j for i, j in unchanged):  # nothing moved, so compare item by item
         for i, (was, now) in enumerate(zip(old, new, strict=True)):
@@ -219,7 +221,7 @@ def _sort_maps(value: Any, depth: int) -> Any:
 def _unchanged_items(old: list[bytes], new: list[bytes]) -> list[tuple[int, int]]:
     """Return the positions of unchanged items in both lists.
 
-    They are the same if the lists are exchanged, so that a comparison in the other direction has the opposite changes.
+    The result is symmetric, so that the reverse comparison reports the opposite changes.
     """
     if len(old) * len(new) > MAX_PAIRS:
         return _unchanged_ends(old, new)
@@ -230,7 +232,7 @@ def _unchanged_items(old: list[bytes], new: list[bytes]) -> list[tuple[int, int]
 
 
 def _unchanged_ends(old: list[bytes], new: list[bytes]) -> list[tuple[int, int]]:
-    """Return the positions of unchanged items at the beginning and at the end, for lists that are too long to align."""
+    """Return the positions of the common prefix and suffix, for lists that are too long to align."""
     shorter = min(len(old), len(new))
     head = next((i for i in range(shorter) if old[i] != new[i]), shorter)
     tail = next((i for i in range(shorter - head) if old[-1 - i] != new[-1 - i]), shorter - head)

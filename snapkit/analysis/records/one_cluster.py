@@ -1,4 +1,4 @@
-"""Refuses inputs that belong to different clusters."""
+"""Rejects inputs that belong to different clusters."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from snapkit.snapshot import Snapshot
 
 
 class ClusterSource(Protocol):
-    """An input that may know its cluster, such as a Raft log."""
+    """An input that may have a cluster ID, such as a Raft log."""
 
     @property
     def cluster_id(self) -> str | None: ...
@@ -20,11 +20,11 @@ class ClusterSource(Protocol):
 
 
 def require_one_cluster(snapshots: Iterable[Snapshot], log: ClusterSource | None = None) -> None:
-    """Raise if two snapshots, or a snapshot and a log, are known to be of different clusters."""
+    """Raise if two snapshots, or a snapshot and a log, have different cluster IDs."""
     clusters = {s.meta.cluster_id: s.meta.source for s in snapshots if s.meta.cluster_id is not None}
     if log is not None and log.cluster_id is not None:
         clusters.setdefault(log.cluster_id, log.source)
     if len(clusters) > 1:
         (id_a, source_a), (id_b, source_b), *_ = clusters.items()
-        message = f"{source_a} and {source_b} are of different clusters ({id_a} and {id_b})."
-        raise SnapshotError(message, "", "Give snapshots of one cluster.")
+        message = f"{source_a} and {source_b} are from different clusters ({id_a} and {id_b})."
+        raise SnapshotError(message, "", "Use snapshots from the same cluster.")

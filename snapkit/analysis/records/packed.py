@@ -1,4 +1,4 @@
-"""Reads and compares packed records, of which only a few fields are decoded."""
+"""Reads and compares packed (msgpack-encoded) records, decoding only the fields that are needed."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ from snapkit.snapshot import Snapshot
 Key: TypeAlias = tuple[Any, ...]
 #: The records of a table by their keys.
 Records: TypeAlias = Mapping[Key, Buffer]
-#: Tables that servers copy from the authoritative region. Only the log of that region has the authors.
+#: Tables that servers replicate from the authoritative region. Only the Raft log of that region has the authors.
 REPLICATED = ("acl_policies", "acl_tokens", "acl_roles", "acl_auth_methods", "acl_binding_rules", "namespaces",
               "node_pools")  # fmt: skip
 MAX_SECONDS = 10**14  # integer times up to this are in seconds, and larger ones in nanoseconds
@@ -44,7 +44,7 @@ def index_of(record: Buffer | None, name: str = "ModifyIndex") -> int:
     if record is None or not is_map(memoryview(record)[0]):
         return 0
     try:
-        return max(_index_decoder(name)(record).index, 0)
+        return positive(_index_decoder(name)(record).index)
     except MSGSPEC_ERRORS:  # not an integer, or a damaged record
         return number(pick(record, {name: None}), name)
 
@@ -86,7 +86,7 @@ def scaling_events(record: Buffer) -> Iterator[tuple[str, Mapping[bytes, Any]]]:
 
 
 def is_dead(job: bytes) -> bool:
-    """Whether a job was stopped or has ended, so that servers delete it after some hours."""
+    """Whether a job was stopped or has completed, so that garbage collection deletes it after a few hours."""
     fields = pick(job, {"Stop": None, "Status": None})
     return bool(fields.get(b"Stop")) or (fields.get(b"Status") == b"dead" and can_end(job))
 
@@ -105,23 +105,23 @@ def version_tag(version: Buffer | None) -> VersionTag | None:
 
 
 def tagged_jobs(versions: Records) -> set[Key]:
-    """Return the jobs with a tagged version, given all versions. Servers keep them also after they have ended."""
+    """Return the jobs with a tagged version, given all versions. They are exempt from garbage collection."""
     return {key[:2] for key, version in versions.items() if version_tag(version)}
 
 
 def can_end(job: bytes) -> bool:
-    """Whether a job can end by itself. Servers delete others only after somebody stopped them."""
+    """Whether a job can complete by itself. Other jobs are garbage collected only after a user stops them."""
     fields = pick(job, dict.fromkeys(("Type", "Periodic", "ParameterizedJob", "Dispatched")))
     launches = fields.get(b"Periodic") or (fields.get(b"ParameterizedJob") and not fields.get(b"Dispatched"))
     return fields.get(b"Type") in (b"batch", b"sysbatch") and not launches
 
 
-@lru_cache(maxsize=100)  # triage asks for the same object several times
+@lru_cache(maxsize=100)  # triage requests the same object several times
 def json_of(table: str, record: bytes | None) -> dict[str, Any]:
-    """Return a packed record as Nomad's JSON has it, secrets included; an empty one if it can't be read."""
+    """Return a packed record in Nomad's JSON format, with secrets; an empty dict if it can't be decoded."""
     if record is None:
         return {}
-    if table == "jobs":  # a faster decoder gives the same, except for the payload
+    if table == "jobs":  # a faster decoder returns the same result, except for the payload
         with suppress(SnapshotError, msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
             fields = dict(split_map(record))
             payload = unpack(fields.pop("Payload", NIL))
@@ -142,16 +142,16 @@ def differing(was: Records, now: Records) -> Iterator[tuple[Key, bytes | None, b
             yield key, before or None, after or None
 
 
-def went_back(was: int, now: int, since: int) -> bool:
-    """Whether a restore brought back an older version of an object.
+def was_restored(was: int, now: int, since: int) -> bool:
+    """Whether a restore reverted an object to an older version.
 
     `was` and `now` are its ModifyIndex in two snapshots, and `since` is the index of the first one. Indexes only grow.
-    So a lower one shows a restore, and so does a version from before the first snapshot that this snapshot lacks.
+    So a lower one indicates a restore, and so does a version from before the first snapshot that this snapshot lacks.
     """
     return now < was or (now != was and 0 < now <= since)
 
 
-def copies_rights(snapshot: Snapshot) -> bool:
-    """Whether a cluster replicates its ACLs from another region: it has tokens, but nobody ever bootstrapped ACLs."""
+def replicates_acls(snapshot: Snapshot) -> bool:
+    """Whether a cluster replicates its ACLs from another region: it has tokens, but ACLs were never bootstrapped."""
     is_bootstrapped = ("acl_token_bootstrap",) in snapshot.records("indexes")
     return bool(snapshot.records("acl_tokens")) and not is_bootstrapped and snapshot.salvage is None

@@ -1,8 +1,8 @@
 """Builds a timeline of a cluster from one or more snapshots.
 
 If a record has a time, the event gets it. If it has only a Raft index, the event gets an earliest and a latest time,
-which `actions.clock` estimates from other records. The messages don't say who did something. If a record names
-the token that was used, the column Token has it.
+which `actions.clock` estimates from other records. The messages don't identify users. If a record has the token that
+was used, the column Token has it.
 """
 
 from __future__ import annotations
@@ -42,11 +42,11 @@ def timeline(*sources: Source | Snapshot, clock: Clock | None = None, progress: 
     """Build the timeline of a cluster from one or more of its snapshots.
 
     Several snapshots give more exact times. They also show deletions: records that are missing in the next snapshot.
-    For a salvaged snapshot no deletions are reported, because its missing records may have been lost with the damage.
+    For a salvaged snapshot no deletions are reported, because its missing records may have been in the damaged parts.
 
     Args:
         sources: Anything that `snapkit.open()` takes, or open snapshots, in any order.
-        clock: The clock that dates Raft indexes. By default it is made from all given snapshots.
+        clock: The clock that estimates the times of Raft indexes. By default it is built from all given snapshots.
         progress: Called with the bytes read so far and the total while files are opened, then with steps of the work.
 
     Returns:
@@ -54,7 +54,7 @@ def timeline(*sources: Source | Snapshot, clock: Clock | None = None, progress: 
         in the future. The columns:
 
         - Time (datetime64[ns, UTC]): when it happened; NaT if unknown.
-        - TimeEarliest, TimeLatest (datetime64[ns, UTC]): the limits of an unknown time, NaT if there is no limit. If
+        - TimeEarliest, TimeLatest (datetime64[ns, UTC]): the bounds of an unknown time, NaT if there is no bound. If
           Time is known, both are the same as Time.
         - Kind (str): one word, such as `job.submitted`.
         - Table (str), Key (object; a tuple): the record with the event; the key is () if unknown.
@@ -63,10 +63,10 @@ def timeline(*sources: Source | Snapshot, clock: Clock | None = None, progress: 
         - Index (UInt64): the Raft index of the write. That of a deleted record is the highest possible one, and Message
           also has the lowest. It is missing if several deletions could be the last write to the table.
         - Token (str): the AccessorID of the token that was used. Only registrations of job versions and the last
-          request to drain a node can have one, and only if the record names it for certain.
+          request to drain a node can have one, and only if the attribution is certain.
 
     Raises:
-        SnapshotError: There is no source, one can't be opened or read, or they are of different clusters.
+        SnapshotError: There is no source, one can't be opened or read, or they are from different clusters.
     """
     if not sources:
         raise SnapshotError("timeline() needs at least one snapshot.")
@@ -90,25 +90,25 @@ def dated_events(
 
 def _date(events: Sequence[Event], clock: Clock, max_messages: int | None) -> pd.DataFrame:
     """Return the timeline of some events, with times or time ranges from the clock."""
-    moments, indexes = _times_and_indexes(events, clock)
-    exact = moments != NAT
+    timestamps, indexes = _times_and_indexes(events, clock)
+    exact = timestamps != NAT
     # A deletion or restore happened between two indexes, such as 100 and 200, those of two snapshots. Other events have
-    # one index, which is both limits.
-    limits = [event.between or (index, index) for event, index in zip(events, indexes.tolist(), strict=True)]
-    since, until = np.array(limits, np.uint64).reshape(-1, 2).T
+    # one index, which is both bounds.
+    bounds = [event.between or (index, index) for event, index in zip(events, indexes.tolist(), strict=True)]
+    since, until = np.array(bounds, np.uint64).reshape(-1, 2).T
     earliest, latest = clock.windows(since, until)
-    # An event without a time is placed by the last known time up to its index. If only its limits are known, this is
+    # An event without a time is placed by the last known time up to its index. If only its bounds are known, this is
     # the time of the first snapshot, which is later than write 100.
     last_known = clock.last_known(np.where(indexes > 0, indexes, since), after=(indexes == 0) & (since < until))
-    order = np.lexsort((until, np.where(exact, moments, last_known)))
+    order = np.lexsort((until, np.where(exact, timestamps, last_known)))
     messages: list[str | None] = [None] * len(events)
     for position in order[::-1][:max_messages].tolist():
         messages[position] = events[position].message
     frame = pd.DataFrame(
         {
-            "Time": times(moments),
-            "TimeEarliest": times(np.where(exact, moments, earliest)),
-            "TimeLatest": times(np.where(exact, moments, latest)),
+            "Time": times(timestamps),
+            "TimeEarliest": times(np.where(exact, timestamps, earliest)),
+            "TimeLatest": times(np.where(exact, timestamps, latest)),
             "Kind": pd.array([event.kind for event in events], dtype="str"),
             "Table": pd.array([event.table for event in events], dtype="str"),
             "Key": pd.Series([event.key for event in events], dtype="object"),
@@ -126,16 +126,16 @@ def _date(events: Sequence[Event], clock: Clock, max_messages: int | None) -> pd
 def _times_and_indexes(events: Sequence[Event], clock: Clock) -> tuple[NDArray[np.int64], NDArray[np.uint64]]:
     """Return the time of each event, or `NAT`, and its index, or 0.
 
-    If the clock says that the index was not written at that time, the uncertain one of the two is dropped.
+    If the index and the time contradict the clock, the uncertain one of the two is dropped.
     """
-    moments = np.array([NAT if event.time is None else event.time for event in events], np.int64)
+    timestamps = np.array([NAT if event.time is None else event.time for event in events], np.int64)
     indexes = np.array([event.index for event in events], np.uint64)
     time_is_uncertain = np.array([event.time_may_be_older for event in events], bool)
     index_is_uncertain = np.array([event.index_may_be_later for event in events], bool)
-    contradicts = (indexes > 0) & (moments != NAT) & ~clock.agrees(indexes, moments)
-    moments[contradicts & time_is_uncertain] = NAT
+    contradicts = (indexes > 0) & (timestamps != NAT) & ~clock.agrees(indexes, timestamps)
+    timestamps[contradicts & time_is_uncertain] = NAT
     indexes[contradicts & index_is_uncertain] = 0
-    return moments, indexes
+    return timestamps, indexes
 
 
 # -- selecting, formatting and writing events
@@ -155,10 +155,10 @@ def select(
 
     Args:
         frame: The result of `timeline()`.
-        kinds: Kinds, or their first words, such as `acl_token`. `*` and `?` work.
+        kinds: Kinds, or their prefixes, such as `acl_token`. `*` and `?` work.
         tables: Tables.
         jobs: IDs of jobs, also with their namespace. `*` and `?` work.
-        nodes: IDs of nodes, or their first characters.
+        nodes: Node IDs or ID prefixes.
         since: Only events that happened, or may have happened, at this time or later.
         until: Only events that happened, or may have happened, at this time or earlier.
     """
@@ -203,7 +203,7 @@ def format_time_range(
 
 
 def write(frame: pd.DataFrame, target: str | Path, *, format: str | None = None, overwrite: bool = False) -> None:
-    """Write a timeline to a file with mode 0600. The file appears only when it is complete.
+    """Write a timeline atomically to a file with permissions 0600.
 
     CSV and JSON lines begin with the columns that Timesketch needs, and Parquet has the columns of `timeline()`:
 
@@ -211,7 +211,7 @@ def write(frame: pd.DataFrame, target: str | Path, *, format: str | None = None,
     - `datetime` (ISO 8601, UTC): when it happened. If that is unknown, the earliest time, else the latest, else 1970.
     - `timestamp_desc`: which of these times it is.
 
-    Keys are lists of text.
+    Keys are lists of strings.
 
     Args:
         frame: The result of `timeline()`, or some rows of it.
@@ -221,18 +221,18 @@ def write(frame: pd.DataFrame, target: str | Path, *, format: str | None = None,
 
     Raises:
         TargetExistsError: The target exists.
-        SnapshotError: The format is unknown, or the folder can't be written to.
+        SnapshotError: The format is unknown, or the directory is not writable.
     """
     target = Path(target)
-    chosen = format or _FORMATS.get(target.suffix.lower(), target.suffix)
-    if chosen not in _FORMATS.values():
+    file_format = format or _FORMATS.get(target.suffix.lower(), target.suffix)
+    if file_format not in _FORMATS.values():
         advice = f"Use one of: {', '.join(dict.fromkeys(_FORMATS.values()))}"
-        raise SnapshotError(f"A timeline can't be written as {chosen!r}.", str(target), advice)
+        raise SnapshotError(f"A timeline can't be written as {file_format!r}.", str(target), advice)
     refuse_existing(target, overwrite)
     with temporary_name(target) as temporary:
-        if chosen == "parquet":
+        if file_format == "parquet":
             pyarrow.parquet.write_table(_arrow(frame), temporary)
-        elif chosen == "csv":
+        elif file_format == "csv":
             _write_csv(_for_timesketch(frame), temporary)
         else:
             _write_jsonl(_for_timesketch(frame), temporary)
@@ -241,30 +241,32 @@ def write(frame: pd.DataFrame, target: str | Path, *, format: str | None = None,
 
 #: A file's suffix -> its format.
 _FORMATS = {".csv": "csv", ".jsonl": "jsonl", ".ndjson": "jsonl", ".parquet": "parquet"}
-#: The columns that can give the time for Timesketch, the best first -> the text for `timestamp_desc`.
+#: The columns that can give the time for Timesketch, in order of preference -> the text for `timestamp_desc`.
 _TIME_DESCRIPTIONS = {"Time": "Event Time", "TimeEarliest": "Start of Window", "TimeLatest": "End of Window"}
 
 
 def _for_timesketch(frame: pd.DataFrame) -> pa.Table:
     """Return a timeline with the columns that Timesketch needs first."""
-    plain = _arrow(frame)
-    moments = pc.coalesce(*(plain[name] for name in _TIME_DESCRIPTIONS), pa.scalar(0, pa.timestamp("ns", "UTC")))
-    known = [pc.if_else(pc.is_valid(plain[name]), meaning, None) for name, meaning in _TIME_DESCRIPTIONS.items()]
+    events = _arrow(frame)
+    timestamps = pc.coalesce(*(events[name] for name in _TIME_DESCRIPTIONS), pa.scalar(0, pa.timestamp("ns", "UTC")))
+    descriptions = [
+        pc.if_else(pc.is_valid(events[name]), meaning, None) for name, meaning in _TIME_DESCRIPTIONS.items()
+    ]
     head = {
-        "message": plain["Message"],
-        "datetime": pc.strftime(pc.cast(moments, pa.timestamp("us", "UTC"), safe=False), "%Y-%m-%dT%H:%M:%S+00:00"),
-        "timestamp_desc": pc.coalesce(*known, "Not Known"),
+        "message": events["Message"],
+        "datetime": pc.strftime(pc.cast(timestamps, pa.timestamp("us", "UTC"), safe=False), "%Y-%m-%dT%H:%M:%S+00:00"),
+        "timestamp_desc": pc.coalesce(*descriptions, "Not Known"),
     }
-    rest = {name: plain[name] for name in plain.column_names if name != "Message"}
-    moments_as_text = {name: pc.strftime(plain[name], "%Y-%m-%dT%H:%M:%SZ") for name in _TIME_DESCRIPTIONS}
-    return pa.table(head | rest | moments_as_text)
+    rest = {name: events[name] for name in events.column_names if name != "Message"}
+    formatted_times = {name: pc.strftime(events[name], "%Y-%m-%dT%H:%M:%SZ") for name in _TIME_DESCRIPTIONS}
+    return pa.table(head | rest | formatted_times)
 
 
 def _arrow(frame: pd.DataFrame) -> pa.Table:
-    """Return a timeline as an Arrow table, with its keys as lists of text."""
+    """Return a timeline as an Arrow table, with its keys as lists of strings."""
     keys = pa.array([[str(part) for part in key] for key in frame["Key"]], pa.list_(pa.string()))
-    plain = pa.Table.from_pandas(frame.drop(columns=["Key", KEY_TEXT], errors="ignore"), preserve_index=False)
-    return plain.add_column(list(frame.columns).index("Key"), "Key", keys)
+    events = pa.Table.from_pandas(frame.drop(columns=["Key", KEY_TEXT], errors="ignore"), preserve_index=False)
+    return events.add_column(list(frame.columns).index("Key"), "Key", keys)
 
 
 def _write_csv(events: pa.Table, path: Path) -> None:

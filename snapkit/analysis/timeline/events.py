@@ -1,8 +1,8 @@
 """Extracts events from the records of snapshots, and deletions from the differences between them.
 
 Each function in `_READERS` yields the events that the records of one or more tables show. `events_of()` merges those of
-all snapshots, and `snapkit.analysis.timeline` dates them. Their texts don't name people. If a record names the token
-that was used, the event has it.
+all snapshots, and `snapkit.analysis.timeline` dates them. Their messages don't identify users. If a record has the
+token that was used, the event has it.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from snapkit.snapshot import Snapshot
 
 
 class Event(msgspec.Struct, frozen=True, gc=False):
-    """Something that happened, before it is dated."""
+    """An event, before the clock estimates its time."""
 
     kind: str  # one word, such as `acl_token.created`
     table: str  # the table of the record with the event
@@ -43,9 +43,9 @@ class Event(msgspec.Struct, frozen=True, gc=False):
     job: str | None = None  # `*key` of a job gives both, its namespace and its ID
     node: str | None = None
     time_may_be_older: bool = False  # then it is shown only if the clock agrees
-    index_may_be_later: bool = False  # the same
+    index_may_be_later: bool = False  # likewise, shown only if the clock agrees
     between: tuple[int, int] | None = None  # written after the first of these indexes, and by the second one
-    token: str | None = None  # the AccessorID of the token that was used, if the record names it for certain
+    token: str | None = None  # the AccessorID of the token that was used, if the attribution is certain
     mask: Mask = None  # for credentials in the subject and the predicate, such as those in URLs
 
     @property
@@ -62,9 +62,9 @@ class Event(msgspec.Struct, frozen=True, gc=False):
             detail = self.predicate
         return self.kind, self.table, self.key, self.index, self.time, detail
 
-    def then(self, kind: str, predicate: str, index: int = 0, time: int | None = None, **more: Any) -> Event:
-        """Return another event of the same record. `more` has other fields that differ."""
-        return replace(self, kind=kind, predicate=predicate, index=index, time=time, **more)
+    def then(self, kind: str, predicate: str, index: int = 0, time: int | None = None, **changes: Any) -> Event:
+        """Return another event of the same record. `changes` sets other fields."""
+        return replace(self, kind=kind, predicate=predicate, index=index, time=time, **changes)
 
 
 def events_of(snapshots: Sequence[Snapshot], progress: Progress | None) -> list[Event]:
@@ -72,20 +72,20 @@ def events_of(snapshots: Sequence[Snapshot], progress: Progress | None) -> list[
     events: dict[tuple[Any, ...], Event] = {}
     actions: dict[tuple[Any, ...], Action] = {}
     recorded: list[Event] = []  # those in the records of one snapshot
-    for place, period in enumerate(periods(snapshots)):
+    for position, period in enumerate(periods(snapshots)):
         mask = period.after.mask
         deletions = list(_deletions(period, recorded))  # named as in the snapshot before
         recorded = []
         for step, read in enumerate(_READERS, 1):
             recorded += [replace(event, mask=mask) for event in read(period.after) if event.index or event.time]
             if progress is not None:
-                progress(place * len(_READERS) + step, len(snapshots) * len(_READERS))
+                progress(position * len(_READERS) + step, len(snapshots) * len(_READERS))
         actions |= {(each.table, each.key, each.index): each for each in actions_in(period)}
-        events |= {event.identity: _explained(event, actions) for event in [*recorded, *deletions]}
+        events |= {event.identity: _attributed(event, actions) for event in [*recorded, *deletions]}
     return list(events.values())
 
 
-#: What Nomad itself did to an object -> what its event says.
+#: The action of a system write -> the predicate of its event.
 _BY_NOMAD = {
     "copied": "was copied from the authoritative region",
     "re-encrypted": "was encrypted again",
@@ -94,8 +94,8 @@ _BY_NOMAD = {
 }
 
 
-def _explained(event: Event, actions: Mapping[tuple[Any, ...], Action]) -> Event:
-    """Return an event with what the action of the same write shows: the token, or that Nomad itself did it.
+def _attributed(event: Event, actions: Mapping[tuple[Any, ...], Action]) -> Event:
+    """Return an event with the attribution from the matching action: a token, or a system write.
 
     `actions` has each action by the table, key and index of its write. After a write by Nomad, a record can still have
     the time of an earlier write: a version from a rollback has that of the older version. The action has the time of
@@ -113,7 +113,7 @@ def _explained(event: Event, actions: Mapping[tuple[Any, ...], Action]) -> Event
         predicate = f"was changed to version {event.key[2]}" if event.kind == "job.stopped" else event.predicate
         kind = "job.version" if event.kind == "job.stopped" else event.kind
         return replace(event, kind=kind, predicate=predicate, time=action.time, token=action.accessor or None)
-    if action.table == "variables" and action.action == "changed" and action.is_at_most:
+    if action.table == "variables" and action.action == "changed" and action.is_upper_bound:
         return replace(event, predicate="was changed, or encrypted again")
     if action.action in _BY_NOMAD and event.kind.endswith((".created", ".changed")):
         return replace(event, predicate=_BY_NOMAD[action.action], time=action.time)
@@ -142,12 +142,12 @@ def _cluster(snapshot: Snapshot) -> Iterator[Event]:
     yield Event("snapshot.taken", "", (name,), f"A snapshot ({name})", predicate, index, time)
 
 
-#: The fields that an event takes over from its record, if the record has them.
+#: The fields that an event copies from its record, if the record has them.
 _COMMON_FIELDS = ("CreateIndex", "ModifyIndex", "CreateTime", "ModifyTime", "Namespace", "JobID", "NodeID")
 
 
 def _labelled_records(snapshot: Snapshot) -> Iterator[Event]:
-    """Yield the events of tables that need no function of their own, because their type has a label."""
+    """Yield the events of tables that need no dedicated reader, because their type has a label."""
     for kind in TYPES:
         if not kind.label:
             continue
@@ -168,15 +168,15 @@ def _created_and_modified(
     time_may_be_older: bool = False,
 ) -> Iterator[Event]:
     """Yield the creation of a record, and its last modification if there was one. `record` has `_COMMON_FIELDS`."""
-    word = BY_TABLE[table].event
+    prefix = BY_TABLE[table].event
     index, time = number(record, "CreateIndex"), _time(record.get(b"CreateTime"))
     namespace, job, node = _text(record.get(b"Namespace")), _text(record.get(b"JobID")), _text(record.get(b"NodeID"))
     created = Event(
-        f"{word}.created", table, key, subject, "was created", index, time, namespace, job, node, time_may_be_older
+        f"{prefix}.created", table, key, subject, "was created", index, time, namespace, job, node, time_may_be_older
     )
     yield created
     if (index := number(record, "ModifyIndex")) != created.index:
-        yield created.then(f"{word}.changed", changed, index, _time(record.get(b"ModifyTime")))
+        yield created.then(f"{prefix}.changed", changed, index, _time(record.get(b"ModifyTime")))
 
 
 def _tokens(snapshot: Snapshot) -> Iterator[Event]:
@@ -264,8 +264,8 @@ def _scaling(snapshot: Snapshot) -> Iterator[Event]:
         for group, event in scaling_events(packed):
             predicate, count = "had a scaling event", event.get(b"Count")
             if count is not None:
-                done = "was not scaled" if event.get(b"Error") else "was scaled"
-                predicate = f"{done} from {event.get(b'PreviousCount')} to {count}"
+                verb = "was not scaled" if event.get(b"Error") else "was scaled"
+                predicate = f"{verb} from {event.get(b'PreviousCount')} to {count}"
             if message := text_field(event.get(b"Message")):
                 predicate += f': "{message}"'
             subject = f"Group {group} of job {key[1]}{_in_namespace(key[0])}"
@@ -286,8 +286,8 @@ def _nodes(snapshot: Snapshot) -> Iterator[Event]:
             yield registration
         if (modified := number(record, "ModifyIndex")) not in indexes | {registration.index}:
             yield registration.then("node.changed", "was updated", modified)
-        moments = [event.time for event in listed]
-        yield from (event for event in _status_and_drain(registration, record) if _is_new(event.time, moments))
+        timestamps = [event.time for event in listed]
+        yield from (event for event in _status_and_drain(registration, record) if _is_new(event.time, timestamps))
 
 
 def _listed_by_node(registration: Event, events: Any) -> Iterator[Event]:
@@ -334,14 +334,14 @@ def _tasks(alloc: Event, states: Mapping[Any, Any]) -> Iterator[Event]:
     for task, state in states.items():
         state = _map(state, "TaskStates")
         subject = f"Task {text_field(task)} of {alloc.subject[0].lower()}{alloc.subject[1:]}:"
-        task_event, moments = replace(alloc, subject=subject), []
+        task_event, timestamps = replace(alloc, subject=subject), []
         for event in _maps(state.get(b"Events"), "Events"):
             message = event.get(b"DisplayMessage") or event.get(b"Message") or event.get(b"DriverError")
             predicate = f"{text_field(event.get(b'Type'))}{_in_parentheses(message)}"
-            moments.append(_time(event.get(b"Time")))
-            yield task_event.then("task.event", predicate, time=moments[-1])
+            timestamps.append(_time(event.get(b"Time")))
+            yield task_event.then("task.event", predicate, time=timestamps[-1])
         for name, predicate in (b"StartedAt", "started"), (b"FinishedAt", "finished"):
-            if _is_new(time := _time(state.get(name)), moments):
+            if _is_new(time := _time(state.get(name)), timestamps):
                 yield task_event.then(f"task.{predicate}", predicate, time=time)
 
 
@@ -388,7 +388,7 @@ def _deletions(period: Period, events: Sequence[Event]) -> Iterator[Event]:
     jobs = {deletion.key for deletion in deletions["jobs"]}
     for table, deleted in deletions.items():
         for deletion in deleted:
-            # An unknown record was probably deleted with an unknown job, which has an event of its own.
+            # An unknown record was probably deleted with an unknown job, which has its own event.
             if table in _DELETED_WITH_JOB and (deletion.record is None or deletion.key[:2] in jobs):
                 continue
             yield _deletion(BY_TABLE[table], deletion, first_events.get((table, deletion.key)), period)
@@ -397,8 +397,8 @@ def _deletions(period: Period, events: Sequence[Event]) -> Iterator[Event]:
 def _restore(period: Period) -> Event:
     since, until = period.since, period.after.meta.index or 0
     records = counted(len(period.restored), "record")
-    what = f"{records} changed to versions from index {max(period.restored)} or earlier"
-    predicate = f"was restored from another copy after index {since} and by index {until} ({what})"
+    detail = f"{records} changed to versions from index {max(period.restored)} or earlier"
+    predicate = f"was restored from another copy after index {since} and by index {until} ({detail})"
     return Event("state.restored", "", (), "The state", predicate, between=(since, until))
 
 
@@ -407,16 +407,16 @@ def _deletion(kind: RecordType, deletion: Deletion, earlier: Event | None, perio
 
     It gets its name from `earlier`, another event of the record.
     """
-    word, key = f"{kind.event}.deleted", deletion.key
+    prefix, key = f"{kind.event}.deleted", deletion.key
     if deletion.record is None:  # no snapshot has the record, but the Index table shows that one was deleted
         predicate = f"was deleted at index {deletion.latest}"
-        return Event(word, kind.table, (), f"A record of {kind.table}", predicate, deletion.latest)
+        return Event(prefix, kind.table, (), f"A record of {kind.table}", predicate, deletion.latest)
     lost = " or lost in the restore" if period.restored else ""
     predicate = f"was deleted{lost} after index {period.since} and by index {deletion.latest}"
     if deletion.candidates:
         predicate += " (the last write to the table was a deletion)"
     between = period.since, deletion.latest
-    event = Event(word, kind.table, key, "", predicate, deletion.likely_index or 0, between=between)
+    event = Event(prefix, kind.table, key, "", predicate, deletion.likely_index or 0, between=between)
     if kind.table == "jobs":
         return replace(event, subject=_job(*key), namespace=key[0], job=key[1])
     if earlier is None:
@@ -443,8 +443,8 @@ def _records(snapshot: Snapshot, table: str, *names: str) -> Iterator[tuple[tupl
             if value is None or name not in expected or type(value) is expected[name]:
                 continue
             if scalars[name] != "time" or not _is_time(value):
-                place = f"{kind.name} records, field {name.decode()}"
-                raise RecordError(f"A value is not a {scalars[name]}.", place)
+                location = f"{kind.name} records, field {name.decode()}"
+                raise RecordError(f"A value is not a {scalars[name]}.", location)
         yield key, record
 
 
@@ -484,10 +484,10 @@ def _in_namespace(value: Any) -> str:
 
 
 def _in_parentheses(*parts: Any) -> str:
-    """Join the non-empty texts in parentheses."""
-    known = list(filter(None, map(text_field, parts)))
-    if known:
-        return f" ({', '.join(known)})"
+    """Join the non-empty strings in parentheses."""
+    strings = list(filter(None, map(text_field, parts)))
+    if strings:
+        return f" ({', '.join(strings)})"
     return ""
 
 
@@ -510,6 +510,6 @@ def _time(value: Any) -> int | None:
     return number_field(time) or None  # None for 0, and for seconds that are too many for 64 bits in nanoseconds
 
 
-def _is_new(moment: int | None, moments: Iterable[int | None]) -> bool:
-    """Whether a time is known, and two seconds or more from all that are already reported."""
-    return moment is not None and all(abs(moment - other) >= 2 * 10**9 for other in moments if other is not None)
+def _is_new(time: int | None, timestamps: Iterable[int | None]) -> bool:
+    """Whether a time is known, and at least two seconds from all times that are already reported."""
+    return time is not None and all(abs(time - other) >= 2 * 10**9 for other in timestamps if other is not None)

@@ -117,7 +117,7 @@ def test_actions_works_for_every_release(release: str) -> None:
 
 
 def test_snapshots_of_two_clusters_are_refused() -> None:
-    with pytest.raises(SnapshotError, match="are of different clusters"):
+    with pytest.raises(SnapshotError, match="are from different clusters"):
         snapkit.actions(WEEK[0], path_of("v1.8.4/monday"))
 
 

@@ -142,7 +142,7 @@ def test_added_and_removed_objects_are_complete() -> None:
 
 
 def test_an_unchanged_object_is_an_error_that_says_so() -> None:
-    with pytest.raises(NotInSnapshotError, match=r"did not change\. `changes.objects` lists what did"):
+    with pytest.raises(NotInSnapshotError, match=r"did not change\. `changes.objects` lists the changed objects"):
         compare(day("monday"), day("tuesday")).get("namespaces", "default")
 
 
@@ -320,13 +320,13 @@ def test_a_restore_between_the_snapshots_is_reported() -> None:
         later = packed(tuesday, state, ID=f"{term}-{index}-{milliseconds}", Index=index, Term=term)
         changes = compare(thursday, later)
     [found] = [f for f in changes.finding_list if f.check == "compare.restored"]
-    assert "went back to an earlier version" in found.message
+    assert "reverted to an earlier version" in found.message
     assert "acl_policies anonymous (150 to 15)" in found.place
     with snapkit.open(day("tuesday")) as tuesday:
         state = b"".join(bytes(chunk) for chunk in tuesday.chunks())
         rebuilt = packed(tuesday, state, ID=f"1-20-{milliseconds}", Index=20, Term=1)
     checks = [f.message for f in compare(day("thursday"), rebuilt).finding_list if f.check == "compare.went-back"]
-    assert checks == ["Raft's index went back from 158 to 20.", "Raft's term went back from 2 to 1."]
+    assert checks == ["The Raft index decreased from 158 to 20.", "The Raft term decreased from 2 to 1."]
 
 
 def test_a_bare_state_is_not_called_older_than_its_snapshot() -> None:
@@ -392,7 +392,7 @@ def test_many_altered_objects_are_counted() -> None:
         count = len(friday.records("jobs")) + len(friday.records("job_versions"))
     found = [f.message for f in changes.finding_list if f.check == "compare.altered"]
     assert len(found) == 11 < count
-    assert found[-1] == f"{count - 10} more objects differ although nobody wrote them."
+    assert found[-1] == f"{count - 10} more objects differ although their ModifyIndex is unchanged."
 
 
 @pytest.mark.parametrize("release", ["v0.12.12", "v1.4.14", "v1.8.4", "v2.0.5"])
@@ -523,7 +523,7 @@ def test_the_tables_have_the_documented_types() -> None:
 
 
 def test_a_notebook_shows_a_part_and_a_page_everything(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("snapkit.analysis.diff.result.SHOWN", 3)
+    monkeypatch.setattr("snapkit.analysis.diff.result.MAX_OBJECTS", 3)
     changes = compare(day("monday"), day("tuesday"))
     assert "45 more objects. To see all, use objects and fields." in changes._repr_html_()
     assert "more: objects" not in changes.to_html()
@@ -566,3 +566,9 @@ def test_the_times_of_a_removed_time_table_are_no_secrets() -> None:
     changes = snapkit.compare(path_of("v1.8.4/monday"), path_of("v2.0.5/monday"))
     [removed] = changes.get("time_table")["Before"]
     assert removed[0]["Time"].startswith("2026-")
+
+
+def test_deprecated_attributes_of_a_changed_object() -> None:
+    item = compare(path_of("v2.0.5/monday"), path_of("v2.0.5/tuesday")).managed_objects[0]
+    with pytest.warns((DeprecationWarning, FutureWarning)):
+        assert (item.concerns_people, item.by_no_person) == (True, False)

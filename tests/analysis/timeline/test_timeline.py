@@ -556,7 +556,7 @@ def test_an_earlier_snapshot_adds_changes_that_were_overwritten_later() -> None:
 
 
 def test_snapshots_of_different_clusters_are_refused() -> None:
-    with pytest.raises(SnapshotError, match=r"are of different clusters .* Give snapshots of one"):
+    with pytest.raises(SnapshotError, match=r"are from different clusters .* Use snapshots from the same"):
         timeline(path_of("v2.0.5/friday"), path_of("v1.8.4/monday"))
 
 
