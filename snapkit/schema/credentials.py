@@ -10,8 +10,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from functools import lru_cache
-from typing import NamedTuple, TypeAlias
+from dataclasses import dataclass
+from functools import cached_property, lru_cache
+from typing import TypeAlias
 
 #: A function that returns the replacement of a secret. None: secrets are shown.
 Mask: TypeAlias = Callable[[bytes], str] | None
@@ -19,12 +20,19 @@ Mask: TypeAlias = Callable[[bytes], str] | None
 MASKED = re.compile(r"masked:[0-9a-f]{12}")
 
 
-class Form(NamedTuple):
+@dataclass(frozen=True)
+class Form:
     """A way in which credentials are written."""
 
     name: str  # what `redact --check` calls it
-    pattern: re.Pattern[str]  # the credential is the last group that matched, or else the whole match
+    expression: str  # the credential is the last group that matched, or else the whole match
     is_guess: bool = False  # whether names and IDs can look the same, so that it only counts in free text
+    flags: int = re.ASCII
+
+    @cached_property
+    def pattern(self) -> re.Pattern[str]:
+        """The compiled expression. Compiling all of them at import would slow down the start of every command."""
+        return re.compile(self.expression, self.flags)
 
     def replace(self, text: str, replacement: Callable[[str], str]) -> str:
         """Return a string with each credential of this form replaced."""
@@ -39,7 +47,7 @@ class Form(NamedTuple):
 
 
 def _form(name: str, *patterns: str, is_guess: bool = False) -> Form:
-    return Form(name, re.compile("|".join(patterns), re.ASCII), is_guess)
+    return Form(name, "|".join(patterns), is_guess)
 
 
 _PUBLIC_KEY = r"(?P<harmless>-----BEGIN (?:[A-Z ]{0,20}PUBLIC KEY|CERTIFICATE)-----[^-]*)"
@@ -65,10 +73,9 @@ _URL_START = r"://[^\s\"'`/]{1,300}+(?:/[^\s\"'`/]{0,100}+){0,12}?"
 #: `user:password@`, and the values in queries, except for parameters of go-getter without secrets.
 URL = Form(
     "URL",
-    re.compile(
-        r"(?<=://)[^/?#\s]+(?=@)"
-        r"|(?<=[?&])(?!(?:archive|checksum|depth|filename|ref|region|version)=)[^=&?\s#\"']+=([^&\s#\"']+)"
-    ),
+    r"(?<=://)[^/?#\s]+(?=@)"
+    r"|(?<=[?&])(?!(?:archive|checksum|depth|filename|ref|region|version)=)[^=&?\s#\"']+=([^&\s#\"']+)",
+    flags=re.UNICODE,
 )
 PASSWORDS = (
     _form("password hash", r"\$(?:2[aby]|5|6|apr1|argon2id?|y)\$[\w./$=,+-]{20,}"),
@@ -140,8 +147,11 @@ SETTINGS = (
 FORMS = (URL, *PASSWORDS, *TOKENS, *SETTINGS, *RANDOM)
 
 #: Text without a match has no credential, other than a guessed one. RE2 understands the pattern too.
-#: A dot alone is no hint, because the name of every allocation has one.
-HINT = r"[=:$?{_ ]|eyJ|AKIA|ASIA|AIza|glpat-|xox|slack\.com|hv[brs]\.|s\.[A-Za-z0-9]{24}"
+#: A dot or a space alone is no hint, because every allocation name has a dot and every message has a space.
+HINT = (
+    r"[=:$?{_]|[`\"'],|(?:^|[^A-Za-z0-9-])-|BEGIN |Bearer |Basic | is "
+    r"|eyJ|AKIA|ASIA|AIza|glpat-|xox|slack\.com|hv[brs]\.|s\.[A-Za-z0-9]{24}"
+)
 _HINT = re.compile(HINT)
 _HINT_OF_GUESS = re.compile(HINT + r"|[A-Za-z0-9]{20}")
 _SECRET_NAME = re.compile(rf"{_NAME}(?:s|[_.-]?(?i:id|hash|b64|base64|value))?$|(?i:passw|secret|token|webhook|dsn$)")

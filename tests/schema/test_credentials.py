@@ -1,11 +1,13 @@
 """Credentials in ordinary text are masked and redacted alike, and the text around them stays."""
 
+import random
+
 import pytest
 
 from snapkit.redact.forms import secrets_by_form
 from snapkit.redact.pseudonyms import Pseudonyms
 from snapkit.schema.codec import to_json
-from snapkit.schema.credentials import mask_credentials
+from snapkit.schema.credentials import _masked, mask_credentials
 from snapkit.schema.masking import MetadataShown, paths_read
 from snapkit.schema.types import Type
 from snapkit.snapshot.secrets import masker
@@ -27,6 +29,7 @@ CREDENTIALS = [
     "a.headers.customrequestheaders.Authorization=Basic FAKEW46YXJp",
     "a.headers.customrequestheaders.X-Api-Key=FAKE01",
     "a.rule=Host(`a.example`) && Header(`X-Auth-Token`, `FAKEheader`)",
+    "Header(`X-Api-Key`,`FAKEheader`)",
     "a.basicauth.users=admin:{SHA}FAKEv3Emv9w455afmEAFbpD2fay=",
     "a.basicauth.users=admin:$$apr1$$FAKEsalt$$IgXLP6ewTrSuBkTrqE8wj/",
     "a.digestauth.users=admin:realm:FAKE88e7",
@@ -119,3 +122,17 @@ def test_metadata_can_be_shown_without_secrets():
         "repo": f"https://{MASK(b'a:FAKE')}@git.example",
     }
     assert shown["Env"] == task(Meta={b"rack": b"r2"})["Meta"] == {"rack": MASK(b"r2")}
+
+
+def test_the_hint_misses_no_credential():
+    """Text without a hint is not searched. These words make up the forms that need no `=`, `:` or `_`."""
+    words = ["password", "key", "Bearer", "Basic", "is", "-----BEGIN", "PRIVATE KEY", "hunter22X", "x", "é", "-u", "--"]
+    separators = [" ", " ", " ", "", "-", ".", ",", "`", '"', "',"]
+    chooser = random.Random(0)
+    with_credentials = 0
+    for _ in range(20_000):
+        text = "".join(chooser.choice(words) + chooser.choice(separators) for _ in range(4))
+        expected = _masked.__wrapped__(text, MASK, True)
+        assert mask_credentials(text, MASK, free_text=True) == expected
+        with_credentials += expected != text
+    assert with_credentials > 200
