@@ -14,7 +14,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from typing import Any, Literal, NamedTuple, TypeAlias
 
 import cramjam
@@ -27,6 +27,8 @@ from snapkit.schema.masking import entry_type, shown_text
 from snapkit.schema.types import ANY, OMIT_EMPTY, Field, Type, fields
 
 MAX_DEPTH = 200  # Nomad's records are nested about 15 deep
+MAX_CACHED_STRING = 256  # bytes of a string whose JSON is cached
+MAX_CACHED_KEYS = 1_000  # keys of one map type whose plans are cached
 NIL = b"\xc0"  # a packed None
 EMPTY_MAP, EMPTY_LIST = b"\x80", b"\x90"  # packed
 UNIX_EPOCH = 62_135_596_800  # seconds from Go's zero time, 0001-01-01T00:00:00Z, to 1970
@@ -178,15 +180,14 @@ class GoTime(NamedTuple):
         """Return the time as in Go's JSON: RFC 3339 without trailing zeros in the fraction, and with Z for UTC."""
         cycle = 12_622_780_800  # seconds in 400 years. Go has years outside Python's range of 1 to 9999.
         cycles, local = divmod(self.seconds + self.offset + UNIX_EPOCH, cycle)
-        moment = datetime(1, 1, 1) + timedelta(seconds=local)
+        moment = datetime.min + timedelta(0, local)
+        after_year = moment.isoformat()[4:]  # much faster than strftime()
         fraction = f".{self.nanoseconds:09d}".rstrip("0").rstrip(".")
-        hours, minutes = divmod(abs(self.offset) // 60, 60)
         zone = "Z"
-        if self.offset > 0:
-            zone = f"+{hours:02d}:{minutes:02d}"
-        elif self.offset < 0:
-            zone = f"-{hours:02d}:{minutes:02d}"
-        return f"{moment.year + 400 * cycles:04d}-{moment:%m-%dT%H:%M:%S}{fraction}{zone}"
+        if self.offset:
+            hours, minutes = divmod(abs(self.offset) // 60, 60)
+            zone = f"{'+' if self.offset > 0 else '-'}{hours:02d}:{minutes:02d}"
+        return f"{moment.year + 400 * cycles:04d}{after_year}{fraction}{zone}"
 
 
 def go_time(raw: Any) -> GoTime | None:
@@ -292,62 +293,136 @@ def to_json(value: Any, type_: Type, mask: Mask = None, secret: bool = False, de
 
     Bytes are base64, times are RFC 3339 (null if not set), and durations are integers. Fields are renamed or omitted
     as in Nomad. If a value does not have the type in the schema, its own type is used.
-    With `secret`, all its text is masked. It may have `depth` levels.
+    With `secret`, all its strings are masked. It may have `depth` levels.
     """
-    if depth == 0:
-        raise RecordError(f"The value is nested more than {MAX_DEPTH} deep")
-    match value:
-        case dict():
-            known: Mapping[str, Field] = fields(type_.struct)
-            hidden = secret or hides_items(type_, "map")
-            result = {}
-            for raw_key, item in value.items():
-                key = _name(raw_key)
-                field = known.get(key)
-                if field is None:
-                    result[key] = to_json(item, entry_type(type_, key), mask, hidden, depth - 1)
-                elif field.json is None:
-                    pass  # the API omits it
-                elif field.text_duration and item == 0:
-                    result[field.json] = ""
-                elif field.text_duration and isinstance(item, int):
-                    result[field.json] = go_duration(item)
-                else:
-                    result[field.json] = to_json(item, field.type, mask, secret or field.secret, depth - 1)
-            return result
-        case list() if type_.kind == "bytes" and all(isinstance(i, int) and 0 <= i < 256 for i in value):
+    return json_plan(type_, secret).convert(value, mask, depth)
+
+
+_PLANS: dict[tuple[Any, ...], JsonPlan] = {}  # at most two for each type in the schema
+
+
+def json_plan(type_: Type, secret: bool = False) -> JsonPlan:
+    """Return the plan for the values of a type. Get it once to convert many values."""
+    key = (_signature(type_), secret)
+    if key not in _PLANS:
+        _PLANS[key] = JsonPlan(type_, secret)
+    return _PLANS[key]
+
+
+def _signature(type_: Type) -> tuple[Any, ...]:
+    """Return the cache key of a type. Equal types can differ in `content`, which decides what is masked."""
+    return type_.kind, type_.struct, type_.content, type_.element and _signature(type_.element)
+
+
+class JsonPlan:
+    """Converts the values of one type to Nomad's JSON. It consults the schema once per field, not once per value."""
+
+    def __init__(self, type_: Type, secret: bool) -> None:
+        self.type = type_
+        self._secret = secret
+        self._unchanged: set[type] = {int, bool, type(None)}  # the types of the values that need no conversion
+        self._entries: dict[bytes, tuple[str | None, JsonPlan]] = {}  # the results of entry()
+
+    def convert(self, value: Any, mask: Mask, depth: int = MAX_DEPTH) -> Any:
+        """Convert an unpacked value, as `to_json()` describes."""
+        if isinstance(value, dict):
+            return self._map(value, mask, depth - 1)
+        if isinstance(value, list):
+            return self._list(value, mask, depth - 1)
+        match value:
+            case bytes() if len(value) <= MAX_CACHED_STRING:
+                return _cached_string(self, value, mask)
+            case bytes():
+                return self._string(value, mask)
+            case float() if value.is_integer() and abs(value) < 1e21:
+                return int(value)  # Go prints 137, not 137.0, and only larger numbers with an exponent
+            case float() if not math.isfinite(value):
+                return str(value)  # JSON has no such number
+            case msgpack.Timestamp():
+                return str(go_time(value))
+            case msgpack.ExtType():
+                return to_json(value.data, Type("bytes"), mask, self._secret)
+        return value
+
+    def _map(self, value: dict[Any, Any], mask: Mask, depth: int) -> dict[str, Any]:
+        """Convert a struct or a map. The loop sees nearly every value, so it has shortcuts around `convert()`."""
+        if depth <= 0 and value:
+            raise RecordError(f"The value is nested more than {MAX_DEPTH} deep")
+        result = {}
+        cached_entry = self._entries.get
+        for key, item in value.items():
+            name, plan = cached_entry(key) or self.entry(key)
+            if name is None:
+                continue
+            item_type = type(item)
+            if item_type in plan._unchanged:
+                result[name] = item
+            elif item_type is bytes and len(item) <= MAX_CACHED_STRING:
+                result[name] = _cached_string(plan, item, mask)
+            else:
+                result[name] = plan.convert(item, mask, depth)
+        return result
+
+    def entry(self, key: Any) -> tuple[str | None, JsonPlan]:
+        """Return the JSON name and the plan of a field or map entry. The name is None if the API omits the field."""
+        if key in self._entries:
+            return self._entries[key]
+        name = _name(key)
+        field = fields(self.type.struct).get(name)
+        entry: tuple[str | None, JsonPlan]
+        if field is None:
+            entry = name, json_plan(entry_type(self.type, name), self._secret or hides_items(self.type, "map"))
+        elif field.text_duration:
+            entry = field.json, _TextDurationPlan(field.type, self._secret or field.secret)
+        else:
+            entry = field.json, json_plan(field.type, self._secret or field.secret)
+        if isinstance(key, bytes) and len(key) <= MAX_CACHED_STRING and len(self._entries) < MAX_CACHED_KEYS:
+            self._entries[key] = entry
+        return entry
+
+    def _list(self, value: list[Any], mask: Mask, depth: int) -> list[Any] | str:
+        if self.type.kind == "bytes" and all(isinstance(item, int) and 0 <= item < 256 for item in value):
             return base64.b64encode(bytes(value)).decode()  # a Go slice of a named byte type, such as numalib's
-        case list():
-            hidden = secret or hides_items(type_, "list")
-            return [to_json(item, type_.element or ANY, mask, hidden, depth - 1) for item in value]
-        case bytes():
-            return _bytes_to_json(value, type_, mask, secret or _is_container(type_))
-        case float() if value.is_integer() and abs(value) < 1e21:
-            return int(value)  # Go prints 137, not 137.0, and only larger numbers with an exponent
-        case float() if not math.isfinite(value):
-            return str(value)  # JSON has no such number
-        case msgpack.Timestamp():
-            return str(go_time(value))
-        case msgpack.ExtType():
-            return _bytes_to_json(value.data, Type("bytes"), mask, secret)
-    return value
+        if depth <= 0 and value:
+            raise RecordError(f"The value is nested more than {MAX_DEPTH} deep")
+        convert = self.list_item.convert
+        return [convert(item, mask, depth) for item in value]
 
+    @cached_property
+    def list_item(self) -> JsonPlan:
+        """The plan of the items of a list."""
+        return json_plan(self.type.element or ANY, self._secret or hides_items(self.type, "list"))
 
-def _bytes_to_json(value: bytes, type_: Type, mask: Mask, secret: bool) -> str | None:
-    """Return text, bytes or a time as in Nomad's JSON. A secret is masked."""
-    if secret and mask is not None and value and type_.kind in ("time", "bytes"):
-        return mask(value)
-    if type_.kind == "time":
-        try:
-            time = go_time(value)
-            if time is None or time.is_zero:
-                return None
-            return str(time)
-        except RecordError:
-            return base64.b64encode(value).decode()
-    if type_.kind == "bytes":
+    def _string(self, value: bytes, mask: Mask) -> str | None:
+        """Convert text, bytes or a time, which are all strings in msgpack. A secret is masked."""
+        kind = self.type.kind
+        if kind not in ("time", "bytes"):
+            return shown_text(value, self.type, mask, self._secret or _is_container(self.type))
+        if self._secret and mask is not None and value:
+            return mask(value)
+        if kind == "time":
+            with suppress(RecordError):
+                time = go_time(value)
+                return None if time is None or time.is_zero else str(time)
         return base64.b64encode(value).decode()
-    return shown_text(value, type_, mask, secret)
+
+
+_cached_string = lru_cache(maxsize=20_000)(JsonPlan._string)  # most strings occur in many records
+
+
+class _TextDurationPlan(JsonPlan):
+    """The plan of a duration that is a string in Nomad's JSON, such as `8h0m0s`."""
+
+    def __init__(self, type_: Type, secret: bool) -> None:
+        super().__init__(type_, secret)
+        self._unchanged = set()
+
+    def convert(self, value: Any, mask: Mask, depth: int = MAX_DEPTH) -> Any:
+        if value == 0:
+            return ""
+        if isinstance(value, int):
+            return go_duration(value)
+        return super().convert(value, mask, depth)
 
 
 def _is_container(type_: Type) -> bool:
@@ -578,13 +653,13 @@ def split_list(data: Buffer) -> Sequence[Buffer]:
 def pick(data: Buffer, subset: Mapping[str, Sequence[str] | None]) -> dict[bytes, Any]:
     """Unpack some fields of a packed map, such as the ID and the Job's Version: `{"ID": None, "Job": ["Version"]}`."""
     picked: dict[bytes, Any] = {}
-    for name, packed in split_map(data).items():
-        if name in subset:
-            inner = subset[name]
-            if inner is None or memoryview(packed) == NIL:
-                picked[name.encode()] = unpack(packed)
-            else:
-                picked[name.encode()] = pick(packed, dict.fromkeys(inner))
+    packed_fields = split_map(data)
+    for name in filter(subset.__contains__, packed_fields):  # in the order of the record
+        packed, inner = packed_fields[name], subset[name]
+        if inner is None or memoryview(packed) == NIL:
+            picked[name.encode()] = unpack(packed)
+        else:
+            picked[name.encode()] = pick(packed, dict.fromkeys(inner))
     return picked
 
 

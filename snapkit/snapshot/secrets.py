@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 import hmac
 import secrets
 
@@ -22,6 +21,6 @@ def masker(key: bytes | str | None = None) -> Mask:
         secret_key = key.encode() if isinstance(key, str) else key
 
     def mask(secret: bytes) -> str:
-        return f"masked:{hmac.new(secret_key, secret, hashlib.sha256).hexdigest()[:12]}"
+        return f"masked:{hmac.digest(secret_key, secret, 'sha256').hex()[:12]}"
 
     return mask
