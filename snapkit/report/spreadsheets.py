@@ -26,7 +26,8 @@ _REPLACEMENTS = (
 
 def harmless(texts: pa.Array | pa.ChunkedArray) -> Any:
     """Return texts that no spreadsheet runs as a formula."""
-    for pattern, replacement in _REPLACEMENTS:
+    is_printable = pc.all(pc.ascii_is_printable(texts)).as_py()  # true of most columns, and much faster to check
+    for pattern, replacement in _REPLACEMENTS[:1] if is_printable else _REPLACEMENTS:
         texts = pc.replace_substring_regex(texts, pattern, replacement)
     return texts
 

@@ -33,6 +33,13 @@ def from_frame(frame: pd.DataFrame) -> pa.Table:
     return pa.Table.from_pandas(frame, preserve_index=False).replace_schema_metadata(None)
 
 
+def json_values(column: pd.Series[Any]) -> list[Any]:
+    """Return `json_value()` of each value in a column."""
+    if isinstance(column.dtype, pd.StringDtype) or column.dtype.kind in "biu":
+        return column.to_numpy(dtype=object, na_value=None).tolist()  # type: ignore[no-any-return]
+    return [json_value(value) for value in column.array]
+
+
 def json_value(value: Any) -> Any:
     """Return a value of a DataFrame as JSON can have it."""
     if isinstance(value, dict | list | str | bool):

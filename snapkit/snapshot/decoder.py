@@ -12,6 +12,7 @@ import json
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum
+from functools import partial
 from itertools import chain, islice
 from operator import attrgetter
 from typing import Any
@@ -29,7 +30,6 @@ from snapkit.schema.codec import (
     Mask,
     as_array,
     pack,
-    split_list,
     text,
     to_json,
     unpack,
@@ -37,7 +37,7 @@ from snapkit.schema.codec import (
 from snapkit.schema.types import ANY, Field, RecordType, Type
 from snapkit.snapshot.comparisons import select
 from snapkit.snapshot.paths import Path, resolve
-from snapkit.snapshot.tables import BATCH, INTEGERS, SCALARS, TEXT, decode_column
+from snapkit.snapshot.tables import BATCH, INTEGERS, SCALARS, TEXT, decode_column, decode_objects, distinct_values
 
 _MISSING = msgspec.Raw(NIL)
 
@@ -168,7 +168,7 @@ def dotted_columns(
             for name, leaf in leaves.items():
                 path = paths[name]
                 if path.type.nested:
-                    columns[name] = [_json_at(value, path, mask) for value in unpack(leaf.packed)]
+                    columns[name] = decode_objects(leaf.packed, partial(_json_at, path=path, mask=mask))
                 else:
                     columns[name] = _column(leaf, path, mask)
         except RecordError as error:
@@ -261,10 +261,9 @@ def _column(leaf: _Node, path: Path, mask: Mask) -> pa.Array:
     if not (path.rest or field.type.nested or field.secret):
         return decode_column(leaf.packed, field, mask)
     # Many records have the same value, such as the allocations of one job. Each is decoded once.
-    distinct: dict[bytes, int] = {}
-    numbers = [distinct.setdefault(packed, len(distinct)) for packed in map(bytes, split_list(leaf.packed))]
+    distinct, positions = distinct_values(leaf.packed)
     values = [_json_at(unpack(packed), path, mask) for packed in distinct]
-    return _array(values, path).take(pa.array(numbers, pa.int64()))
+    return _array(values, path).take(positions)
 
 
 def _json_at(value: Any, path: Path, mask: Mask) -> Any:

@@ -7,6 +7,7 @@ import json
 import re
 from collections.abc import Callable, Iterator, Sequence
 from importlib import import_module
+from itertools import chain
 from pathlib import Path
 from typing import Any, NamedTuple, TypedDict
 
@@ -18,11 +19,13 @@ import pyarrow.parquet
 
 from snapkit.errors import SnapshotError, requires
 from snapkit.files import publish, refuse_existing, temporary_folder, temporary_name
+from snapkit.progress import phase
 from snapkit.report.frames import KEY_TEXT
 from snapkit.report.spreadsheets import harmless_table
 from snapkit.report.text import printable_json
 from snapkit.snapshot import Snapshot
-from snapkit.snapshot.arrow_frames import json_value
+from snapkit.snapshot.arrow_frames import json_values, to_frame
+from snapkit.snapshot.tables import TEXT, json_columns
 
 SALVAGE_FILE = "SALVAGED.txt"  # the account of a salvage in a folder
 SALVAGE_TABLE = "_snapkit_salvage"  # the same in a database
@@ -58,11 +61,12 @@ def records(frame: pd.DataFrame) -> Iterator[dict[str, Any]]:
     if not isinstance(frame.index, pd.RangeIndex):
         frame = frame.reset_index()
     names = [str(name) for name in frame.columns]
-    columns = [[json_value(value) for value in frame[name].array] for name in frame.columns]
+    columns = [json_values(frame[name]) for name in frame.columns]
     for row in zip(*columns, strict=True):
         yield dict(zip(names, row, strict=True))
 
 
+@phase("Exporting")
 def export(
     snapshot: Snapshot,
     target: str | Path,
@@ -102,8 +106,8 @@ def export(
     chosen = list(snapshot.tables.index)
     if tables is not None:
         chosen = list(tables)
-    for table in chosen:
-        snapshot.columns(table)  # raises an error for a wrong name before anything is written
+        for table in chosen:
+            snapshot.columns(table)  # raises an error for a wrong name before anything is written
     file_format = _format_of(target, format)
     shown = Shown(reveal=reveal, metadata=metadata)
     if file_format in _DATABASES:
@@ -220,25 +224,44 @@ def _portable(arrow: pa.Table) -> pa.Table:
 
 
 def _csv(snapshot: Snapshot, table: str, path: Path, shown: Shown) -> int:
-    arrow = snapshot.arrow(table, nested=True, **shown)
-    pyarrow.csv.write_csv(_portable(harmless_table(arrow)), path)  # in this order: base64 may begin with + and stays
-    return int(arrow.num_rows)
+    rows = 0
+    with path.open("wb") as file:
+        for number, batch in enumerate(snapshot.arrow_batches(table, **shown)):
+            escaped = _portable(harmless_table(batch))  # in this order, so that base64 keeps a leading +
+            pyarrow.csv.write_csv(escaped, file, pyarrow.csv.WriteOptions(include_header=number == 0))
+            rows += batch.num_rows
+    return rows
 
 
 def _parquet(snapshot: Snapshot, table: str, path: Path, shown: Shown) -> int:
-    arrow = snapshot.arrow(table, nested=True, **shown)
+    schema, batches = _schema_and_batches(snapshot, table, shown)
+    schema = schema.remove_metadata()
     if note := _salvage_note(snapshot):
-        arrow = arrow.replace_schema_metadata({"snapkit.salvage": json.dumps(note)})
-    pyarrow.parquet.write_table(arrow, path)
-    return int(arrow.num_rows)
+        schema = schema.with_metadata({"snapkit.salvage": json.dumps(note)})
+    rows = 0
+    with pyarrow.parquet.ParquetWriter(path, schema) as writer:
+        for batch in batches:
+            writer.write_table(batch)
+            rows += batch.num_rows
+    return rows
+
+
+def _schema_and_batches(snapshot: Snapshot, table: str, shown: Shown) -> tuple[pa.Schema, Iterator[pa.Table]]:
+    batches = snapshot.arrow_batches(table, **shown)
+    first = next(batches)
+    return first.schema, chain([first], batches)
 
 
 def _jsonl(snapshot: Snapshot, table: str, path: Path, shown: Shown) -> int:
-    frame = snapshot.table(table, snapshot.columns(table), **shown)
+    rows = 0
     with path.open("w", encoding="utf-8") as file:
-        for record in records(frame):
-            file.write(printable_json(record) + "\n")
-    return len(frame)
+        for batch in snapshot.arrow_batches(table, **shown):
+            nested = json_columns(batch.schema)
+            for record in records(to_frame(batch)):
+                decoded = {name: json.loads(record[name]) for name in nested if record[name] is not None}
+                file.write(printable_json(record | decoded) + "\n")
+            rows += batch.num_rows
+    return rows
 
 
 def _sqlite(snapshot: Snapshot, tables: Sequence[str], path: Path, shown: Shown) -> list[int]:
@@ -253,29 +276,43 @@ def _sqlite(snapshot: Snapshot, tables: Sequence[str], path: Path, shown: Shown)
 
 
 def _to_sqlite(database: Any, snapshot: Snapshot, table: str, shown: Shown) -> int:
-    frame = snapshot.table(table, snapshot.columns(table), **shown)
-    if frame.index.names != [None]:
-        frame = frame.reset_index()
-    database[table].create({name: _sqlite_type(frame[name]) for name in frame.columns})
-    rows = ({name: _sqlite_value(value) for name, value in record.items()} for record in records(frame))
-    database[table].insert_all(rows)
-    return len(frame)
+    schema, batches = _schema_and_batches(snapshot, table, shown)
+    schema = _without_large_integers(schema, snapshot, table)
+    database[table].create({column.name: _sqlite_type(column.type) for column in schema})
+    placeholders = ", ".join("?" * len(schema))
+    rows = 0
+    with database.conn:
+        for batch in batches:
+            frame = to_frame(batch.cast(schema))
+            columns = {name: json_values(frame[name]) for name in frame}
+            for name in json_columns(batch.schema):
+                columns[name] = list(map(_unquoted, columns[name]))
+            values = zip(*columns.values(), strict=True)
+            database.conn.executemany(f'INSERT INTO "{table}" VALUES ({placeholders})', values)
+            rows += batch.num_rows
+    return rows
 
 
-def _sqlite_type(column: pd.Series[Any]) -> type:
-    """Return the Python type that sqlite_utils needs for a column."""
-    dtype: Any = column.dtype
-    if dtype.kind == "u" and (column >= 2**63).any():
-        return str  # a column of integers would round them
-    # These are NumPy's letters: bool, signed and unsigned integers, durations (in nanoseconds), and floats.
-    return {"b": int, "i": int, "u": int, "m": int, "f": float}.get(dtype.kind, str)
+def _without_large_integers(schema: pa.Schema, snapshot: Snapshot, table: str) -> pa.Schema:
+    """Change each column that has an integer above 63 bits to text. SQLite would round such an integer."""
+    unsigned = [column.name for column in schema if column.type == pa.uint64()]
+    numbers = snapshot.table(table, unsigned).reset_index()
+    too_large = [name for name in unsigned if (numbers[name] >= 2**63).any()]
+    return pa.schema([column.with_type(TEXT) if column.name in too_large else column for column in schema])
 
 
-def _sqlite_value(value: Any) -> Any:
-    """Return a value that SQLite can store. It has no integers above 63 bits, so they become text."""
-    if isinstance(value, int) and abs(value) >= 2**63:
-        return str(value)
-    return value
+def _sqlite_type(type_: pa.DataType) -> type:
+    """Return the Python type that sqlite_utils needs for a column. Durations are nanoseconds."""
+    if pa.types.is_integer(type_) or pa.types.is_boolean(type_) or pa.types.is_duration(type_):
+        return int
+    return float if pa.types.is_floating(type_) else str
+
+
+def _unquoted(cell: str | None) -> Any:
+    """Return the JSON of a nested field for SQLite, or the value itself if it is a string or a boolean."""
+    if cell is not None and cell.startswith(('"', "true", "false")):
+        return json.loads(cell)
+    return cell
 
 
 def _duckdb(snapshot: Snapshot, tables: Sequence[str], path: Path, shown: Shown) -> list[int]:
@@ -289,11 +326,14 @@ def _duckdb(snapshot: Snapshot, tables: Sequence[str], path: Path, shown: Shown)
                 connection.execute(f"CREATE TABLE {SALVAGE_TABLE} (name VARCHAR, value VARCHAR)")
                 connection.executemany(f"INSERT INTO {SALVAGE_TABLE} VALUES (?, ?)", list(map(list, note.items())))
             for table in tables:
-                arrow = _portable(snapshot.arrow(table, nested=True, **shown))
-                connection.register("arrow_table", arrow)
-                connection.execute(f'CREATE TABLE "{table}" AS SELECT * FROM arrow_table')
-                connection.unregister("arrow_table")
-                rows.append(int(arrow.num_rows))
+                rows.append(0)
+                statement = f'CREATE TABLE "{table}" AS SELECT * FROM batch'
+                for batch in snapshot.arrow_batches(table, **shown):
+                    connection.register("batch", _portable(batch))
+                    connection.execute(statement)
+                    connection.unregister("batch")
+                    statement = f'INSERT INTO "{table}" SELECT * FROM batch'
+                    rows[-1] += batch.num_rows
         database.chmod(0o600)
         database.replace(path)
     return rows

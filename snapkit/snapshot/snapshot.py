@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import os
+from array import array
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
@@ -125,6 +126,7 @@ class Snapshot:
         # Caches. In this class, the number of a record is its position in state.bin.
         self._frames: dict[str, pd.DataFrame] = {}  # by table
         self._values_by_key: dict[str, dict[tuple[Any, ...], memoryview]] = {}  # by table, for records()
+        self._numbers: dict[str, Sequence[int]] = {}  # by table
         self._numbers_by_key: dict[int, dict[tuple[str, ...], int]] = {}  # by type byte, for _keys_of()
 
     def __enter__(self) -> Self:
@@ -319,8 +321,7 @@ class Snapshot:
         """
         if table_type(table) is None and table in _flat_tables():
             return list(_flat_tables()[table].frame(lambda _: (), None).columns)
-        rows = self._rows(table, ())
-        return list(dict.fromkeys([*rows.kind.key, *rows.all_columns()]))
+        return self._rows(table, ()).key_and_all_columns()
 
     def arrow(self, table: str, *, nested: bool = False, reveal: bool = False, metadata: bool = False) -> pa.Table:
         """Return the records of one type as an Arrow table. The key fields are columns.
@@ -345,6 +346,14 @@ class Snapshot:
         rows = self._rows(table, names)
         return rows.arrow(self._column_names(rows, names), self._mask_unless(reveal, metadata))
 
+    def arrow_batches(self, table: str, *, reveal: bool = False, metadata: bool = False) -> Iterator[pa.Table]:
+        """Yield `arrow(table, nested=True)` in batches of a few megabytes. There is at least one batch."""
+        if table_type(table) is None and table in _flat_tables():
+            yield self.arrow(table, reveal=reveal, metadata=metadata)
+            return
+        rows = self._rows(table, ())
+        yield from rows.batches(self._row_records(rows.kind), self._mask_unless(reveal, metadata))
+
     def _rows(self, table: str, columns: Sequence[str] | None) -> Rows:
         """Split the records of a table into columns. Default: the fields that are not nested."""
         from snapkit.snapshot.tables import Rows
@@ -353,8 +362,10 @@ class Snapshot:
         known = fields(kind.struct)
 
         def keep(name: str) -> bool:
+            if name not in known:
+                return True  # its type is guessed from its values
             if columns is None:
-                return name not in known or not known[name].type.nested
+                return not known[name].type.nested
             return name in columns or name in kind.key
 
         try:
@@ -479,9 +490,8 @@ class Snapshot:
                 chain.from_iterable(self.objects(table, reveal=reveal, metadata=metadata)), position, None
             ):
                 return entry
-        elif position >= 0:
-            for number in islice(self._record_numbers(table), position, None):
-                return self._json(number, self._mask_unless(reveal, metadata))
+        elif 0 <= position < len(self._record_numbers(table)):
+            return self._json(self._record_numbers(table)[position], self._mask_unless(reveal, metadata))
         raise NotInSnapshotError(f"Table {table} has no row {position:,}.")
 
     def objects(
@@ -508,11 +518,8 @@ class Snapshot:
             RecordError: A record can't be decoded.
         """
         mask = self._mask_unless(reveal, metadata)
-        numbers: Iterable[int] = self._record_numbers(table)
-        if positions is not None:
-            all_numbers = list(numbers)
-            numbers = (all_numbers[position] for position in positions)
-        for number in numbers:
+        numbers = self._record_numbers(table)
+        for number in numbers if positions is None else map(numbers.__getitem__, positions):
             yield self._json(number, mask, subset)
 
     def _find(self, table: str, parts: tuple[str, ...]) -> int:
@@ -587,8 +594,10 @@ class Snapshot:
         """Return the packed values of the records of a type, in the order of state.bin."""
         return map(memoryview(self._store.bytes).__getitem__, self._index.values_of_type(kind.byte))
 
-    def _record_numbers(self, table: str) -> Iterator[int]:
-        return self._index.of_type(self._kind(table).byte)
+    def _record_numbers(self, table: str) -> Sequence[int]:
+        if table not in self._numbers:
+            self._numbers[table] = array("Q", self._index.of_type(self._kind(table).byte))
+        return self._numbers[table]
 
     def _unpacked(self, number: int, subset: Mapping[str, Sequence[str] | None] | None = None) -> Any:
         packed = memoryview(self._store.bytes)[self._index.value(number)]

@@ -5,10 +5,13 @@
 
 from __future__ import annotations
 
+import gc
 import json
+import marshal
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
-from functools import lru_cache
 from itertools import chain, islice
 from typing import Any
 
@@ -22,17 +25,19 @@ from snapkit.schema.codec import (
     Mask,
     as_array,
     go_time,
+    json_plan,
     split_list,
     split_maps,
     text,
-    to_json,
     unpack,
     unpack_texts,
 )
 from snapkit.schema.credentials import HINT, mask_credentials
+from snapkit.schema.json_text import JsonEncoder
 from snapkit.schema.types import ANY, Field, RecordType, Type, fields
 
 BATCH = 512  # records that are split at once, while they are in the processor's cache
+BATCH_BYTES = 4 << 20  # bytes of records in one batch of an export
 MAX_FIELDS = 1_000  # fields of one table; Nomad's widest record has about 40
 MAX_CACHED_JSON = 1_000  # distinct nested values of a column whose JSON is cached
 TEXT = pa.large_string()
@@ -66,6 +71,9 @@ _ORDER = {
         QueuedAllocations LeaderACL SnapshotIndex CreateIndex ModifyIndex CreateTime ModifyTime
     """,
 }
+
+
+_JSON_COLUMNS = b"snapkit.json_columns"  # a key in the metadata of a batch
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,6 +128,10 @@ class Rows:
         known = [field.name for field in fields(self.kind.struct).values() if not (field.last and self.count)]
         return list(dict.fromkeys([*_ORDER.get(self.kind.struct, "").split(), *self.fields, *known]))
 
+    def key_and_all_columns(self) -> list[str]:
+        """Return `all_columns()` with the key fields first."""
+        return list(dict.fromkeys([*self.kind.key, *self.all_columns()]))
+
     def default_columns(self) -> list[str]:
         """Return the columns that are not nested. A field of older releases counts only if records have it."""
         flat = [field for field in map(self.field, self.all_columns()) if not field.type.nested]
@@ -129,37 +141,103 @@ class Rows:
         """Return an Arrow table of some fields. Nested fields are JSON text."""
         return pa.table({name: self.column(name, mask) for name in names})
 
+    def batches(self, records: Iterable[Buffer], mask: Mask) -> Iterator[pa.Table]:
+        """Yield all columns in batches of rows, decoded from the same records. There is at least one batch.
+
+        `self` needs to keep only the fields that the schema lacks. Their types are guessed from all records, so that
+        all batches have the same schema.
+        """
+        columns = [self.field(name) for name in self.key_and_all_columns()]
+        metadata = {_JSON_COLUMNS: json.dumps([field.name for field in columns if field.type.nested])}
+        encoder = JsonEncoder(mask)
+        for batch in _batches_by_size(records):
+            rows = Rows.split(self.kind, batch, lambda _: True)
+            yield pa.table({field.name: rows._column(field, encoder) for field in columns}, metadata=metadata)
+
     def column(self, name: str, mask: Mask) -> pa.Array:
         """Return the Arrow column of a field. A nested field becomes JSON text."""
-        field = self.field(name)
-        place = f"{self.kind.name} records, field {name}"
-        if field.type.nested:
-            try:
-                return pa.array(self._json_texts(field, mask), TEXT, size=self.count)
-            except RecordError as error:
-                raise error.at(place) from error
-        # A key must stay as it is, so that `get()` finds its record.
-        return decode_column(self._packed_values(name), field, None if name in self.kind.key else mask, place)
+        return self._column(self.field(name), JsonEncoder(mask))
 
-    def _json_texts(self, field: Field, mask: Mask) -> Iterator[str | None]:
-        """Return the values of a nested field as JSON. Many are equal, so the JSON of the last ones is cached."""
-
-        @lru_cache(MAX_CACHED_JSON)
-        def as_json(packed: bytes) -> str | None:
-            if packed == NIL:
-                return None
-            return json.dumps(to_json(unpack(packed), field.type, mask, secret=field.secret), ensure_ascii=False)
-
-        return map(as_json, map(bytes, split_list(self._packed_values(field.name))))
+    def _column(self, field: Field, encoder: JsonEncoder) -> pa.Array:
+        place = f"{self.kind.name} records, field {field.name}"
+        packed = self._packed_values(field.name)
+        if not field.type.nested:
+            # A key must stay as it is, so that `get()` finds its record.
+            return decode_column(packed, field, None if field.name in self.kind.key else encoder.mask, place)
+        plan = json_plan(field.type, field.secret)
+        try:
+            distinct, positions = distinct_values(packed)
+            encoded = (None if value == NIL else encoder.encode(plan, value) for value in distinct)
+            return pa.array(encoded, TEXT, size=len(distinct)).take(positions)
+        except RecordError as error:
+            raise error.at(place) from error
 
     def objects(self, name: str, mask: Mask) -> list[Any]:
         """Return the values of a nested field as dicts and lists, as in Nomad's JSON."""
         field = self.field(name)
+        convert = json_plan(field.type, field.secret).convert
         try:
-            values = unpack(self._packed_values(name))
-            return [to_json(value, field.type, mask, secret=field.secret) for value in values]
+            return decode_objects(self._packed_values(name), lambda value: convert(value, mask))
         except RecordError as error:
             raise error.at(f"{self.kind.name} records, field {name}") from error
+
+
+def json_columns(schema: pa.Schema) -> list[str]:
+    """Return the names of the columns of a batch that contain JSON text."""
+    names: list[str] = json.loads((schema.metadata or {}).get(_JSON_COLUMNS, "[]"))
+    return names
+
+
+def _batches_by_size(records: Iterable[Buffer]) -> Iterator[list[Buffer]]:
+    """Yield records in lists of about `BATCH_BYTES`. Without records, yield one empty list."""
+    batch: list[Buffer] = []
+    size = 0
+    for record in records:
+        if size >= BATCH_BYTES:
+            yield batch
+            batch, size = [], 0
+        batch.append(record)
+        size += len(record)
+    yield batch
+
+
+def distinct_values(array: bytes) -> tuple[list[bytes], pa.Array]:
+    """Return the distinct packed values of a msgpack array, and the position of each item among them."""
+    distinct: dict[bytes, int] = {}
+    positions = [distinct.setdefault(packed, len(distinct)) for packed in map(bytes, split_list(array))]
+    return list(distinct), pa.array(positions, pa.int64())
+
+
+def decode_objects(array: bytes, convert: Callable[[Any], Any]) -> list[Any]:
+    """Unpack and convert each value of a msgpack array.
+
+    Equal values are converted once. Each row gets a deep copy, so that a change to one cell does not change others.
+    """
+    values = list(map(bytes, split_list(array)))
+    occurrences = Counter(values)
+    serialized: dict[bytes, bytes] = {}  # marshal makes deep copies much faster than `copy.deepcopy()`
+    objects = []
+    with _garbage_collector_paused():
+        for packed in values:
+            if packed in serialized:
+                objects.append(marshal.loads(serialized[packed]))
+                continue
+            objects.append(convert(unpack(packed)))
+            if occurrences[packed] > 1:
+                serialized[packed] = marshal.dumps(objects[-1])
+    return objects
+
+
+@contextmanager
+def _garbage_collector_paused() -> Iterator[None]:
+    """Pause the cycle collector, which would traverse the growing result again and again and find no garbage."""
+    was_enabled = gc.isenabled()
+    gc.disable()
+    try:
+        yield
+    finally:
+        if was_enabled:
+            gc.enable()
 
 
 def decode_column(packed: bytes, field: Field, mask: Mask, place: str = "") -> pa.Array:

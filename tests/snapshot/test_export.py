@@ -263,8 +263,7 @@ def test_an_interrupted_export_leaves_no_file(
     def interrupted(*args: Any, **kwargs: Any) -> Any:
         raise KeyboardInterrupt
 
-    monkeypatch.setattr(snap, "arrow", interrupted)
-    monkeypatch.setattr(export_module, "records", interrupted)
+    monkeypatch.setattr(snap, "arrow_batches", interrupted)
     for target in (tmp_path / f"out.{form}", tmp_path / "folder"):
         with pytest.raises(KeyboardInterrupt):
             export(snap, target, format=form, tables=["nodes"])
@@ -340,3 +339,19 @@ def test_text_in_csv_is_never_a_formula(tmp_path: Path) -> None:
     shown = pd.read_csv(tmp_path / "out.csv", dtype="str", keep_default_na=False)["Description"]
     assert list(shown) == ["'=1+1", "'+1", "'-1", "'@daily", "'\t=1", "a=1", "", "a\n=1"]
     assert list(pd.read_parquet(tmp_path / "out.parquet")["Description"]) == texts, "as it is"
+
+
+@each_format
+def test_the_size_of_the_batches_does_not_change_an_export(form, open_, tmp_path, monkeypatch):
+    """Only the last record shows that a column needs text in SQLite, and which type an unknown field has."""
+    nodes = [samples.struct("Node", ID=f"node-{number}") for number in range(3)]
+    nodes.append({"ID": "last", "CreateIndex": 2**64 - 1, "NewNumber": 1.5, "NewMap": {"a": 1}})
+    snap = open_(samples.archive({"nodes": nodes}))
+    export(snap, tmp_path / f"whole.{form}", tables=["nodes"])
+    monkeypatch.setattr("snapkit.snapshot.tables.BATCH_BYTES", 1)
+    assert [len(batch) for batch in snap.arrow_batches("nodes")] == [1, 1, 1, 1]
+    [exported] = export(snap, tmp_path / f"batches.{form}", tables=["nodes"])
+    rows = read_back(exported.path, "nodes")
+    assert exported.rows == 4
+    assert rows == read_back(tmp_path / f"whole.{form}", "nodes")
+    assert int(rows[-1]["CreateIndex"]) == 2**64 - 1

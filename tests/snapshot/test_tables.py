@@ -432,3 +432,13 @@ def test_field_names_can_be_any_text(open_: Open) -> None:
     frame = only(open_, "nodes", {"ID": "a"} | row)  # type: ignore[dict-item]
     assert list(frame.columns)[:6] == ["", "index", 'a"b', "a\0b", "\N{REPLACEMENT CHARACTER}", "level_0"]
     assert list(frame.iloc[0, :6]) == [1, 2, 3, 4, 5, 6]
+
+
+@pytest.mark.parametrize("column", ["Job", "Job.Meta"])
+def test_equal_nested_values_are_separate_objects(open_, column):
+    allocs = [{"ID": name, "Job": {"ID": "web", "Meta": {"team": "shop"}}} for name in "abc"]
+    first, second, third = open_(samples.archive({"allocs": allocs})).table("allocs", [column], reveal=True)[column]
+    assert first == second == third
+    first.clear()
+    second.clear()
+    assert "shop" in str(third)
