@@ -153,7 +153,7 @@ def __getattr__(name: str) -> Any:
     if name not in _LAZY:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     module, attribute = _LAZY[name]
-    # From now on, Python finds the name without this function.
+    # Cache the attribute, so that later lookups bypass this function.
     return globals().setdefault(name, getattr(import_module(module), attribute))
 
 

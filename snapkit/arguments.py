@@ -1,4 +1,4 @@
-"""Refuses misspelt keyword arguments, because a misspelt `dry_run` must not write to a cluster."""
+"""Rejects unknown keyword arguments, because a misspelled `dry_run` must not write to a cluster."""
 
 from __future__ import annotations
 
@@ -14,15 +14,15 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 
 def check_arguments(options: Callable[..., Any]) -> Callable[[F], F]:
-    """Mark a function with a parameter `**options`. It then raises TypeError for a name that does not exist.
+    """Decorate a function that takes `**options`, so that it raises TypeError for an unknown keyword.
 
-    `options`: the function or class that gets these options in the end, or a TypedDict of them.
+    `options`: the function or class that these options are forwarded to, or a TypedDict of them.
     """
 
     def decorate(function: F) -> F:
         own = [one.name for one in inspect.signature(function).parameters.values() if one.kind is not one.VAR_KEYWORD]
-        passed_on = options.__annotations__ if is_typeddict(options) else inspect.signature(options).parameters
-        known = list(dict.fromkeys([*own, *passed_on]))
+        forwarded = options.__annotations__ if is_typeddict(options) else inspect.signature(options).parameters
+        known = list(dict.fromkeys([*own, *forwarded]))
 
         @wraps(function)
         def call(*args: Any, **kwargs: Any) -> Any:

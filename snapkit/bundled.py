@@ -1,4 +1,4 @@
-"""Finds the notebooks and sample data that come with snapkit."""
+"""Locates the notebooks and sample data that are bundled with snapkit."""
 
 from __future__ import annotations
 
@@ -9,17 +9,17 @@ from typing import Any
 
 from snapkit.errors import SourceError
 
-IN_LAB = Path("notebooks", "training")  # the folder of the course
+IN_LAB = Path("notebooks", "training")  # the directory of the course
 INSTALLED = Path(__file__).resolve().parent / "_share"  # where a wheel has the notebooks and the samples
 
 
 def shared(name: str) -> Path:
-    """Return the folder `notebooks` or `data` of snapkit, from a checkout or an installed wheel."""
+    """Return snapkit's `notebooks` or `data` directory, from a checkout or an installed wheel."""
     package = Path(__file__).parent
-    for folder in (INSTALLED / name, package.parent / name):
-        if folder.is_dir():
-            return folder
-    raise SourceError(f"{name}/ is missing", str(package.parent), "Install snapkit again.")
+    for directory in (INSTALLED / name, package.parent / name):
+        if directory.is_dir():
+            return directory
+    raise SourceError(f"{name}/ is missing", str(package.parent), "Reinstall snapkit.")
 
 
 def notebook_for_this_python(path: Path) -> str:
@@ -30,7 +30,7 @@ def notebook_for_this_python(path: Path) -> str:
 
 
 def notebook_metadata() -> dict[str, Any]:
-    """Return what JupyterLab would add to a notebook when it is opened. Without it, the notebook counts as changed."""
+    """Return the metadata that JupyterLab adds on opening a notebook. Without it, the notebook appears modified."""
     return {
         "kernelspec": {"display_name": "Python 3 (ipykernel)", "language": "python", "name": "python3"},
         "language_info": {

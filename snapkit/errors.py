@@ -1,4 +1,4 @@
-"""The errors that input can cause. Each says what happened, then what to do.
+"""The exceptions for invalid input. Each states the problem, then the next step.
 
 SnapshotError
 ├── SourceError         there is nothing to read
@@ -19,9 +19,9 @@ from contextlib import contextmanager
 
 
 def as_sentence(text: str, *, capital: bool = True) -> str:
-    """Return the text with a full stop, and with a capital letter unless something stands before it.
+    """Return the text with a final period, and capitalized if `capital` is true.
 
-    Names, options, paths and commands at its beginning stay as they are.
+    A leading name, option, path or command is not capitalized.
     """
     text = text.strip()
     # A word such as `the` or `can't`, but not `job.nomad`, `--token` or `snapkit show`.
@@ -33,7 +33,7 @@ def as_sentence(text: str, *, capital: bool = True) -> str:
 
 
 def suggest(name: str, choices: Sequence[str]) -> str:
-    """Return the advice for a name that does not exist: similar names, or the first of those that exist."""
+    """Return a suggestion for an unknown name: similar names, or else the first valid ones."""
     import difflib
 
     similar = [each for each in choices if each.casefold() == name.casefold()]
@@ -49,14 +49,14 @@ def suggest(name: str, choices: Sequence[str]) -> str:
 
 
 class SnapshotError(Exception):
-    """The root of all errors that input can cause.
+    """The base class of all exceptions for invalid input.
 
     `str(error)` is two sentences: `friday.snap: The file is empty. Use another copy.`
 
     Attributes:
         message: What happened, as a sentence.
-        place: Where: a file, a member of the archive, an offset, a record. Empty if the message names it.
-        advice: What to do, as a sentence with the exact thing to type. Empty if there is nothing to do.
+        place: The location: a file, an archive member, an offset or a record. Empty if the message includes it.
+        advice: The next step, as a sentence with the exact command or option. Empty if there is none.
     """
 
     def __init__(self, message: str, place: str = "", advice: str = "") -> None:
@@ -66,7 +66,7 @@ class SnapshotError(Exception):
         self.advice = advice
 
     def _render_traceback_(self) -> list[str]:
-        """Return what a notebook shows: only the sentences, because the mistake is in the input and not in the code."""
+        """Show only the message in a notebook, without a traceback: the fault is in the input, not the code."""
         return [f"{type(self).__name__}: {self}"]
 
     def __str__(self) -> str:
@@ -76,7 +76,7 @@ class SnapshotError(Exception):
         return text
 
     def at(self, source: str) -> SnapshotError:
-        """Return a copy whose place begins with the source."""
+        """Return a copy with the source prepended to its location."""
         located = copy.copy(self)
         if not self.place:
             located.place = source
@@ -93,8 +93,8 @@ class ArchiveError(SnapshotError):
     """The container is damaged: gzip, tar, meta.json or a checksum.
 
     Attributes:
-        nomad: What a Nomad server answers to a restore of it, after `failed to restore from snapshot:`.
-        check: The ID of the check of `verify` that reports it.
+        nomad: The error that a Nomad server returns for this archive, after `failed to restore from snapshot:`.
+        check: The ID of the `verify` check that reports it.
     """
 
     def __init__(self, message: str, place: str = "", advice: str = "", nomad: str = "", check: str = "") -> None:
@@ -107,7 +107,7 @@ class RecordError(SnapshotError):
     """state.bin, or a record in it, can't be read.
 
     Attributes:
-        check: The ID of the check of `verify` that reports it.
+        check: The ID of the `verify` check that reports it.
     """
 
     def __init__(self, message: str, place: str = "", advice: str = "", check: str = "") -> None:
@@ -146,7 +146,7 @@ def how_to_install(*packages: str, extra: str = "") -> str:
     """Return the advice for missing packages. The extra comes first, because a `uv tool` environment has no pip."""
     command = f"`pip install {' '.join(packages)}`"
     if extra := extra or EXTRAS.get(packages[0], ""):
-        return f"Reinstall snapkit with the extra [{extra}], or type {command}"
+        return f"Reinstall snapkit with the extra [{extra}], or run {command}"
     return f"Install it: {command}"
 
 

@@ -1,4 +1,4 @@
-"""Writes files so that others see them complete or not at all: under a temporary name, mode 0600, then renamed."""
+"""Atomic file writes: a temporary file with permissions 0600 is written, then renamed."""
 
 from __future__ import annotations
 
@@ -19,37 +19,37 @@ from snapkit.errors import SourceError, TargetExistsError
 
 Closable = TypeVar("Closable", bound=Any)  # has a method close()
 _FULL = {errno.ENOSPC, errno.EDQUOT, errno.EFBIG}
-#: Advice for a file that exists already.
-HOW_TO_REPLACE = "Name another file, or replace this one with --overwrite (in Python: overwrite=True)."
+#: Advice for a file that already exists.
+HOW_TO_REPLACE = "Use another path, or replace the file with --overwrite (in Python: overwrite=True)."
 
 
 def open_regular(path: Path, *, follow_links: bool = False) -> BinaryIO:
-    """Open a file for reading, if it is a regular one.
+    """Open a file for reading, if it is a regular file.
 
-    `follow_links`: for files that a user names. In a folder from somebody else, a link could lead to any file.
+    `follow_links`: for paths from the user. In an untrusted directory, a symlink could point to any file.
     """
-    advice = "Copy the folder again, with regular files in it."
-    flags = os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK  # opening a pipe would wait for a writer
+    advice = "Copy the directory again, with regular files only."
+    flags = os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK  # opening a pipe would block
     if follow_links:
-        advice = "Name a regular file."
+        advice = "Specify a regular file."
     else:
         flags |= os.O_NOFOLLOW
     try:
         handle = os.open(path, flags)
     except OSError as error:
         if error.errno == errno.ELOOP:
-            raise SourceError("The file is a link.", str(path), advice) from error
+            raise SourceError("The file is a symbolic link.", str(path), advice) from error
         raise
     file = os.fdopen(handle, "rb")
     if not stat.S_ISREG(os.fstat(handle).st_mode):
         file.close()
-        raise SourceError("This is a pipe, a device or a folder, and no regular file.", str(path), advice)
+        raise SourceError("This is a pipe, a device or a directory, not a regular file.", str(path), advice)
     return file
 
 
 @contextmanager
 def closed_on_error(resource: Closable) -> Iterator[Closable]:
-    """Close a file or something similar if the block fails. Otherwise, it stays open for the caller."""
+    """Close a resource if the block fails. Otherwise, it stays open for the caller."""
     try:
         yield resource
     except BaseException:
@@ -59,7 +59,7 @@ def closed_on_error(resource: Closable) -> Iterator[Closable]:
 
 @contextmanager
 def read_errors(path: str | os.PathLike[str], what: str = "file") -> Iterator[None]:
-    """Turn an error of the file system into a SourceError."""
+    """Convert an OSError to a SourceError."""
     try:
         yield
     except OSError as error:
@@ -68,7 +68,7 @@ def read_errors(path: str | os.PathLike[str], what: str = "file") -> Iterator[No
 
 
 def lock(handle: int, timeout: float = 0) -> bool:
-    """Lock an open file until it is closed or the process ends. False: another process keeps it locked."""
+    """Lock an open file until it is closed or the process ends. Return False if another process holds the lock."""
     deadline = time.monotonic() + timeout
     while True:
         try:
@@ -83,16 +83,16 @@ def lock(handle: int, timeout: float = 0) -> bool:
 def refuse_existing(path: str | os.PathLike[str], overwrite: bool, advice: str = HOW_TO_REPLACE) -> None:
     """Check that a file can be written at a path."""
     if not overwrite and os.path.lexists(path):
-        raise TargetExistsError("The file exists already.", str(path), advice)
+        raise TargetExistsError("The file already exists.", str(path), advice)
     if os.path.exists(path) and not os.path.isfile(path):  # noqa: PTH110, PTH113 - no error for an impossible name
-        raise SourceError("This is a folder, a device or a pipe, and can't be replaced.", str(path), "Name a file.")
+        raise SourceError("A directory, device or pipe can't be overwritten.", str(path), "Specify a regular file.")
 
 
 @contextmanager
 def atomic(path: str | os.PathLike[str], overwrite: bool = False) -> Iterator[BinaryIO]:
-    """Open a binary file, mode 0600, that appears at `path` when the block ends without an error.
+    """Open a binary file with permissions 0600 that appears at `path` when the block ends without an error.
 
-    After an error, Ctrl-C included, nothing is left.
+    After an error or Ctrl-C, no file remains.
     """
     path = Path(path)
     refuse_existing(path, overwrite)
@@ -104,7 +104,7 @@ def atomic(path: str | os.PathLike[str], overwrite: bool = False) -> Iterator[Bi
 
 @contextmanager
 def temporary_name(path: Path) -> Iterator[Path]:
-    """Create an empty file, mode 0600, beside `path`, for a library that needs a name. It is deleted at the end.
+    """Create an empty temporary file (0600) next to `path`, for a library that needs a path. Delete it on exit.
 
     The file is locked, so that the next call can delete it if this process is killed.
     """
@@ -124,56 +124,56 @@ def temporary_name(path: Path) -> Iterator[Path]:
 
 @contextmanager
 def full_disk_errors(path: Path, temporary: Path) -> Iterator[None]:
-    """Name `path` in the error if the disk fills up while a temporary file or folder is written in its place."""
+    """Name `path` in the error if the disk fills up while a temporary file or directory is written in its place."""
     try:
         yield
     except OSError as error:
-        # A failed write gives no name. Another name is that of another file, which the caller opened.
+        # A failed write has no filename. Any other filename belongs to a file that the caller opened.
         if error.errno in _FULL and (error.filename is None or str(error.filename).startswith(str(temporary))):
-            advice = "Make room on its disk, and on that of temporary files (TMPDIR)."
+            advice = "Free up space on its disk, and in the temporary directory (TMPDIR)."
             raise SourceError(f"The file can't be written ({os.strerror(error.errno)}).", str(path), advice) from error
         raise
 
 
 @contextmanager
 def temporary_folder(parent: Path | None = None) -> Iterator[Path]:
-    """Create a folder, mode 0700, that is deleted at the end. If this process is killed, the next call deletes it."""
+    """Create a temporary directory (0700). It is deleted on exit, or by the next call if this process is killed."""
     parent = Path(tempfile.gettempdir()) if parent is None else parent
     _delete_abandoned(parent)
     try:
-        folder = Path(tempfile.mkdtemp(prefix=".snapkit-", dir=parent))
+        directory = Path(tempfile.mkdtemp(prefix=".snapkit-", dir=parent))
     except OSError as error:
-        raise SourceError(f"The folder can't be written ({error.strerror}).", str(parent), "Choose another.") from error
-    handle = os.open(folder, os.O_RDONLY | os.O_CLOEXEC)
+        raise SourceError(f"The directory is not writable ({error.strerror}).", str(parent), "Use another.") from error
+    handle = os.open(directory, os.O_RDONLY | os.O_CLOEXEC)
     try:
         with suppress(OSError):  # a file system without locks
             lock(handle)
-        folder = folder.rename(f"{folder}.tmp")  # only with this name it can look abandoned
-        with full_disk_errors(parent.absolute(), folder):
-            yield folder
+        directory = directory.rename(f"{directory}.tmp")  # cleanup matches this name, so lock first
+        with full_disk_errors(parent.absolute(), directory):
+            yield directory
     finally:
-        shutil.rmtree(folder, ignore_errors=True)
+        shutil.rmtree(directory, ignore_errors=True)
         os.close(handle)
 
 
 def memory_folder(room: int) -> Path | None:
-    """Return a writable folder on a file system in memory (tmpfs) with this many bytes free, if there is one."""
+    """Return a writable directory on a tmpfs with this many bytes free, if there is one."""
     try:
         mounts = [line.split() for line in Path("/proc/mounts").read_text(errors="replace").splitlines()]
     except OSError:  # not Linux
         return None
     types = {Path(mount[1]): mount[2] for mount in mounts}
     for name in filter(None, (tempfile.gettempdir(), "/dev/shm", os.environ.get("XDG_RUNTIME_DIR"))):
-        folder = Path(name).resolve()
-        mount = next((each for each in (folder, *folder.parents) if os.path.ismount(each)), folder)
-        if types.get(mount) == "tmpfs" and os.access(folder, os.W_OK) and shutil.disk_usage(folder).free >= room:
-            return folder
+        directory = Path(name).resolve()
+        mount = next((each for each in (directory, *directory.parents) if os.path.ismount(each)), directory)
+        if types.get(mount) == "tmpfs" and os.access(directory, os.W_OK) and shutil.disk_usage(directory).free >= room:
+            return directory
     return None
 
 
-def _delete_abandoned(folder: Path) -> None:
-    """Delete the temporary files and folders of processes that were killed. Those of running ones are locked."""
-    for path in folder.glob(".snapkit-*.tmp"):
+def _delete_abandoned(directory: Path) -> None:
+    """Delete the temporary files and directories of processes that were killed. Running processes lock theirs."""
+    for path in directory.glob(".snapkit-*.tmp"):
         with suppress(OSError):
             is_folder = path.is_dir()
             access = os.O_RDONLY if is_folder else os.O_RDWR  # NFS only locks files that are open for writing
@@ -186,7 +186,7 @@ def _delete_abandoned(folder: Path) -> None:
 
 
 def _create(temporary: Path, path: Path) -> int:
-    """Create a file, lock it, and return its handle."""
+    """Create a file, lock it, and return its file descriptor."""
     try:
         os.lstat(path)  # raises ValueError if no file can have this name
     except FileNotFoundError:
@@ -202,17 +202,17 @@ def _create(temporary: Path, path: Path) -> int:
             lock(handle, timeout=1)
         if os.fstat(handle).st_nlink:
             return handle
-        os.close(handle)  # another process took the file for an abandoned one before it was locked
+        os.close(handle)  # another process deleted the file as abandoned before it was locked
 
 
 def _unwritable(error: Exception, path: Path) -> SourceError:
     reason = getattr(error, "strerror", None) or str(error)
-    advice = "Choose a name and a folder that you may write to."
+    advice = "Choose a valid file name in a writable directory."
     return SourceError(f"The file can't be written ({reason}).", str(path), advice)
 
 
 def publish(temporary: Path, path: Path, overwrite: bool = False) -> None:
-    """Write a finished temporary file to the disk, and give it its name."""
+    """Flush a finished temporary file to disk, and move it to `path`."""
     sync_file(temporary)
     linked = False
     if not overwrite:
@@ -226,15 +226,15 @@ def publish(temporary: Path, path: Path, overwrite: bool = False) -> None:
 
 
 def sync_file(path: Path) -> None:
-    """Write a file to the disk. Otherwise, a crash after a rename can leave an empty file under the new name."""
+    """Flush a file to disk (fsync). Otherwise, a crash after a rename can leave an empty file under the new name."""
     with path.open("rb") as file:
         os.fsync(file.fileno())
 
 
-def sync_folder(folder: Path) -> None:
-    """Write a folder to the disk, if possible. Until then, a crash can remove the name of a new file in it."""
+def sync_folder(directory: Path) -> None:
+    """Flush a directory to disk (fsync), if possible. Until then, a crash can lose a new file's entry."""
     with suppress(OSError):
-        handle = os.open(folder, os.O_RDONLY)
+        handle = os.open(directory, os.O_RDONLY)
         try:
             os.fsync(handle)
         finally:

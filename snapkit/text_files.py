@@ -1,4 +1,4 @@
-"""Reads text as editors, spreadsheets and shells save it: any line ends, with a BOM, as UTF-16 or Windows-1252."""
+"""Decodes text files from editors, spreadsheets and shells: any line endings, a BOM, UTF-16 or Windows-1252."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ _BYTE_ORDER_MARKS = {
 
 
 def decode(content: bytes) -> str:
-    """Return the text of a file, with line feeds as its only line ends. Raises ValueError if it is not text."""
+    """Return the text of a file, with line endings normalized to LF. Raises ValueError if it is not text."""
     text = _decode(content)
     if "\0" in text:
-        raise ValueError("text has no NUL characters")
+        raise ValueError("the file contains NUL characters")
     return text.replace("\r\n", "\n").replace("\r", "\n")
 
 
@@ -33,6 +33,6 @@ def _decode(content: bytes) -> str:
 def key_as_typed(key: bytes) -> bytes:
     """Return a key without the byte order mark and encoding of an editor. Any other key is returned unchanged."""
     if key.startswith(tuple(_BYTE_ORDER_MARKS)):
-        with suppress(UnicodeError):  # it is a random key, or has characters beyond ASCII
+        with suppress(UnicodeError):  # it is a random key, or has non-ASCII characters
             return _decode(key).encode("ascii")
     return key

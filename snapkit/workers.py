@@ -27,8 +27,8 @@ Workers: TypeAlias = "int | str | Client"
 Item = TypeVar("Item")
 Result = TypeVar("Result")
 
-TIMEOUT = 10.0  # seconds for a Dask scheduler to answer
-KILLED = "Each process that worked on it was killed, probably for lack of memory."
+TIMEOUT = 10.0  # seconds for a Dask scheduler to respond
+KILLED = "Each worker process for it was killed, probably because it ran out of memory."
 
 
 def run(
@@ -37,9 +37,9 @@ def run(
     failed: Callable[[Item, str], Result],
     workers: Workers = 1,
 ) -> Generator[Result, None, None]:
-    """Yield the result of each item, in their order. Items are taken as results are used, so few are in memory.
+    """Yield the result of each item, in order. Items are consumed lazily, so few are in memory.
 
-    `failed` makes the result of an item whose process was killed, from the item and the reason.
+    `failed` creates the result of an item whose process was killed, from the item and the reason.
     """
     if workers == 1:
         yield from map(function, items)
@@ -49,7 +49,7 @@ def run(
         yield from _run_on_dask(function, items, failed, workers)
 
 
-# -- processes of this machine
+# -- local processes
 
 
 def _run_in_processes(
@@ -75,8 +75,8 @@ def _run_in_processes(
 
 
 def _start_pool(size: int, stack: ExitStack) -> ProcessPoolExecutor:
-    """Return a pool that ends with the stack."""
-    with _starting_process():  # that of Python's resource tracker
+    """Return a pool that shuts down when the stack exits."""
+    with _starting_process():  # this starts Python's resource tracker
         pool = ProcessPoolExecutor(size, get_context("spawn"), _prepare_process)
     stack.callback(pool.shutdown, wait=False, cancel_futures=True)
     return pool
@@ -111,7 +111,7 @@ def _starting_process() -> Iterator[None]:
     """Prepare the start of a process.
 
     The process ignores Ctrl-C until it is ready, or it would print a traceback. It does not run the user's script
-    again, and imports nothing from the current folder.
+    again, and imports nothing from the working directory.
     """
     signals = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
     main, safe_path = sys.modules["__main__"], os.environ.get("PYTHONSAFEPATH", "")
@@ -124,16 +124,16 @@ def _starting_process() -> Iterator[None]:
 
 
 def _prepare_process() -> None:
-    """Leave Ctrl-C to the parent process, and end when it ends, however that happens."""
+    """Leave Ctrl-C to the parent process, and exit when the parent exits for any reason."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     parent = parent_process()
     assert parent is not None
 
-    def follow() -> None:
+    def exit_with_parent() -> None:
         parent.join()
         os._exit(1)
 
-    Thread(target=follow, daemon=True).start()
+    Thread(target=exit_with_parent, daemon=True).start()
 
 
 # -- Dask
@@ -147,7 +147,7 @@ def _run_on_dask(
 ) -> Iterator[Result]:
     with requires("A Dask cluster", "distributed"):
         import distributed
-    logging.getLogger("distributed").setLevel(logging.CRITICAL)  # its tracebacks would hide our one line
+    logging.getLogger("distributed").setLevel(logging.CRITICAL)  # its tracebacks would bury the one-line error
     remaining = iter(items)
     pending: deque[tuple[Item, Future[Result]]] = deque()
     try:
@@ -169,5 +169,5 @@ def _run_on_dask(
                 yield result
     except (CancelledError, OSError, ValueError, TypeError, ImportError, AttributeError) as error:
         reason = " ".join(str(error).split())[:200] or type(error).__name__
-        advice = "Check that its scheduler and workers run and have the same snapkit, then start again"
+        advice = "Check that its scheduler and workers run and have the same snapkit version, then retry"
         raise SnapshotError(f"The Dask cluster does not respond ({reason})", "", advice) from error

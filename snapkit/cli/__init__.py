@@ -1,7 +1,7 @@
 """The command line. Each subcommand calls one function of the library.
 
-Results go to stdout, progress and errors to stderr. Exit status 0: done. 1: done, and there is something to act on,
-such as an error that `verify` found. 2: not done.
+Results go to stdout, progress and errors to stderr. Exit status 0: success. 1: findings that need attention,
+such as an error that `verify` found. 2: the command failed.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ SUBCOMMANDS = {
 
 
 def load(subcommand: str = "") -> None:
-    """Register a subcommand, or all of them if no module has it."""
+    """Register a subcommand, or all of them if the name is unknown."""
     modules = [module for module, names in SUBCOMMANDS.items() if subcommand in names]
     for module in modules or SUBCOMMANDS:
         import_module(f"{__name__}.{module}")

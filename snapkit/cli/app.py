@@ -1,4 +1,4 @@
-"""The command `snapkit`: its help, signals and errors."""
+"""The `snapkit` command: help output, signal handling and error reporting."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ import typer
 from typer.core import TyperArgument, TyperCommand, TyperGroup, TyperOption
 
 from snapkit.cli import corrections
-from snapkit.cli.output import note, say
+from snapkit.cli.output import echo, note
 from snapkit.cli.progress import terminal_progress
 from snapkit.compat.options import old_command, with_new_options
 from snapkit.errors import SnapshotError
@@ -35,16 +35,16 @@ ORDER = {
 
 @contextmanager
 def _catch_signals() -> Iterator[None]:
-    """Let the first SIGTERM or SIGHUP end the command as Ctrl-C does, so that no temporary files are left."""
+    """Treat the first SIGTERM or SIGHUP like Ctrl-C, so that temporary files are cleaned up."""
     caught = [each for each in (signal.SIGTERM, signal.SIGHUP) if signal.getsignal(each) is signal.SIG_DFL]
 
-    def end(number: int, frame: object) -> None:
+    def interrupt(number: int, frame: object) -> None:
         for other in caught:
             signal.signal(other, signal.SIG_IGN)
         raise KeyboardInterrupt(number)
 
-    for number in caught:  # without those that are ignored, as SIGHUP by nohup
-        signal.signal(number, end)
+    for number in caught:  # ignored signals stay ignored, such as SIGHUP under nohup
+        signal.signal(number, interrupt)
     try:
         yield
     finally:
@@ -53,10 +53,10 @@ def _catch_signals() -> Iterator[None]:
 
 
 @contextmanager
-def _endings() -> Iterator[None]:
-    """End the process after Ctrl-C, another signal, or a closed pipe (`snapkit show … | head`).
+def _handle_exits() -> Iterator[None]:
+    """Exit after Ctrl-C, another signal, or a broken pipe (`snapkit show … | head`).
 
-    typer has its own answers to these and to errors. Its steps run in this context, which catches them before it does.
+    Typer has its own handlers for these and for usage errors. This context runs inside them, so it takes precedence.
     """
     try:
         yield
@@ -67,8 +67,8 @@ def _endings() -> Iterator[None]:
     except KeyboardInterrupt as error:
         traceback.clear_frames(error.__traceback__)  # closes open files, and deletes temporary ones
         with suppress(OSError):  # the terminal may be closed
-            say("snapkit: interrupted", err=True)
-        (number,) = error.args or (signal.SIGINT,)  # `_catch_signals()` gives its number, Ctrl-C none
+            echo("snapkit: interrupted", err=True)
+        (number,) = error.args or (signal.SIGINT,)  # `_catch_signals()` passes the signal number
         status = 128 + number  # as shells report a signal
         os._exit(status)  # sys.exit() would wait for a thread that reads from a pipe
     except BrokenPipeError:
@@ -77,7 +77,7 @@ def _endings() -> Iterator[None]:
 
 
 def _discard_stdout() -> None:
-    """Discard buffered output, so that the end of the process does not write it again."""
+    """Discard buffered output, so that it is not flushed again at exit."""
     os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
 
 
@@ -97,7 +97,7 @@ def _write_parameters(command: Any, ctx: Any, formatter: Any) -> None:
 
 
 class Command(TyperCommand):
-    """A subcommand whose arguments and options are called like the parameters of its function."""
+    """A subcommand whose arguments and options are named after the parameters of its function."""
 
     def __init__(self, *args: Any, **options: Any) -> None:
         super().__init__(*args, **options)
@@ -109,7 +109,7 @@ class Command(TyperCommand):
                 param.metavar = param.name.strip("_").upper()
 
     def collect_usage_pieces(self, ctx: Any) -> list[str]:
-        """Return the words of the usage line after the command: `["[OPTIONS]", "FILE", "[TABLE]", "[KEY...]"]`."""
+        """Return the parts of the usage line after the command: `["[OPTIONS]", "FILE", "[TABLE]", "[KEY...]"]`."""
         pieces = [str(self.options_metavar)]
         for argument in (param for param in self.params if isinstance(param, TyperArgument)):
             name = str(argument.metavar)
@@ -148,7 +148,7 @@ class App(typer.Typer):
         """Register a subcommand. The examples are command lines for `--help`, without `snapkit`."""
         if examples:
             lines = "\n".join(f"  $ snapkit {example}" for example in examples)
-            options["epilog"] = f"\b\nFor example:\n{lines}"  # typer keeps the line ends after \b
+            options["epilog"] = f"\b\nFor example:\n{lines}"  # typer keeps the line breaks after \b
         return self.command(name, cls=Command, **options)
 
 
@@ -164,7 +164,7 @@ class Group(TyperGroup):
 
     def format_commands(self, ctx: Any, formatter: Any) -> None:
         with formatter.section("Commands"):
-            # typer would shorten the first sentence about a command.
+            # typer would truncate the summary of a command.
             formatter.write_dl([(name, each.get_short_help_str(200)) for name, each in self.commands.items()])
 
 
@@ -172,10 +172,10 @@ class _Commands(Group):
     """The group of all subcommands."""
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
-        """Run `overview` for `snapkit FILE`, and suggest our command if somebody types that of another tool."""
+        """Run `overview` for `snapkit FILE`, and suggest the equivalent of another tool's command."""
         first = args[0]
         if first not in self.commands:
-            if first == "version":  # main() ends the process
+            if first == "version":  # main() exits
                 self.main(["--version"], prog_name="snapkit")
             if first == "help":
                 self.main([*args[1:], "--help"], prog_name="snapkit")
@@ -199,11 +199,11 @@ class _Commands(Group):
                 formatter.write_dl([(name, command.get_short_help_str(200)) for name, command in commands])
 
     def make_context(self, *args: Any, **kwargs: Any) -> Any:
-        with _endings():
+        with _handle_exits():
             return super().make_context(*args, **kwargs)
 
     def invoke(self, ctx: Any) -> Any:
-        with _endings():
+        with _handle_exits():
             return super().invoke(ctx)
 
 
@@ -215,7 +215,7 @@ app = App(
 `snapkit FILE` shows cluster status. `snapkit COMMAND --help` has examples.
 New here? Try `snapkit demo`.
 Exit status: 0 success; 1 findings that need attention (a difference, an error
-that verify found); 2 the command failed, and the last line says why.""",
+that verify found); 2 the command failed (the last line has the error).""",
     rich_markup_mode=None,
     pretty_exceptions_enable=False,
     no_args_is_help=True,
@@ -226,15 +226,15 @@ that verify found); 2 the command failed, and the last line says why.""",
 def main() -> None:
     """Run the command. An error is one line on stderr, and exit status 2."""
     if sys.stderr is None:  # closed by 2>&-
-        sys.stderr = open(os.devnull, "w", encoding="utf-8")  # noqa: SIM115, PTH123 - to the end of the process
+        sys.stderr = open(os.devnull, "w", encoding="utf-8")  # noqa: SIM115, PTH123 - open until exit
     try:
         if sys.stdout is None:
-            raise SnapshotError("Standard output is closed.", advice="Send it to a file or to /dev/null.")
-        with _catch_signals(), _endings():
+            raise SnapshotError("Standard output is closed.", advice="Redirect it to a file or to /dev/null.")
+        with _catch_signals(), _handle_exits():
             try:
                 app(prog_name="snapkit")
             except SystemExit:
-                sys.stdout.flush()  # raises here if the disk is full, and not when the process ends
+                sys.stdout.flush()  # raises here if the disk is full, instead of at exit
                 raise
     except SnapshotError as error:
         _fail(str(error))
@@ -244,13 +244,13 @@ def main() -> None:
 
 
 def _fail(message: str) -> None:
-    say(f"snapkit: {message}", err=True)
+    echo(f"snapkit: {message}", err=True)
     sys.exit(2)
 
 
 def _print_version(requested: bool) -> None:
     if requested:
-        say(f"snapkit {__version__}")
+        echo(f"snapkit {__version__}")
         raise typer.Exit
 
 

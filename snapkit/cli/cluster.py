@@ -10,13 +10,13 @@ from typing import Annotated
 from snapkit.cli.app import app
 from snapkit.cli.inputs import matching
 from snapkit.cli.options import FILE, Identity, Json, Keystore, Overwrite, argument, option
-from snapkit.cli.output import note, print_json, say
+from snapkit.cli.output import echo, note, print_json
 from snapkit.errors import SnapshotError
 
 
 @app.subcommand("save", "save backups/friday.snap", "save --encrypt-to age1… backups")
 def save(
-    dest: Annotated[str, argument("A file, a folder, or a URL such as s3://…; - for standard output.")] = ".",
+    dest: Annotated[str, argument("A file, a directory, or a URL such as s3://…; - for standard output.")] = ".",
     stale: Annotated[
         bool, option("Allow a stale read, which works without a leader. The latest writes may be missing.")
     ] = False,
@@ -34,26 +34,26 @@ def save(
     from snapkit.client.client import Client
 
     if json_ and dest == "-":
-        raise SnapshotError("The snapshot and --json can't both go to standard output.", "", "Name a file.")
+        raise SnapshotError("The snapshot and --json can't both go to standard output.", "", "Specify a file.")
     saved = Client.from_env().save(dest, stale=stale, overwrite=overwrite, encrypt_to=encrypt_to or ())
     if json_:
         result = {"Path": saved.path, "Size": saved.size, "SHA256": saved.sha256, "Digest": saved.digest_checked}
         print_json(result | {"Encrypted": saved.encrypted})
     elif dest != "-":
-        facts = [f"{saved.size:,} bytes", f"index {saved.meta.get('Index')}"]
+        details = [f"{saved.size:,} bytes", f"index {saved.meta.get('Index')}"]
         if saved.encrypted:
-            facts.append("encrypted")
+            details.append("encrypted")
         if not saved.digest_checked:
-            facts.append("the server sent no checksum of the whole file")
-        say(f"{saved.path}: saved and verified ({', '.join(facts)})")
+            details.append("the server sent no Digest header")
+        echo(f"{saved.path}: saved and verified ({', '.join(details)})")
 
 
 @app.subcommand("serve friday.snap", "serve backups --ui", "serve backups /var/lib/nomad/server --ui")
 def serve(
     files: Annotated[list[str], argument(f"{FILE} With several, the newest is the default.", "FILE")],
-    port: Annotated[int, option("The port; 0 for any free one.")] = 4646,
+    port: Annotated[int, option("The port to listen on; 0 picks a free port.")] = 4646,
     bind: Annotated[
-        str, option("The address to listen on. Any except 127.0.0.1 needs --allow-remote and TLS.", "ADDRESS")
+        str, option("The address to listen on. Any except 127.0.0.1 requires --allow-remote and TLS.", "ADDRESS")
     ] = "127.0.0.1",
     allow_remote: Annotated[bool, option("Allow connections from other hosts.")] = False,
     allow_anonymous: Annotated[
@@ -61,9 +61,9 @@ def serve(
     ] = False,
     tls_cert: Annotated[Path | None, option("The TLS certificate chain (PEM).", "FILE")] = None,
     tls_key: Annotated[Path | None, option("The TLS private key (PEM).", "FILE")] = None,
-    ui: Annotated[bool, option("Serve Nomad's own web UI too.")] = False,
+    ui: Annotated[bool, option("Also serve Nomad's web UI.")] = False,
     ui_from: Annotated[
-        str | None, option("Take the web UI from this nomad binary, agent (http://…) or folder.", "SOURCE")
+        str | None, option("Load the web UI from this nomad binary, agent (http://…) or directory.", "SOURCE")
     ] = None,
     keystore: Keystore = None,
     identity: Identity = None,
@@ -76,7 +76,7 @@ def serve(
 ) -> None:
     """Serve snapshots through Nomad's HTTP API, for the `nomad` command and the web UI.
 
-    With a folder or several files, a bar at the top of the web UI switches between them. With a server's data
+    With a directory or several files, a bar at the top of the web UI switches between them. With a server's data
     directory, it also offers any point in the Raft log.
     """
     from snapkit.server.server import Faults, require_consent
@@ -97,11 +97,11 @@ def serve(
         faults=faults,
     ) as cluster:
         if ui or ui_from:
-            say(f"The web UI, with a link that logs in once: {cluster.ui(ui_from)}")
-        say(f"export NOMAD_ADDR={cluster.address}", f"export NOMAD_TOKEN={cluster.token}")
+            echo(f"Web UI (one-time login link): {cluster.ui(ui_from)}")
+        echo(f"export NOMAD_ADDR={cluster.address}", f"export NOMAD_TOKEN={cluster.token}")
         if cluster.days is not None:  # there are several snapshots, or a Raft log
             note(f"{cluster.days.chosen.name} is the default. {cluster.address}/v1/at/ lists the others.")
-        hint = "Paste these two lines into another terminal. Ctrl-C stops the server, and forgets all changes."
-        say(hint, err=True)
+        hint = "Paste these two lines into another terminal. Ctrl-C stops the server and discards all changes."
+        echo(hint, err=True)
         with suppress(KeyboardInterrupt):
             cluster.wait()

@@ -1,6 +1,6 @@
-"""Understands command lines of people who know other tools, or says what to type instead.
+"""Accepts the command-line conventions of other tools, or suggests the right command.
 
-The functions are in the order in which a command line meets them: for its command, its options and its arguments.
+The functions are in parsing order: command, options, arguments.
 """
 
 from __future__ import annotations
@@ -29,11 +29,11 @@ def show_or_overview(words: Sequence[str]) -> list[str]:
         return ["show", *words]
     if others and is_file(others[0]):
         command = shlex.join(["snapkit", "diff", *words])
-        raise SnapshotError("`snapkit FILE` takes one file.", advice=f"To compare several, type `{command}`")
+        raise SnapshotError("`snapkit FILE` takes one file.", advice=f"To compare several, run `{command}`")
     return ["overview", *words]
 
 
-#: Our commands -> those of other tools that people type instead.
+#: Command -> its equivalents in other tools.
 OTHER_NAMES = {
     "diff": ("compare",),
     "export": ("dump",),
@@ -44,17 +44,17 @@ OTHER_NAMES = {
     "show": ("cat", "describe", "get", "list", "ls", "tables"),
     "verify": ("check", "validate"),
 }
-#: What follows a table in commands such as `nomad job status web`.
+#: The verbs that follow a table name in commands such as `nomad job status web`.
 VERBS = ("describe", "get", "info", "inspect", "list", "ls", "read", "status")
 
 
 def unknown_command(words: Sequence[str]) -> SnapshotError | None:
-    """Return what to type instead of a command that we don't have; None if nobody knows."""
+    """Return an error that suggests a replacement for an unknown command; None if there is no suggestion."""
     first, *rest = words
     if os.path.exists(f"{first}.snap"):  # noqa: PTH110 - never raises
         typed = [f"{first}.snap", *rest]
-    elif ours := [name for name, others in OTHER_NAMES.items() if first in others]:
-        typed = [*ours, *rest]
+    elif equivalents := [name for name, others in OTHER_NAMES.items() if first in others]:
+        typed = [*equivalents, *rest]
     elif table_name(first) in BY_TABLE:
         if rest and rest[0] in VERBS:
             del rest[0]
@@ -64,11 +64,11 @@ def unknown_command(words: Sequence[str]) -> SnapshotError | None:
     if typed[0] in ("show", "search", "overview"):  # the file comes first, wherever it was typed
         files = [word for word in typed[1:] if is_file(word)]
         typed = [typed[0], *(files or ["FILE"]), *(word for word in typed[1:] if word not in files)]
-    return SnapshotError(f"There is no command {first!r:.60}.", advice=f"Type `{shlex.join(['snapkit', *typed])}`")
+    return SnapshotError(f"Unknown command {first!r:.60}.", advice=f"Run `{shlex.join(['snapkit', *typed])}`")
 
 
 def with_two_dashes(words: Iterable[str], options: Iterable[str]) -> list[str]:
-    """Return the words with `--json` for `-json`, as the nomad command writes long options. After `--` come names."""
+    """Convert long options in the nomad CLI's style, such as `-json`, to `--json`. Stop at `--`."""
     known, words = {*options}, list(words)
     end = words.index("--") if "--" in words else len(words)
     before = [f"-{word}" if len(word) > 2 and f"-{word.partition('=')[0]}" in known else word for word in words[:end]]
@@ -76,7 +76,7 @@ def with_two_dashes(words: Iterable[str], options: Iterable[str]) -> list[str]:
 
 
 def with_stripped_values(words: Sequence[str], options: Sequence[str]) -> list[str]:
-    """Return the words without spaces around the values of some options."""
+    """Strip whitespace from the values of the given options."""
     stripped = []
     for before, word in zip(["", *words], words, strict=False):
         name, equals, value = word.partition("=")
@@ -89,14 +89,14 @@ def with_stripped_values(words: Sequence[str], options: Sequence[str]) -> list[s
 
 
 def put_in_order(arguments: Sequence[TyperArgument], values: dict[str, Any]) -> None:
-    """Correct the values of a command's arguments if the files were not typed where FILE is.
+    """Reorder a command's arguments if the files are not in the position of FILE.
 
     | typed | means |
     | --- | --- |
     | `show jobs web friday.snap` | `show friday.snap jobs web` |
     | `diff monday.snap tuesday.snap jobs` | `diff monday.snap tuesday.snap --table jobs` |
 
-    If the words make no sense in any order, the values stay, and the command says what is wrong.
+    If no order is valid, the values are unchanged, and the command reports the error.
     """
     for_files = next((argument for argument in arguments if argument.metavar == "FILE"), None)
     words = [word for argument in arguments for word in _typed(argument, values)]
@@ -108,9 +108,11 @@ def put_in_order(arguments: Sequence[TyperArgument], values: dict[str, Any]) -> 
     takes_one_file = for_files.nargs == 1
     if is_in_order or not files or (takes_one_file and len(files) > 1):
         return
-    # The end of `--since 2026-11-24 08:00` is taken for an argument.
+    # The end of `--since 2026-11-24 08:00` is parsed as an argument.
     if time := next((word for word in others if re.fullmatch(r"\d\d?:\d\d.*", word)), ""):
-        raise SnapshotError(f"{time!r} is no file.", advice=f"Quote a time that has a space: '2026-11-24 {time}'")
+        raise SnapshotError(
+            f"{time!r} is not a file.", advice=f"Quote a time that contains a space: '2026-11-24 {time}'"
+        )
     if for_others := [argument for argument in arguments if argument is not for_files]:
         _distribute(others, for_others, values)
     elif "table" in values and all(table_name(word) in BY_TABLE for word in others):
@@ -121,15 +123,15 @@ def put_in_order(arguments: Sequence[TyperArgument], values: dict[str, Any]) -> 
 
 
 def _typed(argument: TyperArgument, values: dict[str, Any]) -> list[Any]:
-    """Return the words that an argument got."""
+    """Return the values of an argument as a list."""
     value = values.get(str(argument.name)) or []
     return value if isinstance(value, list) else [value]
 
 
 def _distribute(words: list[str], arguments: Sequence[TyperArgument], values: dict[str, Any]) -> None:
-    """Give one word to each argument, and all that are left to the last one.
+    """Assign one word to each argument, and the rest to the last one.
 
-    The last one of `show` is `[KEY...]`, which takes a list: `shop web`. That of `history` is `OBJECT`, which takes one
+    In `show`, the last one is `[KEY...]`, which takes a list: `shop web`. In `history`, it is `OBJECT`, which takes one
     word: `history jobs shop web monday.snap` means `jobs/shop/web`.
     """
     *single, last = arguments
@@ -139,7 +141,7 @@ def _distribute(words: list[str], arguments: Sequence[TyperArgument], values: di
     values[str(last.name)] = "/".join(rest) if last.nargs == 1 else rest
 
 
-#: Our options -> those of other tools.
+#: Option -> its equivalents in other tools.
 OTHER_OPTIONS = {
     "--columns": ("--fields",),
     "--json": ("--format", "--output", "-o"),
@@ -149,7 +151,7 @@ OTHER_OPTIONS = {
 
 
 def usage_error(error: Any) -> SnapshotError:
-    """Return an error of Typer as one line: what is wrong, and what to type.
+    """Convert a Typer usage error to a one-line error with a suggestion.
 
     | typed | Typer's error |
     | --- | --- |
@@ -166,8 +168,8 @@ def usage_error(error: Any) -> SnapshotError:
     help_ = f"`{context.command_path} --help` lists "
     usage = " ".join([context.command_path, *command.collect_usage_pieces(context)[1:]])  # without [OPTIONS]
     if extra := re.fullmatch(r"Got unexpected extra argument\S* \((.*)\)", error.message, re.DOTALL):
-        quote = "" if is_file(extra[1].split()[0]) else " Quote words that belong together."
-        advice = f"Type `{usage}`.{quote} {help_}the options."
+        quote = "" if is_file(extra[1].split()[0]) else " Quote arguments that contain spaces."
+        advice = f"Usage: `{usage}`.{quote} {help_}the options."
         return SnapshotError(f"Unexpected argument {extra[1]!r:.200}.", advice=advice)
     if name := getattr(error, "option_name", ""):
         advice = _advice_on_option(error, name, usage) or f"{help_}all options."
@@ -182,14 +184,14 @@ def usage_error(error: Any) -> SnapshotError:
 
 
 def _advice_on_option(error: Any, name: str, usage: str) -> str:
-    """Return what to type in place of an option. Empty if nobody knows."""
+    """Return a suggestion for an unknown option, or an empty string."""
     command = error.ctx.command
     known = {option for param in command.get_params(error.ctx) for option in param.opts}
     if isinstance(command, TyperGroup):  # `snapkit --json friday.snap`
-        return f"Options of a command come after it, as in `snapkit friday.snap {name}`"
+        return f"Put options after the command, as in `snapkit friday.snap {name}`"
     if name not in known and any(name == f"--{param.name}" for param in command.params):  # `show FILE --table jobs`
-        return f"It is an argument: `{usage}`"
-    ours = [option for option, others in OTHER_OPTIONS.items() if name in others and option in known]
-    if similar := ours or getattr(error, "possibilities", None):
+        return f"It is a positional argument: `{usage}`"
+    equivalents = [option for option, others in OTHER_OPTIONS.items() if name in others and option in known]
+    if similar := equivalents or getattr(error, "possibilities", None):
         return f"Did you mean {', '.join(similar)}? `{error.ctx.command_path} --help` lists all options."
     return ""

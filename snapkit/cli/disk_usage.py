@@ -1,11 +1,11 @@
-"""Prints what `sizes` says about the files of a server's data directory."""
+"""Prints the disk usage of a server's data directory, for `sizes`."""
 
 from __future__ import annotations
 
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from snapkit.cli.output import note, say
+from snapkit.cli.output import echo, note
 from snapkit.cli.tables import show_frame
 from snapkit.errors import SnapshotError
 from snapkit.report.text import size_text
@@ -23,7 +23,9 @@ def show_disk_usage(source: str, by: str, json_: bool, limit: int | None) -> Non
 
     directory = find_data_directory(Path(source)) if source else None
     if directory is None:
-        raise SnapshotError(f"--by {by} needs a server's data directory", source, "Name one, such as /var/lib/nomad")
+        raise SnapshotError(
+            f"--by {by} requires a server's data directory", source, "Specify one, such as /var/lib/nomad"
+        )
     usage = disk_usage(directory)
     note(*usage.notes[:LARGEST])
     frame = {"disk": usage.parts, "log-type": usage.types, "log-object": usage.objects}[by]
@@ -31,7 +33,7 @@ def show_disk_usage(source: str, by: str, json_: bool, limit: int | None) -> Non
 
 
 def introduce_directory(source: str, with_summary: bool, limit: int | None) -> bool:
-    """For a data directory, print a summary of its files or a note. Return whether the sizes of a state follow."""
+    """For a data directory, print a summary of its files or a note. Return whether it has a snapshot."""
     from snapkit.archive import copies
     from snapkit.archive.data_directory import find_data_directory
 
@@ -39,7 +41,7 @@ def introduce_directory(source: str, with_summary: bool, limit: int | None) -> b
     if directory is None:
         return True
     if not with_summary:
-        note("These are the sizes of the newest saved state. For the Raft log and the other files, use --by disk.")
+        note("These are the sizes of the latest Raft snapshot. For the Raft log and the other files, use --by disk.")
         return True
     from snapkit.analysis.log.disk_usage import disk_usage
 
@@ -52,22 +54,22 @@ def introduce_directory(source: str, with_summary: bool, limit: int | None) -> b
     _show_summary(usage, limit)
     has_state = bool(copies(directory.raft / "snapshots"))
     if has_state:
-        say("", "The newest saved state:")
+        echo("", "The latest Raft snapshot:")
     return has_state
 
 
 def _show_summary(usage: DiskUsage, limit: int | None) -> None:
-    say(f"The server's files take {size_text(usage.parts['Bytes'].sum())}:")
+    echo(f"The server's files use {size_text(usage.parts['Bytes'].sum())}:")
     show_frame(usage.parts.drop(columns="Remedy"), False, 0, columns="all")
-    say("", "To shrink them:")
-    say(*(f"  {part}: {remedy}" for part, remedy in usage.parts.loc[usage.parts["Share"] >= 0.01, "Remedy"].items()))
+    echo("", "To shrink them:")
+    echo(*(f"  {part}: {remedy}" for part, remedy in usage.parts.loc[usage.parts["Share"] >= 0.01, "Remedy"].items()))
     if usage.types.empty:
         return
     rows = LARGEST if limit is None else limit
-    say("", "The log's entries by type (--by log-type):")
+    echo("", "Log entries by type (--by log-type):")
     show_frame(usage.types, False, rows, columns="all")
-    say("", "The log's entries by object (--by log-object):")
+    echo("", "Log entries by object (--by log-object):")
     show_frame(usage.objects, False, rows, columns="all")
     deleted = usage.objects[usage.objects["Deleted"]].groupby(level="Table")["Share"].sum()
     for table, share in deleted[deleted >= 0.1].items():
-        say(f"{share:.0%} of these bytes belong to {table} that were deleted or purged since.")
+        echo(f"{share:.0%} of these bytes belong to {table} that were deleted or purged since.")

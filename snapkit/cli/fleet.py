@@ -1,4 +1,4 @@
-"""The command `fleet`: checks and questions for many backups."""
+"""The command `fleet`: verify and query many backups."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ import typer
 from snapkit.cli.app import App, Group, app
 from snapkit.cli.inputs import moment_of, require_free
 from snapkit.cli.options import Identity, Json, Limit, Overwrite, Target, argument, option
-from snapkit.cli.output import deliver, note, print_json, print_prose, say
+from snapkit.cli.output import echo, note, print_json, print_prose, write_document
 from snapkit.cli.tables import show_frame
 from snapkit.errors import SnapshotError, requires
 from snapkit.report.text import counted, format_time
@@ -32,15 +32,15 @@ fleet = App(
 )
 app.add_typer(fleet)
 
-BACKUPS = "Backups: paths, quoted patterns such as 'backups/*/*.snap', folders, or URLs of these (s3://…/*.snap)."
+BACKUPS = "Backups: paths, quoted patterns such as 'backups/*/*.snap', directories, or URLs (s3://…/*.snap)."
 Backups = Annotated[list[str], argument(BACKUPS)]
 OnePattern = Annotated[str, argument(BACKUPS)]  # for commands with other arguments after the backups
-Store = Annotated[Path | None, option("Store parsed backups in this folder, so that each is read only once.", "FOLDER")]
+Store = Annotated[Path | None, option("Store parsed backups in this directory, so that each is read only once.", "DIR")]
 Workers = Annotated[str, option("Number of worker processes, or a Dask scheduler.", "NUMBER|tcp://HOST:PORT")]
-Names = Annotated[list[str] | None, option("Name a cluster. By default its folder is its name.", "CLUSTERID=NAME")]
-Table = Annotated[str, argument("A table, as `snapkit show` names it: jobs, allocs, acl_policies, …")]
+Names = Annotated[list[str] | None, option("Name a cluster. Default: the name of its directory.", "CLUSTERID=NAME")]
+Table = Annotated[str, argument("A table name, as in `snapkit show`: jobs, allocs, acl_policies, …")]
 
-CHART_LINES = 8  # jobs or tables in the chart of `growth`: more lines can't be told apart
+CHART_LINES = 8  # jobs or tables in the chart of `growth`: more lines are hard to distinguish
 
 
 @contextmanager
@@ -89,14 +89,16 @@ def check(
     ] = False,
     again: Annotated[bool, option("Read all backups again, to detect corruption on disk.")] = False,
     keystore: Annotated[
-        Path | None, option("Copies of the servers' keystores. Fail if a variable's root key is missing.", "FOLDER")
+        Path | None, option("Copies of the servers' keystores. Fail if a variable's root key is missing.", "DIR")
     ] = None,
-    forget: Annotated[str | None, option("Forget a retired cluster, whose backups are all gone.", "NAME")] = None,
-    metrics: Annotated[Path | None, option("Write metrics for Prometheus.", "FILE.prom")] = None,
+    forget: Annotated[
+        str | None, option("Stop tracking a retired cluster whose backups were all deleted.", "NAME")
+    ] = None,
+    metrics: Annotated[Path | None, option("Write Prometheus metrics.", "FILE.prom")] = None,
     junit: Annotated[Path | None, option("Write JUnit XML.", "FILE.xml")] = None,
     overwrite: Overwrite = False,
     target: Target = None,
-    now: Annotated[str | None, option("The time of the check.", "TIME|now")] = None,
+    now: Annotated[str | None, option("The reference time. Default: now.", "TIME|now")] = None,
     name: Names = None,
     workers: Workers = "1",
     identity: Identity = None,
@@ -111,7 +113,7 @@ def check(
     from snapkit.fleet.retention import parse_rule
 
     if prune and keep is None:
-        raise SnapshotError("--prune needs a rule", "", "Add --keep daily=14,monthly=12, say")
+        raise SnapshotError("--prune requires a retention policy", "", "Example: --keep daily=14,monthly=12")
     rule = parse_rule(keep) if keep is not None else None
     oldest = parse_interval(max_age, "--max-age") if max_age is not None else None
     require_free(overwrite, metrics, junit, inputs=backups)
@@ -132,13 +134,13 @@ def check(
             now=moment_of(now) or datetime.now(UTC),
         )
     _show(result, json_)
-    result.remember()  # after the output, so --only-new never leaves out a problem that nobody saw
+    result.remember()  # after the output, so --only-new never omits a problem that was not reported
     if metrics is not None:
         result.write_prometheus(metrics, overwrite=overwrite)
     if junit is not None:
-        deliver(result.to_junit(), "junit", junit, overwrite)
+        write_document(result.to_junit(), "junit", junit, overwrite)
     if result.errors:
-        say(f"snapkit: {result.errors[0]}", err=True)
+        echo(f"snapkit: {result.errors[0]}", err=True)
     if result.status:
         raise typer.Exit(result.status)
 
@@ -160,7 +162,7 @@ def list_(
     limit: Limit = None,
     json_: Json = False,
 ) -> None:
-    """List the backups: which cluster, when, how large, and why one is damaged."""
+    """List the backups with their cluster, time, size and errors."""
     from snapkit.compat.adapters.backups import with_old_columns
 
     with catalog_of(backups, store, workers, name, identity) as catalog:
@@ -175,9 +177,9 @@ def list_(
     show_frame(frame, json_, limit)
     if not json_:
         for file, error in errors[errors != ""].items():
-            say(f"{file}: {error.removeprefix(f'{file}: ')}")
+            echo(f"{file}: {error.removeprefix(f'{file}: ')}")
     if len(unread):
-        raise SnapshotError(f"{counted(len(unread), 'file')} could not be read", "", f"The first: {unread.iloc[0]}")
+        raise SnapshotError(f"{counted(len(unread), 'file')} could not be read", "", f"First error: {unread.iloc[0]}")
 
 
 @fleet.subcommand("fleet history 'backups/*/*.snap' jobs shop/web --store fleet")
@@ -228,17 +230,17 @@ def when(
         if before:
             ended = f"ended between {until} and {before}"
         else:
-            ended = f"and still in the newest backup, {until}"
-        say(f"{period['Cluster']}: {began}, {ended} (UTC)")
-        say(f"    first backup: {period['SinceFile']}", f"    last backup:  {period['UntilFile']}")
+            ended = f"and still true in the newest backup, {until}"
+        echo(f"{period['Cluster']}: {began}, {ended} (UTC)")
+        echo(f"    first backup: {period['SinceFile']}", f"    last backup:  {period['UntilFile']}")
     if not len(periods):
         count, first, last = searched.iloc[0]
-        say(f"Never in {counted(count, 'backup')}, from {_time(first)} to {_time(last)} (UTC).")
-        say("A change between two backups does not show. `snapkit log` lists each write.")
+        echo(f"No match in {counted(count, 'backup')}, from {_time(first)} to {_time(last)} (UTC).")
+        echo("A change that was reverted between two backups is not visible. `snapkit log` lists each write.")
 
 
 def _time(moment: pd.Timestamp | None) -> str:
-    """Return a time, or nothing if it is unknown."""
+    """Format a time. An unknown time is an empty string."""
     import pandas as pd
 
     return "" if pd.isna(moment) else format_time(moment)
@@ -253,7 +255,7 @@ def growth(
     ] = "table",
     measure: Annotated[Literal["bytes", "count"], option("Bytes of state, or records.")] = "bytes",
     cluster: Annotated[str, option("Only this cluster.", "NAME")] = "",
-    output: Annotated[Path | None, option("Draw a chart: .svg or .png.", "FILE", "-o", "--output")] = None,
+    output: Annotated[Path | None, option("Write a chart to a .svg or .png file.", "FILE", "-o", "--output")] = None,
     overwrite: Overwrite = False,
     store: Store = None,
     name: Names = None,
@@ -282,7 +284,7 @@ def growth(
 @fleet.subcommand("fleet sql 'backups/*/*.snap' \"SELECT File, count(*) FROM allocs GROUP BY 1\" --store fleet")
 def sql(
     backups: OnePattern,
-    query: Annotated[str, argument("One SELECT in DuckDB's SQL.")],
+    query: Annotated[str, argument("A SELECT statement in DuckDB SQL.")],
     store: Store = None,
     name: Names = None,
     workers: Workers = "1",
@@ -292,5 +294,5 @@ def sql(
 ) -> None:
     """Query backups with SQL. Each table also has the snapshot's File, Cluster, Created and Index."""
     with catalog_of([backups], store, workers, name, identity) as catalog:
-        answer = catalog.sql(query)
-    show_frame(answer, json_, limit)
+        result = catalog.sql(query)
+    show_frame(result, json_, limit)

@@ -1,4 +1,4 @@
-"""The command `restore`: replace the whole state of a cluster, continue after an interruption, or undo it."""
+"""The command `restore`: replace the state of a cluster, resume an interrupted restore, or roll it back."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ import typer
 from snapkit.cli.app import app
 from snapkit.cli.inputs import require_free, source_of
 from snapkit.cli.options import Identity, Json, Keystore, Overwrite, argument, option
-from snapkit.cli.output import deliver, print_json, print_text, prompt, say
+from snapkit.cli.output import echo, print_json, print_text, prompt, write_document
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.progress import phase
 
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 def restore(
     file: Annotated[str | None, argument("The snapshot; - for standard input.")] = None,
     plan_: Annotated[bool, option("Show the restore plan without changing anything.")] = False,
-    all_: Annotated[bool, option("With --plan: list every object, finding and fact.")] = False,
+    all_: Annotated[bool, option("With --plan: list every object, finding and detail.")] = False,
     apply_: Annotated[Path | None, option("Apply the plan in this file.", "PLAN")] = None,
     resume_: Annotated[
         Path | None, option("Resume the restore in this journal from the cluster's current state.", "JOURNAL")
@@ -46,7 +46,7 @@ def restore(
     ] = None,
     confirm: Annotated[
         str | None,
-        option("Confirm without a prompt, for scripts: the first 8 characters of the cluster's ID.", "ID"),
+        option("Confirm without a prompt, for scripts: the first 8 characters of the cluster ID.", "ID"),
     ] = None,
     output: Annotated[
         Path | None,
@@ -66,10 +66,10 @@ def restore(
         bool, option("Don't save the current state. This makes a rollback impossible.")
     ] = False,
     allow_changes: Annotated[
-        bool, option("Restore even if the cluster has changed since the plan. The saved state keeps these writes.")
+        bool, option("Restore even if the cluster has changed since the plan. The saved state includes these writes.")
     ] = False,
     restart_lost: Annotated[
-        bool, option("Restart service and system jobs whose processes are gone, and that Nomad does not replace.")
+        bool, option("Restart service and system jobs whose processes have exited, and that Nomad does not reschedule.")
     ] = False,
     restart_job: Annotated[
         list[str] | None,
@@ -97,23 +97,23 @@ def restore(
     such as a job that Nomad lists as running although nothing runs. If your token is not in the snapshot, set
     SNAPKIT_TOKEN_AFTER to one that is.
     """
-    ways = {"--apply": apply_, "--plan": plan_, "--resume": resume_, "--rollback": rollback}
-    _require_one_way([name for name, value in ways.items() if value], file, output)
+    modes = {"--apply": apply_, "--plan": plan_, "--resume": resume_, "--rollback": rollback}
+    _require_one_mode([name for name, value in modes.items() if value], file, output)
     from snapkit.client.client import Client
     from snapkit.restore.restore import Plan, apply, journal_html, plan
 
     client = Client.from_env()
     require_free(overwrite, output, inputs=[file, resume_, rollback])
-    preflight: dict[str, Any] = {  # what a plan needs
+    preflight: dict[str, Any] = {  # the options of plan()
         "keystore": keystore,
         "identity": identity,
     }
-    options: dict[str, Any] = {  # what apply() and resume() have in common
+    options: dict[str, Any] = {  # the options of apply() and resume()
         **preflight,
         "who": who,
         "allow_changes": allow_changes,
         "timeout": timeout,
-        "tell": _tell,
+        "tell": _print_step,
         "servers": server or (),
         "restart_lost": restart_job or restart_lost,  # names of jobs: restart all lost ones, and these in any case
     }
@@ -122,17 +122,17 @@ def restore(
     keys = [f"--{name}={value}" for name, value in (("identity", key_file), ("keystore", keystore)) if value]
     if earlier_journal := rollback or resume_:
         if not earlier_journal.is_file():
-            advice = "Name the file that the restore printed"
+            advice = "Use the path that the restore printed"
             raise SnapshotError("There is no such journal", str(earlier_journal), advice)
-        # The snapshot may have moved since the journal was begun.
+        # The snapshot may have moved since the restore started.
         source = None if file is None else source_of(file, identity)
         try:
             outcome = _resume(client, earlier_journal, confirm, src=source, rollback=rollback is not None, **options)
         finally:
             if output is not None:  # also after an error
-                deliver(journal_html(earlier_journal), "html", output, overwrite)
+                write_document(journal_html(earlier_journal), "html", output, overwrite)
                 if not json_:
-                    say(f"A page with every step: {output}")
+                    echo(f"HTML report of all steps: {output}")
         _show_outcome(outcome, json_, keys, is_rollback=rollback is not None)
         return
 
@@ -153,8 +153,8 @@ def restore(
             raise _stopped(planned.to_text(), errors)
         if confirm is None:
             print_text(planned.to_text(), err=True)
-            say(f"This replaces the whole state of {client.address}, ACL tokens included.", err=True)
-            confirm = _ask_to_confirm()
+            echo(f"This replaces the whole state of {client.address}, ACL tokens included.", err=True)
+            confirm = _prompt_for_cluster_id()
         with _advise_after_interrupt(new_journal, keys), _exit_on_preflight_error(), phase("Restoring"):
             outcome = apply(
                 client,
@@ -170,21 +170,21 @@ def restore(
     _show_outcome(outcome, json_, keys)
 
 
-def _tell(sentence: str) -> None:
-    """Print progress, if somebody is there to read it."""
+def _print_step(message: str) -> None:
+    """Print a progress message, if stderr is a terminal."""
     if sys.stderr.isatty():
-        say(sentence, err=True)
+        echo(message, err=True)
 
 
-def _require_one_way(ways: list[str], file: str | None, output: Path | None) -> None:
-    """Raise SnapshotError for options that don't go together."""
-    if len(ways) > 1:
-        raise SnapshotError(f"The options {ways[0]} and {ways[1]} are mutually exclusive", "", "Give one of them")
-    reads_journal = ways in (["--resume"], ["--rollback"])
+def _require_one_mode(modes: list[str], file: str | None, output: Path | None) -> None:
+    """Raise SnapshotError for conflicting options."""
+    if len(modes) > 1:
+        raise SnapshotError(f"The options {modes[0]} and {modes[1]} are mutually exclusive", "", "Use only one of them")
+    reads_journal = modes in (["--resume"], ["--rollback"])
     if file is None and not reads_journal:
         raise SnapshotError("Missing argument FILE", "", "Example: snapkit restore friday.snap --plan -o plan.json")
-    if output is not None and not (ways == ["--plan"] or reads_journal):
-        raise SnapshotError("The option --output needs --plan or --resume", "", "Add one of them")
+    if output is not None and not (modes == ["--plan"] or reads_journal):
+        raise SnapshotError("The option --output requires --plan or --resume", "", "Add one of them")
 
 
 @contextmanager
@@ -203,7 +203,7 @@ def _rereadable(file: str) -> Iterator[Callable[[], Any]]:
 def _show_plan(
     planned: Plan, backup: list[str], output: Path | None, overwrite: bool, json_: bool, details: bool
 ) -> None:
-    """Print the plan, and what to type next. Exit with 1 if something prevents the restore.
+    """Print the plan and the next command. Exit with 1 if an error blocks the restore.
 
     `backup` has the file as it was typed, and the options that open it.
     """
@@ -221,12 +221,12 @@ def _show_plan(
                 first = "Set SNAPKIT_TOKEN_AFTER"
             if output is not None:
                 again.append("--overwrite")
-            say(f"{first}, then make a new plan: {shlex.join(again)}")
+            echo(f"{first}, then create a new plan: {shlex.join(again)}")
         elif output is None:
-            say(f"To restore, save the plan first: {shlex.join(again)}")
+            echo(f"To restore, save the plan first: {shlex.join(again)}")
         else:
             command = ["snapkit", "restore", *backup, "--apply", target, "--confirm", planned.confirmation]
-            say(f"To restore: {shlex.join(command)}")
+            echo(f"To restore: {shlex.join(command)}")
     if not planned.report.ok:
         raise typer.Exit(1)
 
@@ -235,25 +235,25 @@ def _stopped(report: str, errors: Sequence[Finding]) -> typer.Exit:
     """Print why nothing was sent, and return exit status 1."""
     print_text(report)
     for finding in errors:
-        say(f"snapkit: nothing was sent: {finding}", err=True)
+        echo(f"snapkit: nothing was sent: {finding}", err=True)
     return typer.Exit(1)
 
 
-def _ask_to_confirm() -> str:
-    return prompt("To continue, type the beginning of the cluster's ID")
+def _prompt_for_cluster_id() -> str:
+    return prompt("To continue, type the first 8 characters of the cluster ID")
 
 
 @contextmanager
 def _advise_after_interrupt(journal: Path, keys: list[str]) -> Iterator[None]:
-    """After Ctrl-C, say how to continue with the restore or undo it."""
+    """After Ctrl-C, print how to resume the restore or roll it back."""
     try:
         yield
     except KeyboardInterrupt:
         if journal.exists():
             name = shlex.quote(str(journal))
             resume = shlex.join(["snapkit", "restore", "--resume", str(journal), *keys])
-            advice = f"To continue: {resume}. To undo it: snapkit restore --rollback {name}"
-            say(f"snapkit: {advice}", err=True)
+            advice = f"To resume: {resume}. To roll back: snapkit restore --rollback {name}"
+            echo(f"snapkit: {advice}", err=True)
         raise
 
 
@@ -269,7 +269,7 @@ def _exit_on_preflight_error() -> Iterator[None]:
 
 
 def _resume(client: Client, journal: Path, confirm: str | None, **options: Any) -> Outcome:
-    """Continue a restore, or undo it. If this needs a confirmation, ask for it."""
+    """Resume a restore, or roll it back. Prompt for confirmation if required."""
     from snapkit.restore.restore import ConfirmationError, resume
 
     try:
@@ -278,36 +278,39 @@ def _resume(client: Client, journal: Path, confirm: str | None, **options: Any) 
     except ConfirmationError as error:
         if confirm is not None or not sys.stdin.isatty():
             raise
-        say(as_sentence(error.message), err=True)
-        return _resume(client, journal, _ask_to_confirm(), **options)
+        echo(as_sentence(error.message), err=True)
+        return _resume(client, journal, _prompt_for_cluster_id(), **options)
 
 
 def _show_outcome(outcome: Outcome, json_: bool, keys: list[str], is_rollback: bool = False) -> None:
-    """Print the outcome. Exit with 1 if the check has errors, with 2 if the cluster has not the wanted state."""
+    """Print the outcome. Exit with 1 if the check has errors, with 2 if the cluster is not in the target state."""
     if json_:
         print_json(_to_json(outcome))
     else:
-        say(outcome.message)
+        echo(outcome.message)
         if outcome.report is not None:
-            say(*outcome.report.finding_list)
+            echo(*outcome.report.finding_list)
         if outcome.server_error:
-            say(f"The server's error: {outcome.server_error}")
+            echo(f"Server error: {outcome.server_error}")
         if outcome.status in ("restored", "rolled back") and os.environ.get("SNAPKIT_TOKEN_AFTER"):
-            swap = "export NOMAD_TOKEN=$SNAPKIT_TOKEN_AFTER SNAPKIT_TOKEN_AFTER=$NOMAD_TOKEN"  # an undo needs both
-            say(f"If your token no longer works, swap the two tokens: {swap}")
-        say(f"Journal: {outcome.journal}. The SHA-256 of its last line is {outcome.head}.")
+            swap = "export NOMAD_TOKEN=$SNAPKIT_TOKEN_AFTER SNAPKIT_TOKEN_AFTER=$NOMAD_TOKEN"  # for a rollback
+            echo(f"If your token no longer works, swap the two tokens: {swap}")
+        echo(f"Journal: {outcome.journal}. The SHA-256 of its last line is {outcome.head}.")
         resume = shlex.join(["snapkit", "restore", "--resume", outcome.journal, *keys])
         if outcome.safety and Path(outcome.safety).exists():
-            say(f"The state before the restore: {outcome.safety}")
+            echo(f"The state before the restore: {outcome.safety}")
             if outcome.status == "restored":
                 undo = f"snapkit restore --rollback {shlex.quote(outcome.journal)} --confirm {outcome.confirmation}"
-                say(f"To undo the restore: {undo}")
+                echo(f"To roll back the restore: {undo}")
         if outcome.workloads is not None:
             if outcome.workloads.to_restart():
-                say(f"To restart the lost jobs: {resume} --restart-lost")
-            say(outcome.workloads.summary)
+                echo(f"To restart the lost jobs: {resume} --restart-lost")
+            echo(outcome.workloads.summary)
     if outcome.status in ("unchanged", "unclear"):
-        advice = {"unchanged": "Make a new plan, and apply it", "unclear": "Check the state and continue with --resume"}
+        advice = {
+            "unchanged": "Create a new plan and apply it",
+            "unclear": "Check the state and continue with --resume",
+        }
         raise SnapshotError(outcome.message, outcome.journal, "" if is_rollback else advice[outcome.status])
     if not outcome.ok:
         raise typer.Exit(1)

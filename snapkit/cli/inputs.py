@@ -1,4 +1,4 @@
-"""Opens the files that commands get, and understands their times and filters."""
+"""Opens the input files of commands, and parses their times and filters."""
 
 from __future__ import annotations
 
@@ -24,15 +24,15 @@ if TYPE_CHECKING:
     from snapkit.snapshot.conditions import Condition
 
 
-#: The ends of the names of files in a folder that may hold a snapshot, and are not read.
+#: Extensions of files that may contain a snapshot, but are skipped in a directory.
 ARCHIVES = (".gz", ".tgz", ".zip", ".xz", ".zst", ".bz2")
-#: The checks that find a file without a record of Nomad.
+#: The checks that report a file without any Nomad records.
 NOTHING_TO_SALVAGE = frozenset({"archive.not-a-snapshot", "state.foreign"})
-MAX_NAMES = 1000  # among more names, the search for a similar one takes too long
+MAX_NAMES = 1000  # with more names, fuzzy matching is too slow
 
 
 def source_of(file: str, identity: str | None = None) -> Any:
-    """Return what `snapkit.open()` takes: standard input for `-`, and the newest snapshot of a folder."""
+    """Return the source for `snapkit.open()`: standard input for `-`, and the newest snapshot in a directory."""
     if file == "-":
         return sys.stdin.buffer
     files = _snapshots_in(file)
@@ -40,32 +40,32 @@ def source_of(file: str, identity: str | None = None) -> Any:
         return file
     newest = max(files, key=lambda path: time_taken(path, identity))
     if len(files) > 1:
-        note(f"{newest} is the newest of {len(files)} snapshots there.")
+        note(f"{newest} is the newest of {len(files)} snapshots in the directory.")
     return newest
 
 
-def _snapshots_in(folder: str) -> list[str]:
-    """Return the snapshots in a folder, sorted by name. A file, a URL and a server's data directory have none."""
-    if not folder:
+def _snapshots_in(directory: str) -> list[str]:
+    """Return the snapshots in a directory, sorted by name. A file, a URL and a server's data directory have none."""
+    if not directory:
         advice = "If it comes from a variable, such as $NOMAD_ADDR, set this variable."
-        raise SnapshotError("The name of a file is empty.", advice=advice)
-    if "://" in folder or not Path(folder).is_dir():
+        raise SnapshotError("The file name is empty.", advice=advice)
+    if "://" in directory or not Path(directory).is_dir():
         return []
     from snapkit.archive.locations import is_backup
 
-    files = sorted(path for path in Path(folder).iterdir() if not path.name.startswith("."))
-    # To open a pipe would wait for a writer. A broken link is kept, and then is an error.
+    files = sorted(path for path in Path(directory).iterdir() if not path.name.startswith("."))
+    # Opening a pipe would block. A broken symlink is included, so that it causes an error.
     files = [path for path in files if path.is_file() or path.is_dir() or not path.exists()]
     snapshots = [str(path) for path in files if is_backup(path.name)]
     skipped = [path.name for path in files if not is_backup(path.name) and _is_archive(path)]
     if skipped:
         names = f"{', '.join(skipped[:3])}{', …' if len(skipped) > 3 else ''}"
-        note(f"Of a folder, only *.snap files are read. Name the others to read them: {names}")
+        note(f"Only *.snap files are read from a directory. To read these files, pass them explicitly: {names}")
     return snapshots
 
 
 def _is_archive(path: Path) -> bool:
-    """Whether a file has the name of an archive, or begins like a snapshot, such as `friday.snap.txt`."""
+    """Whether a file has an archive extension, or a snapshot's magic bytes, such as `friday.snap.txt`."""
     from snapkit.archive.model import BLOCK, STATE_HEADER
     from snapkit.archive.wrapping import is_plain
     from snapkit.files import open_regular
@@ -87,7 +87,7 @@ def time_taken(file: str, identity: str | None) -> int:
         with open_decrypted(file, identity) as stream:
             return created_milliseconds(str(read_meta(stream).get("ID", "")))
     except (OSError, SnapshotError) as error:
-        raise SnapshotError("The folder has a snapshot whose time can't be read.", file, "Name one file.") from error
+        raise SnapshotError("The time of this snapshot can't be read.", file, "Specify one file.") from error
 
 
 @contextmanager
@@ -128,7 +128,7 @@ def opened_all(patterns: list[str], identity: str | None = None) -> Iterator[lis
 
 
 def opened_log(source: str | None, snapshots: Sequence[Snapshot] = ()) -> AbstractContextManager[Log | None]:
-    """Open the Raft log that `--log` names, if it names one."""
+    """Open the Raft log of `--log`, if the option is set."""
     if source is None:
         return nullcontext()
     from snapkit.analysis.log import open_log
@@ -141,12 +141,12 @@ def opened_log(source: str | None, snapshots: Sequence[Snapshot] = ()) -> Abstra
 
 def note_gaps(gaps: list[tuple[int, int]]) -> None:
     for first, last in gaps:
-        note(f"The entries {first:,} to {last:,} are missing.")
+        note(f"Entries {first:,} to {last:,} are missing.")
 
 
 @contextmanager
 def advise_salvage(source: Any) -> Iterator[None]:
-    """Add to the error of a damaged file how to save its intact records."""
+    """Add the --salvage hint to errors about a damaged file."""
     try:
         yield
     except (ArchiveError, RecordError) as error:
@@ -164,16 +164,16 @@ def require_free(overwrite: bool, *outputs: Path | None, inputs: Iterable[str | 
     for path in paths:
         refuse_existing(path, overwrite)
     if len(set(paths)) < len(paths):
-        raise SnapshotError("Two outputs have the same name.", str(paths[0]), "Name two files.")
+        raise SnapshotError("Two outputs have the same path.", str(paths[0]), "Use different paths.")
     if existing := [path for path in paths if path.exists()]:
         files = [file for name in inputs if name for file in _local_files(str(name))]
         for path in existing:
             if any(path.samefile(file) for file in files):
-                raise SnapshotError("The output would replace the input.", str(path), "Name another file.")
+                raise SnapshotError("The output would overwrite the input.", str(path), "Use another path.")
 
 
 def _local_files(name: str) -> list[Path]:
-    """Return the files that an input may mean: a path, a pattern, or a folder with the snapshots in it."""
+    """Return the files that an input refers to. It is a path, a glob pattern, or a directory of snapshots."""
     import glob
 
     from snapkit.archive.locations import backups_in
@@ -184,7 +184,7 @@ def _local_files(name: str) -> list[Path]:
 
 
 def expanded(patterns: list[str]) -> tuple[list[str], list[UnreadableSource]]:
-    """Return the files that patterns match and folders contain, each once, and the patterns that match nothing."""
+    """Expand glob patterns and directories. Return the unique files, and the patterns that match nothing."""
     import glob
 
     from snapkit.archive.locations import matching_paths
@@ -215,7 +215,7 @@ def matching(patterns: list[str]) -> list[str]:
 
 
 def end_of(text: str | None) -> datetime | None:
-    """Parse the time of `--until`. A day or a second, as tables show it, ends with its last moment."""
+    """Parse the time of `--until`. A date or a whole second is inclusive."""
     moment = moment_of(text)
     if moment is None or moment.microsecond:
         return moment
@@ -234,17 +234,17 @@ def moment_of(text: str | None) -> datetime | None:
     iso = _as_iso(text)
     if parse_time(iso) is None:
         advice = "Examples: 2026-11-24, '2026-11-24 08:00', 2026-11-24T08:00:00Z"
-        raise SnapshotError(f"The time {text!r:.40} can't be read.", advice=advice)
+        raise SnapshotError(f"Invalid time {text!r:.40}.", advice=advice)
     moment = datetime.fromisoformat(iso)
     return moment if moment.tzinfo is not None else moment.replace(tzinfo=UTC)
 
 
-#: The offsets of zone names that have only one meaning. CST, IST and BST have several.
+#: The offsets of unambiguous time zone abbreviations. CST, IST and BST are ambiguous.
 _ZONES = {
     "UTC": 0, "GMT": 0, "WET": 0, "WEST": 1, "CET": 1, "CEST": 2, "EET": 2, "EEST": 3, "JST": 9,
     "EST": -5, "EDT": -4, "MST": -7, "MDT": -6, "PST": -8, "PDT": -7,
 }  # fmt: skip
-#: What `date` prints in the C locale, in English ones, and with -R.
+#: The output formats of `date` in the C locale, in English locales, and with -R.
 _DATE_OUTPUTS = (
     "%a %b %d %H:%M:%S %z %Y",
     "%a %b %d %I:%M:%S %p %z %Y",
@@ -255,35 +255,35 @@ _DATE_OUTPUTS = (
 
 
 def _as_iso(text: str) -> str:
-    """Return a time in ISO 8601 if it is in any letter case, or as `date` or Go print it."""
+    """Normalize a time to ISO 8601. Accepts any letter case, and the output of `date` and Go."""
     text = " ".join(text.upper().split())
     text = re.sub(r" ([+-]\d{4}) [A-Z+-]\w*( M=\S+)?$", r" \1", text)  # Go: `+0100 CET m=+0.01`
     text = re.sub(r"(?<=Z) UTC$|(?<=[+-]00:00) UTC$", "", text)
     if re.fullmatch(r"[\d-]+ UTC", text):  # a date without a time takes no offset
         return text.removesuffix(" UTC")
     text = " ".join(f"{_ZONES[word]:+03d}00" if word in _ZONES else word for word in text.split())
-    for form in _DATE_OUTPUTS:
+    for fmt in _DATE_OUTPUTS:
         with suppress(ValueError):
-            return datetime.strptime(text, form).isoformat()
+            return datetime.strptime(text, fmt).isoformat()
     return re.sub(r"(?<=:\d\d)((?:\.\d+)?) (?=[+-]\d)", r"\1", text)
 
 
 def note_namespace(snapshot: Snapshot, name: str | None) -> None:
-    """Say if there is no such namespace. Every cluster has `default`."""
+    """Print a note if the namespace does not exist. Every cluster has `default`."""
     if name is not None:
         note_missing("namespace", name, {"default", *map(str, snapshot.table("namespaces", []).index)})
 
 
 def note_missing(kind: str, name: str, known: Collection[str]) -> None:
-    """Say if there is no such name, and which one is similar."""
+    """Print a note with similar names if the name does not exist."""
     if name not in known:
         note(f"There is no {kind} {name}. {_similar(name, known)}".rstrip())
 
 
 def note_unmatched(condition: Condition, rows: pd.DataFrame) -> None:
-    """Name the values that a condition asks for and no row has."""
+    """Print a note for each value in a condition that occurs in no row."""
     for field, value, known in condition.unmatched(rows):
-        if not any("masked:" in each for each in known):  # a mask can stand for the value
+        if not any("masked:" in each for each in known):  # the value may be masked
             note(f"{field} is never {value!r}. {_similar(value, known)}".rstrip())
 
 

@@ -12,7 +12,7 @@ import typer
 from snapkit.cli.app import app
 from snapkit.cli.inputs import opened, opened_all, opened_log, require_free
 from snapkit.cli.options import FILE, Identity, Json, Output, Overwrite, RaftLog, Reveal, Tables, argument, option
-from snapkit.cli.output import deliver, form_of, json_text, print_json, print_prose, say
+from snapkit.cli.output import echo, json_text, output_format, print_json, print_prose, write_document
 from snapkit.cli.tables import draw_actions, show_frame
 from snapkit.errors import SnapshotError
 from snapkit.report.html import plain
@@ -36,9 +36,11 @@ MAX_DIFFERENT = 10  # names of objects after "Different now:"
 def triage(
     files: Annotated[list[str], argument(f"Snapshots of one cluster. {FILE}", "FILE")],
     log: RaftLog = None,
-    rules: Annotated[Path | None, option("Use the rules in this folder instead.", "FOLDER")] = None,
-    add_rules: Annotated[Path | None, option("Also use the rules in this folder.", "FOLDER")] = None,
-    all_: Annotated[bool, option("List all findings, notes too.")] = False,
+    rules: Annotated[
+        Path | None, option("Use the rules in this directory instead of the built-in ones.", "DIR")
+    ] = None,
+    add_rules: Annotated[Path | None, option("Also use the rules in this directory.", "DIR")] = None,
+    all_: Annotated[bool, option("List all findings, including notes.")] = False,
     reveal: Reveal = False,
     identity: Identity = None,
     json_: Json = False,
@@ -48,13 +50,13 @@ def triage(
     Exits 1 if there is hard evidence, which is listed as an error.
     """
     from snapkit.analysis.health.workload import Workload, headline
-    from snapkit.analysis.triage import triage as find_leads
+    from snapkit.analysis.triage import triage as run_triage
     from snapkit.analysis.triage.rule_files import load_rules
 
     added = load_rules(add_rules) if add_rules else []
     chosen = list({rule.id: rule for rule in (*load_rules(rules), *added)}.values())
     with opened_all(files, identity) as snapshots, opened_log(log, snapshots) as raft_log:
-        report = find_leads(*snapshots, log=raft_log, rules=chosen, reveal=reveal)
+        report = run_triage(*snapshots, log=raft_log, rules=chosen, reveal=reveal)
         newest = max(snapshots, key=lambda snapshot: snapshot.meta.index or 0)
         jobs = []
         with suppress(SnapshotError):  # a damaged record
@@ -64,11 +66,11 @@ def triage(
         print_json(report.findings.to_dict("records"))
     else:
         print_prose(report.to_text(details=all_, hint="--all lists them"))
-        say("", *jobs, f"To see how the jobs are, type `snapkit {shlex.quote(newest.meta.source)}`.")
-        if log is None and any("unknown" in found.who for found in report.finding_list):
-            say("", "Who is unknown? A server's Raft log names the token of each action: add --log DIRECTORY.")
+        echo("", *jobs, f"For job health, run `snapkit {shlex.quote(newest.meta.source)}`.")
+        if log is None and any("unknown" in finding.who for finding in report.finding_list):
+            echo("", "Some actors are unknown. A server's Raft log records the token of each action: add --log DIR.")
         if report.finding_list and not reveal:
-            say("", "--reveal shows the values that changed, secrets included.")
+            echo("", "--reveal shows the values that changed, secrets included.")
     if not report.ok:
         raise typer.Exit(1)
 
@@ -81,7 +83,7 @@ def triage(
     "diff friday.snap --live",
 )
 def diff(
-    files: Annotated[list[str], argument(f"Two or more of one cluster, the earliest first. {FILE}", "FILE")],
+    files: Annotated[list[str], argument(f"Two or more snapshots of one cluster, oldest first. {FILE}", "FILE")],
     live: Annotated[bool, option("Compare with the live cluster at NOMAD_ADDR.")] = False,
     stale: Annotated[bool, option("With --live: allow a stale read, which works without a leader.")] = False,
     log: RaftLog = None,
@@ -106,11 +108,11 @@ def diff(
     from snapkit.analysis.diff.compare import compare
 
     _require_two(files, live, stale)
-    form = form_of(json_, format_)
-    if summary and (output is not None or form == "html"):
+    fmt = output_format(json_, format_)
+    if summary and (output is not None or fmt == "html"):
         message = "--summary prints text or JSON to standard output."
-        raise SnapshotError(message, "", "Leave out --output and --format.")
-    lists_actions = form == "text" and output is None and not (all_ or table or noise or summary)
+        raise SnapshotError(message, "", "Remove --output and --format.")
+    lists_actions = fmt == "text" and output is None and not (all_ or table or noise or summary)
     if log is not None and not lists_actions:
         message = "--log adds times and authors to the list of actions only."
         raise SnapshotError(message, "", "Use it without --all, --table, --noise, --summary, --format and --output.")
@@ -128,14 +130,14 @@ def diff(
             _show_actions(changes, find_actions_between(snapshots, raft_log, reveal=reveal), snapshots, raft_log)
             raise typer.Exit(1 if changes.managed_objects else 0)
     if summary:
-        say(*changes.finding_list, err=form == "json")
-        show_frame(changes.summary, form == "json", 0, columns="filled")
-    elif form == "json":
-        deliver(json_text(changes.to_json()) + "\n", form, output, overwrite)
+        echo(*changes.finding_list, err=fmt == "json")
+        show_frame(changes.summary, fmt == "json", 0, columns="filled")
+    elif fmt == "json":
+        write_document(json_text(changes.to_json()) + "\n", fmt, output, overwrite)
     else:
-        deliver(changes.to_html() if form == "html" else changes.to_text(), form, output, overwrite)
+        write_document(changes.to_html() if fmt == "html" else changes.to_text(), fmt, output, overwrite)
     if output is not None:
-        say(f"{output}: {changes.headline}")
+        echo(f"{output}: {changes.headline}")
     if len(changes if table else changes.managed_objects):
         raise typer.Exit(1)
 
@@ -143,38 +145,38 @@ def diff(
 def _require_two(files: list[str], live: bool, stale: bool) -> None:
     """Raise SnapshotError if there are not two snapshots to compare."""
     if len(files) + live < 2:
-        advice = f"Give a second snapshot, or --live. Example: snapkit diff {shlex.quote(files[0])} --live"
+        advice = f"Specify a second snapshot, or --live. Example: snapkit diff {shlex.quote(files[0])} --live"
         raise SnapshotError("There is nothing to compare with.", "", advice)
     if stale and not live:
-        raise SnapshotError("--stale works only with --live.", "", "Add --live.")
+        raise SnapshotError("--stale requires --live.", "", "Add --live.")
     if files.count("-") > 1:
         raise SnapshotError("Standard input can be read only once.", "", "Save one of the snapshots as a file.")
 
 
 def _show_actions(changes: Changes, done: list[Action], snapshots: list[Snapshot], log: Log | None) -> None:
-    """Print the first screen: the verdict, then what people did."""
+    """Print the default output: the verdict, then the user actions."""
     from snapkit.analysis.actions import BY_NOMAD
 
     different = changes.managed_objects
-    by_people = [action for action in done if action.action not in BY_NOMAD]
-    unclear = sum(action.is_unclear for action in by_people)
-    counts = {"by people": len(by_people) - unclear, "by people or Nomad itself": unclear}
-    verdict = " and ".join(f"{counted(count, 'action')} {whose}" for whose, count in counts.items() if count)
+    by_users = [action for action in done if action.action not in BY_NOMAD]
+    unclear = sum(action.is_unclear for action in by_users)
+    counts = {"by users": len(by_users) - unclear, "by users or Nomad itself": unclear}
+    verdict = " and ".join(f"{counted(count, 'action')} {actor}" for actor, count in counts.items() if count)
     if verdict and not different:
         verdict = f"the same jobs, nodes, permissions and variables, after {verdict}"
-    verdict = verdict or "found nothing that people did"
+    verdict = verdict or "no user actions found"
     print_prose(f"{plain(f'{changes.a.source} to {changes.b.source}: {verdict}')}\n")
     for finding in changes.finding_list:
-        if finding.severity != "note" or not finding.place:  # the actions say what notes about objects say
+        if finding.severity != "note" or not finding.place:  # the actions cover the notes about objects
             print_prose(f"{plain(str(finding))}\n")
     draw_actions(done, snapshots, log)
     touched = {(action.table, action.key) for action in done}
     if different and {(item.kind.table, item.key) for item in different} != touched:
-        say(f"Different now: {listed([*map(changes.title_of, different)], MAX_DIFFERENT)}")
+        echo(f"Different now: {listed([*map(changes.title_of, different)], MAX_DIFFERENT)}")
     elif done and not different:
         files = shlex.join(snapshot.meta.source for snapshot in snapshots)
-        say(f"To judge what happened in between: snapkit triage {files}")
-    say(f"{changes.headline}{' (--all lists them)' if len(changes) else ''}")
+        echo(f"To assess these actions: snapkit triage {files}")
+    echo(f"{changes.headline}{' (--all lists them)' if len(changes) else ''}")
 
 
 @app.subcommand(
@@ -192,8 +194,8 @@ def history(
 ) -> None:
     """Show every version of a job, policy or other object: when, by which token, and what changed.
 
-    The runs of a dispatched or periodic job are in the history of that job. More snapshots show more versions, and a
-    Raft log shows all that it has, with exact times and authors.
+    The runs of a dispatched or periodic job are in the history of that job. More snapshots show more versions. A
+    Raft log adds every version that it retains, with exact times and authors.
     """
     from snapkit.analysis.diff.history import history as history_of
 
@@ -211,7 +213,7 @@ def history(
         print_prose(f"{versions.to_text()}{counted(len(versions.frame), 'version')}\n")
         table = table_name(object_.partition("/")[0])
         if len(snapshots) > 1 and BY_TABLE[table].api_path:
-            say(f"To bring back the version in one of these files: snapkit recover FILE {shlex.quote(object_)}")
+            echo(f"To recover the version in one of these files: snapkit recover FILE {shlex.quote(object_)}")
 
 
 def _may_be_file(argument: str) -> bool:

@@ -16,35 +16,35 @@ import typer
 from snapkit.cli import load
 from snapkit.cli.app import app
 from snapkit.cli.options import option
-from snapkit.cli.output import say, width
+from snapkit.cli.output import echo, width
 from snapkit.errors import SnapshotError
 from snapkit.progress import paused
 
-#: What to say, and the command that follows.
+#: The narration of each step, and its command.
 STEPS = (
     (
-        "Nomad runs programs, called jobs, on many machines. A snapshot is a backup of everything that the cluster "
-        "knows. This demo uses the snapshots of a real cluster from one week. Would Monday's snapshot restore?",
+        "Nomad schedules jobs on a cluster of machines. A snapshot is a backup of the cluster's entire "
+        "state. This demo uses the snapshots of a real cluster from one week. Would Monday's snapshot restore?",
         "verify monday.snap",
     ),
     (
-        "Yes. On Wednesday, all machines are slow, though nobody did anything. What happened since Tuesday?",
+        "Yes. On Wednesday, all machines are slow, for no known reason. What happened since Tuesday?",
         "diff tuesday.snap wednesday.snap",
     ),
     (
-        "Somebody let everybody change the cluster, and started a job. What does the job do? Miners of cryptocurrency "
+        "Someone gave anonymous requests write access, and submitted a job. What does it do? Cryptocurrency miners "
         "use a protocol named stratum. Secrets stay masked, and you can still search them:",
         "search wednesday.snap stratum --table jobs",
     ),
-    ("It mines cryptocurrency. Who else can do everything in this cluster?", "who wednesday.snap --can management"),
+    ("It mines cryptocurrency. Who has management access to this cluster?", "who wednesday.snap --can management"),
     (
-        "Now to Friday. Somebody deleted the job payments by mistake. Thursday's snapshot still has it. This writes it "
-        "to a file, and prints the command that brings it back:",
+        "Now to Friday. Someone deleted the job payments by mistake. Thursday's snapshot still has it. This writes it "
+        "to a file, and prints the command that registers it again:",
         "recover thursday.snap jobs/payments/payments --to recovered",
     ),
 )
 END = (
-    "You saw how to check a backup, find an intruder, and get back a deleted job. To try it yourself, type "
+    "You saw how to verify a backup, find an intruder, and recover a deleted job. To try it yourself, run "
     "`snapkit lab`, which opens the same snapshots in JupyterLab."
 )
 
@@ -60,10 +60,10 @@ def demo() -> None:
             shutil.copyfile(path, path.name)
             Path(path.name).chmod(0o600)
         for text, command in STEPS:
-            say(*_wrapped(text), "", f"$ snapkit {command}")
+            echo(*_wrapped(text), "", f"$ snapkit {command}")
             app(shlex.split(command), standalone_mode=False)
-            say("")
-    say(*_wrapped(END))
+            echo("")
+    echo(*_wrapped(END))
 
 
 def _wrapped(text: str) -> list[str]:
@@ -75,7 +75,7 @@ def lab(
     context: typer.Context,
     folder: Annotated[
         Path | None,
-        option("The folder of your copy. Default: snapkit-lab, or snapkit-training for the course.", "PATH"),
+        option("The directory for your copy. Default: snapkit-lab, or snapkit-training for the course.", "PATH"),
     ] = None,
     training: Annotated[bool, option("Open the course: six exercises that check your answers.")] = False,
     reset: Annotated[
@@ -84,13 +84,13 @@ def lab(
 ) -> None:
     """Open JupyterLab with your own copy of the notebooks.
 
-    Other options go to JupyterLab, such as --no-browser or --port 8889.
+    Other options are passed to JupyterLab, such as --no-browser or --port 8889.
     """
     from snapkit.jupyter import lab_command, lab_environment, prepare_lab
     from snapkit.jupyter.lab import require_lab
 
     if reset is not None and not training:
-        raise SnapshotError("--reset only works with --training.", advice="Example: snapkit lab --training --reset 2")
+        raise SnapshotError("--reset requires --training.", advice="Example: snapkit lab --training --reset 2")
     if reset is None:
         require_lab(context.args)  # before any file is copied
     if training:
@@ -107,22 +107,22 @@ def lab(
         folder = folder or Path("snapkit-lab")
         first, message = prepare_lab(folder), f"Your notebooks are in {folder}/notebooks"
     command = lab_command(first, context.args)
-    say(f"{message}. Ctrl-C twice ends JupyterLab.", err=True)
+    echo(f"{message}. Press Ctrl-C twice to stop JupyterLab.", err=True)
     with paused():
         os.execve(command[0], command, lab_environment())
 
 
 def _reset(folder: Path, which: str) -> None:
-    """Start exercises again, and print where the old work is."""
+    """Reset exercises, and print where the old work was moved."""
     from snapkit.training import reset_training
 
     number = None
     if which != "all":
         if not (which.isascii() and which.isdigit()):
-            raise SnapshotError(f"There is no exercise {which!r:.40}.", advice="Give its number, or `all`")
+            raise SnapshotError(f"There is no exercise {which!r:.40}.", advice="Specify its number, or `all`")
         number = int(which)
     done = reset_training(folder, number)
     noun = "exercise" if len(done.numbers) == 1 else "exercises"
-    say(f"You can start again with {noun} {', '.join(map(str, done.numbers))}.")
+    echo(f"You can start again with {noun} {', '.join(map(str, done.numbers))}.")
     if done.place is not None:
-        say(f"Your old work is in {done.place}. If the notebook is open in JupyterLab, close it and open it again.")
+        echo(f"Your old work is in {done.place}. If the notebook is open in JupyterLab, close it and open it again.")

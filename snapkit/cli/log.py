@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 from snapkit.cli.app import app
 from snapkit.cli.inputs import end_of, moment_of, note_gaps, note_missing, require_free
 from snapkit.cli.options import Json, Limit, Output, Overwrite, Reveal, argument, one_namespace, option
-from snapkit.cli.output import answer, cell, note, print_json, print_prose, say
-from snapkit.cli.tables import draw, how_many, row_limit, show_frame
+from snapkit.cli.output import cell, echo, note, print_json, print_prose, print_result
+from snapkit.cli.tables import count_summary, draw, row_limit, show_frame
 from snapkit.errors import SnapshotError
 from snapkit.progress import paused
 from snapkit.report.text import counted, format_time, told_apart
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     from snapkit.analysis.log import Log
 
-FOLLOW_SECONDS = 1.0  # between two looks for new writes
+FOLLOW_SECONDS = 1.0  # the polling interval
 
 
 @app.subcommand(
@@ -35,7 +35,7 @@ def log(
     source: Annotated[
         str,
         argument(
-            "A server's data directory, its raft folder, raft.db or wal folder; or a file that --append wrote.", "DIR"
+            "A server's data directory, its raft or wal directory, or raft.db; or an audit log from --append.", "DIR"
         ),
     ],
     snapshots: Annotated[
@@ -70,8 +70,8 @@ def log(
     conditions |= {"since": moment_of(since), "until": end_of(until)}
     if is_audit_log(source):
         if entry is not None or follow or append is not None:
-            advice = "Name a server's data directory."
-            raise SnapshotError("--entry, --follow and --append need a Raft log.", source, advice)
+            advice = "Specify a server's data directory."
+            raise SnapshotError("--entry, --follow and --append require a Raft log.", source, advice)
         writes, gaps = read(source)
         note_gaps(gaps)
         _note_missing(writes, token or (), namespace)
@@ -92,7 +92,7 @@ def log(
         _note_missing(rows, token or (), namespace)
         quiet = json_ or output is not None
         if not quiet:
-            say(_coverage(opened))
+            echo(_coverage(opened))
         _show(select(rows, **conditions), opened.tokens, limit, output, overwrite, json_)
         if not quiet:
             print_prose(f"{LIMITS}\n")
@@ -101,13 +101,13 @@ def log(
                 time.sleep(FOLLOW_SECONDS)
             last, opened = opened.last, opened.newer()
             rows = opened.entries if all_ else opened.writes
-            rows = select(rows[rows.index > last], **conditions)  # the index has the numbers of the entries
+            rows = select(rows[rows.index > last], **conditions)  # the index is the Raft index
             if len(rows):
                 _show(rows, opened.tokens, 0, None, False, json_)
 
 
 def _note_missing(writes: pd.DataFrame, tokens: Sequence[str], namespace: str | None) -> None:
-    """Say which token or namespace wrote nothing."""
+    """Print a note for each token or namespace without writes."""
     from snapkit.analysis.log import namespaces, select
 
     names = set(writes["Token"]) - {""}
@@ -123,7 +123,7 @@ def _coverage(opened: Log) -> str:
     period = ""
     if len(times):
         period = f", from {format_time(times.min())} to {format_time(times.max())} UTC"
-    return f"This log has the entries {opened.first:,} to {opened.last:,}{period}."
+    return f"This log contains entries {opened.first:,} to {opened.last:,}{period}."
 
 
 def _append(opened: Log, path: Path, json_: bool) -> None:
@@ -131,10 +131,10 @@ def _append(opened: Log, path: Path, json_: bool) -> None:
 
     added = append(opened, path)
     result = {"Path": str(path), "Writes": added.writes, "Missing": added.missing}
-    answer(json_, result, f"{path}: {counted(added.writes, 'write')} added")
+    print_result(json_, result, f"{path}: {counted(added.writes, 'write')} added")
     if added.missing is not None:
         first, last = added.missing
-        lost = f"Nomad deleted the entries {first:,} to {last:,} before this run."
+        lost = f"Nomad compacted entries {first:,} to {last:,} before this run."
         note(f"{lost} Run it more often.", kind="warning")
         sys.exit(1)
 
@@ -153,7 +153,7 @@ def _show(
         from snapkit.analysis.timeline import write
 
         write(as_timeline(rows), output, overwrite=overwrite)
-        answer(json_, {"Path": str(output), "Writes": len(rows)}, f"{output}: {counted(len(rows), 'write')}")
+        print_result(json_, {"Path": str(output), "Writes": len(rows)}, f"{output}: {counted(len(rows), 'write')}")
         return
     if json_:
         show_frame(rows, True, limit)
@@ -171,4 +171,4 @@ def _show(
         mark = " (recovered)" if row.get("Recovered") else ""
         lines.append((when, str(index), cell(who), cell(f"{row['Summary']}{mark}")))
     draw(("When (UTC)", "Entry", "Who", "What"), lines, right=(1,))
-    say(how_many(len(rows), "write", len(shown)))
+    echo(count_summary(len(rows), "write", len(shown)))

@@ -1,4 +1,4 @@
-"""Defines arguments and options, and those that several commands have."""
+"""Helpers that declare arguments and options, and the options that commands share."""
 
 from __future__ import annotations
 
@@ -9,17 +9,17 @@ import typer
 
 
 def argument(text: str, metavar: str | None = None) -> Any:
-    """Return an argument for `Annotated`. By default, help calls it like the parameter."""
+    """Return an argument for `Annotated`. The default metavar is the parameter name."""
     return typer.Argument(help=text, metavar=metavar)
 
 
 def option(text: str, metavar: str | None = None, *names: str, **more: Any) -> Any:
-    """Return an option for `Annotated`. By default, it is called like the parameter, and so is its value in help."""
+    """Return an option for `Annotated`. Its name and metavar default to the parameter name."""
     return typer.Option(*names, help=text, metavar=metavar, case_sensitive=False, **more)
 
 
 def as_tables(names: list[str] | None) -> list[str] | None:
-    """Return the tables that people mean: `jobs` for `job`. None: the option was not given."""
+    """Normalize table names: `job` becomes `jobs`. None: the option was not given."""
     from snapkit.schema.types import table_name
 
     return names and [table_name(name) for name in names]
@@ -30,7 +30,7 @@ def one_namespace(name: str | None) -> str | None:
     return None if name == "*" else name
 
 
-FILE = "A snapshot, a folder of snapshots, a server's data directory, or a URL (s3://…); - for standard input."
+FILE = "A snapshot, a directory of snapshots, a server's data directory, or a URL (s3://…); - for standard input."
 File = Annotated[str, argument(FILE)]
 Json = Annotated[bool, option("Print JSON.")]
 Metadata = Annotated[bool, option("Show metadata, such as the rack of a node. Secrets stay masked.")]
@@ -45,7 +45,7 @@ Identity = Annotated[
 ]
 Keystore = Annotated[
     Path | None,
-    option("A copy of a server's keystore folder. Required to decrypt variables before Nomad 1.9.", "FOLDER"),
+    option("A copy of a server's keystore directory. Required to decrypt variables before Nomad 1.9.", "DIR"),
 ]
 Tables = Annotated[list[str] | None, option("Only this table; may be repeated.", callback=as_tables)]
 Namespace = Annotated[
@@ -54,7 +54,7 @@ Namespace = Annotated[
 RaftLog = Annotated[str | None, option("A server's Raft log, for exact times and authors.", "DIR")]
 Limit = Annotated[int | None, option("Rows to show; 0 for all. Default: 50 on a terminal.", "ROWS", min=0)]
 Output = Annotated[Path | None, option("Write to this file.", "FILE", "-o", "--output")]
-Overwrite = Annotated[bool, option("Replace an existing file.")]
+Overwrite = Annotated[bool, option("Overwrite an existing file.")]
 Now = Annotated[
     str | None,
     option("The reference time, such as 2026-11-24T08:00:00Z. Default: when the snapshot was taken.", "TIME|now"),

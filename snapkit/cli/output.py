@@ -1,7 +1,7 @@
 """Prints text and JSON for all commands. `snapkit.cli.tables` prints tables.
 
-Commands use `say()` for lines, `note()` for remarks and `print_prose()` for long text. `answer()` prints a result as
-lines or as JSON. `deliver()` writes a document to standard output or to a file.
+Commands use `echo()` for lines, `note()` for notes on stderr and `print_prose()` for long text. `print_result()` prints
+lines or JSON. `write_document()` writes to standard output or to a file.
 """
 
 from __future__ import annotations
@@ -26,13 +26,13 @@ if TYPE_CHECKING:
     from snapkit.archive import Archive
     from snapkit.archive.records import TypeCount
 
-PIPE_WIDTH = 160  # characters of a line for a pipe or file, as far as columns are chosen to fit
+PIPE_WIDTH = 160  # the line width that columns must fit in a pipe or file
 
 
 def print_text(text: str, *, err: bool = False) -> None:
     """Write text to stdout or stderr without control characters, so that no snapshot can control the terminal.
 
-    All text of snapshots goes through this function.
+    All text from snapshots goes through this function.
     """
     if not text:
         return
@@ -50,28 +50,28 @@ def prompt(question: str) -> str:
         return str(typer.prompt(question, err=True))
 
 
-def say(*lines: object, err: bool = False) -> None:
-    """Print lines. A line feed in a value begins no new line, so no value can pretend to be a message of snapkit."""
+def echo(*lines: object, err: bool = False) -> None:
+    """Print lines. Newlines in values are replaced, so that a value can't spoof a snapkit message."""
     print_text("".join(f"{plain(str(line))}\n" for line in lines), err=err)
 
 
-def note(*texts: object, kind: str = "note") -> None:
-    """Print remarks to stderr, a line each."""
-    say(*(f"snapkit: {kind}: {text}" for text in texts), err=True)
+def note(*messages: object, kind: str = "note") -> None:
+    """Print messages to stderr, one per line."""
+    echo(*(f"snapkit: {kind}: {message}" for message in messages), err=True)
 
 
 def printable(text: str) -> str:
-    """Replace control characters, except line feeds."""
+    """Replace control characters, except newlines."""
     return re.sub(r"[^ -~\n]", lambda match: match[0] if match[0].isprintable() else "\N{REPLACEMENT CHARACTER}", text)
 
 
 def cell(text: str) -> str:
-    """Shorten a text for a table's cell, which has one line."""
+    """Truncate a string to one line for a table cell."""
     return plain(brief(text, 2_000))
 
 
 def note_warnings(archive: Archive, tallies: dict[int, TypeCount] | None = None) -> None:
-    """Print the warnings about a snapshot that could be read. `tallies` has its record types: name the unknown ones."""
+    """Print the warnings about a readable snapshot, and the unknown record types in `tallies`."""
     from snapkit.schema.types import BY_BYTE, type_name
 
     for warning in archive.warnings:
@@ -79,17 +79,17 @@ def note_warnings(archive: Archive, tallies: dict[int, TypeCount] | None = None)
         if warning.place:
             message = f"{warning.place}: {message}"
         if warning.refused:
-            message += "; a server refuses this archive"
+            message += "; a server rejects this archive"
         note(message)
     for byte in sorted((tallies or {}).keys() - BY_BYTE.keys()):
         advice = "It is from Nomad Enterprise or a newer release. Its text is masked; --reveal shows it."
-        note(f"record type {type_name(byte)} is not known. {advice}")
+        note(f"record type {type_name(byte)} is unknown. {advice}")
 
 
 def note_decrypted(archive: Archive, target: object) -> None:
-    """Say that a copy of an encrypted archive is not encrypted."""
+    """Warn that a copy of an encrypted archive is not encrypted."""
     if archive.encrypted:
-        advice = "To encrypt it: age -r RECIPIENT. Then delete the plain file."
+        advice = "To encrypt it: age -r RECIPIENT. Then delete the unencrypted file."
         message = f"{archive.source} is encrypted, and {target} is not: it holds every secret in plaintext. {advice}"
         note(message, kind="warning")
 
@@ -100,41 +100,41 @@ def width() -> int:
 
 
 def print_prose(text: str) -> None:
-    """Print text for people. A terminal gets lines that are broken between words, except commands to copy."""
+    """Print human-readable text. On a terminal, lines are word-wrapped, except those with commands."""
     if sys.stdout.isatty():
-        text = "".join(f"{_broken(line)}\n" for line in text.splitlines())
+        text = "".join(f"{_wrap_line(line)}\n" for line in text.splitlines())
     print_text(text)
 
 
-def _broken(line: str) -> str:
-    """Break a line that is too long. The rest begins where its last column does."""
-    room = width()
-    if len(line) <= room or re.search(r"(?:^|: |`)(?:snapkit|nomad|export) ", line):  # people copy commands
+def _wrap_line(line: str) -> str:
+    """Wrap a long line. Continuation lines are indented to its last column."""
+    max_width = width()
+    if len(line) <= max_width or re.search(r"(?:^|: |`)(?:snapkit|nomad|export) ", line):  # users copy them
         return line
     start = len(line) - len(line.lstrip())
-    # A column in the right half would leave too little room for the rest.
-    columns = [gap.end() for gap in re.finditer(r"\S {2,}(?=\S)", line) if gap.end() <= room // 2]
+    # A column in the right half would leave too little space for the rest.
+    columns = [gap.end() for gap in re.finditer(r"\S {2,}(?=\S)", line) if gap.end() <= max_width // 2]
     indent = " " * max([start, *columns])
-    return fill(line, room, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False)
+    return fill(line, max_width, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False)
 
 
-def form_of(json_: bool, format_: str | None) -> str:
-    """Return the form of the output that `--json` and `--format` ask for."""
+def output_format(json_: bool, format_: str | None) -> str:
+    """Return the output format that `--json` and `--format` select."""
     if json_ and format_ not in (None, "json"):
-        raise SnapshotError(f"--json contradicts --format {format_}.", advice="Use one of them.")
+        raise SnapshotError(f"--json conflicts with --format {format_}.", advice="Use one of them.")
     if json_:
         return "json"
     return format_ or "text"
 
 
-def deliver(text: str, form: str, output: Path | None, overwrite: bool) -> None:
-    """Write a text to a file, or else print it. `form`: `text` is for people, and others are for programs."""
+def write_document(text: str, fmt: str, output: Path | None, overwrite: bool) -> None:
+    """Write a document to a file, or else print it. Only the format `text` is word-wrapped."""
     if output is not None:
         from snapkit.files import atomic
 
         with atomic(output, overwrite) as file:
             file.write(text.encode("utf-8", "replace"))
-    elif form == "text":
+    elif fmt == "text":
         print_prose(text)
     else:
         print_text(text)
@@ -145,12 +145,12 @@ def print_json(value: Any) -> None:
     print_text(f"{json_text(value)}\n")
 
 
-def answer(json_: bool, value: Any, *lines: object) -> None:
-    """Print the value as JSON, or the lines that say the same."""
+def print_result(json_: bool, value: Any, *lines: object) -> None:
+    """Print the value as JSON, or the equivalent lines of text."""
     if json_:
         print_json(value)
     else:
-        say(*lines)
+        echo(*lines)
 
 
 def json_text(value: Any) -> str:

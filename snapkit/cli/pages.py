@@ -1,4 +1,4 @@
-"""The commands that write pages: `report` about snapshots, and `case` about an investigation."""
+"""The commands that write HTML reports: `report` for snapshots, and `case` for an investigation."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ import typer
 from snapkit.cli.app import app
 from snapkit.cli.inputs import moment_of, opened, opened_log, require_free, source_of
 from snapkit.cli.options import FILE, Identity, Json, Now, Output, Overwrite, RaftLog, argument, option
-from snapkit.cli.output import note, print_json, print_prose, print_text, say
+from snapkit.cli.output import echo, note, print_json, print_prose, print_text
 from snapkit.errors import SnapshotError
 
 KEY = "SNAPKIT_REPORT_KEY"
@@ -21,7 +21,7 @@ KEY = "SNAPKIT_REPORT_KEY"
 
 @app.subcommand("report friday.snap -o friday.html", "report tuesday.snap wednesday.snap -o changes.html")
 def report(
-    files: Annotated[list[str], argument(f"One, or several, the earliest first. {FILE}", "FILE")],
+    files: Annotated[list[str], argument(f"One or more snapshots, oldest first. {FILE}", "FILE")],
     log: RaftLog = None,
     output: Annotated[
         Path | None,
@@ -43,7 +43,7 @@ def report(
         raise SnapshotError("Standard input can be read only once.", advice="Save the snapshots as files.")
     if output is None and not json_ and sys.stdout.isatty():
         name = shlex.join(["snapkit", "report", *files, "-o", "report.html"])
-        raise SnapshotError("The report is a page for a browser.", advice=f"Name a file for it: `{name}`")
+        raise SnapshotError("The report is an HTML page.", advice=f"Write it to a file: `{name}`")
     require_free(overwrite, output, inputs=files)
     from snapkit.overview.page import handout
     from snapkit.overview.sections import ROWS
@@ -67,10 +67,10 @@ def report(
     elif output is None:
         print_text(page.to_html())
     else:
-        say(f"{output}: {page.headline}")
+        echo(f"{output}: {page.headline}")
     note(*page.problems)
     if damage := [reason for reason in page.damage if reason]:
-        say(f"snapkit: {damage[0]}; {output or 'the page'} has everything that can still be read", err=True)
+        echo(f"snapkit: {damage[0]}; {output or 'the report'} covers the readable part", err=True)
         raise typer.Exit(2)
     if not page.ok:
         raise typer.Exit(1)
@@ -94,7 +94,7 @@ def case(
     """Collect findings with notes, hashes and times, and export them as an HTML report.
 
     Without a FILE or --note, it lists the entries. Exits 1 if a snapshot changed since it was examined.
-    The case file can't be in the folder of a snapshot. JupyterLab writes the same file.
+    The case file can't be in the same directory as a snapshot. JupyterLab writes the same file.
     """
     from snapkit.overview.case import Case
 
@@ -117,5 +117,5 @@ def case(
     print_prose(opened_case.to_text(entries))
     if altered := opened_case.altered():
         for name in altered:
-            say(f"{name} is missing, or changed since it was examined.", err=True)
+            echo(f"{name} is missing, or changed since it was examined.", err=True)
         raise typer.Exit(1)

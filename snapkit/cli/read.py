@@ -1,4 +1,4 @@
-"""The commands that look into a snapshot: `overview`, `inspect`, `search`, `sizes` and `export`."""
+"""The commands that read one snapshot: `overview`, `inspect`, `search`, `sizes` and `export`."""
 
 from __future__ import annotations
 
@@ -36,15 +36,15 @@ from snapkit.cli.options import (
     option,
 )
 from snapkit.cli.output import (
-    answer,
     cell,
+    echo,
     note,
     note_decrypted,
     note_warnings,
     print_json,
     print_prose,
+    print_result,
     print_text,
-    say,
 )
 from snapkit.cli.tables import draw, show_frame, show_rows
 from snapkit.errors import SnapshotError
@@ -73,7 +73,7 @@ def overview(file: File, identity: Identity = None, json_: Json = False) -> None
     first = next((row.link for part in result.parts for row in part.rows if row.link), ("jobs",))
     if any(word.startswith("-") for word in first):  # a job can be called `--reveal`
         first = ("--", *first)
-    say("", f"Look closer: snapkit show {name} {shlex.join(first)}", "All commands: snapkit --help")
+    echo("", f"Details: snapkit show {name} {shlex.join(first)}", "All commands: snapkit --help")
 
 
 @app.subcommand("inspect friday.snap", "inspect --json friday.snap", "inspect /var/lib/nomad/server/raft")
@@ -200,24 +200,24 @@ def sizes(
     identity: Identity = None,
     json_: Json = False,
 ) -> None:
-    """Show what takes the most space in a snapshot, or in a server's data directory."""
+    """Show what uses the most space in a snapshot, or in a server's data directory."""
     if duplication and (against is not None or by != "table"):
-        raise SnapshotError("--duplication can't be combined with --against or --by", advice="Leave out one of them")
+        raise SnapshotError("--duplication can't be combined with --against or --by", advice="Remove one of them")
     if gc and (duplication or against is not None or by not in ("table", "object")):
         message = "--gc can't be combined with --duplication, --against or this --by."
-        raise SnapshotError(message, advice="Give it alone, or with --by object.")
+        raise SnapshotError(message, advice="Use it alone, or with --by object.")
     if now is not None and not gc:
-        raise SnapshotError("--now only works with --gc.", advice="Example: --gc --now now")
+        raise SnapshotError("--now requires --gc.", advice="Example: --gc --now now")
     if output is not None and (by == "object" or gc or duplication or against is not None or json_):
-        raise SnapshotError("--output draws only sizes by group.", advice="Leave out all other options except --by.")
+        raise SnapshotError("--output plots only sizes by group.", advice="Remove all other options except --by.")
     require_free(overwrite, output, inputs=[file, against])
-    is_of_state = gc or duplication or against is not None or output is not None
+    needs_state = gc or duplication or against is not None or output is not None
     if by == "disk" or by == "log-type" or by == "log-object":  # mypy does not narrow `in`
-        if is_of_state:
-            raise SnapshotError(f"--by {by} can't be combined with --against or --output", advice="Leave out one")
+        if needs_state:
+            raise SnapshotError(f"--by {by} can't be combined with --against or --output", advice="Remove one")
         show_disk_usage(file, by, json_, limit)
         return
-    if not introduce_directory(file, by == "table" and not is_of_state and not json_, limit):
+    if not introduce_directory(file, by == "table" and not needs_state and not json_, limit):
         return
     from snapkit.analysis import sizes as measured
 
@@ -238,7 +238,7 @@ def sizes(
 
     largest = frame["Bytes"].head(limit or CHART_BARS)
     bar_chart(largest, f"Bytes of state by {by}").save(output, overwrite=overwrite)
-    say(f"{output}: the {len(largest)} largest")
+    echo(f"{output}: the {len(largest)} largest")
 
 
 def _show_garbage(snapshot: Snapshot, now: datetime | None, each: bool, limit: int | None, json_: bool) -> None:
@@ -249,20 +249,21 @@ def _show_garbage(snapshot: Snapshot, now: datetime | None, each: bool, limit: i
     if not json_:
         total, due = int(garbage["Bytes"].sum()), int(garbage.loc[garbage["Now"], "Bytes"].sum())
         share = f"{total / snapshot.meta.size:.0%} of the state"
-        say(f"`nomad system gc` would remove {counted(len(garbage), 'record')}: {size_text(total)}, {share}.")
-        say(f"With Nomad's default thresholds, {size_text(due)} of that is due, and the rest later.")
+        echo(f"`nomad system gc` would remove {counted(len(garbage), 'record')}: {size_text(total)}, {share}.")
+        echo(f"With Nomad's default thresholds, {size_text(due)} of that is eligible now, and the rest later.")
 
 
 @app.subcommand("export friday.snap friday.sqlite", "export friday.snap allocs.csv --table allocs")
 def export(
     file: File,
-    dest: Annotated[Path, argument("A file, whose extension sets the format, or a folder.")],
+    dest: Annotated[Path, argument("A file, whose extension sets the format, or a directory.")],
     table: Tables = None,
     format_: Annotated[
-        str | None, option("csv, jsonl, parquet, sqlite or duckdb. Default: from the extension; parquet for a folder.")
+        str | None,
+        option("csv, jsonl, parquet, sqlite or duckdb. Default: from the extension; parquet for a directory."),
     ] = None,
     archive: Annotated[
-        bool, option("Write a snapshot that can be restored, from a server's data directory for example.")
+        bool, option("Write a restorable snapshot, for example from a server's data directory.")
     ] = False,
     overwrite: Overwrite = False,
     identity: Identity = None,
@@ -270,9 +271,9 @@ def export(
     reveal: Reveal = False,
     metadata: Metadata = False,
 ) -> None:
-    """Write tables to CSV, JSON lines, Parquet, SQLite or DuckDB.
+    """Write tables to CSV, JSON Lines, Parquet, SQLite or DuckDB.
 
-    With --archive, a raft snapshot directory or a server's data directory becomes an archive that can be restored.
+    With --archive, it converts a Raft snapshot directory or a server's data directory to a restorable snapshot.
     """
     from snapkit.snapshot.export import export as export_tables
 
@@ -280,7 +281,7 @@ def export(
     if archive:
         if table or format_ is not None or reveal:
             raise SnapshotError(
-                "--archive exports the whole state unchanged.", advice="Leave out --table, --format and --reveal."
+                "--archive exports the whole state unchanged.", advice="Remove --table, --format and --reveal."
             )
         _export_archive(file, dest, overwrite, identity, json_)
         return
@@ -294,7 +295,7 @@ def export(
     text = f"{dest}: {tables}, {sum(e.rows for e in done):,} rows"
     if not reveal:
         text += ", secrets masked"
-    answer(json_, [{"Table": e.table, "Rows": e.rows, "Path": str(e.path)} for e in done], text)
+    print_result(json_, [{"Table": e.table, "Rows": e.rows, "Path": str(e.path)} for e in done], text)
 
 
 def _export_archive(file: str, dest: Path, overwrite: bool, identity: str | None, json_: bool) -> None:
@@ -308,6 +309,6 @@ def _export_archive(file: str, dest: Path, overwrite: bool, identity: str | None
         seconds = copy.age.total_seconds() if copy.age is not None else None
         print_json({"Path": copy.path, "Index": copy.index, "AgeSeconds": seconds, "Peers": json.loads(copy.peers)})
         return
-    say(f"{copy.path}: the state at index {copy.index}")
-    if is_from_server:  # newer writes may be missing, so there may be a better way
+    echo(f"{copy.path}: the state at index {copy.index}")
+    if is_from_server:  # newer writes may be missing, so explain the alternatives
         print_text(f"{copy.to_text()}\n", err=True)

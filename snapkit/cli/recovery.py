@@ -1,4 +1,4 @@
-"""The commands that bring back a part, or an earlier state: `recover` and `rebuild`."""
+"""The commands that recover objects or an earlier state: `recover` and `rebuild`."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ import typer
 from snapkit.cli.app import app
 from snapkit.cli.inputs import expanded, moment_of, note_gaps, opened, require_free, time_taken
 from snapkit.cli.options import File, Identity, Json, Keystore, Overwrite, argument, as_tables, option
-from snapkit.cli.output import answer, note, print_json, printable, prompt, say
+from snapkit.cli.output import echo, note, print_json, print_result, printable, prompt
 from snapkit.errors import NotInSnapshotError, SnapshotError
 from snapkit.report.text import counted
 from snapkit.schema.types import BY_TABLE, table_name
@@ -25,16 +25,16 @@ if TYPE_CHECKING:
     from snapkit.snapshot import Snapshot
 
 
-#: What a recovery does with an object -> its sign, and what to print before it is done.
+#: Action -> its symbol, and its description in a dry run.
 ACTIONS = {
-    "create": ("+", "comes back"),
-    "update": ("~", "goes back to the snapshot's version"),
-    "same": ("=", "did not change"),
+    "create": ("+", "will be created"),
+    "update": ("~", "will be reverted to the snapshot's version"),
+    "same": ("=", "unchanged"),
     "keep": ("!", "differs. Add --overwrite to replace it"),
     "skip": ("=", "differs, and is skipped. Add --overwrite to replace it"),
     "blocked": ("!", "can't be recovered"),
 }
-MAX_LISTED = 10  # objects: if there are more, those that did not change are only counted
+MAX_LISTED = 10  # with more objects, unchanged ones are only counted
 
 
 @app.subcommand(
@@ -67,16 +67,16 @@ def recover(
     ] = None,
     same_secrets: Annotated[bool, option("Recover client tokens with their old secrets (needs Nomad 2.0.5).")] = False,
     to: Annotated[
-        Path | None, option("Write files for the nomad command instead. They contain secrets.", "FOLDER")
+        Path | None, option("Write files for the nomad command instead. They contain secrets.", "DIR")
     ] = None,
     confirm: Annotated[
         str | None, option("Confirm without a prompt, for scripts: the cluster's address.", "ADDRESS")
     ] = None,
     from_log: Annotated[
-        Path | None, option("Take objects from the Raft log of this data directory, and no FILE.", "DIR")
+        Path | None, option("Read objects from the Raft log in this data directory instead of FILE.", "DIR")
     ] = None,
     index: Annotated[
-        int | None, option("With --from-log: as they were after this entry. Default: the last.", "N")
+        int | None, option("With --from-log: the state at this Raft index. Default: the last.", "N")
     ] = None,
     keystore: Keystore = None,
     reveal: Annotated[bool, option("Show the secrets of new tokens.")] = False,
@@ -86,44 +86,44 @@ def recover(
     """Recover individual objects into the cluster at NOMAD_ADDR.
 
     It shows the changes, and writes them after you confirm. --dry-run exits with 1 if something can't be recovered, or
-    needs --overwrite. Given a folder, it uses the latest snapshot that has all the objects.
+    needs --overwrite. Given a directory, it uses the latest snapshot that has all the objects.
     """
     words = list(objects or ())
     if from_log is not None:
         words.insert(0, file)  # there is no FILE, so the first word is an object
     requested = _objects(words, from_log is not None)
     if not requested and not changed:
-        advice = "Name a table and a key, such as `jobs/shop/web`, or type `--changed jobs` for all changed jobs"
+        advice = "Specify a table and a key, such as `jobs/shop/web`, or use `--changed jobs` for all changed jobs"
         raise SnapshotError("No objects to recover", "", advice)
     options: dict[str, Any] = {"name": name, "namespace": namespace, "stopped": stopped}
     options |= {"keystore": keystore, "same_secrets": same_secrets}
     if to is not None and (dry_run or confirm is not None):
-        message = "The option --to writes files, and asks no cluster"
-        raise SnapshotError(message, "", "Leave --dry-run and --confirm out")
+        message = "The option --to writes files, and does not contact a cluster"
+        raise SnapshotError(message, "", "Remove --dry-run and --confirm")
     if from_log is None:
         source = _last_with(file, requested, identity)
     else:
         source = _from_log(from_log, requested, index)
     with source as snapshot:
-        requested = [_with_whole_key(snapshot, *one) for one in requested]
+        requested = [_with_full_key(snapshot, *one) for one in requested]
         if changed:
             from snapkit.client.client import Client
             from snapkit.restore.recover import changed_objects
 
             requested += [tuple(map(str, each)) for each in changed_objects(Client.from_env(), snapshot, changed)]
             if not requested:
-                say(f"Nothing to recover: {', '.join(changed)} did not change since the snapshot.")
+                echo(f"Nothing to recover: {', '.join(changed)} did not change since the snapshot.")
                 return
         if to is not None:
             _write_files(snapshot, requested, to, options | {"overwrite": overwrite}, json_)
             return
-        options["overwrite"] = overwrite or bool(changed)  # who asks for what changed wants it replaced
+        options["overwrite"] = overwrite or bool(changed)  # --changed implies --overwrite
         _recover_live(snapshot, requested, options, dry_run, confirm, json_, reveal)
 
 
 @contextmanager
 def _last_with(file: str, requested: list[tuple[str, ...]], identity: str | None) -> Iterator[Snapshot]:
-    """Open a snapshot: of a folder, the last one that has all the objects, or else the newest."""
+    """Open a snapshot. For a directory, use the latest one that has all the objects, or else the newest."""
     files: list[str] = []
     if requested and Path(file).is_dir():
         files, _ = expanded([file])
@@ -134,7 +134,7 @@ def _last_with(file: str, requested: list[tuple[str, ...]], identity: str | None
                     what = "/".join(requested[0])
                     if len(requested) > 1:
                         what = f"all {len(requested)} objects"
-                    note(f"{each} is the last of {len(files)} snapshots there with {what}.")
+                    note(f"{each} is the latest of {len(files)} snapshots that contains {what}.")
                     yield snapshot
                     return
     with opened(file, identity) as snapshot:
@@ -153,15 +153,15 @@ def _has(snapshot: Snapshot, table: str, *key: str) -> bool:
 
 
 @contextmanager
-def _from_log(folder: Path, requested: list[tuple[str, ...]], index: int | None) -> Iterator[Snapshot]:
-    """Open a state that has the objects as they were after an entry of a Raft log. Default: the last entry."""
+def _from_log(directory: Path, requested: list[tuple[str, ...]], index: int | None) -> Iterator[Snapshot]:
+    """Open a state with the versions of the objects at a Raft index. Default: the last index."""
     from snapkit.analysis.log import open_log
     from snapkit.restore.older_states import open_from_log
 
     if any("*" in part for one in requested for part in one):
-        advice = "Name each object, or write a snapshot with `snapkit rebuild` and recover from that"
+        advice = "List each object, or write a snapshot with `snapkit rebuild` and recover from that"
         raise SnapshotError("Patterns don't work with --from-log", "", advice)
-    with open_log(folder) as log:
+    with open_log(directory) as log:
         note(*log.notes)  # A newer version of an object may be in an entry that is lost.
         note_gaps(log.gaps)
         if index is None:
@@ -170,7 +170,7 @@ def _from_log(folder: Path, requested: list[tuple[str, ...]], index: int | None)
             yield snapshot
 
 
-def _objects(words: list[str], need_whole_keys: bool) -> list[tuple[str, ...]]:
+def _objects(words: list[str], need_full_keys: bool) -> list[tuple[str, ...]]:
     """Return tables and keys, such as `("jobs", "shop", "web")`.
 
     The words can be `jobs/shop/web`, `jobs shop/web` or `jobs shop web`, also several of these forms.
@@ -178,9 +178,9 @@ def _objects(words: list[str], need_whole_keys: bool) -> list[tuple[str, ...]]:
     from snapkit.restore.selection import parse
     from snapkit.snapshot.ids import split_key
 
-    left, objects = list(words), []
-    while left:
-        name, _, key = left.pop(0).partition("/")
+    remaining, objects = list(words), []
+    while remaining:
+        name, _, key = remaining.pop(0).partition("/")
         if name == "*":
             objects.append(parse(f"*/{key}"))
             continue
@@ -189,21 +189,21 @@ def _objects(words: list[str], need_whole_keys: bool) -> list[tuple[str, ...]]:
             from snapkit.snapshot import refuse_flat_table
 
             refuse_flat_table(table)
-            advice = "Name a table and a key, such as `jobs shop/web`. `snapkit inspect FILE` lists the tables"
+            advice = "Specify a table and a key, such as `jobs shop/web`. `snapkit inspect FILE` lists the tables"
             raise SnapshotError(f"There is no table {printable(table)!r:.60}", "", advice)
         parts = len(BY_TABLE[table].key)
-        if key or (left and (parts == 1 or "/" in left[0])):  # `jobs/shop/web` or `jobs shop/web`
-            found = split_key(table, key or left.pop(0))
+        if key or (remaining and (parts == 1 or "/" in remaining[0])):  # also `jobs shop/web`
+            key_parts = split_key(table, key or remaining.pop(0))
         else:  # `jobs shop web`
-            found, left = tuple(left[:parts]), left[parts:]
-        objects.append((table, *found))
-        if len(found) != parts and (need_whole_keys or not found):  # `jobs/web` has no namespace
+            key_parts, remaining = tuple(remaining[:parts]), remaining[parts:]
+        objects.append((table, *key_parts))
+        if len(key_parts) != parts and (need_full_keys or not key_parts):  # `jobs/web` has no namespace
             names = "/".join(BY_TABLE[table].key)
             raise SnapshotError(f"A key of {table} has the form {names}", "", f"`snapkit show FILE {table}` lists them")
     return objects
 
 
-def _with_whole_key(snapshot: Snapshot, table: str, *key: str) -> tuple[str, ...]:
+def _with_full_key(snapshot: Snapshot, table: str, *key: str) -> tuple[str, ...]:
     """Return the table and the complete key. Parts of it may be missing, and IDs may be short."""
     from snapkit.restore.selection import is_pattern
 
@@ -278,40 +278,40 @@ def _show(recovery: Recovery, json_: bool, reveal: bool) -> None:
 
     steps, fields, tokens = recovery.steps, recovery.fields, recovery.tokens(reveal=reveal)
     if json_:
-        about = {"Address": recovery.address, "Source": recovery.source, "DryRun": recovery.dry_run}
+        summary = {"Address": recovery.address, "Source": recovery.source, "DryRun": recovery.dry_run}
         frames = {"Steps": steps, "Fields": fields, "Tokens": tokens.reset_index()}
-        print_json(about | {name: list(records(frame)) for name, frame in frames.items()})
+        print_json(summary | {name: list(records(frame)) for name, frame in frames.items()})
         return
     for step in steps.to_dict("records"):
         if step["Action"] == "same" and len(steps) > MAX_LISTED:
             continue
-        sign, meaning = ACTIONS[step["Action"]]
-        line = f"{sign} {step['Table']} {'/'.join(step['Target'])}: {step['Result'] or meaning}"
+        symbol, description = ACTIONS[step["Action"]]
+        line = f"{symbol} {step['Table']} {'/'.join(step['Target'])}: {step['Result'] or description}"
         if step["Note"]:
             line += f" ({step['Note']})"
-        say(line)
+        echo(line)
         if not step["Result"] and (step["Action"] in ("update", "keep") or step["Table"] == "variables"):
-            mine = fields[(fields["Table"] == step["Table"]) & (fields["Target"] == step["Target"])]
-            for path, live, written in zip(mine["Path"], mine["Live"], mine["Written"], strict=True):
+            changes = fields[(fields["Table"] == step["Table"]) & (fields["Target"] == step["Target"])]
+            for path, live, written in zip(changes["Path"], changes["Live"], changes["Written"], strict=True):
                 kind = "added" if live is None else "changed"
                 change = {"Path": path, "Change": kind, "Before": live, "After": written, "Diff": ""}
-                say(*field_lines(change))
+                echo(*field_lines(change))
     same = int((steps["Action"] == "same").sum())
     if same and len(steps) > MAX_LISTED:
-        say(f"{counted(same, 'more object')} did not change")
+        echo(f"{counted(same, 'more object')} unchanged")
     for old, token in tokens.iterrows():
-        say(f"token {old} is now {token['NewAccessorID']}, secret {token['SecretID']} ({token['Name']})")
+        echo(f"token {old} is now {token['NewAccessorID']}, secret {token['SecretID']} ({token['Name']})")
     if recovery.dry_run:
-        say(f"{recovery.address}: nothing was written")
+        echo(f"{recovery.address}: nothing was written")
 
 
 def _write_files(
-    snapshot: Snapshot, requested: list[tuple[str, ...]], folder: Path, options: dict[str, Any], json_: bool
+    snapshot: Snapshot, requested: list[tuple[str, ...]], directory: Path, options: dict[str, Any], json_: bool
 ) -> None:
     from snapkit.restore.object_files import LeftOutError, write_files
 
     try:
-        _show_files(write_files(snapshot, requested, folder, **options), json_)
+        _show_files(write_files(snapshot, requested, directory, **options), json_)
     except LeftOutError as error:
         _show_files(error.files, json_)
         raise
@@ -319,7 +319,7 @@ def _write_files(
 
 def _show_files(written: Sequence[ObjectFile], json_: bool) -> None:
     rows = [{"Path": str(w.path), "Table": w.table, "Key": list(w.key), "Command": w.command} for w in written]
-    answer(json_, rows, *(row["Command"] for row in rows))
+    print_result(json_, rows, *(row["Command"] for row in rows))
 
 
 @app.subcommand(
@@ -328,7 +328,7 @@ def _show_files(written: Sequence[ObjectFile], json_: bool) -> None:
     "rebuild /var/lib/nomad/server before.snap --index 150 --base monday.snap",
 )
 def rebuild(
-    source: Annotated[str, argument("A server's data directory, its raft folder, raft.db or wal folder.", "DIR")],
+    source: Annotated[str, argument("A server's data directory, its raft or wal directory, or raft.db.", "DIR")],
     target: Annotated[Path, argument("The snapshot to write.", "OUT")],
     index: Annotated[int | None, option("The last Raft entry to apply.", "N")] = None,
     until: Annotated[str | None, option("The point in time (UTC), instead of --index.", "TIME")] = None,
@@ -343,7 +343,7 @@ def rebuild(
 ) -> None:
     """Rebuild a snapshot from a server's Raft log, at any point in time. Default: the latest state on disk.
 
-    Your own Nomad binary (NOMAD_BIN, or on PATH) replays the log in a private server. It must match the servers'
+    Your own Nomad binary (NOMAD_BIN, or on PATH) replays the log in an isolated server. It must match the servers'
     release. If entries are lost, it writes the last state before them, and exits with 1.
     """
     from snapkit.restore.rebuild import rebuild as rebuild_state
@@ -361,13 +361,13 @@ def rebuild(
     time, text = None, f"{result.path}: the state at entry {result.index:,}"
     if result.time is not None:
         time, text = result.time.isoformat(), f"{text}, {result.time:%Y-%m-%d %H:%M:%S} UTC"
-    facts = {"Path": result.path, "Index": result.index, "Time": time, "Release": result.release}
-    answer(json_, facts | {"Lost": [list(each) for each in result.lost], "Complete": not result.loss}, text)
+    details = {"Path": result.path, "Index": result.index, "Time": time, "Release": result.release}
+    print_result(json_, details | {"Lost": [list(each) for each in result.lost], "Complete": not result.loss}, text)
     if result.note:
         note(result.note)
     for keystore in (Path(source) / "keystore", Path(source) / "server" / "keystore"):
         if any(keystore.glob("*.json")):
-            note(f"Keep a copy of {keystore} with the snapshot: only it has the keys of the variables.")
+            note(f"Keep a copy of {keystore} with the snapshot: variables can't be decrypted without it.")
     if result.loss:
         note(result.loss, kind="warning")
         sys.exit(1)

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Annotated, Literal
 from snapkit.cli.app import app
 from snapkit.cli.inputs import opened, require_free
 from snapkit.cli.options import FILE, Identity, Json, Overwrite, argument, option
-from snapkit.cli.output import cell, note, print_json, say, width
+from snapkit.cli.output import cell, echo, note, print_json, width
 from snapkit.cli.tables import draw
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.formats import REPLACEMENTS
@@ -25,11 +25,11 @@ if TYPE_CHECKING:
     from snapkit.redact.redactor import Redaction
 
 KEY, TOKEN = "SNAPKIT_REDACT_KEY", "SNAPKIT_REDACT_TOKEN"
-MAX_FIELDS = 4  # fields of each kind that are printed
-MAX_NOTES = 20  # notes that are printed. A hostile snapshot can have thousands of unknown fields
+MAX_FIELDS = 4  # fields to print for each sensitivity
+MAX_NOTES = 20  # notes to print. A hostile snapshot can have thousands of unknown fields
 #: The sensitivity of fields that were not replaced -> their description.
 KEPT = {"identifies": "names of people and machines", "url": "addresses", "free": "free text"}
-#: A profile -> how to replace more. `strict` replaces everything that `KEPT` describes.
+#: A profile -> how to replace more. `strict` refields everything that `KEPT` describes.
 STRICTER = {"share": "To replace names too: --profile training", "training": "To replace all text: --profile strict"}
 
 
@@ -43,13 +43,13 @@ def redact(
     out: Annotated[Path | None, argument("The new snapshot.")] = None,
     profile: Annotated[
         Literal["share", "training", "strict"],
-        option("share: replace secrets. training: names of people and machines too. strict: all text but Nomad's own."),
+        option("share: replace secrets. training: names of people and machines too. strict: all user-supplied text."),
     ] = "share",
     key_file: Annotated[
         Path | None,
         option(
-            "A file with a key. With the same key, equal values in several snapshots get equal replacements. "
-            f"The variable {KEY} sets one too. Default: a random key that is not kept.",
+            "A key file. With the same key, equal values in several snapshots get equal replacements. "
+            f"Can also be set with {KEY}. Default: a random key that is not stored.",
             "PATH",
         ),
     ] = None,
@@ -66,11 +66,11 @@ def redact(
         ),
     ] = None,
     algorithm: Annotated[
-        int, option("How replacements are derived from the key. 1: as the first release did.", "NUMBER")
+        int, option("How replacements are derived from the key. 1: the algorithm of the first release.", "NUMBER")
     ] = REPLACEMENTS.number,
-    check: Annotated[bool, option("Search IN for secrets, and write nothing.")] = False,
+    check: Annotated[bool, option("Scan IN for secrets, and write nothing.")] = False,
     original: Annotated[
-        str | None, option("With --check: search IN for the secrets of this snapshot too.", "FILE")
+        str | None, option("With --check: also scan IN for the secrets of this snapshot.", "FILE")
     ] = None,
     overwrite: Overwrite = False,
     identity: Identity = None,
@@ -87,7 +87,7 @@ def redact(
         _check(file, original, identity, json_)
         return
     if original is not None:
-        raise SnapshotError("--original needs --check.", advice="snapkit redact --check --original ORIGINAL SHARED")
+        raise SnapshotError("--original requires --check.", advice="snapkit redact --check --original ORIGINAL SHARED")
     if out is None:
         raise SnapshotError("Missing argument OUT.", advice="Example: snapkit redact friday.snap shared.snap")
     require_free(overwrite, out, inputs=[file])
@@ -115,8 +115,8 @@ def _as_json(done: Redaction) -> dict[str, object]:
     return {
         "Path": done.path,
         "Profile": done.profile,
-        "Replaced": [{"Table": t, "Field": place, "Count": n} for (t, place), n in sorted(done.counts.items())],
-        "Left": [{"Table": t, "Field": place, "Sensitivity": kind} for t, place, kind in done.kept_fields],
+        "Replaced": [{"Table": t, "Field": field, "Count": n} for (t, field), n in sorted(done.counts.items())],
+        "Left": [{"Table": t, "Field": field, "Sensitivity": kind} for t, field, kind in done.kept_fields],
         "Notes": list(done.notes),
         "Token": None if token is None else {"AccessorID": token.accessor_id, "SecretID": token.secret_id},
     }
@@ -124,21 +124,23 @@ def _as_json(done: Redaction) -> dict[str, object]:
 
 def _show(done: Redaction) -> None:
     """Print the result, then what was not replaced and may still be confidential."""
-    say(f"{done.path}: {sum(done.counts.values()):,} secrets replaced (profile {done.profile})")
+    echo(f"{done.path}: {sum(done.counts.values()):,} secrets replaced (profile {done.profile})")
     if done.token is not None:
-        say(f"New management token: {done.token.secret_id} (accessor {done.token.accessor_id})")
-    left = {kind: sorted({place for _, place, sensitivity in done.kept_fields if sensitivity == kind}) for kind in KEPT}
-    if any(left.values()):
-        say("", "Before you share it, check what was not replaced:")
-    for kind, places in left.items():
-        if places:
+        echo(f"New management token: {done.token.secret_id} (accessor {done.token.accessor_id})")
+    unredacted = {
+        kind: sorted({field for _, field, sensitivity in done.kept_fields if sensitivity == kind}) for kind in KEPT
+    }
+    if any(unredacted.values()):
+        echo("", "Before you share it, check what was not replaced:")
+    for kind, fields in unredacted.items():
+        if fields:
             more = ""
-            if len(places) > MAX_FIELDS:
-                more = f" and {counted(len(places) - MAX_FIELDS, 'more field')}"
-            text = f"{KEPT[kind]}: {', '.join(places[:MAX_FIELDS])}{more}"
-            say(*wrap(text, width(), initial_indent="  ", subsequent_indent="    "))
+            if len(fields) > MAX_FIELDS:
+                more = f" and {counted(len(fields) - MAX_FIELDS, 'more field')}"
+            text = f"{KEPT[kind]}: {', '.join(fields[:MAX_FIELDS])}{more}"
+            echo(*wrap(text, width(), initial_indent="  ", subsequent_indent="    "))
     if done.kept_fields:
-        say(f"--json lists every field. {STRICTER[done.profile]}")
+        echo(f"--json lists every field. {STRICTER[done.profile]}")
     note(*done.notes[:MAX_NOTES])
     if len(done.notes) > MAX_NOTES:
         note(f"and {counted(len(done.notes) - MAX_NOTES, 'more note')} (--json has all)")
@@ -149,10 +151,10 @@ def _read_key(path: Path) -> bytes:
         key = key_as_typed(path.read_bytes()).strip()
     except OSError as error:
         raise SourceError(
-            f"The key can't be read ({error.strerror}).", str(path), "Check the path and its mode"
+            f"The key can't be read ({error.strerror}).", str(path), "Check the path and its permissions"
         ) from error
     if not key:
-        raise SnapshotError("The key file is empty.", str(path), "Type `head -c 32 /dev/urandom | base64 > KEYFILE`")
+        raise SnapshotError("The key file is empty.", str(path), "Run `head -c 32 /dev/urandom | base64 > KEYFILE`")
     return key
 
 
@@ -172,18 +174,18 @@ def _check(file: str, original: str | None, identity: str | None, json_: bool) -
     else:
         # Without positions in lists, secrets of one field count together.
         counts = Counter((row.table, re.sub(r"\[\d+\]", "[]", row.path), row.detector) for row in rows)
-        found = [(name, cell(place), kind, f"{count:,}") for (name, place, kind), count in sorted(counts.items())]
-        draw(("Table", "Field", "Kind", "Count"), found, right=(3,))
-        searched = f"fields of secrets, URLs, {len(PATTERNS)} other forms of secrets"
+        table = [(name, cell(field), kind, f"{count:,}") for (name, field, kind), count in sorted(counts.items())]
+        draw(("Table", "Field", "Kind", "Count"), table, right=(3,))
+        searched = f"secret fields, URLs, {len(PATTERNS)} other secret patterns"
         if original is not None:
             searched += f", {counted(len(known.values), 'secret')} of {original}"
         result = "No secrets found"
         if rows:
             result = f"{counted(len(rows), 'secret')} found"
-        say(f"{file}: {result}. Searched for: {searched}.")
+        echo(f"{file}: {result}. Searched for: {searched}.")
         if rows:
-            say(f"To replace them: snapkit redact {shlex.quote(file)} shared.snap")
+            echo(f"To replace them: snapkit redact {shlex.quote(file)} shared.snap")
         elif original is None:
-            say("To search for the secrets of the original too, add --original FILE")
+            echo("To also search for the secrets of the original, add --original FILE")
     if rows:
         sys.exit(1)

@@ -9,7 +9,7 @@ import typer
 from snapkit.cli.app import app
 from snapkit.cli.inputs import moment_of, note_namespace, opened_pair
 from snapkit.cli.options import File, Identity, Json, Limit, Now, one_namespace, option
-from snapkit.cli.output import note, say
+from snapkit.cli.output import echo, note
 from snapkit.cli.tables import show_frame
 from snapkit.errors import SnapshotError
 from snapkit.report.text import told_apart
@@ -66,20 +66,20 @@ def who(
 
     holders = {"anonymous": "" if anonymous else None, "policy": policy, "role": role, "token": token}
     subjects = [(kind, name) for kind, name in holders.items() if name is not None]  # at most one is allowed
-    questions = [f"--{kind}" for kind, _ in subjects]
+    queries = [f"--{kind}" for kind, _ in subjects]
     if can is not None:
-        questions.append("--can")
+        queries.append("--can")
     if did:
-        questions.append("--did")
-        if against is not None:  # all others can be asked about a change
-            questions.append("--against")
-    if len(questions) > 1:
-        raise SnapshotError(f"{' and '.join(questions)} can't be combined.", advice="Give one of them.")
+        queries.append("--did")
+        if against is not None:  # all other queries accept it
+            queries.append("--against")
+    if len(queries) > 1:
+        raise SnapshotError(f"{' and '.join(queries)} can't be combined.", advice="Use only one of them.")
     for name, value in {"--namespace": namespace, "--path": path, "--scope": scope}.items():
         if can is None and value is not None:
-            raise SnapshotError(f"{name} only works with --can.", advice=f"Example: --can submit-job {name} …")
+            raise SnapshotError(f"{name} requires --can.", advice=f"Example: --can submit-job {name} …")
     if against is not None and can is None and now is not None:
-        raise SnapshotError("--now can't be combined with --against.", advice="Leave out --now.")
+        raise SnapshotError("--now can't be combined with --against.", advice="Remove --now.")
     moment = moment_of(now)
     with opened_pair(file, against, identity) as (snapshot, earlier):
         if earlier is not None:
@@ -136,18 +136,20 @@ def show_changes(
     changes = rights_changes(earlier, later, subjects or None, fold=not json_)
     names = told_apart(names_of_tokens((earlier, later)))
     subjects_shown = [names.get(id_, name) for id_, name in zip(changes["ID"], changes["Subject"], strict=True)]
-    _show(changes, _as_rights(changes.assign(Subject=subjects_shown)), json_, limit)
+    _show(changes, _as_permissions(changes.assign(Subject=subjects_shown)), json_, limit)
     if len(changes):
         raise typer.Exit(1)
 
 
-def _as_rights(changes: pd.DataFrame) -> pd.DataFrame:
+def _as_permissions(changes: pd.DataFrame) -> pd.DataFrame:
     """Return the changes with scope, name and capability as one permission, such as `namespace shop: write`."""
-    places = [
+    resources = [
         f"{scope} {name}".strip() for scope, name in zip(changes["Scope"], changes["Name"].fillna(""), strict=True)
     ]
-    rights = [f"{place}: {what}" for place, what in zip(places, changes["Capability"], strict=True)]
-    return changes[["Change", "Kind", "Subject"]].assign(Right=rights, Policy=changes["Policy"])
+    permissions = [
+        f"{resource}: {capability}" for resource, capability in zip(resources, changes["Capability"], strict=True)
+    ]
+    return changes[["Change", "Kind", "Subject"]].assign(Permission=permissions, Policy=changes["Policy"])
 
 
 def _show_could(frame: pd.DataFrame, json_: bool, limit: int | None) -> None:
@@ -157,10 +159,10 @@ def _show_could(frame: pd.DataFrame, json_: bool, limit: int | None) -> None:
     short = frame[["AccessorID", "Name", "Could", "Why"]].assign(
         Where=where, Valid=frame["Valid"], Expires=frame["ExpirationTime"].dt.floor("s")
     )
-    alike = [column for column in ("Could", "Valid") if set(short[column]) == {"yes"}]
-    _show(frame, short.drop(columns=alike), json_, limit)
+    all_yes = [column for column in ("Could", "Valid") if set(short[column]) == {"yes"}]
+    _show(frame, short.drop(columns=all_yes), json_, limit)
     if not json_:
-        say("This lists permissions, not actions. To see which tokens were used, add --did.")
+        echo("This lists permissions, not actions. To see which tokens were used, add --did.")
 
 
 def _show_did(frame: pd.DataFrame, tokens: Mapping[str, str], json_: bool, limit: int | None) -> None:
@@ -172,7 +174,7 @@ def _show_did(frame: pd.DataFrame, tokens: Mapping[str, str], json_: bool, limit
     short.insert(0, "Time", frame["Time"].dt.floor("s"))
     _show(frame, short, json_, limit)
     if not json_:
-        say("Snapshots record the token for these two actions only. A Raft log has all: see `snapkit log`")
+        echo("Snapshots record the token for these two actions only. A Raft log has all: see `snapkit log`")
 
 
 def _show(frame: pd.DataFrame, short: pd.DataFrame, json_: bool, limit: int | None) -> None:
@@ -181,7 +183,7 @@ def _show(frame: pd.DataFrame, short: pd.DataFrame, json_: bool, limit: int | No
 
 
 def _variable(snapshot: Snapshot, namespace: str | None, path: str | None) -> tuple[str | None, str | None]:
-    """Return the namespace and path of a variable, also if `path` has both. Say if there is no such variable.
+    """Return the namespace and path of a variable, also if `path` has both. Print a note if it does not exist.
 
     Other commands print both as one key, such as `shop/nomad/jobs/web`.
     """

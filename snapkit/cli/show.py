@@ -13,7 +13,7 @@ import typer
 from snapkit.cli.app import app
 from snapkit.cli.inputs import note_unmatched, opened
 from snapkit.cli.options import File, Identity, Json, Keystore, Limit, Metadata, Namespace, Reveal, argument, option
-from snapkit.cli.output import note, print_json, say, width
+from snapkit.cli.output import echo, note, print_json, width
 from snapkit.cli.tables import show_frame
 from snapkit.compat import with_old_arguments
 from snapkit.errors import SnapshotError
@@ -57,16 +57,18 @@ def show(
     """
     if table is not None:
         table, key = _parse_object(table, key or [])
-    # Without quotes, the end of `--where ClientStatus = failed` or `--columns ID Type` is taken for a key.
+    # Without quotes, the end of `--where ClientStatus = failed` or `--columns ID Type` is parsed as a key.
     for name, value, between in (("--where", where, " "), ("--columns", columns, ",")):
         if value is not None and key:
             whole = shlex.quote(between.join([value, *key]))
-            raise SnapshotError(f"{name} can't be combined with a KEY.", advice=f"Leave it out, or type {name} {whole}")
+            raise SnapshotError(
+                f"{name} can't be combined with a KEY.", advice=f"Remove the KEY, or use {name} {whole}"
+            )
     if keys and table is not None:
-        raise SnapshotError("--keys takes no TABLE.", advice="Leave TABLE out.")
+        raise SnapshotError("--keys takes no TABLE.", advice="Remove TABLE.")
     decrypts = reveal and table == "variables"
     if keystore is not None and not (keys or decrypts):
-        message = "--keystore only works with --keys or `show FILE variables --reveal`."
+        message = "--keystore requires --keys or `show FILE variables --reveal`."
         raise SnapshotError(message, advice="Add one of them.")
     if table is None and not keys:
         from snapkit.cli.read import inspect
@@ -98,17 +100,17 @@ def show(
             frame = _matching(snapshot, table, frame, where, reveal)
         is_flat = table_type(table) is None
         if is_flat:
-            frame = frame.reset_index(drop=True)  # the numbers of its rows mean nothing
+            frame = frame.reset_index(drop=True)  # its row numbers have no meaning
         if names is None and not json_:
             _show_with_health(snapshot, table, frame, limit)
         else:
             show_frame(frame, json_, limit, columns="all")
         if unlocked is not None:
-            _name_locked(unlocked.loc[frame.index])
+            _report_locked(unlocked.loc[frame.index])
 
 
 def _parse_object(table: str, key: list[str]) -> tuple[str, list[str]]:
-    """Return the table and the key that people mean: `jobs/shop/web` is also an object, and `job` is `jobs`."""
+    """Normalize the table and the key: `jobs/shop/web` names an object, and `job` means `jobs`."""
     name, _, rest = table.partition("/")
     if table_name(name) in BY_TABLE:
         return table_name(name), [*filter(None, [rest]), *key]
@@ -124,8 +126,8 @@ def _decrypted(snapshot: Snapshot, variable: dict[str, Any], keystore: Path | No
 
     from snapkit.snapshot.keyring import keyring_of
 
-    place = str(variable.get("Namespace")), str(variable.get("Path")), str(variable.get("KeyID"))
-    items = keyring_of(snapshot, keystore).open_variable(*place, base64.b64decode(variable.pop("Data", None) or ""))
+    identity = str(variable.get("Namespace")), str(variable.get("Path")), str(variable.get("KeyID"))
+    items = keyring_of(snapshot, keystore).open_variable(*identity, base64.b64decode(variable.pop("Data", None) or ""))
     return variable | {ITEMS: items}
 
 
@@ -145,7 +147,7 @@ def _matching(snapshot: Snapshot, table: str, frame: pd.DataFrame, where: str, r
     kind = table_type(table)
     condition = parse_condition(where, dict.fromkeys([*snapshot.columns(table), *frame]), kind.struct if kind else "")
     stored = [name for name in condition.fields if name in snapshot.columns(table)]
-    # The real values decide, also if masks are shown. Both frames have the rows of the snapshot.
+    # Filter on the real values, even if they are shown masked. Both frames have the rows of the snapshot.
     matches = condition.mask(frame.assign(**snapshot.table(table, stored, reveal=True)))
     if len(frame) and not matches.any():
         note_unmatched(condition, frame.assign(**snapshot.table(table, stored, reveal=reveal)))
@@ -153,22 +155,22 @@ def _matching(snapshot: Snapshot, table: str, frame: pd.DataFrame, where: str, r
 
 
 def _show_with_health(snapshot: Snapshot, table: str, frame: pd.DataFrame, limit: int | None) -> None:
-    """Print the rows of a table with what matters most in front, such as the health of jobs."""
+    """Print the rows of a table with the most important columns first, such as the health of jobs."""
     from snapkit.analysis.health.workload import headline
     from snapkit.overview.health import with_health
 
     frame = with_health(snapshot, table, frame)
     kind = table_type(table)
     long_ids = [name for name in frame if name in ("AllocID", "NodeID", "EvalID") and kind is None]
-    frame = frame[[*frame.columns.drop(long_ids), *long_ids]]  # in a flat table, the other columns say more
+    frame = frame[[*frame.columns.drop(long_ids), *long_ids]]  # in a flat table, the other columns are more useful
     first = ["Health", "Why", "Claims", ITEMS, *(kind.columns if kind else ())]
     show_frame(frame, False, limit, first=first, others="for --columns")
     if table == "jobs" and "Health" in frame and len(frame):
-        say(*wrap(f"Jobs: {headline(frame['Health'])}", width()))
+        echo(*wrap(f"Jobs: {headline(frame['Health'])}", width()))
 
 
-def _name_locked(variables: pd.DataFrame) -> None:
-    """Say how many variables can't be decrypted, and why. If there are any, exit with 1."""
+def _report_locked(variables: pd.DataFrame) -> None:
+    """Report how many variables can't be decrypted, and why. If there are any, exit with 1."""
     locked = variables[variables[ITEMS].isna()]
     for reason, count in locked["Note"].value_counts().items():
         note(f"{counted(int(count), 'variable')} can't be decrypted: {reason}", kind="warning")

@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from textwrap import wrap
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
-from snapkit.cli.output import cell, print_json, print_text, say, width
+from snapkit.cli.output import cell, echo, print_json, print_text, width
 from snapkit.report.html import brief, plain
 from snapkit.report.text import aligned, counted
 
@@ -52,50 +52,50 @@ def show_rows(
     json_: bool,
     *,
     columns: Literal["all", "filled", "fitting"] = "fitting",
-    keys: Sequence[str] = (),  # the columns that identify a row. They stand in front
+    keys: Sequence[str] = (),  # the columns that identify a row; shown first
     first: Sequence[str] = (),  # the columns that come next
-    numbers: Sequence[str] = (),  # the columns that are flush right
+    numbers: Sequence[str] = (),  # the columns that are right-aligned
     total: int = 0,  # how many rows there are, if `rows` has fewer
-    others: str = "in --json",  # where the columns are that don't fit
+    others: str = "in --json",  # where to find the columns that don't fit
 ) -> None:
     """Print rows, which have the same columns, as JSON or as a table.
 
-    `columns`: `all`, with complete IDs; those that are `filled`, so without empty ones; or of these only the first that
-    are `fitting` the width of the terminal.
+    `columns`: `all` shows every column, with full IDs. `filled` omits empty columns. `fitting` also omits those that
+    exceed the width of the terminal.
     """
     if json_:
         print_json(list(rows))
         return
     if not rows:
-        say("0 rows")
+        echo("0 rows")
         return
     names = [name for name in dict.fromkeys([*keys, *first, *rows[0]]) if name in rows[0]]
-    texts = [{name: _text(row[name], name, name in keys) for name in names} for row in rows]
+    cells = [{name: _text(row[name], name, name in keys) for name in names} for row in rows]
     with_short_ids: set[str] = set()
     if sys.stdout.isatty() and columns != "all":
-        texts, with_short_ids = _with_short_ids(texts)
-    shown = _chosen(columns, names, keys, texts)
-    titles = _titles(shown, texts)
-    if first and set(shown) <= set(keys):  # a key alone says too little
+        cells, with_short_ids = _with_short_ids(cells)
+    shown = _chosen(columns, names, keys, cells)
+    titles = _titles(shown, cells)
+    if first and set(shown) <= set(keys):  # the key alone is not enough
         shown, titles = names[: len(keys) + len(first)], None
     if titles is None:  # print each row as a list of names and values
-        for row in texts:
+        for row in cells:
             draw(("", ""), [(cell(name), row[name]) for name in shown if row[name]])
-            say("")
+            echo("")
     else:
         right = [i for i, name in enumerate(shown) if name in numbers]
-        draw(titles, ([row[name] for name in shown] for row in texts), right)
-    summary = how_many(total or len(rows), "row", len(rows))
+        draw(titles, ([row[name] for name in shown] for row in cells), right)
+    summary = count_summary(total or len(rows), "row", len(rows))
     if with_short_ids & {*shown}:
         summary += ". Short IDs work as arguments; --json has the full ones"
-    say(summary)
-    left = [name for name in names if name not in shown]
-    if left and columns == "fitting":
-        say(*wrap(f"More columns, {others}: {', '.join(left)}", width(), subsequent_indent="  "))
+    echo(summary)
+    omitted = [name for name in names if name not in shown]
+    if omitted and columns == "fitting":
+        echo(*wrap(f"More columns, {others}: {', '.join(omitted)}", width(), subsequent_indent="  "))
 
 
-FRACTIONAL_TIME = re.compile(r"^(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)\.\d+Z$")  # tables leave out the fraction
-#: Columns of numbers that are read with commas.
+FRACTIONAL_TIME = re.compile(r"^(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)\.\d+Z$")  # tables omit the fraction
+#: Numeric columns that get thousands separators.
 AMOUNTS = re.compile(r"Count|Bytes|Rows|Records|Size|Growth|Copies|First|Last|PerWeek")
 
 
@@ -117,7 +117,7 @@ def _text(value: Any, name: str, is_key: bool) -> str:
 
 
 def _with_short_ids(rows: list[_Row]) -> tuple[list[_Row], set[str]]:
-    """Shorten IDs as the nomad command does, if they stay different. Return the rows, and the columns that have IDs."""
+    """Shorten IDs as the nomad command does, if they stay unique. Return the rows, and the columns that have IDs."""
     uuid = re.compile(r"([0-9a-f]{8})(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
     ids = {match[0] for row in rows for value in row.values() for match in uuid.finditer(value)}
     if not ids or len({each[:8] for each in ids}) < len(ids):
@@ -140,7 +140,7 @@ def _chosen(columns: str, names: list[str], keys: Sequence[str], rows: list[_Row
 
 
 def _titles(names: list[str], rows: list[_Row]) -> list[str] | None:
-    """Return the titles of columns, on two lines if necessary. None: even with broken cells, the table is too wide."""
+    """Return the titles of columns, on two lines if necessary. None: even with wrapped cells, the table is too wide."""
     in_one_line = [plain(name) for name in names]
     in_two_lines = [re.sub(r"(?<=[a-z])(?=[A-Z])", "\n", name) for name in names]  # such as `NodeName`
     if not sys.stdout.isatty():
@@ -158,7 +158,7 @@ def _fit(widths: Sequence[int]) -> bool:
     return sum(widths) + GAP * len(widths) - 1 <= width()
 
 
-def how_many(count: int, noun: str, shown: int) -> str:
+def count_summary(count: int, noun: str, shown: int) -> str:
     """Return `3 rows`, or `300 rows, 50 shown (--limit 0 for all)`."""
     if shown < count:
         return f"{counted(count, noun)}, {shown:,} shown (--limit 0 for all)"
@@ -166,7 +166,7 @@ def how_many(count: int, noun: str, shown: int) -> str:
 
 
 def draw(names: Sequence[str], rows: Iterable[Sequence[str]], right: Collection[int] = ()) -> None:
-    """Print a table, if it has rows. Columns at the positions in `right` are flush right. Empty names: no header."""
+    """Print a table, if it has rows. Columns at the positions in `right` are right-aligned. Empty names: no header."""
     rows = list(rows)
     if not rows:
         return
@@ -178,7 +178,7 @@ def draw(names: Sequence[str], rows: Iterable[Sequence[str]], right: Collection[
 
 
 def _lines_for_terminal(names: Sequence[str], rows: list[Sequence[str]], right: Collection[int]) -> list[str]:
-    """Return the lines of a table that fits the terminal, because rich breaks long cells."""
+    """Return the lines of a table that fits the terminal, because Rich wraps long cells."""
     from rich import box
     from rich.console import Console
     from rich.table import Table
@@ -193,13 +193,13 @@ def _lines_for_terminal(names: Sequence[str], rows: list[Sequence[str]], right: 
     # On a dumb terminal, rich ignores a width without a height.
     # No styles: `print_text()` would replace their escape characters.
     console = Console(width=width(), height=24, color_system=None, highlight=False, markup=False)
-    with console.capture() as drawn:  # rich would end the process if the pipe is closed
+    with console.capture() as drawn:  # Rich would exit if the pipe is closed
         console.print(table)
     return drawn.get().splitlines()
 
 
 def _lines_for_pipe(names: Sequence[str], rows: list[Sequence[str]], right: Collection[int]) -> list[str]:
-    """Return the lines of a table with unbroken cells. They look as those of rich, which is much slower."""
+    """Return the lines of a table with unwrapped cells. The layout is that of Rich, which is much slower."""
     from rich.cells import cell_len
 
     if not any(names):
@@ -216,14 +216,14 @@ def draw_actions(
     *,
     in_order: bool = False,
 ) -> None:
-    """Print what people did: when, by which token, what. Changes of permissions come first, unless `in_order`."""
+    """Print user actions with their time and token. Permission changes come first, unless `in_order`."""
     from snapkit.analysis.actions import ActionTimes, describe_actions, names_of_tokens
 
     tokens = names_of_tokens(snapshots, log)
     times = times or ActionTimes(snapshots)
     parts = {"Action": list(actions)}
     if not in_order:
-        parts = {"Rights": [action for action in actions if action.changes_rights]}
+        parts = {"Permission changes": [action for action in actions if action.changes_rights]}
         parts["Other actions"] = [action for action in actions if not action.changes_rights]
     for title, rows in parts.items():
         if rows:

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal, NamedTuple
 from snapkit.cli.app import app
 from snapkit.cli.inputs import end_of, moment_of, note_missing, opened_all, opened_log, require_free
 from snapkit.cli.options import FILE, Identity, Json, Limit, Output, Overwrite, RaftLog, Tables, argument, option
-from snapkit.cli.output import answer, cell, note, say, width
-from snapkit.cli.tables import draw, draw_actions, how_many, row_limit, show_frame
+from snapkit.cli.output import cell, echo, note, print_result, width
+from snapkit.cli.tables import count_summary, draw, draw_actions, row_limit, show_frame
 from snapkit.errors import SnapshotError, as_sentence, suggest
 from snapkit.report.text import counted
 
@@ -27,11 +27,11 @@ if TYPE_CHECKING:
     from snapkit.snapshot import Snapshot
 
 
-NARROW = 110  # characters of a terminal that is too narrow for a column of messages
+NARROW = 110  # a narrower terminal has no space for a message column
 
 
-class Wanted(NamedTuple):
-    """Conditions for events. An empty one allows all."""
+class Filters(NamedTuple):
+    """Event filters. An empty filter matches all events."""
 
     kinds: Sequence[str]
     tables: Sequence[str]
@@ -52,8 +52,8 @@ def timeline(
     table: Tables = None,
     job: Annotated[list[str] | None, option("Only this job, such as web or 'web*'.")] = None,
     node: Annotated[list[str] | None, option("Only this node: its name, ID or ID prefix.")] = None,
-    since: Annotated[str | None, option("Only at this time (UTC) or later, as far as known.", "TIME")] = None,
-    until: Annotated[str | None, option("Only at this time (UTC) or earlier, as far as known.", "TIME")] = None,
+    since: Annotated[str | None, option("Only at this time (UTC) or later, if the time is known.", "TIME")] = None,
+    until: Annotated[str | None, option("Only at this time (UTC) or earlier, if the time is known.", "TIME")] = None,
     log: RaftLog = None,
     all_: Annotated[bool, option("Include system events: evaluations, allocations, tasks.")] = False,
     limit: Limit = None,
@@ -72,24 +72,24 @@ def timeline(
     event with a timestamp. --kind, --table, --job and --node may be repeated.
     """
     if format_ is not None and output is None:
-        raise SnapshotError("--format only works with --output.", advice="Add --output FILE, or use --json.")
+        raise SnapshotError("--format requires --output.", advice="Add --output FILE, or use --json.")
     require_free(overwrite, output, inputs=files)
-    wanted = Wanted(kind or (), table or (), job or (), node or (), moment_of(since), end_of(until))
+    filters = Filters(kind or (), table or (), job or (), node or (), moment_of(since), end_of(until))
     with opened_all(files, identity) as snapshots, opened_log(log, snapshots) as raft_log:
-        for name in wanted.tables:
+        for name in filters.tables:
             snapshots[0].records(name)  # raises if there is no such stored table
         if not (all_ or kind or json_ or output is not None):
             from snapkit.analysis.actions import ActionTimes
 
             times = ActionTimes(snapshots)
-            done = _actions(snapshots, raft_log, times, wanted)
+            done = _actions(snapshots, raft_log, times, filters)
             shown = done[: row_limit(limit) or None]
             draw_actions(shown, snapshots, raft_log, times, in_order=True)
-            say(f"{how_many(len(done), 'action', len(shown))}; --all includes what Nomad did")
+            echo(f"{count_summary(len(done), 'action', len(shown))}; --all includes system events")
             return
-        events = _events(snapshots, wanted)
+        events = _events(snapshots, filters)
     if log is not None:
-        note("--log adds nothing here: only the list of actions uses it. Leave out --all, --kind, --json and --output.")
+        note("--log is ignored: only the list of actions uses it. Remove --all, --kind, --json and --output.")
     if output is not None:
         _write(events.head(limit or len(events)), output, format_, overwrite, json_)
     elif json_:
@@ -98,43 +98,43 @@ def timeline(
         _show(events, row_limit(limit))
 
 
-def _actions(snapshots: Sequence[Snapshot], log: Log | None, times: ActionTimes, wanted: Wanted) -> list[Action]:
-    """Return the actions of people that meet all conditions."""
+def _actions(snapshots: Sequence[Snapshot], log: Log | None, times: ActionTimes, filters: Filters) -> list[Action]:
+    """Return the user actions that match all filters."""
     from snapkit.analysis.actions import find_actions
 
     actions = find_actions(snapshots, log)
-    if not any(wanted):
+    if not any(filters):
         return actions
     from snapkit.analysis.timeline import matches_job
 
-    if wanted.jobs:
+    if filters.jobs:
         actions = [action for action in actions if action.table == "jobs" and action.key]
         names_of_jobs = sorted({str(action.key[-1]) for action in actions})
-        actions = [action for action in actions if matches_job(wanted.jobs, *map(str, action.key))]
-        for job in wanted.jobs:
+        actions = [action for action in actions if matches_job(filters.jobs, *map(str, action.key))]
+        for job in filters.jobs:
             if not any(matches_job([job], *map(str, action.key)) for action in actions):
                 similar = suggest(job.strip("/ "), names_of_jobs) if job not in names_of_jobs else ""
-                note(f"Nobody did anything to a job {job}. {as_sentence(similar)}".rstrip())
-    if wanted.nodes:
+                note(f"No user actions for job {job}. {as_sentence(similar)}".rstrip())
+    if filters.nodes:
         names = _names_of_nodes(snapshots)
-        ids = _node_ids(wanted.nodes, names)
+        ids = _node_ids(filters.nodes, names)
         for id_ in ids:
             if not any(known.startswith(id_) for known in names):
                 note_missing("node", id_, set(names.values()))
         actions = [action for action in actions if action.table == "nodes" and action.key]
         actions = [action for action in actions if str(action.key[0]).startswith(tuple(ids))]
-    if wanted.tables:
-        actions = [action for action in actions if action.table in wanted.tables]
-    if wanted.since or wanted.until:
+    if filters.tables:
+        actions = [action for action in actions if action.table in filters.tables]
+    if filters.since or filters.until:
         windows = zip(actions, times.windows(actions), strict=True)
-        actions = [action for action, window in windows if _may_be_between(wanted.since, wanted.until, *window)]
+        actions = [action for action, window in windows if _may_be_between(filters.since, filters.until, *window)]
     return actions
 
 
 def _may_be_between(since: datetime | None, until: datetime | None, earliest: int | None, latest: int | None) -> bool:
     """Whether something may have happened between two times.
 
-    `earliest` and `latest` are its own limits in Unix nanoseconds; None if unknown.
+    `earliest` and `latest` are its time bounds in Unix nanoseconds; None if unknown.
     """
     import pandas as pd
 
@@ -149,10 +149,10 @@ def _names_of_nodes(snapshots: Sequence[Snapshot]) -> dict[str, str]:
 
 
 def _node_ids(nodes: Sequence[str], names: Mapping[str, str]) -> list[str]:
-    """Return the IDs of nodes. Each node is given by its name, by its ID or by how the ID begins.
+    """Return the IDs of nodes. Each node is given by its name, ID or ID prefix.
 
-    If `client1` has the ID `21d5be79-…`, both `client1` and `21d5` give this ID. A word that fits no node stays as it
-    is, such as `clien`, because names must be complete. It may be the ID of a deleted node, which events still name.
+    If `client1` has the ID `21d5be79-…`, both `client1` and `21d5` give this ID. A value that matches no node, such
+    as `clien`, is returned unchanged: names must be complete. It may be the ID of a deleted node in an event.
     """
     from snapkit.snapshot.ids import resolve_prefix
 
@@ -163,8 +163,8 @@ def _node_ids(nodes: Sequence[str], names: Mapping[str, str]) -> list[str]:
     return ids
 
 
-def _events(snapshots: Sequence[Snapshot], wanted: Wanted) -> pd.DataFrame:
-    """Return the events that meet all given conditions."""
+def _events(snapshots: Sequence[Snapshot], filters: Filters) -> pd.DataFrame:
+    """Return the events that match all filters."""
     from snapkit.analysis.actions.clock import Clock
     from snapkit.analysis.timeline import select
     from snapkit.analysis.timeline import timeline as timeline_of
@@ -173,32 +173,32 @@ def _events(snapshots: Sequence[Snapshot], wanted: Wanted) -> pd.DataFrame:
     events = timeline_of(*snapshots, clock=clock)
     notes = [clock.note]
     ids: list[str] = []
-    if wanted.nodes:
+    if filters.nodes:
         names = _names_of_nodes(snapshots)
-        ids = _node_ids(wanted.nodes, names)
+        ids = _node_ids(filters.nodes, names)
         known = {*names, *events["Node"].dropna()}
         notes += [f"No snapshot has the node {id_}." for id_ in ids if not any(k.startswith(id_) for k in known)]
     jobs = {name for ns, job in zip(events["Namespace"], events["Job"], strict=True) for name in (job, f"{ns}/{job}")}
-    notes += [f"No snapshot has the job {job}." for job in wanted.jobs if not has_magic(job) and job not in jobs]
+    notes += [f"No snapshot has the job {job}." for job in filters.jobs if not has_magic(job) and job not in jobs]
     kinds = sorted(set(events["Kind"]))
     kinds_and_groups = {*kinds, *(kind.split(".")[0] for kind in kinds)}  # `job` is the group of `job.submitted`
-    for kind in wanted.kinds:
+    for kind in filters.kinds:
         if not has_magic(kind) and kind not in kinds_and_groups:
             notes.append(f"There are no events of the kind {kind}. {as_sentence(suggest(kind, kinds))}")
     note(*filter(None, notes))
-    return select(events, **wanted._replace(nodes=ids)._asdict())
+    return select(events, **filters._replace(nodes=ids)._asdict())
 
 
-def _write(events: pd.DataFrame, output: Path, form: str | None, overwrite: bool, json_: bool) -> None:
+def _write(events: pd.DataFrame, output: Path, fmt: str | None, overwrite: bool, json_: bool) -> None:
     from snapkit.analysis.timeline import write
     from snapkit.charts.chart import PICTURES
     from snapkit.charts.frames import timeline_chart
 
-    if form is None and output.suffix.lower() in PICTURES:
+    if fmt is None and output.suffix.lower() in PICTURES:
         timeline_chart(events).save(output, overwrite=overwrite)
     else:
-        write(events, output, format=form, overwrite=overwrite)
-    answer(json_, {"Path": str(output), "Events": len(events)}, f"{output}: {counted(len(events), 'event')}")
+        write(events, output, format=fmt, overwrite=overwrite)
+    print_result(json_, {"Path": str(output), "Events": len(events)}, f"{output}: {counted(len(events), 'event')}")
 
 
 def _show(events: pd.DataFrame, limit: int) -> None:
@@ -209,17 +209,17 @@ def _show(events: pd.DataFrame, limit: int) -> None:
         index = str(event["Index"] or "")
         when, what = _when(event), cell(event["Message"])
         if narrow:
-            say(f"{when}  {event['Kind']}{f'  index {index}' if index else ''}")
+            echo(f"{when}  {event['Kind']}{f'  index {index}' if index else ''}")
             indent = " " * 4
-            say(*wrap(what, max(width(), 20), initial_indent=indent, subsequent_indent=indent))
+            echo(*wrap(what, max(width(), 20), initial_indent=indent, subsequent_indent=indent))
         else:
             rows.append((when, event["Kind"], what, index))
     draw(("When (UTC)", "Kind", "What", "Index"), rows, right=(3,))
-    say(how_many(len(events), "event", len(shown)))
+    echo(count_summary(len(events), "event", len(shown)))
 
 
 def _when(event: Mapping[Any, Any]) -> str:
-    """Return when something happened, to the millisecond: a moment, or the time between two."""
+    """Format the time of an event to the millisecond: a timestamp, or a time range."""
     from snapkit.analysis.timeline import format_time_range
 
     def shown(moment: pd.Timestamp) -> str:

@@ -14,7 +14,16 @@ import typer
 from snapkit.cli.app import app
 from snapkit.cli.inputs import NOTHING_TO_SALVAGE, expanded, moment_of, require_free, source_of
 from snapkit.cli.options import FILE, Identity, Json, Keystore, Now, Output, Overwrite, Target, argument, option
-from snapkit.cli.output import answer, deliver, form_of, json_text, note, note_decrypted, print_text, say
+from snapkit.cli.output import (
+    echo,
+    json_text,
+    note,
+    note_decrypted,
+    output_format,
+    print_result,
+    print_text,
+    write_document,
+)
 from snapkit.errors import SnapshotError
 from snapkit.progress import phase
 
@@ -50,7 +59,7 @@ def verify(
         option("The last level to check. Default: references."),
     ] = None,
     now: Now = None,
-    all_: Annotated[bool, option("List all findings, notes too, and facts about the file.")] = False,
+    all_: Annotated[bool, option("List all findings, including notes, and file details.")] = False,
     fail_on: Annotated[SeverityName, option("The lowest severity that exits with 1.")] = "error",
     json_: Json = False,
     format_: Annotated[Literal["text", "json", "junit", "html"] | None, option("Default: text.")] = None,
@@ -58,22 +67,23 @@ def verify(
     overwrite: Overwrite = False,
     salvage: Annotated[Path | None, option("Save the intact records as a new snapshot.", "OUT")] = None,
     rehearse: Annotated[
-        bool, option("Also restore into a temporary, isolated server. Needs the nomad binary (NOMAD_BIN or PATH).")
+        bool, option("Also restore into a temporary, isolated server. Requires the nomad binary (NOMAD_BIN or PATH).")
     ] = False,
     allow_plaintext: Annotated[
-        bool, option("With --rehearse: decrypt to a temporary folder on disk if no tmpfs has room.")
+        bool, option("With --rehearse: decrypt to a temporary directory on disk if no tmpfs has enough space.")
     ] = False,
     evidence: Annotated[
-        Path | None, option("Record the file's hash and the findings in this log, in another folder.", "LOG")
+        Path | None,
+        option("Record the file's hash and the findings in this evidence log, in another directory.", "LOG"),
     ] = None,
     check_evidence: Annotated[
         Path | None, option("Check whether this log or a recorded file was changed.", "LOG")
     ] = None,
     anchor: Annotated[
-        str | None, option("With --check-evidence: the SHA-256 of an entry that you kept elsewhere.", "SHA256")
+        str | None, option("With --check-evidence: the SHA-256 of an entry that you stored elsewhere.", "SHA256")
     ] = None,
     peers: Annotated[
-        Path | None, option("Write a peers.json for the servers whose data directories are named.", "OUT")
+        Path | None, option("Write a peers.json for the servers whose data directories are given.", "OUT")
     ] = None,
     address: Annotated[
         list[str] | None, option("With --peers: the new RPC address of a server; may be repeated.", "DIR=HOST:PORT")
@@ -85,24 +95,24 @@ def verify(
     Prints all findings for one file, or one line per file for several. Exits 1 with a finding at or above --fail-on.
     --check-evidence takes no FILE, and exits 1 if the log or a recorded file was changed, or a file is missing.
     """
-    form = form_of(json_, format_)
+    fmt = output_format(json_, format_)
     if check_evidence is not None:
         if files:
-            raise SnapshotError("--check-evidence takes no FILE", advice="Leave FILE out")
-        _check_evidence(check_evidence, anchor, form)
+            raise SnapshotError("--check-evidence takes no FILE", advice="Remove FILE")
+        _check_evidence(check_evidence, anchor, fmt)
         return
     if not files:
         raise SnapshotError("Missing argument FILE", advice="Example: `snapkit verify friday.snap`")
     if anchor is not None:
         raise SnapshotError(
-            "--anchor only works with --check-evidence", advice="Example: --check-evidence LOG --anchor SHA256"
+            "--anchor requires --check-evidence", advice="Example: --check-evidence LOG --anchor SHA256"
         )
     if address and peers is None:
-        raise SnapshotError("--address only works with --peers", advice="Add --peers peers.json")
+        raise SnapshotError("--address requires --peers", advice="Add --peers peers.json")
     sources, unread = expanded(files)
     if len(sources) + len(unread) > 1 and (digest is not None or salvage is not None):
         name = "--salvage" if digest is None else "--digest"
-        raise SnapshotError(f"{name} works with one file only.", advice="Verify that file on its own.")
+        raise SnapshotError(f"{name} works with one file only.", advice="Verify that file separately.")
     if "-" in sources and (salvage is not None or rehearse):
         name = "--rehearse" if salvage is None else "--salvage"
         raise SnapshotError(f"{name} can't read standard input again.", advice="Save it as a file and verify that.")
@@ -112,7 +122,7 @@ def verify(
     given = {"target": target, "keystore": keystore, "digest": digest, "against": against, "level": level, "now": now}
     options: dict[str, Any] = given | {"level": level or "references", "now": moment_of(now), "identity": identity}
     if all_:
-        options["most"] = sys.maxsize  # findings of one check
+        options["most"] = sys.maxsize  # no limit on the findings per check
     rehearsal = {"keystore": keystore, "identity": identity, "allow_plaintext": allow_plaintext} if rehearse else None
     reports, failed, rehearsals = _verify_each(sources, options, rehearsal)
     unread += failed
@@ -134,12 +144,12 @@ def verify(
             extras.append(_salvage(sources[0], salvage, overwrite, identity))
     finally:  # an error does not hide the findings
         if reports:
-            _show(reports, unread, extras, form, fail_on, output, overwrite, all_)
+            _show(reports, unread, extras, fmt, fail_on, output, overwrite, all_)
     _exit_verified(reports, unread, fail_on)
 
 
 def _find_nomad() -> tuple[str, str]:
-    """Return the path and the release of the program that runs the server of a rehearsal."""
+    """Return the path and the release of the nomad binary for a rehearsal."""
     from snapkit.client.isolated_server import find_nomad, read_version
 
     path = find_nomad()
@@ -149,7 +159,7 @@ def _find_nomad() -> tuple[str, str]:
 def _verify_each(
     sources: list[str], options: dict[str, Any], rehearsal: dict[str, Any] | None
 ) -> tuple[list[Report], list[UnreadableSource], dict[str, Rehearsal]]:
-    """Return a report of each source, the sources that can't be read, and the rehearsals, if these have options."""
+    """Return the reports, the unreadable sources, and the rehearsals. `rehearsal`: their options; None to skip."""
     from snapkit.archive import describe
     from snapkit.checks import find_damage
     from snapkit.checks import verify as verify_snapshot
@@ -188,21 +198,21 @@ class Extra(NamedTuple):
 
     name: str
     line: str
-    facts: dict[str, object]  # the same for --json
+    details: dict[str, object]  # the same for --json
 
 
 def _rehearsal(rehearsals: dict[str, Rehearsal], files: int, nomad: str, release: str) -> Extra:
-    """Return which server tried which sources, and what it did. It does not try damaged ones."""
+    """Summarize the rehearsals. Damaged sources are not rehearsed."""
     from snapkit.report.html import plain
 
     lines = [f"A temporary server ({release}, {nomad}) tried {len(rehearsals)} of {files} files"]
     results = []
     for source, done in rehearsals.items():
         lines.append(plain(f"  {source}: {done}" if files > 1 else f"  {done}"))
-        facts = {name: value for name, value in asdict(done).items() if name != "findings"}
-        results.append({"source": source, "ok": done.ok, **facts})
-    about: dict[str, object] = {"binary": nomad, "release": release, "sources": list(rehearsals), "results": results}
-    return Extra("rehearsal", "\n".join(lines), about)
+        details = {name: value for name, value in asdict(done).items() if name != "findings"}
+        results.append({"source": source, "ok": done.ok, **details})
+    summary: dict[str, object] = {"binary": nomad, "release": release, "sources": list(rehearsals), "results": results}
+    return Extra("rehearsal", "\n".join(lines), summary)
 
 
 def _comparison(servers: dict[str, ServerStatus]) -> Extra:
@@ -218,7 +228,9 @@ def _peers(reports: list[Report], target: Path, addresses: list[str], overwrite:
     from snapkit.restore.remaining_peers import remaining_peers
 
     if not all("=" in each for each in addresses):
-        raise SnapshotError("--address needs a directory and an address", advice="Example: --address s1=10.0.0.5:4647")
+        raise SnapshotError(
+            "--address requires a directory and an address", advice="Example: --address s1=10.0.0.5:4647"
+        )
     given = {name: address for name, _, address in (each.rpartition("=") for each in addresses)}
     peers, left_out = remaining_peers(reports, given)
     write_peers(target, peers, overwrite=overwrite)
@@ -230,7 +242,7 @@ def _peers(reports: list[Report], target: Path, addresses: list[str], overwrite:
 
 
 def _record(reports: list[Report], log: Path, arguments: dict[str, object]) -> Extra:
-    """Add an entry about the reports to a log of evidence."""
+    """Append an entry for the reports to an evidence log."""
     from snapkit.report.evidence import log_of, record
 
     entry = record(reports, log, arguments=arguments, now=datetime.now(UTC))
@@ -245,34 +257,34 @@ def _salvage(source: str, target: Path, overwrite: bool, identity: str | None) -
     from snapkit.snapshot.salvage import write_salvaged
 
     with open_snapshot(source, salvage=True, identity=identity) as snapshot:
-        account = snapshot.salvage  # None if nothing is damaged
-        if account is not None and not account.records:
-            advice = f"`snapkit.open(…, salvage='suspect')` has {account.suspect:,} records that may be altered."
+        salvage = snapshot.salvage  # None if nothing is damaged
+        if salvage is not None and not salvage.records:
+            advice = f"`snapkit.open(…, salvage='suspect')` has {salvage.suspect:,} records that may be altered."
             raise SnapshotError("No record could be confirmed as undamaged.", source, advice)
         write_salvaged(snapshot, target, overwrite=overwrite)
         note_decrypted(snapshot.archive, target)
         is_behind = any(warning.check == "archive.raft-log" for warning in snapshot.archive.warnings)
         index = snapshot.meta.index
     summary = "a copy: nothing was lost"
-    if account is not None:
-        summary = str(account)
+    if salvage is not None:
+        summary = str(salvage)
     elif is_behind:
         summary = f"a copy of the state at index {index}; writes that are only in the Raft log are missing"
-    facts = {"path": str(target), "whole": account is None and not is_behind, "summary": summary}
-    return Extra("salvage", f"{target}: {summary}", facts | (asdict(account) if account is not None else {}))
+    details = {"path": str(target), "whole": salvage is None and not is_behind, "summary": summary}
+    return Extra("salvage", f"{target}: {summary}", details | (asdict(salvage) if salvage is not None else {}))
 
 
 def _show(
     reports: list[Report],
     unread: list[UnreadableSource],
     extras: list[Extra],
-    form: str,
+    fmt: str,
     fail_on: SeverityName,
     output: Path | None,
     overwrite: bool,
     details: bool,
 ) -> None:
-    """Print everything about one source, and a line about each of several. A file and other forms have everything."""
+    """Print the full report for one source, or one line each for several. Files and other formats are always full."""
     from snapkit.checks import find_damage
     from snapkit.report.findings import document, junit, page
 
@@ -280,30 +292,30 @@ def _show(
     lines = "".join(f"{report.to_line()}\n" for report in reports)
     if not is_one:
         lines += _total(reports, unread)
-    if form == "json":
-        text = json_text(document(reports, unread) | {each.name: each.facts for each in extras}) + "\n"
-    elif form == "junit":
+    if fmt == "json":
+        text = json_text(document(reports, unread) | {each.name: each.details for each in extras}) + "\n"
+    elif fmt == "junit":
         text = junit(reports, unread, fail_on=fail_on, now=datetime.now(UTC))
-    elif form == "html":
+    elif fmt == "html":
         text = page(reports, unread)
     elif is_one or output is not None:
         text = "\n".join(report.to_text(details=details or output is not None, hint=HINT) for report in reports)
     else:
         text = lines
-    deliver(text, form, output, overwrite)
+    write_document(text, fmt, output, overwrite)
     if output is not None:
         print_text(lines)
     for each in extras:
-        if form == "text" or output is not None:
+        if fmt == "text" or output is not None:
             for line in f"{each.name}: {each.line}".split("\n"):
-                say(line)
-        elif each.name == "salvage" and form != "json":  # HTML and JUnit don't say what was lost
+                echo(line)
+        elif each.name == "salvage" and fmt != "json":  # HTML and JUnit don't report what was lost
             note(f"{each.name}: {each.line}")
-    if is_one and form == "text" and reports[0].server is None and all(each.name != "salvage" for each in extras):
+    if is_one and fmt == "text" and reports[0].server is None and all(each.name != "salvage" for each in extras):
         damage = find_damage(reports[0])
         if damage and damage.isdisjoint(NOTHING_TO_SALVAGE):
             file = reports[0].source.replace("<stdin>", "FILE")  # --salvage reads it again
-            say(f"To save the intact records: snapkit verify {shlex.quote(file)} --salvage OUT")
+            echo(f"To save the intact records: snapkit verify {shlex.quote(file)} --salvage OUT")
 
 
 def _total(reports: list[Report], unread: list[UnreadableSource]) -> str:
@@ -317,24 +329,24 @@ def _exit_verified(reports: list[Report], unread: list[UnreadableSource], fail_o
     from snapkit.report.findings import at_or_above
 
     for message in dict.fromkeys(u.message for u in unread):
-        say(f"snapkit: {message}", err=True)
+        echo(f"snapkit: {message}", err=True)
     if unread:
         raise typer.Exit(2)
     if any(at_or_above(report.worst, fail_on) for report in reports if report.worst is not None):
         raise typer.Exit(1)
 
 
-def _check_evidence(path: Path, anchor: str | None, form: str) -> None:
+def _check_evidence(path: Path, anchor: str | None, fmt: str) -> None:
     from snapkit.report.evidence import check
 
-    if form not in ("text", "json"):
-        raise SnapshotError(f"--check-evidence can't print {form}.", advice="Use --format text or --format json.")
+    if fmt not in ("text", "json"):
+        raise SnapshotError(f"--check-evidence can't print {fmt}.", advice="Use --format text or --format json.")
     problems, newest = check(path, anchor=anchor)
     broken = any(problem.severity == "error" for problem in problems)
-    about = {"schema": "snapkit.evidence-check/1", "intact": not broken, "newest": newest.number}
-    about |= {"sha256": newest.sha256, "problems": [asdict(problem) for problem in problems]}
+    summary = {"schema": "snapkit.evidence-check/1", "intact": not broken, "newest": newest.number}
+    summary |= {"sha256": newest.sha256, "problems": [asdict(problem) for problem in problems]}
     verdict = "not intact" if broken else "intact"
     line = f"{path}: {verdict}; newest entry {newest.number}, SHA-256 {newest.sha256}"
-    answer(form == "json", about, line, *problems)
+    print_result(fmt == "json", summary, line, *problems)
     if broken:
         raise typer.Exit(1)
