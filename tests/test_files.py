@@ -50,7 +50,7 @@ def test_devices_links_and_folders_are_never_replaced(kind: str, overwrite: bool
 
 def test_a_folder_that_appears_while_writing_is_kept(tmp_path: Path) -> None:
     target = tmp_path / "out"
-    with pytest.raises(SourceError, match="can't be replaced"), atomic(target, True):
+    with pytest.raises(SourceError, match="can't be overwritten"), atomic(target, True):
         target.mkdir()
     assert names(tmp_path) == ["out"]
 

@@ -132,7 +132,7 @@ def test_as_root_the_error_names_the_option_that_is_missing(tmp_path: Path, monk
 
 def test_without_jupyterlab_the_error_says_how_to_install_it(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setattr(importlib.util, "find_spec", lambda name: None)
-    with pytest.raises(SnapshotError, match=r"with the extra \[lab\], or type `pip install jupyterlab"):
+    with pytest.raises(SnapshotError, match=r"with the extra \[lab\], or run `pip install jupyterlab"):
         lab_command(tmp_path, [])
     assert "pip install jupyterlab" in failed(run("lab", "--folder", tmp_path / "lab"))
 
@@ -160,7 +160,7 @@ def test_snapkit_lab_starts_jupyterlab(folder: str | None, tmp_path: Path, monke
     ran = run("lab", *(["--folder", folder] if folder else []), "--allow-root", "--ServerApp.port=9999")
     folder = folder or "snapkit-lab"
     assert ran.status == 0
-    assert ran.err == f"Your notebooks are in {folder}/notebooks. Ctrl-C twice ends JupyterLab.\n"
+    assert ran.err == f"Your notebooks are in {folder}/notebooks. Press Ctrl-C twice to stop JupyterLab.\n"
     assert set(files(tmp_path / folder / "notebooks")) == set(files(ROOT / "notebooks", "*.ipynb"))
     [(program, command, environment)] = started
     assert program == command[0] == sys.executable

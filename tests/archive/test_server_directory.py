@@ -46,7 +46,7 @@ def test_a_pipe_or_link_in_a_raft_folder_is_an_error(kind: str, name: str, folde
         (folder / name).symlink_to("/dev/zero" if kind == "device" else "real")
     with pytest.raises(SourceError, match=r"link|pipe") as caught:
         snapkit.open(folder)
-    assert caught.value.advice == "Copy the folder again, with regular files in it."
+    assert caught.value.advice == "Copy the directory again, with regular files only."
     assert "regular files" in failed(run("verify", folder))
 
 

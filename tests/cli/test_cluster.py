@@ -95,7 +95,7 @@ def test_save_can_print_json(served: ServedCluster, tmp_path: Path) -> None:
     assert json.loads(fine("save", "--json", path)) == said
     served.faults = Faults(digest="missing")
     assert json.loads(fine("save", "--json", "--overwrite", path)) == said | {"Digest": False}
-    assert "the server sent no checksum" in fine("save", tmp_path / "b.snap")
+    assert "the server sent no Digest header" in fine("save", tmp_path / "b.snap")
 
 
 def test_save_to_standard_output_writes_only_the_archive(served: ServedCluster) -> None:
@@ -123,7 +123,7 @@ def test_save_to_a_terminal_is_refused(served: ServedCluster) -> None:
 def test_save_replaces_a_file_only_with_overwrite(served: ServedCluster, tmp_path: Path) -> None:
     path = tmp_path / "a.snap"
     path.write_bytes(b"mine")
-    assert "exists already" in failed(run("save", path))
+    assert "exists" in failed(run("save", path))
     assert contents(tmp_path) == {"a.snap": b"mine"}
     fine("save", "--overwrite", path)
     assert contents(tmp_path) == {"a.snap": MONDAY.read_bytes()}
@@ -286,7 +286,7 @@ def test_serve_prints_variables_to_export_and_ends_with_ctrl_c() -> None:
         out, err = running.communicate(timeout=30)
     assert (running.returncode, out) == (0, "")
     assert err.startswith("Paste these two lines into another terminal")
-    assert err.endswith("Ctrl-C stops the server, and forgets all changes.\n")
+    assert err.endswith("Ctrl-C stops the server and discards all changes.\n")
 
 
 def test_save_and_restore_work_with_the_exported_variables(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -26,7 +26,7 @@ def differs(*arguments: object, **kwargs: Any) -> str:
 
 def test_diff_lists_people_s_actions_first() -> None:
     lines = differs(TUESDAY, WEDNESDAY).splitlines()
-    assert lines[0] == f"{TUESDAY} to {WEDNESDAY}: 3 actions by people"
+    assert lines[0] == f"{TUESDAY} to {WEDNESDAY}: 3 actions by users"
     texts = " ".join(" ".join(lines).split())
     token, policy, job = (
         texts.index(text)
@@ -43,14 +43,14 @@ def test_diff_lists_people_s_actions_first() -> None:
 def test_diff_accepts_more_than_two_snapshots() -> None:
     days = [path_of(f"v2.0.5/{day}") for day in ("tuesday", "wednesday", "thursday")]
     lines = fine("diff", *days).splitlines()
-    assert lines[0].endswith(": the same jobs, nodes, permissions and variables, after 7 actions by people")
+    assert lines[0].endswith(": the same jobs, nodes, permissions and variables, after 7 actions by users")
     assert "purged job default/metrics-agent" in " ".join(lines)
     assert f"snapkit triage {days[0]}" in lines[-2]
 
 
 def test_equal_snapshots_have_exit_status_0() -> None:
     lines = fine("diff", TUESDAY, TUESDAY).splitlines()
-    assert lines[0].endswith(": found nothing that people did"), "a rotation of root keys leaves no sign of a person"
+    assert lines[0].endswith(": no user actions found"), "a rotation of root keys leaves no sign of a person"
     assert lines[-1] == "no differences"
     assert json.loads(fine("diff", "--json", TUESDAY, TUESDAY))["same"] is True
 
@@ -83,11 +83,11 @@ def test_an_unreadable_snapshot_has_exit_status_2(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("arguments", "told"),
     [
-        ([TUESDAY], "Give a second snapshot, or --live"),
+        ([TUESDAY], "Specify a second snapshot, or --live"),
         ([TUESDAY, WEDNESDAY, "--stale"], "Add --live"),
         (["-", "-"], "can be read only once"),
         ([TUESDAY, WEDNESDAY, "--json", "--format", "html"], "Use one of them"),
-        ([TUESDAY, WEDNESDAY, "--summary", "--format", "html"], "Leave out"),
+        ([TUESDAY, WEDNESDAY, "--summary", "--format", "html"], "Remove"),
     ],
 )
 def test_contradictory_options_are_refused(arguments: list[object], told: str) -> None:
@@ -148,7 +148,7 @@ def test_diff_writes_an_html_page(tmp_path: Path) -> None:
     text = page.read_text("ascii")
     assert text.startswith("<!DOCTYPE html>")
     assert "svc-backup" in text
-    assert "exists already" in failed(run("diff", "--format", "html", "-o", page, TUESDAY, WEDNESDAY))
+    assert "already exists" in failed(run("diff", "--format", "html", "-o", page, TUESDAY, WEDNESDAY))
     differs("--format", "html", "-o", page, "--overwrite", TUESDAY, TUESDAY.with_name("friday.snap"))
     assert "svc-backup" not in page.read_text("ascii")
 

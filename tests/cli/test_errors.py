@@ -84,7 +84,7 @@ def test_an_empty_name_is_not_the_current_folder(
     arguments: tuple[object, ...], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(FRIDAY.parent)  # the newest snapshot here is not the cluster in "$NOMAD_ADDR"
-    assert "The name of a file is empty. If it comes from a variable" in failed(run(*arguments))
+    assert "The file name is empty. If it comes from a variable" in failed(run(*arguments))
 
 
 def test_a_file_without_permission_is_explained_in_one_line(tmp_path: Path) -> None:
@@ -171,12 +171,12 @@ def test_words_in_another_order_or_form_do_the_same(typed: str, right: str) -> N
 @pytest.mark.parametrize(
     ("typed", "said"),
     [
-        (["timeline", "FRIDAY", "--since", "1h"], "The time '1h' can't be read. Examples: 2026-11-24, "),
-        (["timeline", "FRIDAY", "--since", "2026-11-23", "22:09"], "Quote a time that has a space"),
+        (["timeline", "FRIDAY", "--since", "1h"], "Invalid time '1h'. Examples: 2026-11-24, "),
+        (["timeline", "FRIDAY", "--since", "2026-11-23", "22:09"], "Quote a time that contains a space"),
         (["show", "FRIDAY", "allocs", "--where", "ClientStatus", "=", "1"], "--where 'ClientStatus = 1'"),
         (["show", "FRIDAY", "jobs", "--columns", "ID", "Type"], "--columns ID,Type"),
         (["show", "FRIDAY", "jobs", "-o", "json"], "Did you mean --json?"),
-        (["show", "FRIDAY", "--table", "jobs"], "It is an argument: `snapkit show FILE [TABLE] [KEY...]`"),
+        (["show", "FRIDAY", "--table", "jobs"], "It is a positional argument: `snapkit show FILE [TABLE] [KEY...]`"),
         (["show", str(MONDAY).replace("monday", "mnday"), "jobs"], "Did you mean monday.snap"),
         (["log", "FRIDAY"], "A snapshot has no Raft log"),
     ],
@@ -351,6 +351,6 @@ def test_no_output_replaces_the_input(arguments: str, tmp_path: Path, monkeypatc
     Path("link").symlink_to("a.snap")
     for out in ("a.snap", tmp_path / "a.snap", "link"):
         words = [str(out) if word == "OUT" else word for word in arguments.split()]
-        assert f"{out}: The output would replace the input" in failed(run(*words, "--overwrite"))
+        assert f"{out}: The output would overwrite the input" in failed(run(*words, "--overwrite"))
     assert Path("a.snap").read_bytes() == content
     assert Path("link").is_symlink()

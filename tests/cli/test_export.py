@@ -143,7 +143,7 @@ def test_only_the_owner_can_read_exported_files(target: str, tmp_path: Path) -> 
 def test_an_existing_file_is_not_replaced(target: str, tmp_path: Path) -> None:
     (tmp_path / target).write_text("mine")
     line = failed(run("export", MONDAY, tmp_path / target, "--table", "jobs"))
-    assert "exists already" in line
+    assert "already exists" in line
     assert str(tmp_path / target) in line
     assert (tmp_path / target).read_text() == "mine"
     assert len(list(tmp_path.iterdir())) == 1

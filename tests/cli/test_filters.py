@@ -66,7 +66,7 @@ def test_a_time_that_a_table_shows_finds_its_row():
 
 
 def test_a_point_between_hours_and_minutes_is_no_fraction():
-    assert "can't be read" in failed(run("timeline", MONDAY, FRIDAY, "--since", "2026-11-23 22.08"))
+    assert "Invalid time" in failed(run("timeline", MONDAY, FRIDAY, "--since", "2026-11-23 22.08"))
     advice = failed(run("show", FRIDAY, "jobs", "--where", "SubmitTime > '2026-11-23 22.08'"))
     assert "Compare SubmitTime with a time, such as '2026-11-23 22:00'" in advice
 
@@ -85,7 +85,7 @@ def test_a_folder_has_files_in_capitals_and_names_what_it_skips(tmp_path):
     os.mkfifo(tmp_path / "pipe.snap")
     ran = run("inspect", tmp_path)
     assert "FRIDAY.SNAP is the newest of 2 snapshots" in ran.err
-    assert "Name the others to read them: thursday.snap.txt, thursday.tgz\n" in ran.err
+    assert "To read these files, pass them explicitly: thursday.snap.txt, thursday.tgz\n" in ran.err
 
 
 def test_the_command_for_a_damaged_snapshot_in_a_folder_names_the_file(tmp_path):
@@ -100,7 +100,7 @@ def test_a_folder_without_rules_is_no_reason_to_find_nothing(tmp_path):
 
 def test_triage_names_the_newest_file_of_a_pattern():
     said = fine("triage", MONDAY.parent / "[mt][ho]*.snap")
-    assert f"type `snapkit {THURSDAY}`" in said
+    assert f"run `snapkit {THURSDAY}`" in said
 
 
 @pytest.mark.parametrize("arguments", [["history", "jobs/shop/web"], ["timeline"], ["triage"]])

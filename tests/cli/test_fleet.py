@@ -46,7 +46,7 @@ def test_list_shows_each_backup_and_its_cluster(tmp_path: Path) -> None:
     (tmp_path / "dangling.snap").symlink_to(tmp_path / "elsewhere")
     done = run("fleet", "list", tmp_path)
     assert done.status == 2
-    assert "1 file could not be read. The first: " in done.err
+    assert "1 file could not be read. First error: " in done.err
 
 
 def test_check_writes_metrics_junit_and_json(tmp_path: Path) -> None:
@@ -71,7 +71,7 @@ def test_check_writes_metrics_junit_and_json(tmp_path: Path) -> None:
     assert {s.value for f in parser.text_string_to_metric_families((out / "m.prom").read_text()) for s in f.samples}
     assert (out / "j.xml").read_text().count("<testcase ") == 4  # one for each backup, and one for the cluster
     assert [stat.S_IMODE((out / name).stat().st_mode) for name in ("m.prom", "j.xml")] == [0o644, 0o600]
-    assert "exists already" in failed(run(*line))
+    assert "already exists" in failed(run(*line))
     fine(*line, "--overwrite")
     assert sorted(path.name for path in out.iterdir()) == ["j.xml", "m.prom"]
 
@@ -79,14 +79,14 @@ def test_check_writes_metrics_junit_and_json(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        (["check", "{}", "--prune"], "--prune needs a rule. Add --keep"),
+        (["check", "{}", "--prune"], "--prune requires a retention policy. Example: --keep"),
         (["check", "{}", "--keep", "dayly=1"], "The retention rule has a mistake at 'dayly=1'. Example:"),
         (["check", "{}", "--max-age", "26"], "--max-age '26' is no duration. Example: --max-age 26h"),
         (["check", "{}", "--now", "soon"], "soon"),
         (["check", "{}", "--target", "x"], "x"),
         (["check", "{}", "--forget", "x"], "'x' is no cluster whose backups are all gone"),
         (["list", "{}/none*"], "There are no backups. Check the pattern."),
-        (["list", "{}/none.snap"], "none.snap: It can't be read (No such file or directory)"),
+        (["list", "{}/none.snap"], "can't be read (No such file or directory)"),
         (["list", "{}", "--workers", "nonsense://x"], "The Dask cluster does not respond"),
         (["list", "{}", "--workers", "0"], "The number of workers is 0. Give 1 or more."),
         (["list", "nonsense://bucket/*.snap"], "nonsense://bucket/*.snap: The file can't be listed"),
@@ -127,7 +127,7 @@ def test_history_when_and_sql_answer_questions(store: Path, tmp_path: Path) -> N
         f"    last backup:  {DATA}/v2.0.5/wednesday.snap",
     ]
     never = fine(*when, "Rules ~ 'nonsense'", "--store", store)
-    assert never.startswith("Never in 5 backups, from 2026-11-23 22:08:36 to 2026-11-23 22:09:20 (UTC).\n")
+    assert never.startswith("No match in 5 backups, from 2026-11-23 22:08:36 to 2026-11-23 22:09:20 (UTC).\n")
     chart = tmp_path / "growth.svg"
     status, growth, note = run("fleet", "growth", PATTERN, "--by", "job", "-o", chart, "--store", store)
     assert (status, "--by run lists them separately" in note) == (0, True)
@@ -146,7 +146,7 @@ def test_history_when_and_sql_answer_questions(store: Path, tmp_path: Path) -> N
         (
             ["monday", "tuesday", "wednesday"],
             "began between 2026-11-23 22:08:54 and 2026-11-23 22:09:03, "
-            "and still in the newest backup, 2026-11-23 22:09:03 (UTC)",
+            "and still true in the newest backup, 2026-11-23 22:09:03 (UTC)",
         ),
         (
             ["wednesday", "thursday"],

@@ -82,8 +82,8 @@ def test_a_missing_argument_is_named_with_an_example(words: list[str]) -> None:
 @pytest.mark.parametrize(
     ("typed", "hint"),
     [
-        (["ls", FRIDAY], f"There is no command 'ls'. Type `snapkit show {FRIDAY}`"),
-        (["compare", "a", "b"], "There is no command 'compare'. Type `snapkit diff a b`"),
+        (["ls", FRIDAY], f"Unknown command 'ls'. Run `snapkit show {FRIDAY}`"),
+        (["compare", "a", "b"], "Unknown command 'compare'. Run `snapkit diff a b`"),
     ],
     ids=str,
 )
@@ -103,4 +103,4 @@ def test_help_and_version_also_work_as_commands() -> None:
 def test_a_folder_works_in_place_of_a_file() -> None:
     ran = run("show", FRIDAY.parent, "jobs", "--json")
     assert ran.out == fine("show", FRIDAY, "jobs", "--json")
-    assert ran.err == f"snapkit: note: {FRIDAY} is the newest of 5 snapshots there.\n"
+    assert ran.err == f"snapkit: note: {FRIDAY} is the newest of 5 snapshots in the directory.\n"

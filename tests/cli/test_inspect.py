@@ -134,7 +134,7 @@ def test_readable_archives_that_a_server_refuses_have_a_note(subcommand: list[st
     assert ran.status == 0
     assert "Alloc" in ran.out
     assert ran.err.startswith("snapkit: note: ")
-    assert ran.err.endswith("; a server refuses this archive\n")
+    assert ran.err.endswith("; a server rejects this archive\n")
     assert ran.err.count("\n") == 1
 
 

@@ -85,7 +85,7 @@ def test_a_missing_keystore_is_explained_in_one_line(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("arguments", [["jobs", "--reveal"], ["variables"], []])
 def test_a_keystore_option_without_effect_is_refused(arguments: list[str]) -> None:
-    assert "only works with" in failed(run("show", MONDAY, *arguments, "--keystore", DATA / "v1.8.4" / "keystore"))
+    assert "--keystore requires" in failed(run("show", MONDAY, *arguments, "--keystore", DATA / "v1.8.4" / "keystore"))
 
 
 def test_keys_lists_the_root_keys() -> None:

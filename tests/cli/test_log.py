@@ -23,7 +23,7 @@ def rows(*arguments: object) -> list[dict[str, Any]]:
 
 def test_the_text_shows_times_authors_and_changes() -> None:
     first, *table, count, last = [line for line in fine("log", SERVER, columns=300).splitlines() if line.strip()]
-    assert first == "This log has the entries 1 to 207, from 2026-12-17 06:53:37 to 2026-12-17 06:56:01 UTC."
+    assert first == "This log contains entries 1 to 207, from 2026-12-17 06:53:37 to 2026-12-17 06:56:01 UTC."
     shown = [" ".join(line.split()) for line in table]
     assert "2026-12-17 06:54:15 157 svc-backup changed policy anonymous: Rules changed" in shown
     assert "2026-12-17 06:53:57 110 Bootstrap Token scaled shop/web, group cache to 5 (warm caches)" in shown
@@ -75,11 +75,11 @@ def test_append_reports_gaps_in_its_exit_status(tmp_path: Path) -> None:
     write_entries(log, entries[100:])
     result = run("log", log, "--append", audit)
     assert result.status == 1
-    assert "Nomad deleted the entries 61 to 100 before this run. Run it more often." in result.err
+    assert "Nomad compacted entries 61 to 100 before this run. Run it more often." in result.err
     shown = run("log", audit, "--token", "svc-backup", "--json")
-    assert "The entries 61 to 100 are missing." in shown.err
+    assert "Entries 61 to 100 are missing." in shown.err
     assert [row["Index"] for row in json.loads(shown.out)] == [157, 158, 162, 164]
-    assert "need a Raft log. Name a server's data directory." in failed(run("log", audit, "--entry", 157))
+    assert "require a Raft log. Specify a server's data directory." in failed(run("log", audit, "--entry", 157))
 
 
 def test_follow_shows_new_writes(tmp_path: Path) -> None:
@@ -109,5 +109,5 @@ def test_a_folder_without_a_log_is_explained(tmp_path: Path) -> None:
 
 def test_a_timeline_of_events_says_that_it_does_not_use_the_log() -> None:
     saved = snapshot_path("v2.0.5", "friday")
-    assert "--log adds nothing here" in run("timeline", saved, "--log", SERVER, "--all").err
-    assert "--log adds nothing here" not in run("timeline", saved, "--log", SERVER).err
+    assert "--log is ignored" in run("timeline", saved, "--log", SERVER, "--all").err
+    assert "--log is ignored" not in run("timeline", saved, "--log", SERVER).err

@@ -46,7 +46,7 @@ def jobs(cluster: ServedCluster) -> list[str]:
 def test_a_dry_run_shows_the_planned_writes(friday: ServedCluster) -> None:
     said = fine("recover", "--dry-run", THURSDAY, *LOST)
     assert "payments/psp/credentials" in said
-    assert "+ jobs payments/payments: comes back" in said
+    assert "+ jobs payments/payments: will be created" in said
     assert "masked:" in said
     assert "not-a-real-psp-key" not in said
     assert said.endswith(f"{friday.address}: nothing was written\n")
@@ -112,7 +112,7 @@ def test_changed_replaces_no_files_unless_asked(tmp_path: Path) -> None:
     fine(*command)
     file = tmp_path / "payments_payments.job.json"
     file.write_text("somebody's")
-    assert "exists already" in failed(run(*command))
+    assert "already exists" in failed(run(*command))
     assert file.read_text() == "somebody's"
     fine(*command, "--overwrite")
     assert file.read_text() != "somebody's"
@@ -181,7 +181,7 @@ def test_to_writes_files_for_the_nomad_command(tmp_path: Path) -> None:
         f"nomad job run {folder}/payments_payments.submitted.hcl",
     ]
     assert {stat.S_IMODE(path.stat().st_mode) for path in folder.iterdir()} == {0o600}
-    assert "exists already" in failed(run("recover", "--to", folder, THURSDAY, *LOST))
+    assert "already exists" in failed(run("recover", "--to", folder, THURSDAY, *LOST))
     told = json.loads(fine("recover", "--overwrite", "--json", "--to", folder, THURSDAY, *LOST[:3]))
     assert [set(one) for one in told] == [{"Path", "Table", "Key", "Command"}] * 2
 
@@ -189,10 +189,10 @@ def test_to_writes_files_for_the_nomad_command(tmp_path: Path) -> None:
 def test_a_folder_gives_the_last_snapshot_that_has_the_objects(tmp_path: Path) -> None:
     ran = run("recover", FRIDAY.parent, "jobs/payments/payments", "--to", tmp_path)
     assert ran.status == 0
-    assert ran.err == f"snapkit: note: {THURSDAY} is the last of 5 snapshots there with jobs/payments/payments.\n"
+    assert ran.err == f"snapkit: note: {THURSDAY} is the latest of 5 snapshots that contains jobs/payments/payments.\n"
     assert (tmp_path / "payments_payments.job.json").is_file()
     ran = run("recover", FRIDAY.parent, "jobs/default/metrics-agent", "jobs/payments/payments", "--to", tmp_path / "2")
-    assert "wednesday.snap is the last of 5 snapshots there with all 2 objects" in ran.err
+    assert "wednesday.snap is the latest of 5 snapshots that contains all 2 objects" in ran.err
     assert "no trace of this job" in run("recover", FRIDAY.parent, "jobs/shop/nosuch", "--to", tmp_path).err
 
 
@@ -203,7 +203,7 @@ def test_a_folder_gives_the_last_snapshot_that_has_the_objects(tmp_path: Path) -
         (("jobs", "shop"), "A key of jobs has 2 parts (Namespace, ID)"),
         (("nodes", "x"), "Objects of the table 'nodes' can't be recovered"),
         (("jobs", "shop", "nosuch"), "no trace of this job"),
-        (("--dry-run", "--to", "x", "jobs", "shop", "web"), "asks no cluster"),
+        (("--dry-run", "--to", "x", "jobs", "shop", "web"), "does not contact a cluster"),
     ],
 )
 def test_mistakes_are_explained_in_one_line(friday: ServedCluster, arguments: tuple[str, ...], words: str) -> None:

@@ -85,7 +85,7 @@ def test_check_exits_with_1_if_secrets_remain(tmp_path: Path) -> None:
     assert "eyJ" not in ran.out
     fine("redact", FRIDAY, tmp_path / "out.snap")
     said = fine("redact", "--check", tmp_path / "out.snap")
-    assert said.startswith(f"{tmp_path / 'out.snap'}: No secrets found. Searched for: fields of secrets, URLs, ")
+    assert said.startswith(f"{tmp_path / 'out.snap'}: No secrets found. Searched for: secret fields, URLs, ")
     assert "--original FILE" in said
     said = fine("redact", "--check", "--original", FRIDAY, tmp_path / "out.snap")
     assert re.search(r"\d+ secrets of .*friday\.snap\.", said)
@@ -102,11 +102,11 @@ def test_errors_exit_with_2(tmp_path: Path) -> None:
     assert "cut.snap" in failed(run("redact", cut, out))
     assert "cut.snap" in failed(run("redact", "--check", cut))
     assert "Missing argument OUT. Example: snapkit redact friday.snap shared.snap" in failed(run("redact", FRIDAY))
-    assert "--original needs --check" in failed(run("redact", "--original", FRIDAY, FRIDAY, out))
+    assert "--original requires --check" in failed(run("redact", "--original", FRIDAY, FRIDAY, out))
     assert "takes one file" in failed(run("redact", "--check", FRIDAY, out))
     assert not out.exists()
     fine("redact", FRIDAY, out)
-    assert "exists already" in failed(run("redact", FRIDAY, out))
+    assert "already exists" in failed(run("redact", FRIDAY, out))
     fine("redact", "--overwrite", FRIDAY, out)
 
 

@@ -26,7 +26,7 @@ def test_the_page_replaces_a_file_only_with_overwrite(tmp_path: Path) -> None:
     assert text.startswith("<!DOCTYPE html>")
     assert f"<h1>Nomad snapshot {FRIDAY}</h1>" in text
     assert [path.name for path in tmp_path.iterdir()] == ["report.html"]
-    assert "exists already" in failed(run("report", THURSDAY, "-o", page))
+    assert "already exists" in failed(run("report", THURSDAY, "-o", page))
     assert page.read_text("ascii") == text
     fine("report", THURSDAY, "-o", page, "--overwrite")
     assert f"<h1>Nomad snapshot {THURSDAY}</h1>" in page.read_text("ascii")
@@ -50,7 +50,7 @@ def test_a_page_is_not_printed_to_a_terminal() -> None:
     try:
         ran = spawn("report", FRIDAY, stdout=theirs)
         assert ran.status == 2
-        assert ran.err.startswith("snapkit: The report is a page for a browser. Name a file for it: `snapkit report ")
+        assert ran.err.startswith("snapkit: The report is an HTML page. Write it to a file: `snapkit report ")
         os.set_blocking(ours, False)
         with pytest.raises(BlockingIOError):
             os.read(ours, 1)
@@ -99,7 +99,7 @@ def test_a_damaged_snapshot_exits_with_2_but_has_a_page(tmp_path: Path) -> None:
     assert ran.out == f"{page}: {source}: DAMAGED; not OK; 1 error, 1 warning\n"
     [line] = ran.err.splitlines()
     assert line.startswith(f"snapkit: {source}: byte 30,000: The gzip stream ends unexpectedly")
-    assert line.endswith(f"{page} has everything that can still be read")
+    assert line.endswith(f"{page} covers the readable part")
     assert "Damaged." in page.read_text("ascii")
     told = json.loads(run("report", FRIDAY, source, "--json").out)
     assert [bool(snapshot["damage"]) for snapshot in told["snapshots"]] == [False, True]
@@ -110,7 +110,7 @@ def test_a_damaged_snapshot_exits_with_2_but_has_a_page(tmp_path: Path) -> None:
     [
         (["none.snap"], "can't be read"),
         (["-", "-"], "can be read only once"),
-        ([FRIDAY, "--now", "noon"], "The time 'noon' can't be read"),
+        ([FRIDAY, "--now", "noon"], "Invalid time 'noon'"),
         ([FRIDAY, "-o", "none/report.html"], "can't be written"),
     ],
 )

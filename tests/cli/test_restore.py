@@ -70,7 +70,7 @@ def test_plan_apply_and_rollback(friday: ServedCluster, tmp_path: Path) -> None:
     assert {e.who for e in read("j.jsonl", anchor=head)} == {"ann@desk"}
     assert restore("--resume", "j.jsonl", "-o", "review.html").status == 1
     assert "ann@desk" in (tmp_path / "review.html").read_text()
-    assert "exists already" in failed(restore("--resume", "j.jsonl", "-o", "review.html"))
+    assert "already exists" in failed(restore("--resume", "j.jsonl", "-o", "review.html"))
     assert "has to be confirmed" in failed(restore("--rollback", "j.jsonl"))
     assert is_(friday, THURSDAY)
     back = restore("--rollback", "j.jsonl", "--confirm", CONFIRM)
@@ -231,7 +231,7 @@ def test_a_restore_without_a_safety_backup_can_not_be_undone(friday: ServedClust
 
 def test_the_safety_backup_never_replaces_a_file(friday: ServedCluster, tmp_path: Path) -> None:
     (tmp_path / "mine.snap").write_bytes(b"mine")
-    assert "exists already" in failed(restore(THURSDAY, "--confirm", CONFIRM, "--safety", "mine.snap"))
+    assert "exists" in failed(restore(THURSDAY, "--confirm", CONFIRM, "--safety", "mine.snap"))
     (tmp_path / "j.jsonl").write_bytes(b"mine")
     assert "The journal exists already" in failed(restore(THURSDAY, "--confirm", CONFIRM, "--journal", "j.jsonl"))
     assert is_(friday, FRIDAY)
@@ -323,7 +323,7 @@ def test_ctrl_c_explains_how_to_continue(friday: ServedCluster, tmp_path: Path) 
     assert (running.returncode, out) == (130, "")
     # If a socket was just being connected, Python closes it, which `-W error` reports, too.
     assert [line for line in err.splitlines() if line.startswith("snapkit: ")] == [
-        "snapkit: To continue: snapkit restore --resume j.jsonl. To undo it: snapkit restore --rollback j.jsonl",
+        "snapkit: To resume: snapkit restore --resume j.jsonl. To roll back: snapkit restore --rollback j.jsonl",
         "snapkit: interrupted",
     ]
     friday.faults = Faults()
@@ -338,7 +338,7 @@ def test_ctrl_c_explains_how_to_continue(friday: ServedCluster, tmp_path: Path) 
         (["a", "--plan", "--apply", "p"], "The options --apply and --plan are mutually exclusive"),
         (["a", "--plan", "--resume", "j"], "The options --plan and --resume are mutually exclusive"),
         (["--rollback", "j", "--resume", "j"], "The options --resume and --rollback are mutually exclusive"),
-        (["a", "-o", "p"], "--output needs --plan or --resume"),
+        (["a", "-o", "p"], "--output requires --plan or --resume"),
         (["--resume", "missing.jsonl"], "missing.jsonl: There is no such journal"),
         (["missing.snap", "--plan"], "missing.snap"),
         (["missing.snap", "--apply", "missing.json", "--confirm", "x"], "missing.json: The plan can't be read"),
@@ -371,4 +371,4 @@ def test_a_plan_without_a_permanent_token_explains_how_to_continue(
     assert ran.status == 1
     assert "This prevents the restore:\n  preflight.token-lost: " in ran.out
     again = f"snapkit restore {THURSDAY} --plan -o plan.json --overwrite"
-    assert ran.out.endswith(f"Set SNAPKIT_TOKEN_AFTER, then make a new plan: {again}\n")
+    assert ran.out.endswith(f"Set SNAPKIT_TOKEN_AFTER, then create a new plan: {again}\n")

@@ -73,7 +73,7 @@ def test_a_closed_output_stream_is_explained(closed: int, status: int) -> None:
     words = ["sh", "-c", script, "sh", *command("inspect", path_of("v2.0.5/monday"))]
     done = subprocess.run(words, capture_output=True, env=environment(), timeout=60, check=False, text=True)
     assert done.returncode == status
-    told = "snapkit: Standard output is closed. Send it to a file or to /dev/null.\n"
+    told = "snapkit: Standard output is closed. Redirect it to a file or to /dev/null.\n"
     assert done.stderr == (told if closed == 1 else "")
     assert bool(done.stdout) is (closed == 2)
 

@@ -78,8 +78,8 @@ def test_duplication_lists_copies_of_job_versions(opened: Open) -> None:
 @pytest.mark.parametrize(
     ("arguments", "said"),
     [
-        (["--duplication", "--against", "a"], "--duplication can't be combined with --against or --by. Leave out one"),
-        (["--duplication", "--by", "object"], "--duplication can't be combined with --against or --by. Leave out one"),
+        (["--duplication", "--against", "a"], "--duplication can't be combined with --against or --by. Remove one"),
+        (["--duplication", "--by", "object"], "--duplication can't be combined with --against or --by. Remove one"),
         (["--against", "nothing.snap"], "nothing.snap"),
     ],
 )
@@ -99,6 +99,6 @@ def test_sizes_can_be_drawn_as_a_chart(tmp_path: Path) -> None:
         f"{picture}: the 5 largest\n"
     )
     assert "shop/web" in picture.read_text()
-    assert "exists already" in failed(run("sizes", path_of("v2.0.5/friday"), "-o", picture))
-    assert "Leave out" in failed(run("sizes", path_of("v2.0.5/friday"), "--duplication", "-o", tmp_path / "b.svg"))
+    assert "already exists" in failed(run("sizes", path_of("v2.0.5/friday"), "-o", picture))
+    assert "Remove" in failed(run("sizes", path_of("v2.0.5/friday"), "--duplication", "-o", tmp_path / "b.svg"))
     assert "Call it .svg" in failed(run("sizes", path_of("v2.0.5/friday"), "-o", tmp_path / "b.gif"))

@@ -45,9 +45,9 @@ def test_hostile_names_stay_on_their_line(command: str, snapshots: list[Path]) -
 
 def test_rules_are_only_read_from_regular_files(tmp_path: Path) -> None:
     os.mkfifo(tmp_path / "pipe.toml")
-    with pytest.raises(SourceError, match="no regular file"):
+    with pytest.raises(SourceError, match="not a regular file"):
         load_rules(tmp_path)
     (tmp_path / "pipe.toml").unlink()
     (tmp_path / "endless.toml").symlink_to("/dev/zero")
-    with pytest.raises(SourceError, match="no regular file"):
+    with pytest.raises(SourceError, match="not a regular file"):
         load_rules(tmp_path)

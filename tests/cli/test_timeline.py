@@ -66,7 +66,7 @@ def test_the_default_view_shows_people_s_actions() -> None:
         "(before: see jobs in namespace default)",
         "2026-11-23 22:08:55 svc-backup registered job default/metrics-agent: version 0",
     ]
-    assert last == "3 actions; --all includes what Nomad did"
+    assert last == "3 actions; --all includes system events"
     jobs = lines(*WEEK, "--job", "web")
     assert jobs[-1].startswith("4 actions")
     assert all("job shop/web" in row for row in jobs[1:-1])
@@ -184,7 +184,7 @@ def test_format_overrides_the_suffix_and_json_describes_the_file(tmp_path: Path)
 def test_an_existing_file_is_replaced_only_with_overwrite(tmp_path: Path) -> None:
     target = tmp_path / "events.csv"
     target.write_text("mine")
-    assert "exists already" in failed(run("timeline", THURSDAY, "-o", target))
+    assert "already exists" in failed(run("timeline", THURSDAY, "-o", target))
     assert target.read_text() == "mine"
     fine("timeline", THURSDAY, "-o", target, "--overwrite")
     assert target.read_text().startswith('"message"')
@@ -197,10 +197,10 @@ def test_an_existing_file_is_replaced_only_with_overwrite(tmp_path: Path) -> Non
     ("arguments", "expected"),
     [
         ([THURSDAY, path_of("v1.8.4/monday")], "are from different clusters"),
-        ([THURSDAY, "--since", "yesterday-ish"], "The time 'yesterday-ish' can't be read. Examples: 2026-"),
-        ([THURSDAY, "--until", "NaT"], "The time 'NaT' can't be read"),
+        ([THURSDAY, "--since", "yesterday-ish"], "Invalid time 'yesterday-ish'. Examples: 2026-"),
+        ([THURSDAY, "--until", "NaT"], "Invalid time 'NaT'"),
         ([THURSDAY, "--table", "jbos"], "There is no table 'jbos'. Did you mean jobs"),
-        ([THURSDAY, "--format", "csv"], "--format only works with --output"),
+        ([THURSDAY, "--format", "csv"], "--format requires --output"),
         ([THURSDAY, "-o", "events.xlsx"], "A timeline can't be written as"),
         (["/nowhere/*.snap"], "No file matches '/nowhere/*.snap'"),
         (["/nowhere/a.snap"], "/nowhere/a.snap"),
@@ -216,4 +216,4 @@ def test_a_timeline_can_be_drawn_as_a_picture(tmp_path: Path, name: str, begins:
     told = fine("timeline", path_of("v2.0.5/monday"), "--job", "web", "-o", tmp_path / name)
     assert told.startswith(f"{tmp_path / name}: ")
     assert (tmp_path / name).read_bytes().startswith(begins)
-    assert "exists already" in failed(run("timeline", path_of("v2.0.5/monday"), "-o", tmp_path / name))
+    assert "already exists" in failed(run("timeline", path_of("v2.0.5/monday"), "-o", tmp_path / name))

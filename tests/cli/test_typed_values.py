@@ -37,7 +37,7 @@ def test_a_time_as_people_and_programs_write_it(text):
 
 @pytest.mark.parametrize("text", ["Mon Dec  7 09:35:08 CST 2026", "07/12/2026", "2026-12-07 CET", ""])
 def test_an_ambiguous_time_is_refused(text):
-    with pytest.raises(SnapshotError, match="can't be read"):
+    with pytest.raises(SnapshotError, match="Invalid time"):
         moment_of(text)
 
 
@@ -74,7 +74,7 @@ def test_an_export_to_a_folder_on_a_full_disk_names_the_place(tmp_path, monkeypa
 def test_the_command_that_the_overview_suggests_takes_a_name_as_a_name(name, tmp_path):
     job = samples.struct("Job", Namespace="default", ID=name, Type="service", Status="pending", ParentID="", Stop=False)
     (tmp_path / "b.snap").write_bytes(samples.archive({"jobs": [job]}))
-    command = run("overview", tmp_path / "b.snap").out.partition("Look closer: snapkit ")[2].splitlines()[0]
+    command = run("overview", tmp_path / "b.snap").out.partition("Details: snapkit ")[2].splitlines()[0]
     assert command.endswith(f" -- jobs default {name}")
     shown = run(*shlex.split(command))
     assert (shown.status, name in shown.out) == (0, True), shown.err

@@ -131,15 +131,15 @@ def test_options_are_passed_to_verify(made: list[dict[str, Any]]) -> None:
     ("arguments", "words"),
     [
         ([], "Missing argument FILE. Example: `snapkit verify friday.snap`"),
-        (["a", "--check-evidence", "e"], "--check-evidence takes no FILE. Leave FILE out."),
-        (["a", "--anchor", "k"], "--anchor only works with --check-evidence."),
+        (["a", "--check-evidence", "e"], "--check-evidence takes no FILE. Remove FILE."),
+        (["a", "--anchor", "k"], "--anchor requires --check-evidence."),
         (["--check-evidence", "e", "--format", "junit"], "--check-evidence can't print junit"),
-        (["a", "--json", "--format", "html"], "--json contradicts --format html"),
+        (["a", "--json", "--format", "html"], "--json conflicts with --format html"),
         (["a", "b", "--digest", "x"], "--digest works with one file only"),
         (["a", "b", "--salvage", "x"], "--salvage works with one file only"),
         (["-", "--salvage", "x"], "--salvage can't read standard input again"),
-        (["a", "--salvage", "x", "--output", "x"], "x: Two outputs have the same name"),
-        (["a", "--now", "yesterday"], "The time 'yesterday' can't be read"),
+        (["a", "--salvage", "x", "--output", "x"], "x: Two outputs have the same path"),
+        (["a", "--now", "yesterday"], "Invalid time 'yesterday'"),
     ],
 )
 def test_contradictory_options_are_refused(arguments: list[str], words: str, made: list[Any]) -> None:
@@ -247,7 +247,7 @@ def test_output_writes_a_private_file_and_prints_one_line_per_source(form: str, 
     assert "made.error" in text
     assert "made.note" in text
     made.clear()
-    assert "exists already" in failed(run("verify", "note", "--output", path, "--format", form))
+    assert "already exists" in failed(run("verify", "note", "--output", path, "--format", form))
     assert made == [], "told before the work, not after"
     assert path.read_text(encoding="utf-8") == text
     fine("verify", "note", "--output", path, "--format", form, "--overwrite")
@@ -342,7 +342,7 @@ def test_salvage_saves_intact_records_and_reports_the_losses(form: str, cut: Pat
         kept = list(part.raw())
         assert kept
         assert kept == list(whole.raw())[: len(kept)]
-    assert "exists already" in failed(run("verify", cut, "--salvage", out))
+    assert "already exists" in failed(run("verify", cut, "--salvage", out))
     assert run("verify", cut, "--salvage", out, "--overwrite").status == 1
 
 

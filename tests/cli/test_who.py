@@ -149,12 +149,12 @@ def test_changed_rights_exit_with_1() -> None:
         (["--token", "pager", "--can", "submit-job"], "can't be combined"),
         (["--did", "--can", "submit-job"], "--can and --did can't be combined"),
         (["--did", "--against", "x"], "--did and --against can't be combined"),
-        (["--namespace", "shop"], "--namespace only works with --can"),
-        (["--token", "pager", "--path", "a"], "--path only works with --can"),
+        (["--namespace", "shop"], "--namespace requires --can"),
+        (["--token", "pager", "--path", "a"], "--path requires --can"),
         (["--against", "no-such-file"], "no-such-file"),
         (["--against", str(MONDAY), "--token", "nope"], "has no record 'nope'"),
         (["--against", str(TUESDAY), "--now", "now"], "can't be combined with --against"),
-        (["--can", "submit-job", "--now", "yesterday"], "The time 'yesterday' can't be read"),
+        (["--can", "submit-job", "--now", "yesterday"], "Invalid time 'yesterday'"),
     ],
 )
 def test_mistakes_are_explained_in_one_line(arguments: list[str], said: str) -> None:

@@ -107,7 +107,7 @@ def test_links_are_buttons_that_name_the_object(opened: Open) -> None:
 def test_snapkit_with_only_a_file_prints_the_overview() -> None:
     printed = fine("data/v2.0.5/wednesday.snap")
     assert "payments/payments" in printed
-    assert "Look closer: snapkit show data/v2.0.5/wednesday.snap jobs payments payments\n" in printed
+    assert "Details: snapkit show data/v2.0.5/wednesday.snap jobs payments payments\n" in printed
     assert json.loads(fine("overview", "data/v2.0.5/wednesday.snap", "--json"))["schema"] == "snapkit.overview/1"
 
 

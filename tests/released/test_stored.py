@@ -357,7 +357,7 @@ def test_a_file_of_a_newer_snapkit_is_refused_and_not_changed(kind: Format, read
     name = PROGRESS if kind is formats.COURSE else REPORTED
     path = write(kind, tmp_path / "new" / name, version=kind.number + 1, exercises={})
     before = path.read_bytes()
-    message = f"A newer snapkit wrote this {kind.name}: its format has number {kind.number + 1}. Update snapkit."
+    message = f"A newer snapkit wrote this {kind.name}: its format version is {kind.number + 1}. Upgrade snapkit."
     with pytest.raises(SnapshotError, match=re.escape(message)):
         read(path)
     assert path.read_bytes() == before

@@ -72,9 +72,9 @@ def test_the_command_takes_patterns(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setenv("NOMAD_ADDR", cluster.address)
         monkeypatch.setenv("NOMAD_TOKEN", cluster.token)
         said = fine("recover", THURSDAY, "*/payments/*", "jobs/shop/*", "--dry-run")
-        assert "+ jobs payments/payments: comes back" in said
+        assert "+ jobs payments/payments: will be created" in said
         assert "= jobs shop/web: differs, and is skipped" in said
         moved = fine("recover", THURSDAY, "jobs/payments/*", "--namespace", "shop", "--stopped", "--dry-run")
-        assert "+ jobs shop/payments: comes back" in moved
+        assert "+ jobs shop/payments: will be created" in moved
         assert "stopped" in moved
         assert "No recoverable object matches" in failed(run("recover", THURSDAY, "jobs/nosuch/*", "--dry-run"))

@@ -79,4 +79,4 @@ def test_the_command_writes_it_and_shows_a_peers_json(tmp_path: Path) -> None:
     ran = run("export", path_of("v2.0.5/monday"), tmp_path / "copy.snap", "--archive", "--json")
     assert (json.loads(ran.out)["Index"], ran.err) == (96, "")
     told = failed(run("export", path_of("v2.0.5/monday"), tmp_path / "b.snap", "--archive", "--table", "jobs"))
-    assert "Leave out" in told
+    assert "Remove --table" in told

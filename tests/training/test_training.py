@@ -531,7 +531,7 @@ def test_snapkit_lab_opens_the_course(folder: str | None, tmp_path: Path, monkey
     monkeypatch.chdir(tmp_path)
     ran = run("lab", "--training", *(["--folder", folder] if folder else []), "--allow-root")
     folder = folder or "snapkit-training"
-    assert ran == (0, "", f"Your course is in {folder}. Ctrl-C twice ends JupyterLab.\n")
+    assert ran == (0, "", f"Your course is in {folder}. Press Ctrl-C twice to stop JupyterLab.\n")
     [command] = started
     assert command[:3] == [sys.executable, "-m", "jupyterlab"]
     assert f"--ServerApp.root_dir={tmp_path / folder}" in command

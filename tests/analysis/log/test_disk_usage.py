@@ -47,4 +47,4 @@ def test_json_is_still_about_the_newest_state(tmp_path: Path) -> None:
     disk = unpacked("1.11.3", tmp_path)
     said = run("sizes", disk, "--json")
     assert (said.out, "--by disk" in said.err) == (run("sizes", states(disk)[-1], "--json").out, True)
-    assert "needs a server's data directory" in failed(run("sizes", path_of("v2.0.5/friday"), "--by", "disk"))
+    assert "requires a server's data directory" in failed(run("sizes", path_of("v2.0.5/friday"), "--by", "disk"))

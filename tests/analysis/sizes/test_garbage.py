@@ -375,7 +375,7 @@ def test_the_command_prints_totals_and_objects() -> None:
     total = sum(row["Bytes"] for row in json.loads(fine("sizes", friday, "--gc", "--now", "2030-01-01", "--json")))
     assert total == sum(row["Bytes"] for row in objects) > 0
     assert f"`nomad system gc` would remove {len(objects)} records" in fine("sizes", friday, "--gc")
-    assert "--now only works with --gc" in failed(run("sizes", friday, "--now", "now"))
+    assert "--now requires --gc" in failed(run("sizes", friday, "--now", "now"))
     assert "--gc can't be combined" in failed(run("sizes", friday, "--gc", "--by", "job"))
 
 
