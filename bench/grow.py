@@ -163,8 +163,9 @@ def main() -> None:
     parser.add_argument("target", type=Path)
     parser.add_argument("--megabytes", type=int, default=200)
     parser.add_argument("--seed", type=int, default=0)
+    parser.add_argument("--copies", type=int, default=0, help="Use this many copies instead, with their Raft indexes.")
     options = parser.parse_args()
-    size, compressed = grow(options.source, options.target, options.megabytes, options.seed)
+    size, compressed = grow(options.source, options.target, options.megabytes, options.seed, options.copies)
     print(f"{size:,} bytes of state, {compressed:,} compressed, ratio {size / compressed:.1f}")
 
 
