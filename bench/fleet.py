@@ -1,30 +1,24 @@
-"""Measures the fleet's store with 1 GB of state, compared with an older commit in the same run.
+"""Measures the fleet's store for two nights of a large cluster. In the second, 1% of the records are changed.
 
-    python -m bench.grow data/v2.0.5/friday.snap big.snap --megabytes 1000
-    python -m bench.fleet big.snap folder --before 0950668 --write results.md
+    python -m bench.fleet --megabytes 1000
 
-It measures two nights. In the second, 1% of the records are changed. Each step runs in its own process, and the two
-versions take turns. Only CPU time and memory count, because the machine may be busy.
+Each step runs in its own process. The results are its CPU time, and its peak memory above that after the imports.
 """
 
 from __future__ import annotations
 
 import argparse
 import hashlib
-import io
-import os
-import shutil
-import subprocess
-import sys
-import tarfile
+import tempfile
 import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import snapkit
-from bench.speed import peak_memory
-from bench.turns import publish
+from bench.grow import grow
+from bench.speed import SMALL, peak_memory
+from bench.turns import medians, options, publish
 from snapkit import archive
 from snapkit.schema.codec import pack, text, unpack
 from snapkit.schema.types import BY_BYTE
@@ -66,22 +60,20 @@ def _change(snapshot: Snapshot) -> Iterator[bytes]:
             yield bytes([byte]) + pack(record)
 
 
-def measure(step: str, folder: Path, store: Path) -> None:
-    """Run one step with the imported snapkit. Print the CPU seconds, and the MiB above the start."""
-    is_old = hasattr(snapkit.Catalog, "extract")
+def measure(step: str, directory: Path) -> None:
+    """Run one step. Print the CPU seconds, and the MiB above the start."""
+    store = directory / "store"
     small: dict[str, Any] = {"store": store.with_name(f"{store.name}-warm"), "key": "bench"}
     snapkit.Catalog(str(ROOT / "data" / "v2.0.5" / "*.snap"), **small).sql("SELECT count(*) FROM jobs")  # imports
-    options: dict[str, Any] = {"store": store, "key": "bench"}
-    nights = [str(folder / f"{night}.snap") for night in (1, 2)]
+    settings: dict[str, Any] = {"store": store, "key": "bench"}
+    nights = [str(directory / f"{night}.snap") for night in (1, 2)]
     before, started = peak_memory(), time.process_time()
     if step == "check":
         snapkit.Catalog(nights[0]).refresh()
     elif "extraction" in step:
-        catalog: Any = snapkit.Catalog(nights[: 1 + step.startswith("second")], **options).refresh()
-        if is_old:
-            catalog.extract()
+        snapkit.Catalog(nights[: 1 + step.startswith("second")], **settings).refresh()
     else:
-        catalog = snapkit.Catalog(nights, **options)
+        catalog = snapkit.Catalog(nights, **settings)
         key = ("default", "node-exporter-00000") if step != "growth by job" else ()
         if step in SQL:
             catalog.sql(SQL[step])
@@ -94,72 +86,22 @@ def measure(step: str, folder: Path, store: Path) -> None:
     print(time.process_time() - started, (peak_memory() - before) / 1024)
 
 
-def run(step: str, code: Path, folder: Path, store: Path) -> tuple[float, float]:
-    """Measure one step in a new process, with the snapkit of this folder."""
-    variables = os.environ | {"PYTHONPATH": f"{code}{os.pathsep}{ROOT}"}
-    line = [sys.executable, "-c", "from bench.fleet import main; main()", str(folder), str(store), "--step", step]
-    output = subprocess.run(line, check=True, capture_output=True, text=True, cwd=folder, env=variables).stdout
-    seconds, memory = map(float, output.split())
-    return seconds, memory
-
-
-def megabytes(folder: Path) -> float:
-    """Return the size of all files in a folder."""
-    return sum(path.stat().st_size for path in folder.rglob("*") if path.is_file()) / 1e6
-
-
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("source", type=Path)
-    parser.add_argument("folder", type=Path)
-    parser.add_argument("--before", default="0950668", help="The commit to compare with.")
-    parser.add_argument("--step", help=argparse.SUPPRESS)
-    parser.add_argument("--write", type=Path)
-    options = parser.parse_args()
-    if options.step:
-        measure(options.step, options.source, options.folder)
+    parser = options(__doc__, 1)
+    parser.add_argument("--child", nargs=2, help=argparse.SUPPRESS)
+    arguments = parser.parse_args()
+    if arguments.child:
+        measure(arguments.child[0], Path(arguments.child[1]))
         return
-    folder = options.folder.resolve()
-    folder.mkdir(parents=True, exist_ok=True)
-    if not (folder / "2.snap").exists():
-        shutil.copyfile(options.source, folder / "1.snap")
-        next_night(folder / "1.snap", folder / "2.snap")
-    older = folder / "before"
-    if not older.exists():
-        code = subprocess.run(["git", "archive", options.before, "snapkit"], cwd=ROOT, check=True, capture_output=True)
-        with tarfile.open(fileobj=io.BytesIO(code.stdout)) as tar:
-            tar.extractall(older, filter="data")
-    rows, sizes = [], []
-    for name in ("store-before", "store-now"):
-        shutil.rmtree(folder / name, ignore_errors=True)
-    for step in STEPS:
-        was = run(step, older, folder, folder / "store-before")
-        now = run(step, ROOT, folder, folder / "store-now")
-        rows.append(f"| {step} | {was[0]:.1f} | {now[0]:.1f} | {was[1]:,.0f} | {now[1]:,.0f} |")
-        print(rows[-1], file=sys.stderr, flush=True)
-        if "extraction" in step:
-            sizes.append([megabytes(folder / name) for name in ("store-before", "store-now")])
-    with snapkit.open(folder / "1.snap") as snapshot:
-        size = snapshot.meta.size / 1e6
-    newline = "\n"
-    publish(
-        f"""# The fleet's store
-
-What `snapkit fleet` takes for two nights of a cluster with {size:,.0f} MB of state, by `bench/fleet.py`. The second
-night has 1% changes. "Before" is commit {options.before}, which wrote Parquet files. "Now" is a DuckDB file.
-
-| step | before: seconds of processor | now | before: MiB of memory | now |
-| --- | --- | --- | --- | --- |
-{newline.join(rows)}
-
-- Memory is counted above the start of the process, which takes about 170 MiB.
-- Today, the first extraction also verifies the backup. Before, that took the step `check` again.
-- The store takes {sizes[0][0]:,.0f} MB before and {sizes[0][1]:,.0f} MB now. With the second night, it takes
-  {sizes[1][0]:,.0f} MB and {sizes[1][1]:,.0f} MB. In return, DuckDB merges, locks and indexes by itself, and anybody
-  can open the file.
-""",
-        options.write,
-    )
+    with tempfile.TemporaryDirectory() as temporary:
+        directory = Path(temporary)
+        size, _ = grow(SMALL, directory / "1.snap", arguments.megabytes)
+        next_night(directory / "1.snap", directory / "2.snap")
+        figures = medians({step: ("bench.fleet", step, temporary) for step in STEPS}, rounds=1)  # they fill the store
+        stored = sum(path.stat().st_size for path in (directory / "store").rglob("*") if path.is_file())
+    rows = [f"| {step} | {seconds:.1f} | {memory:,.0f} MiB |" for step, (seconds, memory) in figures.items()]
+    summary = f"{size / 1e6:,.0f} MB of state. The store takes {stored / 1e6:,.0f} MB."
+    publish("\n".join([summary, "", "| step | seconds | memory |", "| --- | --- | --- |", *rows, ""]), arguments.write)
 
 
 if __name__ == "__main__":
