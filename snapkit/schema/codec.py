@@ -87,7 +87,7 @@ codecs.register_error("go", _replace_as_go_does)
 
 
 def decompress_payload(payload: bytes) -> bytes | None:
-    """Decompress the Payload of a dispatched job. Return None if it is not in Snappy's block format, or is a bomb.
+    """Decompress the Payload of a dispatched job. Return None for invalid Snappy data or a decompression bomb.
 
     Source: nomad/job_endpoint.go, Dispatch.
     """
@@ -104,7 +104,7 @@ def compress_payload(payload: bytes) -> bytes:
     return bytes(cramjam.snappy.compress_raw(payload))
 
 
-# -- fields of unpacked records. A hostile one can have anything in any field, so each function returns one type.
+# -- fields of unpacked records. A malformed record can have any value, so each function returns one type.
 
 
 def text_field(value: Any) -> str:
@@ -277,10 +277,10 @@ def parse_duration(value: Any) -> int:
 
 
 def hides_items(type_: Type, shape: Literal["map", "list"]) -> bool:
-    """Whether to mask text in the items of a map or list for which the schema has no type.
+    """Whether to mask strings in the items of a map or list for which the schema has no type.
 
-    These are the unknown fields of a struct, and all items where the schema expects something else than a map or list.
-    A newer Nomad may keep secrets there.
+    These are the unknown fields of a struct, and all items where the schema expects something other than a map or list.
+    A newer Nomad may store secrets there.
     """
     return type_.kind not in (shape, "any")
 
@@ -568,7 +568,7 @@ def walk(value: Any, type_: Type, path: str = "", secret: bool = False) -> Itera
 
 
 def _walk(value: Any, type_: Type, path: str, secret: bool, field: str, depth: int, leaves: list[Leaf]) -> None:
-    """Append the leaves of a value. Redaction calls this for each value of a state, so it has to be fast."""
+    """Append the leaves of a value."""
     if depth == 0:
         raise RecordError(f"The value is nested more than {MAX_DEPTH} deep")
     if isinstance(value, dict):
@@ -601,7 +601,7 @@ def _name(key: Any) -> str:
     return str(key)
 
 
-# -- parts of packed records, which are unpacked only if somebody needs them
+# -- parts of packed records, which are unpacked only on demand
 
 _TEXTS = msgspec.msgpack.Decoder(list[str | None])
 #: Decoders of a map, a list of maps, and a list. They leave the values packed.
@@ -678,7 +678,7 @@ def unpack_column(packed: Sequence[Buffer]) -> list[Any]:
 
 
 def unpack_texts(array: Buffer) -> list[str | None]:
-    """Unpack a msgpack array of texts."""
+    """Unpack a msgpack array of strings."""
     with suppress(*MSGSPEC_ERRORS):  # text that is not UTF-8, or another value
         return _TEXTS.decode(array)
     values = unpack(array)

@@ -1,9 +1,9 @@
-"""Recognises credentials in text that is no secret as a whole, such as a URL, a service tag or a message.
+"""Detects credentials in strings that are not entirely secret, such as a URL, a service tag or a message.
 
 Output and `redact` both use `FORMS`. Each form is applied to the result of those before it. Add a new form at the end:
 then text that an earlier release masked or redacted can be brought up to date, and its replacements stay the same.
 
-Each expression takes linear time for every text.
+Each expression takes linear time for any input.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ MASKED = re.compile(r"masked:[0-9a-f]{12}")
 
 @dataclass(frozen=True)
 class Form:
-    """A way in which credentials are written."""
+    """A pattern of credentials."""
 
     name: str  # what `redact --check` calls it
     expression: str  # the credential is the last group that matched, or else the whole match
@@ -58,7 +58,7 @@ _NAME = (
     r"|(?:(?<![A-Za-z])(?i:pass|pwd?|psk|auth|key|creds)|(?<=[a-z])(?:Pass|Pwd|Auth|Key)))"
 )
 _PASSWORD_NAME = r"(?i:password|passwd|passphrase|api[_-]?key|authorization|-token|-secret)"
-#: Values that switch something on or off, or that refer to a credential elsewhere.
+#: Values that enable or disable something, or that refer to a credential elsewhere.
 _NO_CREDENTIAL = (
     r"(?!(?i:true|false|none|null|off|on|yes|no|enabled|disabled|required|optional)(?![^\s\"',;)])|\$\{|\{\{)"
 )
@@ -138,7 +138,7 @@ SETTINGS = (
     _form(
         "password",
         rf"(?<!/){_PASSWORD_NAME}: ?{_NO_CREDENTIAL}{_SCHEME}{_VALUE}",
-        # Errors go on with words or a path after the colon: `failed to renew token: permission denied`.
+        # Errors continue with words or a path after the colon: `failed to renew token: permission denied`.
         rf"{_NAME}(?:: | is )(?!masked:)(?=[\w+=!-]{{0,100}}\d)([\w+=!-]{{6,}}+)(?![/:]|\.\w)",
         is_guess=True,
     ),
@@ -155,18 +155,18 @@ HINT = (
 _HINT = re.compile(HINT)
 _HINT_OF_GUESS = re.compile(HINT + r"|[A-Za-z0-9]{20}")
 _SECRET_NAME = re.compile(rf"{_NAME}(?:s|[_.-]?(?i:id|hash|b64|base64|value))?$|(?i:passw|secret|token|webhook|dsn$)")
-MAX_CACHED = 2_000  # characters of a text whose result is cached
+MAX_CACHED = 2_000  # characters of a string whose result is cached
 
 
 def names_credential(name: str) -> bool:
-    """Whether the name of a setting says that its value is a credential, as `db_password` does."""
+    """Whether the name of a setting indicates that its value is a credential, as `db_password` does."""
     return _SECRET_NAME.search(name) is not None
 
 
 def mask_credentials(text: str, mask: Mask, *, free_text: bool = False) -> str:
-    """Return a string with its credentials masked. In free text, all that looks random counts as one.
+    """Return a string with its credentials masked. In free text, any random-looking string counts as one.
 
-    Mask a text before you shorten or split it: a part of a credential can't be recognised.
+    Mask a string before you truncate or split it: a partial credential can't be detected.
     """
     if mask is None or not (_HINT_OF_GUESS if free_text else _HINT).search(text):
         return text
@@ -175,7 +175,7 @@ def mask_credentials(text: str, mask: Mask, *, free_text: bool = False) -> str:
     return _masked(text, mask, free_text)
 
 
-@lru_cache(maxsize=20_000)  # most texts occur in many records
+@lru_cache(maxsize=20_000)  # most strings occur in many records
 def _masked(text: str, mask: Callable[[bytes], str], free_text: bool) -> str:
     def replacement(secret: str) -> str:
         if MASKED.fullmatch(secret.rstrip(").,;")):

@@ -135,7 +135,7 @@ def _fill_task(job: Object, group: Object, task: Object) -> None:
     task["LogConfig"] = _add_missing(task.get("LogConfig"), _LOGS)
     task["RestartPolicy"] = _add_missing(task.get("RestartPolicy"), group["RestartPolicy"])
     task["KillTimeout"] = task.get("KillTimeout") or 5 * SECOND
-    # A task has its default identity in a field of its own, and the others in a list.
+    # A task has its default identity in a separate field, and the others in a list.
     own = [identity for identity in task.get("Identities") or () if identity.get("Name", "default") == "default"]
     task["Identity"] = _add_missing(next(iter(own), task.get("Identity")))
     _fill_empty(task["Identity"], _IDENTITY)
@@ -189,7 +189,7 @@ def _fill_empty(item: Object, defaults: Mapping[str, Any]) -> None:
 
 
 def _add_missing(item: Mapping[str, Any] | None, *defaults: Mapping[str, Any]) -> Object:
-    """Return a copy of an object with defaults for its missing fields. The first default counts. Empty fields stay."""
+    """Return a copy with defaults for its missing fields. The first default wins. Empty fields are kept."""
     result: Object = {}
     for fields_ in (*reversed(defaults), item or {}):
         result |= {name: value for name, value in fields_.items() if value is not None}

@@ -1,4 +1,4 @@
-"""Decides what output shows of a string in a record. All text that is shown without `reveal` passes `shown_text()`."""
+"""Decides how much of a string in a record is masked. Without `reveal`, every string passes `shown_text()`."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _PATH = re.compile(r"""["`]([\w./@~*-]{1,256}(?:\?version=\d+)?)["`]""")
 
 @dataclass(frozen=True, slots=True)
 class MetadataShown:
-    """A mask that lets metadata through, apart from the credentials in it."""
+    """A mask that shows metadata, apart from the credentials in it."""
 
     mask: Callable[[bytes], str]
 
@@ -44,7 +44,7 @@ def entry_type(type_: Type, name: str) -> Type:
 
 
 def is_shown(type_: Type, mask: Mask) -> bool:
-    """Whether a text in a sensitive field is shown, apart from its credentials."""
+    """Whether a string in a sensitive field is shown, apart from its credentials."""
     if mask is None or type_.content in ("image", "command"):
         return True
     return type_.content == "metadata" and isinstance(mask, MetadataShown)

@@ -28,33 +28,33 @@ class RecordType:
     struct: str  # the Go struct of a record
     key: tuple[str, ...]  # the fields that identify a record. Empty for a table without a key
     since: str  # the first release whose servers know the type byte
-    group: str = "Internals"  # the heading that it stands under in lists of tables
-    position: int = 0  # its place in the stream that servers write, from 1. 0: no release writes it
+    group: str = "Internals"  # the heading under which it appears in lists of tables
+    position: int = 0  # its position in the stream that servers write, from 1. 0: no release writes it
     #: The table's name in the Index table. None: the same name. Empty: the Index table does not list it.
     index_row: str | None = None
     stamped: bool = False  # each write to the table, and nothing else, raises its row in the Index table
-    #: Servers and clients never change its records, so `diff` and `triage` list its changes as actions of people.
+    #: Servers and clients never change its records, so `diff` and `triage` list its changes as user actions.
     only_people_write: bool = False
     tracks_writes: bool = False  # each write of a record raises its ModifyIndex
-    #: The key is a name that people choose, so a deleted record can return as a different one.
+    #: The key is a name that users choose, so a deleted record can return as a different one.
     reuses_names: bool = False
     #: The release from which every state has a record, such as (1, 6). Empty: a state may have none.
     required_since: tuple[int, ...] = ()
     event: str = ""  # the first word of its events in the timeline, as in `node.created`. Empty: it has no events
-    #: The name of a record in the timeline, with fields in braces. Empty: `analysis/events.py` has a function.
+    #: The name of a record in the timeline, with fields in braces. Empty: `timeline/events.py` has a function.
     label: str = ""
     time_may_be_older: bool = False  # the times of a record may be those of an earlier write
-    description: tuple[str, ...] = ()  # the fields that describe a record whose key says nothing to people
+    description: tuple[str, ...] = ()  # the fields that describe a record whose key is not human-readable
     past_times: tuple[str, ...] = ()  # the times that can't be later than the snapshot
     columns: tuple[str, ...] = ()  # the columns that are shown first, after the key. Empty: all that are not nested
     #: The fields in other records with the key of a record of this type: `Field`, or `Struct.Field`.
     named_by: tuple[str, ...] = ()
     #: The fields with the keys of the records to which a record belongs, by the table of those records.
     belongs_to: Mapping[str, str] = field(default_factory=dict, hash=False)
-    #: The preflight check that reports what a restore does to its records. Empty: people don't manage them.
+    #: The preflight check that reports what a restore does to its records. Empty: users don't manage them.
     preflight: str = ""
-    api_path: str = ""  # the path of one record in Nomad's API. Empty: it can't be written back on its own
-    #: The capability that people need to write a record: `submit-job`, or `node write` with its scope. Empty: only
+    api_path: str = ""  # the path of one record in Nomad's API. Empty: it can't be written back individually
+    #: The capability that users need to write a record: `submit-job`, or `node write` with its scope. Empty: only
     #: servers and clients write it.
     write_right: str = ""
 
@@ -68,7 +68,7 @@ class RecordType:
 
     @property
     def settable(self) -> tuple[str, ...]:
-        """The fields that people set through the API. The server sets the others."""
+        """The fields that users set through the API. The server sets the others."""
         if not self.api_path:
             return ()
         return tuple(name for name, field in fields(self.struct).items() if not field.set_by_server)
@@ -345,17 +345,17 @@ OMIT_EMPTY = frozenset({"AllocatedPortMapping", "Allocation", "Evaluation", "Net
 #: - `may`: often contains secrets. Masked by default.
 #: - `url`: text with URLs that may contain credentials. Only these are masked.
 #: - `identifies`: identifies a person or a host.
-#: - `free`: text that people or programs write, which may contain anything.
+#: - `free`: text that users or programs write, which may contain anything.
 Sensitivity: TypeAlias = Literal["", "always", "may", "url", "identifies", "free"]
-#: What a text is, if that decides how much of it is shown. `masking.shown_text()` has the rules.
+#: The kind of content in a string, where it affects masking. `masking.shown_text()` has the rules.
 Content: TypeAlias = Literal["", "free", "metadata", "template", "config", "image", "command"]
 
-#: What a field that only servers set says:
+#: The meaning of a field that only servers set:
 #:
 #: - `age`: when, or at which index, the object was last written. Every routine update changes it.
-#: - `rewrite`: it changes if somebody writes the object again, also with the same content.
+#: - `rewrite`: it changes if the object is written again, even with the same content.
 #: - `state`: the state of the object, or something that is computed from its content.
-#: - `identity`: which object it is, or where it comes from. Unlike the others, a change of it matters to people.
+#: - `identity`: which object it is, or where it comes from. Unlike the others, a change of it matters to users.
 SetByServer: TypeAlias = Literal["", "age", "rewrite", "state", "identity"]
 
 
@@ -391,7 +391,7 @@ class Field:
     secret: bool = False  # whether it is masked by default: `always` or `may`
     text_duration: bool = False  # whether it is a duration that is text in Nomad's JSON
     nilable: bool = False  # whether it is a pointer in Go, which is nil without a value
-    set_by_server: SetByServer = ""  # why people can't set it. Empty if they can
+    set_by_server: SetByServer = ""  # why users can't set it. Empty if they can
     added: tuple[int, ...] = ()  # the exact first release that has it, in objects that can be recovered. Or empty
     removed: tuple[int, ...] = ()  # the exact first release that no longer has it. Or empty
 
@@ -472,7 +472,7 @@ SENSITIVE = cast("Mapping[str, Sensitivity]", _marked("sensitive: "))
 SECRETS = frozenset(place for place, sensitivity in SENSITIVE.items() if sensitivity in ("always", "may"))
 #: The integer fields that are times: `Struct.Field` -> unit, as in NumPy. The data itself does not show it.
 INTEGER_TIMES: Mapping[str, str] = _marked("time in ")
-#: The fields that identify the items of a list: struct -> field. It is unique in each list that people write.
+#: The fields that identify the items of a list: struct -> field. It is unique in each list that users write.
 LIST_NAMES: Mapping[str, str] = dict(place.rsplit(".", 1) for place in _marked("names the item"))
 
 
@@ -529,12 +529,12 @@ def index_row(table: str) -> str:
     return row
 
 
-#: Other words of the nomad command -> our tables.
+#: Aliases from the Nomad CLI, and their tables.
 _OTHER_NAMES = {"allocation": "allocs", "evaluation": "evals", "ns": "namespaces", "var": "variables"}
 
 
 def table_name(text: str) -> str:
-    """Return the table that a person means: `jobs` for `job`, and `acl_policies` for `policy`. Other text stays."""
+    """Return the table that a user means: `jobs` for `job`, `acl_policies` for `policy`. Others are unchanged."""
     word = text.lower().replace("-", "_")
     for kind in TYPES:
         singular = re.sub("ies$", "y", kind.table).removesuffix("s")

@@ -1,8 +1,8 @@
 """Reads which tokens were used for two actions: registering a job version, and draining a node.
 
 The state records no other identities. A token is not a person: it may be shared or stolen. The token may also be older
-than the record, because Nomad makes some versions from earlier ones, and copies their token. `_origin_of_token()` tells
-these cases apart.
+than the record, because Nomad derives some versions from earlier ones, and copies their token. `_origin_of_token()`
+distinguishes these cases.
 
 Source: Nomad's nomad/job_endpoint.go (doRegister, Revert, Scale, Dispatch), nomad/periodic.go, nomad/fsm.go
 (handleJobDeregister), nomad/state/state_store.go (updateNodeDrainImpl), structs.AuthenticatedIdentity.String; seen on
@@ -34,7 +34,7 @@ class ActorReference:
     table: str  # the table of the record: `job_versions`, `nodes`, or `allocs` (for their copy of a deleted version)
     key: tuple[Any, ...]  # the key of the record
     did: str  # `registered` (a job version) or `drained` (started, changed or ended the drain of a node)
-    by: str  # `token`, `anonymous`, or a server's name for another identity, such as `alloc` (a task) or `client`
+    by: str  # `token`, `anonymous`, or Nomad's name for another identity, such as `alloc` (a task) or `client`
     id: str  # the token's AccessorID, or the ID of another identity
     certain: bool  # whether the identity made the write at `index`. Otherwise it made this write or an earlier one
     index: int | None  # the Raft index of the write. None if it is unknown
@@ -46,7 +46,7 @@ def job_registrations(
 ) -> Iterator[ActorReference]:
     """Yield the token that registered each job version whose key `is_selected`.
 
-    A run of a periodic or parameterized job is a child job with the token of its parent. It is left out if the parent
+    A run of a periodic or parameterized job is a child job with the token of its parent. It is omitted if the parent
     exists. Otherwise it is the only trace of that token, and the reference is not certain.
     """
     jobs, versions = snapshot.records("jobs"), []
@@ -85,7 +85,7 @@ def references_from_alloc_copies(snapshot: Snapshot) -> Iterator[ActorReference]
 
 
 class _Version(NamedTuple):
-    """The registration of a job version. Numbers and texts that the version lacks are None."""
+    """The registration of a job version. Missing numbers and strings are None."""
 
     found_in: tuple[Any, ...]  # the key of the record that has the version: its own, or an allocation
     job: tuple[str, str]  # the namespace and the ID of the job
@@ -120,7 +120,7 @@ def _read_version(key: tuple[Any, ...], job: Mapping[bytes, Any], found_in: tupl
 
 
 def _references(table: str, versions: Iterable[_Version], snapshot: Snapshot) -> Iterator[ActorReference]:
-    """Yield the token of each version, unless it was copied. If nobody knows, the reference is not certain."""
+    """Yield the token of each version, unless it was copied. If that is unknown, the reference is not certain."""
     registrations, scalings = _registration_indexes(snapshot), _scalings(snapshot)
     for version in _compared_with_earlier(versions):
         origin = _origin_of_token(version, registrations, scalings)
@@ -136,10 +136,10 @@ def _origin_of_token(
     """Return whether the token of a version made it (`own`), or was copied from another version.
 
     Registering a job and `nomad job revert` write the token of the request. All else copies one: scaling, stopping, the
-    automatic revert after a failed deployment, and running a periodic or parameterized job. The first rule that fits
-    the version decides:
+    automatic revert after a failed deployment, and running a periodic or parameterized job. The first rule that
+    matches decides:
 
-    1. It has the time of a scaling: copied.
+    1. It has the time of a scaling event: copied.
     2. Any of these is true, and it is not a run, which has the token of its parent: own.
        - It is the first version of the job.
        - The job is periodic or parameterized, and not stopped. Nomad neither scales nor reverts such a job.
@@ -147,7 +147,7 @@ def _origin_of_token(
        - No earlier version had the token, so there was nothing to copy.
     3. It has the time of an earlier version, which an automatic revert copies, too: copied.
     4. It is stopped, and an earlier version had the token: copied.
-    5. Otherwise: unknown. If the token is a copy, the other version may be gone, and this is the only trace of it.
+    5. Otherwise: unknown. If the token is a copy, the other version may be deleted, leaving no other trace.
 
     One case is wrong: if a task reverts a job with its own identity, the new version has the token of the version to
     which the job was reverted, and that counts as `own`.
@@ -189,7 +189,7 @@ def _compared_with_earlier(versions: Iterable[_Version]) -> Iterator[_Version]:
 
 
 def _scalings(snapshot: Snapshot) -> set[tuple[Any, ...]]:
-    """Return the namespace, job and time of each scaling. The new version keeps the token of the version before it."""
+    """Return the namespace, job and time of each scaling event. The new version keeps the previous token."""
     scalings: set[tuple[Any, ...]] = set()
     for key, record in snapshot.records("scaling_events").items():
         groups = dict(entries(pick(record, {"ScalingEvents": None}), b"ScalingEvents"))
@@ -199,15 +199,15 @@ def _scalings(snapshot: Snapshot) -> set[tuple[Any, ...]]:
 
 
 def _registration_indexes(snapshot: Snapshot) -> set[tuple[Any, ...]]:
-    """Return the namespace, job and Raft index of registrations. At the same index, each also wrote an evaluation."""
-    found = set()
+    """Return the namespace, job and Raft index of registrations. Each wrote an evaluation at that index."""
+    indexes = set()
     for record in snapshot.records("evals").values():
         evaluation = pick(record, _EVAL_FIELDS)
         if evaluation.get(b"TriggeredBy") == b"job-register":
             index = number_field(evaluation.get(b"CreateIndex"))
             if number_field(evaluation.get(b"JobModifyIndex")) == index:
-                found.add((text_field(evaluation.get(b"Namespace")), text_field(evaluation.get(b"JobID")), index))
-    return found
+                indexes.add((text_field(evaluation.get(b"Namespace")), text_field(evaluation.get(b"JobID")), index))
+    return indexes
 
 
 def node_drains(snapshot: Snapshot) -> Iterator[ActorReference]:

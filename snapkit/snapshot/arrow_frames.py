@@ -41,7 +41,7 @@ def json_values(column: pd.Series[Any]) -> list[Any]:
 
 
 def json_value(value: Any) -> Any:
-    """Return a value of a DataFrame as JSON can have it."""
+    """Convert a DataFrame value to a JSON-compatible value."""
     if isinstance(value, dict | list | str | bool):
         return value
     if isinstance(value, tuple | np.ndarray):
@@ -54,16 +54,16 @@ def json_value(value: Any) -> Any:
         return value.value
     if isinstance(value, bytes):
         return base64.b64encode(value).decode()
-    if hasattr(value, "item"):  # a number of NumPy
+    if hasattr(value, "item"):  # a NumPy scalar
         return value.item()
     return value
 
 
 def with_usual_types(table: pa.Table) -> pa.Table:
     """Return the result of a DuckDB query with the same column types as the tables of a snapshot."""
-    for at, column in enumerate(table.schema):
+    for position, column in enumerate(table.schema):
         dtype = column.type
-        values = table.column(at)
+        values = table.column(position)
         if pa.types.is_string(dtype):
             dtype = pa.large_string()
         elif pa.types.is_binary(dtype):
@@ -76,7 +76,7 @@ def with_usual_types(table: pa.Table) -> pa.Table:
             days = [v and (30 * v.months + v.days) * 86_400 * 10**9 + v.nanoseconds for v in values.to_pylist()]
             values, dtype = pa.chunked_array([pa.array(days, pa.duration("ns"))]), pa.duration("ns")
         try:
-            table = table.set_column(at, column.name, values.cast(dtype))
+            table = table.set_column(position, column.name, values.cast(dtype))
         except pa.ArrowInvalid:
             continue  # a number above 64 bits, or a time before 1677 or after 2262
     return table

@@ -1,14 +1,14 @@
 """Compares a field with a value: in single records, and in all rows of a DataFrame at once.
 
-A value is text, a number, a time, true, false or null. Both ways give the same result. Only if a column can't have such
-values, the comparison with a DataFrame is an error, because an empty result would look like an answer.
+A value is a string, a number, a time, true, false or null. Both ways give the same result, with one exception: a value
+of the wrong type for a DataFrame column raises an error, because an empty result would be misleading.
 """
 
 from __future__ import annotations
 
 import operator
 import re
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from functools import cache
 from typing import TYPE_CHECKING, Any, Self, TypeAlias
@@ -46,20 +46,22 @@ _KINDS = {int: "number", float: "number", str: "text", bool: "constant", type(No
 
 
 class ConditionError(SnapshotError):
-    """A condition has a mistake."""
+    """A condition is invalid."""
 
 
 def masked_error(path: str) -> ConditionError:
     """Return the error for a comparison that needs the real value of a masked field."""
-    advice = "Use =, != or in with the whole value, or ask one snapshot: `snapkit show FILE TABLE --where CONDITION`."
+    advice = (
+        "Use =, != or in with the whole value, or query a single snapshot: `snapkit show FILE TABLE --where CONDITION`."
+    )
     return ConditionError(f"{path} is masked, so the result of this comparison is unknown.", "", advice)
 
 
 class MaskedText(str):
-    """A text that is masked as a whole or in parts, and that knows how. A condition can test it for equality."""
+    """A fully or partly masked string that remembers its mask. A condition can test it for equality."""
 
     __slots__ = ("shown",)
-    shown: Callable[[str], Collection[str]]  # returns what this text is if it stands for a given value
+    shown: Callable[[str], Collection[str]]  # returns the possible masked forms of a plaintext value
 
     def __new__(cls, text: str, mask: Mask, type_: Type, secret: bool) -> Self:
         self = super().__new__(cls, text)
@@ -79,10 +81,10 @@ class FieldComparison:
         self.sign = sign  # `=`, `<`, `<=`, `>`, `>=` or `~`
         self.value = value  # the value, or the regular expression
         self.moment = parse_time(value)  # the value in Unix nanoseconds. None if it is not a time
-        #: The nanoseconds that the moment lasts. Tables show times without fractions, and people copy them.
-        self.lasts = 1
+        #: The precision of the time in nanoseconds. Tables show whole seconds, and users copy them.
+        self.precision = 1
         if self.moment is not None and self.moment % _SECOND == 0:
-            self.lasts = _SECOND
+            self.precision = _SECOND
         #: The nanoseconds of one unit, if the field has times as integers. Otherwise 0.
         self.unit = _TIME_UNITS.get(path.rpartition(".")[2], 0)
 
@@ -105,7 +107,7 @@ class FieldComparison:
         if self.moment is not None:  # times can be written in several ways
             moment = item * self.unit if self.unit and kind == "number" else parse_time(item)
             if moment is not None:
-                return bool(_ORDER[self.sign](moment // self.lasts, self.moment // self.lasts))
+                return bool(_ORDER[self.sign](moment // self.precision, self.moment // self.precision))
         if kind != _KINDS[type(self.value)]:
             return False
         if kind == "constant" and self.sign != "=":  # true, false and null have no order
@@ -137,11 +139,11 @@ class FieldComparison:
     def _mask_of_column(self, column: pd.Series[Any]) -> RowMask | None:
         """Do the same as `_test()` for all values of a column at once. None: they must be compared one by one.
 
-        | column | values that can be compared with it | signs |
+        | column | values that can be compared with it | operators |
         | --- | --- | --- |
         | any | null | all, but only `=` finds rows |
         | true and false | true, false | `=` |
-        | text | text | all. None for the order of texts, and for texts with times |
+        | text | text | all. None for the order of strings, and for strings with times |
         | times | a time | all. None for `~`, which searches the time as text |
         | durations and numbers | a number | all but `~` |
 
@@ -172,8 +174,10 @@ class FieldComparison:
             if self.sign == "~":
                 return None
             times = column.to_numpy(dtype="datetime64[ns]").view("int64")
-            moment = self.moment and self.moment // self.lasts
-            return self._mask_of_numbers(times // self.lasts, moment, "a time, such as '2026-11-23 22:00'") & ~missing
+            moment = self.moment and self.moment // self.precision
+            return (
+                self._mask_of_numbers(times // self.precision, moment, "a time, such as '2026-11-23 22:00'") & ~missing
+            )
         if types.is_timedelta64_dtype(column.dtype):
             durations = column.to_numpy(dtype="timedelta64[ns]").view("int64")
             return self._mask_of_numbers(durations, self.value, "a number of nanoseconds") & ~missing
@@ -182,17 +186,17 @@ class FieldComparison:
         return None
 
     def _mask_of_numbers(self, numbers: npt.NDArray[Any], value: Any, needed: str) -> RowMask:
-        """Compare numbers with a value. If it is no number, the error says what is needed."""
+        """Compare numbers with a value. If it is not a number, the error names the `needed` type."""
         if self.sign == "~" or isinstance(value, bool) or not isinstance(value, int | float):
             raise self._type_error(needed)
         result: RowMask = _ORDER[self.sign](numbers, value)
         return result
 
     def _type_error(self, needed: str) -> ConditionError:
-        """Return the error for a value of the wrong type. An empty result would look like an answer."""
+        """Return the error for a value of the wrong type. An empty result would be misleading."""
         comparison = f"{self.path} {self.sign} {self.value!r:.60}"
         return ConditionError(
-            f"The values of {self.path} can't be compared with this",
+            f"The values of {self.path} can't be compared with this value",
             f"condition {comparison}",
             f"Compare {self.path} with {needed}",
         )
@@ -209,15 +213,15 @@ def column_of(frame: pd.DataFrame, name: str) -> pd.Series[Any]:
     raise ConditionError(f"There is no column {name!r:.60}", "", suggest(name, [str(each) for each in frame.columns]))
 
 
-def json_values(column: pd.Series[Any]) -> Iterator[Any]:
+def json_values(column: pd.Series[Any]) -> list[Any]:
     """Return the values of a column as in Nomad's JSON."""
-    from snapkit.snapshot.arrow_frames import json_value
+    from snapkit.snapshot import arrow_frames  # it imports pandas, which is slow
 
-    return map(json_value, column)
+    return arrow_frames.json_values(column)
 
 
 def select(record: Mapping[str, Any], path: str) -> list[Any]:
-    """Return the values at a path: several if it leads through lists, [None] if nothing is there."""
+    """Return the values at a path: several if it passes through lists, and [None] if there are none."""
     values: list[Any] = [record]
     for quoted, number, name in STEP.findall(path):
         values = [inner for value in values for inner in _descend(value, quoted, number, name)]
@@ -243,8 +247,9 @@ def _descend(value: Any, quoted: str, number: str, name: str) -> list[Any]:
 
 # -- regular expressions
 #
-# RE2 (in pyarrow) takes linear time for any pattern, but 0.2 ms for a single text. Python's `re` is much faster for one
-# text, but some patterns take it years. So it only gets short texts, and simple patterns that both understand alike.
+# RE2 (in pyarrow) takes linear time for any pattern, but 0.2 ms for a single string. Python's `re` is much faster for
+# one string, but can backtrack catastrophically. So it only gets short strings, and simple patterns with the same
+# meaning in both.
 
 MAX_LENGTH_FOR_RE = 1_000  # characters
 #: A part of a simple pattern: a character, a set such as `[a-z]`, a word boundary, or a parenthesis.
@@ -280,13 +285,13 @@ def _compile_simple(pattern: str) -> re.Pattern[str] | None:
     return None
 
 
-def search(texts: Any, pattern: str) -> RowMask:
-    """Return whether RE2 finds a regular expression in each text."""
+def search(strings: Any, pattern: str) -> RowMask:
+    """Return whether RE2 finds a regular expression in each string."""
     import numpy as np
     import pyarrow as pa
     import pyarrow.compute as pc
 
     result: RowMask = np.asarray(
-        pc.fill_null(pc.match_substring_regex(pa.array(texts, pa.large_string(), from_pandas=True), pattern), False)
+        pc.fill_null(pc.match_substring_regex(pa.array(strings, pa.large_string(), from_pandas=True), pattern), False)
     )
     return result

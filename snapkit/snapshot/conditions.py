@@ -45,7 +45,7 @@ class Condition:
     """A parsed condition."""
 
     def __init__(self, node: _Junction) -> None:
-        self.fields = tuple(dict.fromkeys(each.top_field for each in _comparisons(node)))  # that it reads
+        self.fields = tuple(dict.fromkeys(each.top_field for each in _comparisons(node)))  # top-level only
         self._node = node
 
     def matches(self, record: Mapping[str, Any]) -> bool:
@@ -53,7 +53,7 @@ class Condition:
         return self._node.matches(record)
 
     def without_known(self, known: Mapping[str, Any]) -> Condition | None:
-        """Return what is left to ask of records with some known values. None if they can't meet the condition.
+        """Evaluate the condition partially, for known field values. Return None if it is then always false.
 
         With `{"Table": "jobs"}`, `Table = 'jobs' and Count > 3` becomes `Count > 3`, and `Table = 'nodes'` None.
         """
@@ -69,13 +69,13 @@ class Condition:
         return Condition(_Junction("and", unknown))
 
     def values_of(self, field: str) -> list[str]:
-        """Return the texts that a field is compared with by `=`, `!=` or `in`."""
+        """Return the strings that a field is compared with by `=`, `!=` or `in`."""
         # The parser turns `!=` into a negated `=`.
         compared = [each for each in _comparisons(self._node) if each.path == field and each.sign == "="]
         return [each.value for each in compared if isinstance(each.value, str)]
 
     def unmatched(self, frame: pd.DataFrame) -> Iterator[tuple[str, str, set[str]]]:
-        """Yield each field and text that `=` or `in` compares and no row has, with the texts that the field has."""
+        """Yield each field and string in `=` or `in` that matches no row, with the actual values of the field."""
         for each in _comparisons(self._node):
             if each.sign != "=" or not isinstance(each.value, str) or each.moment is not None:
                 continue
@@ -86,7 +86,7 @@ class Condition:
                 yield each.path, each.value, known
 
     def fold(self, compare: Callable[[str, str, Any], str], join: Callable[[str, Sequence[str]], str]) -> str:
-        """Translate the condition. `compare` gets a path, a sign and a value, and `join` gets `and`, `or` or `not`."""
+        """Translate the condition. `compare` gets a path, an operator and a value; `join` gets `and`, `or` or `not`."""
 
         def translated(node: _Node) -> str:
             if isinstance(node, FieldComparison):
@@ -96,7 +96,7 @@ class Condition:
         return translated(self._node)
 
     def require_unmasked(self, frame: pd.DataFrame) -> None:
-        """Raise ConditionError if the condition compares a text with masks, which would give a wrong result."""
+        """Raise ConditionError if the condition compares a string with masked values. The result would be wrong."""
         for each in _comparisons(self._node):
             if not isinstance(each.value, str) or not each.value or "masked:" in each.value:
                 continue
@@ -128,7 +128,7 @@ def parse_condition(text: str, names: Collection[str] = (), struct: str = "") ->
 
 @dataclass(frozen=True, slots=True)
 class _Junction:
-    """Parts of a condition with the word between them, or the one part after `not`."""
+    """A boolean operator with its operands."""
 
     word: Literal["and", "or", "not"]
     parts: Sequence[_Node]
@@ -165,8 +165,8 @@ def _comparisons(node: _Node) -> Iterator[FieldComparison]:
             yield from _comparisons(part)
 
 
-class _Word(NamedTuple):
-    """A piece of a condition, with its position."""
+class _Token(NamedTuple):
+    """A token of a condition, with its position."""
 
     category: str  # `text`, `number`, `sign`, `word`, or `end` after the last one
     text: str
@@ -190,28 +190,28 @@ class _ConditionParser:
             raise self._error(f"{token.text!r:.40} is not expected here", token.offset)
         return Condition(node)
 
-    def _tokenize(self) -> Iterator[_Word]:
+    def _tokenize(self) -> Iterator[_Token]:
         position = 0
         while self._text[position:].strip():
             match = _TOKEN.match(self._text, position)
             if match is None or match.lastgroup is None:
-                raise self._error("The condition can't be read from here on", position)
-            yield _Word(match.lastgroup, match[match.lastgroup], match.start(match.lastgroup))
+                raise self._error("The condition has a syntax error here", position)
+            yield _Token(match.lastgroup, match[match.lastgroup], match.start(match.lastgroup))
             position = match.end()
-        yield _Word("end", "", len(self._text))
+        yield _Token("end", "", len(self._text))
 
     def _error(self, message: str, offset: int, advice: str = ADVICE) -> ConditionError:
         return ConditionError(message, f"condition {self._text!r:.100}, character {offset + 1}", advice)
 
     def _accept(self, *texts: str) -> str:
-        """Take the next token if it is one of these words or signs. Return it, or "" if it is not."""
+        """Take the next token if it is one of these keywords or operators. Return it, or "" if it is not."""
         token = self._tokens[self._next]
         if token.category in ("text", "end") or token.text not in texts:
             return ""
         self._next += 1
         return token.text
 
-    def _take(self) -> _Word:
+    def _take(self) -> _Token:
         """Take the next token."""
         token = self._tokens[self._next]
         if token.category == "end":
@@ -220,7 +220,7 @@ class _ConditionParser:
         return token
 
     def _alternatives(self, depth: int) -> _Junction:
-        """Parse a complete condition. `and` binds more closely than `or`."""
+        """Parse a complete condition. `and` has higher precedence than `or`."""
         alternatives: list[_Junction] = []
         while not alternatives or self._accept("or"):
             parts = [self._negation(depth)]
@@ -274,7 +274,7 @@ class _ConditionParser:
         return comparison
 
     def _compare(self, path: str, type_: Type, sign: str, value: Any, offset: int = 0) -> _Node:
-        """Return a comparison, or raise an error if the value does not fit the field."""
+        """Return a comparison, or raise an error if the value has the wrong type for the field."""
         is_number = type_.kind.rstrip("0123456789") in ("int", "uint", "float")
         comparison = FieldComparison(path, sign, value)
         if is_number and isinstance(value, str) and comparison.moment is None:
@@ -288,7 +288,7 @@ class _ConditionParser:
                 raise self._error(f"The regular expression is not valid ({reason})", offset) from error
         return comparison
 
-    def _value(self, token: _Word) -> Any:
+    def _value(self, token: _Token) -> Any:
         """Return the value of a token."""
         if token.category == "text":
             return re.sub(r"\\(['\"])", r"\1", token.text[1:-1])  # other backslashes belong to the regular expression
@@ -303,7 +303,7 @@ class _ConditionParser:
             advice = f"Put text in quotes: '{token.text}'"
         raise self._error(f"A value is expected, not {token.text:.40}", token.offset, advice)
 
-    def _path(self, token: _Word) -> tuple[str, Type]:
+    def _path(self, token: _Token) -> tuple[str, Type]:
         """Return the path of a field, with its names as the schema writes them, and its type."""
         if token.category != "word" or token.text in _CONSTANTS:
             raise self._error(f"A field is expected, not {token.text:.40}", token.offset)
@@ -320,13 +320,13 @@ class _ConditionParser:
             if not path and self._columns:
                 names = self._columns
             if names:
-                name = self._spelt_as_in(names, name, path, token.offset)
+                name = self._canonical_name(names, name, path, token.offset)
             path = f"{path}.{name}".removeprefix(".")
             type_ = _type_in(type_, name)
         return path, type_
 
-    def _spelt_as_in(self, names: Collection[str], name: str, path: str, offset: int) -> str:
-        """Return a field's name with the case of its letters as in the schema."""
+    def _canonical_name(self, names: Collection[str], name: str, path: str, offset: int) -> str:
+        """Return a field's name with the schema's capitalization."""
         if name in names:
             return name
         for each in names:

@@ -1,9 +1,9 @@
 """Decodes nested values straight into columns, by a plan that is compiled from the schema.
 
-A plan is a tree with one node for each struct, list, map and value that somebody needs. It gives msgspec the types to
+A plan is a tree with one node for each struct, list, map and value that is selected. It gives msgspec the types to
 decode, so msgspec skips everything else. The values at the leaves stay packed until a whole column is decoded.
 
-This module has no rule for masking. Text goes through `to_json()` or `decode_column()`, as in every other table.
+This module has no rule for masking. Strings go through `to_json()` or `decode_column()`, as in every other table.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ class Own(Enum):
 
     KEY = "its key in the map"
     NUMBER = "its position among all items of its level, from 0"
-    VALUE = "its value, in a list or map of text or numbers"
+    VALUE = "its value, in a list or map of strings or numbers"
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,8 +85,8 @@ class _Node:
         self.count = 0  # the number of values, including missing ones
         self.lengths: list[int] = []  # of each list or map
         self.keys: list[str] = []  # of all maps
-        self._pieces: list[bytes] = []  # the packed values of a leaf
-        self._empty: Any = None  # the struct that stands for a missing one
+        self._chunks: list[bytes] = []  # the packed values of a leaf
+        self._empty: Any = None  # the placeholder for a missing struct
 
     def at(self, keys: Iterable[str]) -> _Node:
         """Return the node at some keys below this one. Add it to the plan if it is new."""
@@ -110,7 +110,7 @@ class _Node:
         return struct | None
 
     def collect(self, values: list[Any]) -> None:
-        """Hand decoded values down to the leaves."""
+        """Pass decoded values down to the leaves."""
         self.count += len(values)
         if self.item is not None:
             self.lengths += [len(value) if value else 0 for value in values]
@@ -123,12 +123,12 @@ class _Node:
             for number, node in enumerate(self.fields.values()):
                 node.collect(list(map(attrgetter(f"f{number}"), structs)))
         else:
-            self._pieces.append(b"".join(values))
+            self._chunks.append(b"".join(values))
 
     @property
     def packed(self) -> bytes:
         """The values of a leaf, as a msgpack array."""
-        return as_array(self._pieces, self.count)
+        return as_array(self._chunks, self.count)
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,7 +142,7 @@ class _Level:
 
 
 def read(kind: RecordType, records: Iterable[Buffer], selections: Sequence[Selection], mask: Mask) -> list[pa.Table]:
-    """Read several selections in one pass. None may need a value as a whole of which another needs a part."""
+    """Read several selections in one pass. No selected path may be a prefix of another."""
     root = _Node()
     plans = [_add_to_plan(root, kind, selection) for selection in selections]
     try:
@@ -198,7 +198,7 @@ def _add_to_plan(root: _Node, kind: RecordType, selection: Selection) -> list[_L
 
 
 def _run(root: _Node, records: Iterable[Buffer]) -> None:
-    """Decode records by a plan, which keeps their values."""
+    """Decode records by a plan, which collects their values."""
     decode = msgspec.msgpack.Decoder(root.compile()).decode
     remaining = iter(records)
     while batch := list(islice(remaining, BATCH)):
@@ -256,7 +256,7 @@ def _own_column(level: _Level, what: Own, mask: Mask) -> pa.Array:
 
 
 def _column(leaf: _Node, path: Path, mask: Mask) -> pa.Array:
-    """Return the values at a path. They are text if the schema has no simple type for them."""
+    """Return the values at a path. They are strings if the schema has no simple type for them."""
     field = path.field
     if not (path.rest or field.type.nested or field.secret):
         return decode_column(leaf.packed, field, mask)
@@ -267,14 +267,14 @@ def _column(leaf: _Node, path: Path, mask: Mask) -> pa.Array:
 
 
 def _json_at(value: Any, path: Path, mask: Mask) -> Any:
-    """Return what is at the end of a path, as in Nomad's JSON. `value` is the unpacked value at its last key."""
+    """Return the value at the end of a path, as in Nomad's JSON. `value` is the unpacked value at its last key."""
     converted = to_json({path.field.name.encode(): value}, path.container, mask).get(path.field.json)
     if not path.rest:
         return converted
-    found = select({"value": converted}, f"value{path.rest}")
-    if path.type.kind == "list" or len(found) > 1:
-        return [each for each in found if each is not None]
-    return found[0]
+    matches = select({"value": converted}, f"value{path.rest}")
+    if path.type.kind == "list" or len(matches) > 1:
+        return [each for each in matches if each is not None]
+    return matches[0]
 
 
 def _array(values: list[Any], path: Path) -> pa.Array:

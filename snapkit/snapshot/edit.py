@@ -46,28 +46,28 @@ class Edits:
 def edited(
     snapshot: Snapshot, changes: Mapping[str, Change] | None = None, edits: Edits | None = None
 ) -> Iterator[bytes]:
-    """Yield state.bin with changed records. New ones follow the last of their type, or stand where servers write it.
+    """Yield state.bin with changed records. New ones follow the last of their type, or go where servers write it.
 
     `changes` has a function for all records of a table, by table, and `edits` has single records.
     """
     change_by_type = {BY_TABLE[table].byte: change for table, change in (changes or {}).items()}
-    instead: dict[int, bytes] = {}  # what is written instead of an existing record, by its number
+    replaced: dict[int, bytes] = {}  # the replacement of an existing record, by its number
     added: dict[int, list[bytes]] = {}  # the new records, by the number of the record that follows them
     records_by_table = {} if edits is None else edits.records
-    # Several new tables can have the same place, so they are added in the order of a server.
+    # Several new tables can have the same position, so they are added in the order that servers use.
     for kind in sorted(map(BY_TABLE.__getitem__, records_by_table), key=lambda kind: kind.position or len(TYPES)):
         records = records_by_table[kind.table]
         existing = _numbered_keys(snapshot, kind)
         written = {key: _with_type(kind, record) for key, record in records.items()}
-        instead |= {number: written[key] for number, key in existing.items() if key in written}
+        replaced |= {number: written[key] for number, key in existing.items() if key in written}
         present = set(existing.values())
         new = [packed for key, packed in written.items() if key not in present]
         added.setdefault(_number_after(snapshot.type_bytes, kind), []).extend(new)
     yield snapshot.header
     for number, (byte, packed) in enumerate(snapshot.raw()):
         yield from added.get(number, ())
-        if number in instead:
-            yield instead[number]
+        if number in replaced:
+            yield replaced[number]
         else:
             yield bytes([byte])
             yield _changed(packed, change_by_type.get(byte))
@@ -82,7 +82,7 @@ def _with_type(kind: RecordType, record: Record | None) -> bytes:
 
 
 def _numbered_keys(snapshot: Snapshot, kind: RecordType) -> dict[int, tuple[str, ...]]:
-    """Return the key of each record of a type as text, by the number of the record in the state."""
+    """Return the key of each record of a type as strings, by the number of the record in the state."""
     packed = {number: packed for number, (byte, packed) in enumerate(snapshot.raw()) if byte == kind.byte}
     return {number: tuple(map(str, key)) for number, key in zip(packed, keys(kind, packed.values()), strict=True)}
 
@@ -96,7 +96,7 @@ def _number_after(types: bytes, kind: RecordType) -> int:
 
 
 def _changed(packed: memoryview, change: Change | None) -> bytes:
-    """Return a record after a change of its table."""
+    """Return a record after applying the change function of its table."""
     if change is not None:
         record = unpack(packed)
         if isinstance(record, dict) and change(record):

@@ -27,12 +27,12 @@ from snapkit.snapshot import Snapshot
 from snapkit.snapshot.arrow_frames import json_values, to_frame
 from snapkit.snapshot.tables import TEXT, json_columns
 
-SALVAGE_FILE = "SALVAGED.txt"  # the account of a salvage in a folder
+SALVAGE_FILE = "SALVAGED.txt"  # the salvage report in a directory
 SALVAGE_TABLE = "_snapkit_salvage"  # the same in a database
 
 
 class Shown(TypedDict):
-    """What is written unmasked."""
+    """The options that disable masking."""
 
     reveal: bool
     metadata: bool
@@ -53,8 +53,8 @@ class Exported(NamedTuple):
 def records(frame: pd.DataFrame) -> Iterator[dict[str, Any]]:
     """Yield the rows of a DataFrame as dicts that `json` can write.
 
-    Times are RFC 3339, durations nanoseconds, bytes base64, and missing values None. KeyText is left out,
-    because the lists in Key say the same.
+    Times are RFC 3339, durations nanoseconds, bytes base64, and missing values None. KeyText is omitted,
+    because it duplicates Key.
     """
     if "Key" in frame:
         frame = frame.drop(columns=KEY_TEXT, errors="ignore")
@@ -77,26 +77,26 @@ def export(
     metadata: bool = False,
     overwrite: bool = False,
 ) -> list[Exported]:
-    """Write tables with all their fields to a file or a folder. Secrets are masked.
+    """Write tables with all their fields to a file or a directory. Secrets are masked.
 
     A `.sqlite`, `.db` or `.duckdb` file has all tables. A `.csv`, `.jsonl` or `.parquet` file has one table. Any other
-    target is a folder with a file for each table. Nested fields are Nomad's JSON. In CSV, text that begins with
-    = + - @ or a tab gets an apostrophe in front, so that no spreadsheet runs it as a formula. Control characters
+    target is a directory with a file for each table. Nested fields are Nomad's JSON. In CSV, text that begins with
+    = + - @ or a tab gets a leading apostrophe, so that no spreadsheet runs it as a formula. Control characters
     other than line feeds and tabs are replaced there.
 
-    Every export shows if the snapshot was salvaged: a folder has a SALVAGED.txt, a database a table
+    Every export shows if the snapshot was salvaged: a directory has a SALVAGED.txt, a database a table
     `_snapkit_salvage`, and Parquet files the metadata `snapkit.salvage`. The name of a single file must contain
     "salvaged".
 
     Args:
         snapshot: The open snapshot.
-        target: The file or folder. It appears only when it is complete.
-        format: `csv`, `jsonl`, `parquet`, `sqlite` or `duckdb`. Default: the one of the target's suffix, and Parquet
-            for a folder.
+        target: The file or directory. It appears only when it is complete.
+        format: `csv`, `jsonl`, `parquet`, `sqlite` or `duckdb`. Default: the one of the target's extension, and Parquet
+            for a directory.
         tables: The tables to export. Default: all that have records. Flat tables, such as `tasks`, must be named.
         reveal: Write secrets unmasked.
         metadata: Write metadata, such as `Meta`, unmasked, apart from the credentials in it.
-        overwrite: Whether to replace an existing file. A folder is never replaced.
+        overwrite: Whether to replace an existing file. A directory is never replaced.
 
     Raises:
         TargetExistsError: The target exists.
@@ -114,18 +114,18 @@ def export(
         return _to_database(snapshot, chosen, target, file_format, shown, overwrite)
     if target.suffix.lower() in _FORMAT_BY_SUFFIX:
         return _to_file(snapshot, chosen, target, file_format, shown, overwrite)
-    return _to_folder(snapshot, chosen, target, file_format, shown)
+    return _to_directory(snapshot, chosen, target, file_format, shown)
 
 
 def _format_of(target: Path, requested: str | None) -> str:
-    """Return the requested format, or the one that the name of the target asks for."""
+    """Return the requested format, or the one that the target's extension implies."""
     formats = [*_TABLE_FORMATS, *_DATABASES]
     if requested is not None and requested not in formats:
         raise SnapshotError(f"There is no format {requested!r}.", advice=f"Use one of: {', '.join(formats)}")
     by_suffix = _FORMAT_BY_SUFFIX.get(target.suffix.lower())
     if requested is None and by_suffix is None and _FILE_SUFFIX.fullmatch(target.suffix):
-        advice = f"Use {', '.join(_FORMAT_BY_SUFFIX)}, or the name of a folder without a suffix."
-        raise SnapshotError("The file name has no known suffix.", str(target), advice)
+        advice = f"Use {', '.join(_FORMAT_BY_SUFFIX)}, or the name of a directory without an extension."
+        raise SnapshotError("The file name has no known extension.", str(target), advice)
     return requested or by_suffix or "parquet"
 
 
@@ -134,11 +134,11 @@ def _to_file(
 ) -> list[Exported]:
     if len(tables) != 1:
         message = f"A {file_format} file can have one table, and you export {len(tables)}."
-        advice = "Choose one with --table, or name a folder or a .sqlite or .duckdb file."
+        advice = "Choose one with --table, or specify a directory or a .sqlite or .duckdb file."
         raise SnapshotError(message, str(target), advice)
     if snapshot.salvage is not None and "salvaged" not in target.name.lower():
-        advice = f"Call it {target.stem}.salvaged{target.suffix}, or export to a folder or database."
-        raise SnapshotError("The file name must say that the snapshot was salvaged.", str(target), advice)
+        advice = f"Name it {target.stem}.salvaged{target.suffix}, or export to a directory or database."
+        raise SnapshotError("The file name must show that the snapshot was salvaged.", str(target), advice)
     refuse_existing(target, overwrite)
     with temporary_name(target) as temporary:
         rows = _TABLE_FORMATS[file_format](snapshot, tables[0], temporary, shown)
@@ -146,7 +146,7 @@ def _to_file(
     return [Exported(tables[0], rows, target)]
 
 
-def _to_folder(
+def _to_directory(
     snapshot: Snapshot, tables: Sequence[str], target: Path, file_format: str, shown: Shown
 ) -> list[Exported]:
     refuse_existing(target, False)
@@ -176,41 +176,41 @@ def _to_database(
             if isinstance(error, SnapshotError | OSError):
                 raise
             reason = str(error).partition("\n")[0]
-            advice = "Check the free space. Otherwise export to a folder, or choose the tables with --table."
+            advice = "Check the free space. Otherwise export to a directory, or choose the tables with --table."
             raise SnapshotError(f"The database can't be written ({reason}).", str(target), advice) from error
         publish(temporary, target, overwrite)
     return [Exported(table, count, target) for table, count in zip(tables, rows, strict=True)]
 
 
 def _salvage_note(snapshot: Snapshot) -> dict[str, str]:
-    """Return the account of a salvage as names and texts. Empty if the source was undamaged."""
-    account = snapshot.salvage
-    if account is None:
+    """Return the salvage report as names and values. Empty if the source was undamaged."""
+    report = snapshot.salvage
+    if report is None:
         return {}
     total, intact = "unknown", "no: records may be altered"
-    if account.bytes_total is not None:
-        total = str(account.bytes_total)
-    if account.intact:
+    if report.bytes_total is not None:
+        total = str(report.bytes_total)
+    if report.intact:
         intact = "yes"
     return {
-        "salvaged": str(account),
+        "salvaged": str(report),
         "source": snapshot.archive.source,
-        "reason": account.reason,
+        "reason": report.reason,
         "intact": intact,
-        "evidence": account.evidence or "none",
+        "evidence": report.evidence or "none",
         "bytes_total": total,
-        "bytes_kept": str(account.bytes_kept),
-        "bytes_lost": str(account.bytes_lost),
-        "records": str(account.records),
-        "records_lost_probably": str(account.records_lost),
-        "records_suspect": str(account.suspect),
-        "tables_touched": ", ".join(account.tables),
-        "gaps": ", ".join(f"{gap.length} bytes at {gap.offset}" for gap in account.gaps),
+        "bytes_kept": str(report.bytes_kept),
+        "bytes_lost": str(report.bytes_lost),
+        "records": str(report.records),
+        "records_lost_probably": str(report.records_lost),
+        "records_suspect": str(report.suspect),
+        "tables_touched": ", ".join(report.tables),
+        "gaps": ", ".join(f"{gap.length} bytes at {gap.offset}" for gap in report.gaps),
     }
 
 
 def _portable(arrow: pa.Table) -> pa.Table:
-    """Return a table with types that all programs know: base64, nanoseconds for durations, and times without a zone."""
+    """Return a table with portable types: base64, nanoseconds for durations, and times without a zone."""
     for i, field in enumerate(arrow.schema):
         column = arrow.column(i)
         if pa.types.is_large_binary(field.type):
@@ -318,7 +318,7 @@ def _unquoted(cell: str | None) -> Any:
 def _duckdb(snapshot: Snapshot, tables: Sequence[str], path: Path, shown: Shown) -> list[int]:
     duckdb = _library("duckdb")
     rows: list[int] = []
-    # DuckDB creates its files with the mode of the umask. Other users can't read them in a temporary directory.
+    # DuckDB creates its files with permissions from the umask. Other users can't read them in a temporary directory.
     with temporary_folder(path.parent) as folder:
         database = folder / "new.duckdb"
         with duckdb.connect(str(database)) as connection:
@@ -349,7 +349,7 @@ _DATABASES: dict[str, Callable[[Snapshot, Sequence[str], Path, Shown], list[int]
     "sqlite": _sqlite,
     "duckdb": _duckdb,
 }
-#: A suffix that looks like that of a file. A target that has one is probably no folder.
+#: A suffix that looks like a file extension. A target that has one is probably not a directory.
 _FILE_SUFFIX = re.compile(r"\.[A-Za-z]\w{1,6}")
 _FORMAT_BY_SUFFIX = {
     ".csv": "csv",

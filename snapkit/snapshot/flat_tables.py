@@ -1,6 +1,6 @@
 """Declares the flat tables, which have one row for each task, event, port and so on inside the stored records.
 
-To add one, add an entry to `FLAT_TABLES`. Missing or empty text is NaN, and all integers are Int64.
+To add one, add an entry to `FLAT_TABLES`. Missing or empty strings are NaN, and all integers are Int64.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ class FlatTable:
 
     @property
     def sources(self) -> list[str]:
-        """The stored tables that it is made of."""
+        """The stored tables that it is computed from."""
         return list(dict.fromkeys(selection.table for selection in self.selections))
 
     def frame(self, records_of: Callable[[RecordType], Iterable[Buffer]], mask: Mask) -> pd.DataFrame:
@@ -61,7 +61,7 @@ class FlatTable:
 
 
 def _plain_frame(table: pa.Table) -> pd.DataFrame:
-    """Return a DataFrame without empty text and unsigned integers, whose differences would wrap around."""
+    """Return a DataFrame without empty strings and unsigned integers, whose differences would wrap around."""
     columns = {}
     for name, column in zip(table.column_names, table.columns, strict=True):
         columns[name] = column
@@ -77,7 +77,7 @@ def _plain_frame(table: pa.Table) -> pd.DataFrame:
 
 
 def _text(frame: pd.DataFrame, **values: Any) -> pd.DataFrame:
-    """Return a DataFrame with more columns of text. They have that dtype also without rows."""
+    """Return a DataFrame with more string columns. They have that dtype even without rows."""
     return frame.assign(**{name: pd.Series(value, frame.index, dtype="str") for name, value in values.items()})
 
 
@@ -139,9 +139,9 @@ def _node_resources(nodes: pd.DataFrame, *of_allocs: pd.DataFrame) -> pd.DataFra
     return nodes
 
 
-def _ports(allocs: pd.DataFrame, *places: pd.DataFrame) -> pd.DataFrame:
-    """List each port once. Nomad keeps most twice, and only the first place has the address of each host network."""
-    ports = pd.concat(places).drop_duplicates(["_alloc", "Label", "Port"])
+def _ports(allocs: pd.DataFrame, *sources: pd.DataFrame) -> pd.DataFrame:
+    """List each port once. Nomad stores most twice, and only Shared.Ports has the address of each host network."""
+    ports = pd.concat(sources).drop_duplicates(["_alloc", "Label", "Port"])
     ports["To"] = ports["To"].where(ports["To"].fillna(0) > 0)
     ports = allocs.merge(ports, on="_alloc")
     return ports.assign(HoldsResources=_holds_resources(ports)).drop(columns="ClientStatus")

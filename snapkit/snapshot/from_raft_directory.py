@@ -36,14 +36,14 @@ class WrittenRaftSnapshot:
     peers: str
 
     def to_text(self) -> str:
-        """Return what is missing in the archive, and the better way if the data directory is undamaged."""
+        """Describe what the archive lacks, and the better option if the data directory is intact."""
         age = ""
         if self.age is not None:
             age = f", {duration_text(self.age)} ago"
         return (
             f"The server saved this state at Raft index {self.index}{age}. Newer writes are missing.\n"
             "If the data directory is undamaged, start the old server again instead. You then lose nothing.\n"
-            "Write these lines to server/raft/peers.json, without the servers that are gone:\n"
+            "Write these lines to server/raft/peers.json, omitting the servers that are lost:\n"
             f"{self.peers}"
         )
 
@@ -55,7 +55,7 @@ def write_raft_snapshot(
 
     Args:
         snapshot: The open raft directory. If it is an archive, this writes a copy.
-        target: The new file, with mode 0600. It appears only when it is complete.
+        target: The new file, with permissions 0600. It appears only when it is complete.
         overwrite: Whether to replace an existing `target`.
         now: The current time, for the age of the state. Default: the system's time.
 
@@ -67,11 +67,13 @@ def write_raft_snapshot(
         raise SnapshotError(
             "The snapshot was salvaged.",
             snapshot.meta.source,
-            "`snapkit verify FILE --salvage OUT` writes what is left of it.",
+            "`snapkit verify FILE --salvage OUT` writes the salvaged records.",
         )
     meta = snapshot.archive.meta
     if not meta.get("ID") or snapshot.meta.index is None:
-        raise SnapshotError("The state has no meta.json.", snapshot.meta.source, "Name the folder of state.bin.")
+        raise SnapshotError(
+            "The state has no meta.json.", snapshot.meta.source, "Specify the directory that contains state.bin."
+        )
     archive.write(target, meta, snapshot.chunks(), snapshot.meta.size, overwrite=overwrite)
     age = None
     if snapshot.meta.created is not None:

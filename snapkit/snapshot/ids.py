@@ -1,4 +1,4 @@
-"""Reads the IDs of objects. Resolves short ones: a unique prefix is enough, as for Nomad's own command.
+"""Parses object IDs, and resolves ID prefixes. A unique prefix is enough, as in the Nomad CLI.
 
 Only UUIDs can be shortened. Names of jobs, policies, namespaces or variables must be complete.
 """
@@ -30,17 +30,17 @@ def split_key(table: str, text: str) -> tuple[str, ...]:
 
 
 def job_of_run(job: str) -> str:
-    """Return the ID of the job that a dispatched or periodic run belongs to. Other IDs stay."""
+    """Return the ID of the job that a dispatched or periodic run belongs to. Other IDs are unchanged."""
     return RUN.split(job, maxsplit=1)[0]
 
 
 def is_id_prefix(text: str) -> bool:
-    """Whether a text can be a UUID or its beginning, in any case."""
+    """Whether a string can be a UUID or a prefix of one, ignoring case."""
     return re.fullmatch(r"[0-9a-fA-F-]{1,36}", text) is not None
 
 
 def match_prefix(key: tuple[str, ...], keys: Iterable[tuple[str, ...]]) -> list[tuple[str, ...]]:
-    """Return the keys that match a key with short IDs: only the same key if it exists, or else all that begin so."""
+    """Return the keys that match a key with short IDs: the exact match if there is one, or else all prefix matches."""
     matches = []
     for candidate in keys:
         if candidate == key:
@@ -56,14 +56,14 @@ def resolve_prefix(key: tuple[str, ...], keys: Iterable[tuple[str, ...]], place:
     if len(matches) > 1:
         candidates = listed(["/".join(each) for each in matches], MAX_SHOWN)
         message = f"{len(matches):,} IDs begin with {'/'.join(key)!r:.60}."
-        raise AmbiguousError(message, place, f"Give more of it: {candidates}")
+        raise AmbiguousError(message, place, f"Use a longer prefix: {candidates}")
     if matches:
         return matches[0]
     return key
 
 
 def _begins(part: str, complete: str) -> bool:
-    """Whether a part of a key equals the complete part, or is the beginning of a UUID."""
+    """Whether a part of a key equals the complete part, or is a prefix of a UUID."""
     return part == complete or (
         part != "" and complete.startswith(part.lower()) and UUID.fullmatch(complete) is not None
     )

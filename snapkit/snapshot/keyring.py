@@ -1,7 +1,7 @@
-"""Decrypts variables with the root keys of a snapshot, or with those of a keystore folder.
+"""Decrypts variables with the root keys of a snapshot, or with those of a keystore directory.
 
 A variable is encrypted with the data key of a root key, which is itself encrypted ("wrapped"). The provider `aead`
-stores it together with the key that decrypts it. Other providers keep that one in a KMS.
+stores it together with the key that decrypts it. Other providers store that key encryption key in a KMS.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ class ExternalKeyError(KeyringError):
 
 
 class Keyring:
-    """The root keys of a snapshot and a keystore folder."""
+    """The root keys of a snapshot and a keystore directory."""
 
     def __init__(self, objects: Objects, keystore: str | os.PathLike[str] | None = None) -> None:
         self.keystore = keystore
@@ -85,7 +85,7 @@ class Keyring:
             decrypted = {key.data_key() for key in usable}
             if len(decrypted) > 1:
                 where = f"root key {key_id}, {' and '.join(key.place for key in usable)}"
-                raise WrongKeyError("The two copies of the key differ.", where, "Find out which one the cluster uses.")
+                raise WrongKeyError("The two copies of the key differ.", where, "Check which one the cluster uses.")
             self._decrypted[key_id] = decrypted.pop()
         return self._decrypted[key_id]
 
@@ -95,9 +95,11 @@ class Keyring:
         copies = self.wrapped.get(key_id, [])
         for key in copies:
             if key.provider != AEAD:
-                advice = f"Only {key.provider} (provider {key.provider_id!r} of the servers' keyring blocks) opens it"
+                advice = (
+                    f"Only {key.provider} (provider {key.provider_id!r} of the servers' keyring blocks) can decrypt it"
+                )
                 if key.kek_name:
-                    advice += f", by its key {key.kek_name!r}"
+                    advice += f", with its key {key.kek_name!r}"
                 return ExternalKeyError(f"The key is wrapped by {key.provider}.", place, advice)
         if key_id in self._invalid:
             return self._invalid[key_id]
@@ -121,22 +123,22 @@ class Keyring:
     def open_variable(self, namespace: str, path: str, key_id: str, data: bytes) -> dict[str, str]:
         """Decrypt the Data of a variable, and return its items."""
         place = f"variable {namespace}/{path}"
-        plain = decrypt(self.key(key_id), data, key_id.encode())
-        if plain is None:
+        plaintext = decrypt(self.key(key_id), data, key_id.encode())
+        if plaintext is None:
             raise AlteredError("The variable was altered.", place, "Use another copy of the snapshot.")
         try:
-            items = json.loads(plain)
+            items = json.loads(plaintext)
         except (ValueError, RecursionError) as error:
             raise KeyringError("The variable decrypts, but not to JSON.", place) from error
         if items is None:  # a variable that is only a lock
             return {}
         if not isinstance(items, dict) or not all(isinstance(value, str) for value in items.values()):
-            raise KeyringError("The variable decrypts, but its items are not text.", place)
+            raise KeyringError("The variable decrypts, but its items are not strings.", place)
         return items
 
 
 def note_on_unread(snapshot: Snapshot, namespace: str | None = None) -> str:
-    """Say how many variables a search leaves out, because they can't be decrypted. Empty: none."""
+    """Return a note on the variables that a search skips because they can't be decrypted, or an empty string."""
     reader, variables = VariableReader([snapshot]), snapshot.records("variables").items()
     unread = [key for key, record in variables if namespace in (None, key[0]) and reader.items(record) is None]
     if not unread:
@@ -145,7 +147,7 @@ def note_on_unread(snapshot: Snapshot, namespace: str | None = None) -> str:
 
 
 class VariableReader:
-    """Decrypts variables with the root keys that any of some snapshots has."""
+    """Decrypts variables with the root keys from any of several snapshots."""
 
     def __init__(self, snapshots: Sequence[Snapshot]) -> None:
         self._snapshots = snapshots
@@ -173,12 +175,12 @@ class VariableReader:
 
 
 def keyring_of(snapshot: Snapshot, keystore: str | os.PathLike[str] | None = None) -> Keyring:
-    """Return the root keys of a snapshot and a keystore folder. By default, a data directory's own folder is read."""
+    """Return the root keys of a snapshot and a keystore directory. Default: the keystore of the data directory."""
     if keystore is None and snapshot.archive.kind == "raft directory":
         # The snapshot is in server/raft/snapshots/, and the keystore is server/keystore.
-        beside = Path(snapshot.archive.source).absolute().parent.parent.parent / "keystore"
+        default = Path(snapshot.archive.source).absolute().parent.parent.parent / "keystore"
         with suppress(SnapshotError):  # there is none, or it can't be used
-            return Keyring(snapshot.objects, beside)
+            return Keyring(snapshot.objects, default)
     return Keyring(snapshot.objects, keystore)
 
 
@@ -205,5 +207,5 @@ def _files_in(keystore: str | os.PathLike[str] | None) -> list[Path]:
     try:
         return sorted(Path(keystore).iterdir())
     except OSError as error:
-        advice = "Name the keystore folder of a server."
+        advice = "Specify the keystore directory of a server."
         raise SourceError(f"The keystore can't be read ({error.strerror}).", str(Path(keystore)), advice) from error

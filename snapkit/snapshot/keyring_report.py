@@ -34,7 +34,7 @@ def report(
     ring = keyring_of(snapshot, keystore)
     in_state = _keys_in_state(snapshot)
     uses = {name: Counter(snapshot.table(table, [field])[field]) for name, (table, field) in USES.items()}
-    # The state and the creation time of each key. The snapshot's count more, because a file may be old.
+    # The state and the creation time of each key. The snapshot takes precedence, because a file may be stale.
     known = _keys_in_files(ring) | in_state
     for key in chain.from_iterable(uses.values()):
         if isinstance(key, str) and key:
@@ -58,7 +58,7 @@ def report(
 
 
 def _orphaned(is_needed: bool, material: Material) -> str:
-    """Return why a key and its records do not belong together: nothing needs the key, or the key is missing."""
+    """Return the value of Orphaned: `unused` if no record needs the key, `missing` if a needed key is unusable."""
     if not is_needed:
         return "unused"
     if material in ("damaged", "missing"):
@@ -67,7 +67,7 @@ def _orphaned(is_needed: bool, material: Material) -> str:
 
 
 def _keys_in_files(ring: Keyring) -> dict[str, tuple[Any, Any]]:
-    """Return the state and the creation time of each root key in a keystore folder, by ID."""
+    """Return the state and the creation time of each root key in a keystore directory, by ID."""
     import pandas as pd
 
     first_copies = [copies[0] for copies in ring.wrapped.values() if copies]

@@ -14,7 +14,7 @@ from snapkit.schema.types import RecordType
 
 
 def keys(kind: RecordType, values: Iterable[Buffer]) -> list[tuple[Any, ...]]:
-    """Return the key of each record as texts and integers, with None for a missing field."""
+    """Return the key of each record as strings and integers, with None for a missing field."""
     decode = _key_decoder(kind)
     record_keys = []
     for value in values:
@@ -41,7 +41,7 @@ def _unpack_key(kind: RecordType, value: Buffer) -> tuple[Any, ...]:
 
 
 def part_of_key(value: Any) -> str | int | None:
-    """Return an unpacked value as a part of a key. Integers and None stay, and all else becomes text."""
+    """Return an unpacked value as a part of a key. Anything but an integer or None becomes a string."""
     if isinstance(value, bytes):
         return text(value)
     if isinstance(value, int | None):

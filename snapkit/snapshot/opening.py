@@ -44,14 +44,14 @@ def open_snapshot(
         limits: Limits against hostile input.
         progress: Called with the number of bytes that were read, and their total (None if it is unknown).
         salvage: Recover records if the source is damaged. True returns only records that are proven intact. There may
-            be none. `"suspect"` also returns readable records that may be altered. `Snapshot.salvage` has the account,
+            be none. `"suspect"` also returns readable records that may be altered. `Snapshot.salvage` has the report,
             and `snapkit.archive.salvage` explains the proofs. An undamaged source is opened as usual.
         identity: The identity that decrypts the source (age): the path of an identity file, or its text.
-        spill: Whether a large state may go to a temporary file without a name. The state of an encrypted source never
+        spill: Whether a large state may go to an anonymous temporary file. The state of an encrypted source never
             does.
 
     Raises:
-        SnapshotError: There is nothing to read (SourceError), the container (ArchiveError) or the state (RecordError)
+        SnapshotError: The source is unreadable (SourceError), the container (ArchiveError) or the state (RecordError)
             is damaged, or a limit is exceeded (LimitError). With `salvage`, damage is an error only if no record can be
             read.
     """
@@ -72,8 +72,8 @@ def open_snapshot(
             reason = "meta.json is missing"
         writer = StateWriter(limits, spills=spill)
         with closed_on_error(writer.store):
-            container, account = salvage_from(rereadable, writer, reason, limits=limits, suspect=salvage == "suspect")
-            return writer.snapshot(container, masker(key), account)
+            container, report = salvage_from(rereadable, writer, reason, limits=limits, suspect=salvage == "suspect")
+            return writer.snapshot(container, masker(key), report)
 
 
 @check_arguments(open_snapshot)
@@ -105,7 +105,7 @@ def _open(
 
 
 def _has_state(source: Source) -> bool:
-    """Whether the source is a folder with a state.bin that can be reached."""
+    """Whether the source is a directory with an accessible state.bin."""
     try:
         return isinstance(source, str | os.PathLike) and (Path(source) / STATE).is_file()
     except OSError:
@@ -113,16 +113,16 @@ def _has_state(source: Source) -> bool:
 
 
 class StateWriter:
-    """Receives a state.bin in pieces, and makes a Snapshot of it."""
+    """Receives a state.bin in chunks, and creates a Snapshot from it."""
 
     def __init__(self, limits: Limits = DEFAULT_LIMITS, *, spills: bool = True) -> None:
         self.store = Spool(spills=spills)
-        self.is_encrypted = False  # whether the source is
+        self.is_encrypted = False  # whether the source is encrypted
         self._framer = Framer(limits)
 
     def note_encryption(self) -> None:
         self.is_encrypted = True
-        self.store.spills = False  # the disk must not get decrypted content
+        self.store.spills = False  # never write decrypted content to disk
 
     def write(self, chunk: bytes | memoryview) -> None:
         self._framer.write(chunk)
@@ -132,10 +132,10 @@ class StateWriter:
         self,
         container: Archive,
         mask: Mask,
-        account: Salvage | None = None,
+        report: Salvage | None = None,
         tallies: Mapping[int, TypeCount] | None = None,
     ) -> Snapshot:
-        """End the state, check its largest records, and return the snapshot.
+        """Finish the state, check its largest records, and return the snapshot.
 
         If only a sample of the records was written, `tallies` has the sizes of the complete tables.
         """
@@ -146,4 +146,4 @@ class StateWriter:
         except SnapshotError as error:
             raise error.at(container.source) from error.__cause__
         sizes = {byte: tally.bytes for byte, tally in (tallies or self._framer.tallies).items()}
-        return Snapshot(container, self._framer.index, sizes, self.store, mask, account)
+        return Snapshot(container, self._framer.index, sizes, self.store, mask, report)

@@ -26,7 +26,7 @@ class Path:
     container: Type  # the struct or map that has the last of the keys
     field: Field  # the field or map entry at the last of the keys
     rest: str  # as in a condition, with the names of Nomad's JSON
-    type: Type  # the type of the value at the end. A list if the path leads through all items of a list
+    type: Type  # the type of the value at the end. A list if the path passes through all items of a list
 
 
 def resolve(root: Type, text: str) -> Path:
@@ -71,4 +71,4 @@ def _field_in(type_: Type, key: str, path: str) -> Field:
         if key in (field.name, field.json):
             return field
     message = f"There is no column {path!r:.100}: {type_.struct or f'a {type_.kind}'} has no field {key!r:.60}"
-    raise NotInSnapshotError(message, advice=suggest(key, list(known)) or "Leave out the end of the name.")
+    raise NotInSnapshotError(message, advice=suggest(key, list(known)) or "Use a shorter path.")

@@ -1,8 +1,8 @@
 """Compiles the text or regular expression of a search.
 
 A search has two steps. First, RE2 (in pyarrow) scans the packed records for bytes that a hit can have. It is very fast,
-but knows neither the values in a record nor all of Python's syntax. So it gets a wider pattern than the user's, which
-may match other records, too. Then Python's `re` searches each value in the records that were found.
+but knows neither the values in a record nor all of Python's syntax. So it gets a broader pattern than the user's, which
+may give false positives. Then Python's `re` searches each value in the records that were found.
 """
 
 from __future__ import annotations
@@ -61,13 +61,13 @@ def compile_query(pattern: str | bytes | Pattern, *, regex: bool = False, ignore
         compiled, tree = _compile(re.escape(_as_bytes(pattern)), flags)
     if tree.getwidth()[0] == 0:
         message = "The regular expression matches the empty string, which is everywhere."
-        raise SnapshotError(message, f"{compiled.pattern!r:.60}", "Add text that each hit must have.")
-    of_text = isinstance(compiled.pattern, str)
-    literal = max(_literals(tree, compiled.flags, of_text), key=len)
-    scans = [_widened_pattern(tree, compiled.flags, of_text)]
+        raise SnapshotError(message, f"{compiled.pattern!r:.60}", "Add a literal that every match must contain.")
+    is_str = isinstance(compiled.pattern, str)
+    literal = max(_literals(tree, compiled.flags, is_str), key=len)
+    scans = [_widened_pattern(tree, compiled.flags, is_str)]
     if literal:
         scans.insert(0, literal_pattern(literal))
-    return Query(_finder(compiled, of_text), literal, scans)
+    return Query(_finder(compiled, is_str), literal, scans)
 
 
 def _compile(source: Any, flags: int) -> tuple[Pattern, Any]:
@@ -87,12 +87,12 @@ def _as_bytes(pattern: str | bytes) -> bytes:
         raise SnapshotError(f"The text to search for is not valid ({error.reason}).") from error
 
 
-def _finder(pattern: Any, of_text: bool) -> Callable[[bytes], HitParts | None]:
-    """Return a function that searches bytes for a pattern. A pattern for text searches the decoded text."""
+def _finder(pattern: Any, is_str: bool) -> Callable[[bytes], HitParts | None]:
+    """Return a function that searches bytes for a pattern. A str pattern searches the decoded string."""
 
     def find(value: bytes) -> HitParts | None:
         searched: Any = value
-        if of_text:
+        if is_str:
             searched = text(value)
         match = pattern.search(searched)
         if match is None:
@@ -106,42 +106,42 @@ def _finder(pattern: Any, of_text: bool) -> Callable[[bytes], HitParts | None]:
 # -- patterns for the scan
 #
 # `re` parses a pattern into a list of nodes, which are pairs of a name and an argument. `_widened_pattern()` shows them
-# all. `of_text` is whether the pattern is for text: then it searches decoded values, otherwise their bytes.
+# all. `is_str` is whether it is a str pattern, which searches decoded values instead of bytes.
 
 
-def _literals(tree: Iterable[tuple[Any, Any]], flags: int, of_text: bool) -> Iterator[bytes]:
+def _literals(tree: Iterable[tuple[Any, Any]], flags: int, is_str: bool) -> Iterator[bytes]:
     """Yield byte strings that every match contains, such as `web-` and `prod` for `web-[0-9]+(prod)`."""
-    literal = b""  # consecutive characters. `^` and the like match none, so they don't end them
+    literal = b""  # consecutive characters. Assertions such as `^` have zero width, so they don't end them
     for op, argument in tree:
         if op.name == "LITERAL" and _is_plain(argument, flags):
-            literal += _encoded(argument, of_text)
+            literal += _encoded(argument, is_str)
         elif op.name not in ("AT", "ASSERT", "ASSERT_NOT"):
             yield literal
             literal = b""
             if op.name == "SUBPATTERN":
                 _, added, removed, inner = argument
-                yield from _literals(inner, _combined(flags, added, removed), of_text)
+                yield from _literals(inner, _combined(flags, added, removed), is_str)
     yield literal
 
 
-def _widened_pattern(tree: Iterable[tuple[Any, Any]], flags: int, of_text: bool) -> str:
+def _widened_pattern(tree: Iterable[tuple[Any, Any]], flags: int, is_str: bool) -> str:
     """Return an RE2 pattern, in parentheses, that matches the bytes of every hit.
 
-    What RE2 lacks matches anything. What matches only a place, such as `^`, is left out.
+    Syntax that RE2 lacks becomes a wildcard. Zero-width assertions, such as `^`, are omitted.
     """
 
     def widened(inner: Iterable[tuple[Any, Any]], flags: int = flags) -> str:
-        return _widened_pattern(inner, flags, of_text)
+        return _widened_pattern(inner, flags, is_str)
 
     parts = []
     for op, argument in tree:
         match op.name:
             case "LITERAL" | "NOT_LITERAL" | "ANY" | "IN":  # `a`, `[^a]`, `.`, `[a-z]`
-                parts.append(_character((op, argument), flags, of_text))
+                parts.append(_character((op, argument), flags, is_str))
             case "MAX_REPEAT" | "MIN_REPEAT" | "POSSESSIVE_REPEAT":  # `a{2,3}`, `a{2,3}?`, `a{2,3}+`
-                least, most, inner = argument  # 2, 3, `a`
-                limit = str(most) if most <= MAX_REPEAT else ""
-                parts.append(f"{widened(inner)}{{{min(least, MAX_REPEAT)},{limit}}}")
+                minimum, maximum, inner = argument  # 2, 3, `a`
+                limit = str(maximum) if maximum <= MAX_REPEAT else ""
+                parts.append(f"{widened(inner)}{{{min(minimum, MAX_REPEAT)},{limit}}}")
             case "SUBPATTERN":  # `(?i-s:a)`
                 _, added, removed, inner = argument  # the number of the group, the flags `i` and `s`, `a`
                 parts.append(widened(inner, _combined(flags, added, removed)))
@@ -165,16 +165,16 @@ def _combined(flags: int, added: int, removed: int) -> int:
     return (flags | added) & ~removed
 
 
-def _character(node: tuple[Any, Any], flags: int, of_text: bool) -> str:
+def _character(node: tuple[Any, Any], flags: int, is_str: bool) -> str:
     """Return an RE2 pattern for a node that matches one character, such as `a`, `.` or `[a-z]`.
 
-    `re` itself says which bytes or ASCII characters match. Beyond ASCII, any character is taken to match.
+    `re` itself decides which bytes or ASCII characters match. Any non-ASCII character is assumed to match.
     """
     op, argument = node
     if op.name == "LITERAL" and _is_plain(argument, flags):
-        return literal_pattern(_encoded(argument, of_text))
+        return literal_pattern(_encoded(argument, is_str))
     matches = _compile_node(node, flags).match
-    if not of_text:
+    if not is_str:
         return _set([byte for byte in range(256) if matches(bytes([byte]))])
     ascii_ = _set([byte for byte in range(128) if matches(chr(byte))])
     if op.name == "LITERAL" and argument < 128 and chr(argument) not in MATCH_NON_ASCII:
@@ -194,8 +194,8 @@ def _is_plain(character: int, flags: int) -> bool:
     return not flags & re.IGNORECASE and character != ord(REPLACEMENT)
 
 
-def _encoded(character: int, of_text: bool) -> bytes:
-    if of_text:
+def _encoded(character: int, is_str: bool) -> bytes:
+    if is_str:
         return chr(character).encode(errors="surrogatepass")
     return bytes([character])
 

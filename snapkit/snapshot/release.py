@@ -1,4 +1,4 @@
-"""Finds the release that wrote a snapshot. No field names it, but record types and fields changed with releases."""
+"""Infers the release that wrote a snapshot. No field stores it, but record types and fields differ by release."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ _Shapes = dict[tuple[str, tuple[Any, ...]], list[tuple[Any, Type]]]
 
 
 def _add_bounds(bounds: set[str], value: Any, type_: Type, shapes: _Shapes) -> None:
-    """Add what the structs in a value show. Most records have the same fields, so each shape counts once."""
+    """Add the bounds that the structs in a value imply. Each shape (set of fields) is checked once."""
     if isinstance(value, dict) and type_.struct:
         shape = type_.struct, tuple(value)
         if shape not in shapes:
@@ -72,8 +72,8 @@ def _add_bounds(bounds: set[str], value: Any, type_: Type, shapes: _Shapes) -> N
 def _bounds_of_struct(struct: str, present: Collection[str]) -> Iterator[str]:
     """Yield the bounds that follow from the fields that a struct has, and from those that it lacks.
 
-    The schema has only some releases. So a field that it has since 1.10.5, but not in 1.8.4, may have come in 1.9.0. A
-    missing field that came and went shows nothing: the release may be older or newer.
+    The schema has only some releases. So a field that it has since 1.10.5, but not in 1.8.4, may date from 1.9.0. A
+    missing field that was added and later removed proves nothing: the release may be older or newer.
     """
     known = releases()
     for name, field in fields(struct).items():

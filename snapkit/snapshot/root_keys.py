@@ -1,7 +1,7 @@
-"""Reads encrypted root keys from the records of a snapshot, and from the files of a keystore folder.
+"""Reads encrypted root keys from the records of a snapshot, and from the files of a keystore directory.
 
 A root key has two parts: the data key encrypts variables, and the signing key signs identities. A provider encrypted
-("wrapped") both with a key encryption key. What is not exactly as Nomad writes it is refused, because nothing else
+("wrapped") both with a key encryption key. Any deviation from Nomad's format is rejected, because nothing else
 shows that a file was altered.
 
 Source: Nomad's nomad/encrypter.go and nomad/structs/keyring.go.
@@ -22,8 +22,8 @@ from snapkit.files import read_errors
 from snapkit.schema.codec import MSGSPEC_ERRORS
 
 AEAD = "aead"  # the provider that stores the key encryption key together with the root key
-SUFFIX = ".nks.json"  # of the files in a keystore folder
-IN_STATE = "the state"  # the place of keys that are in the snapshot
+SUFFIX = ".nks.json"  # of the files in a keystore directory
+IN_STATE = "the state"  # the location of keys that are in the snapshot
 #: Whether a root key can be decrypted (`here`), needs a KMS (`external`), is `damaged` or `missing`.
 Material: TypeAlias = Literal["here", "external", "damaged", "missing"]
 
@@ -39,7 +39,7 @@ class WrongKeyError(KeyringError):
 
 
 class AlteredError(KeyringError):
-    """A variable or a part of a root key was altered: the key is right, but does not decrypt it."""
+    """A variable or a part of a root key was altered: authentication fails with the correct key."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +66,7 @@ class WrappedKey:
         decrypted = {name: decrypt(self.kek, part) for name, part in parts.items()}
         if not any(decrypted.values()):
             advice = "One of them was altered or is from another cluster. Use another copy."
-            raise WrongKeyError("The key stored with it does not open it.", place, advice)
+            raise WrongKeyError("The key stored with it does not decrypt it.", place, advice)
         for name, part in decrypted.items():
             if part is None:
                 raise AlteredError(f"The {name} was altered.", place, "Use another copy.")
@@ -79,7 +79,7 @@ NONCE = 12  # bytes before an AES-GCM ciphertext
 def decrypt(key: bytes, data: bytes, associated: bytes | None = None) -> bytes | None:
     """Decrypt AES-256-GCM with the nonce in front. None: the key is wrong, or the data was altered.
 
-    `associated` is text that Nomad authenticated with the data: the ID of the root key for a variable.
+    `associated` is the additional authenticated data: the ID of the root key for a variable.
     """
     from cryptography.exceptions import InvalidTag
     from cryptography.hazmat.primitives.ciphers.aead import AESGCM
@@ -114,7 +114,7 @@ class _Meta(msgspec.Struct):
 
 
 class _KeystoreFile(msgspec.Struct, forbid_unknown_fields=True):
-    """The content of a file in a keystore folder. Nomad 1.8.2 and older write `DEK` and `RSAKey`."""
+    """The content of a file in a keystore directory. Nomad 1.8.2 and older write `DEK` and `RSAKey`."""
 
     Meta: _Meta
     Provider: str | None = None
@@ -143,7 +143,7 @@ def keys_in_record(record: Mapping[str, Any]) -> list[WrappedKey]:
     try:
         copies = msgspec.convert(record.get("WrappedKeys") or [], list[_RecordedKey])
     except msgspec.ValidationError as error:
-        raise KeyringError("The key is not as Nomad writes it.", place, "Use another copy.") from error
+        raise KeyringError("The key is not in Nomad's format.", place, "Use another copy.") from error
     keys = []
     for copy in copies:
         provider = copy.Provider or AEAD
@@ -154,32 +154,32 @@ def keys_in_record(record: Mapping[str, Any]) -> list[WrappedKey]:
 
 
 def key_in_file(file: Path) -> WrappedKey:
-    """Return the root key in a file of a keystore folder."""
+    """Return the root key in a file of a keystore directory."""
     place, key_id = str(file), file.name.partition(".")[0]
     with read_errors(file):
         content = file.read_bytes()
     try:
-        found = msgspec.json.decode(content, type=_KeystoreFile)
+        parsed = msgspec.json.decode(content, type=_KeystoreFile)
     except MSGSPEC_ERRORS as error:
         raise _invalid_file(place, str(error)) from error
     # Since 1.8.3, the file name contains the provider's name, and `Provider` may be its name in the configuration.
-    provider_id = found.ProviderID or found.Provider or AEAD
+    provider_id = parsed.ProviderID or parsed.Provider or AEAD
     if file.name not in (key_id + SUFFIX, f"{key_id}.{provider_id}{SUFFIX}"):
-        raise _invalid_file(place, f"it is of provider {provider_id!r:.40}")
+        raise _invalid_file(place, f"it belongs to provider {provider_id!r:.40}")
     provider = provider_id.partition(".")[0]  # `awskms` for `awskms.main`
-    wrapped, wrapped_rsa, kek_name = _read_blobs(found.WrappedDEK, found.WrappedRSAKey, key_id, provider, place)
-    wrapped = wrapped or _decoded(found.DEK, place)
-    wrapped_rsa = wrapped_rsa or _decoded(found.RSAKey, place)
-    if not wrapped or found.Meta.KeyID != key_id:
+    wrapped, wrapped_rsa, kek_name = _read_blobs(parsed.WrappedDEK, parsed.WrappedRSAKey, key_id, provider, place)
+    wrapped = wrapped or _decoded(parsed.DEK, place)
+    wrapped_rsa = wrapped_rsa or _decoded(parsed.RSAKey, place)
+    if not wrapped or parsed.Meta.KeyID != key_id:
         raise _invalid_file(place, f"it does not have the root key {key_id:.60}")
-    kek, meta = _decoded(found.KEK, place), found.Meta
+    kek, meta = _decoded(parsed.KEK, place), parsed.Meta
     return WrappedKey(
         key_id, provider, provider_id, wrapped, wrapped_rsa, kek_name, kek, file.name, meta.State, meta.CreateTime
     )
 
 
 def _invalid_file(place: str, reason: str) -> KeyringError:
-    return KeyringError(f"This is not a keyring file of Nomad ({reason}).", place, "Remove it, or fetch it again.")
+    return KeyringError(f"This is not a Nomad keyring file ({reason}).", place, "Remove it, or fetch it again.")
 
 
 def _read_blobs(
@@ -199,5 +199,5 @@ def _decoded(text: str | None, place: str) -> bytes:
     except ValueError as error:
         raise KeyringError("The value is not base64.", place, "Use another copy.") from error
     if base64.b64encode(data) != (text or "").encode():  # the unused bits of the last character are set
-        raise KeyringError("The value was altered: Nomad writes its base64 differently.", place, "Use another copy.")
+        raise KeyringError("The value was altered: its base64 is not canonical.", place, "Use another copy.")
     return data

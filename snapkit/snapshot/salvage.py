@@ -15,11 +15,11 @@ def write_salvaged(snapshot: Snapshot, target: str | os.PathLike[str], *, overwr
     """Write the records of a salvaged snapshot as a new archive with correct checksums.
 
     The archive gets the old meta.json. If that was lost, Index is the highest one in the records, Term is 1, and there
-    is no time. The archive does not show that it was salvaged, because servers refuse additional files.
+    is no time. The archive does not show that it was salvaged, because servers reject additional files.
 
     Args:
         snapshot: The open snapshot. It may also be undamaged.
-        target: The new file, with mode 0600. It appears only when it is complete.
+        target: The new file, with permissions 0600. It appears only when it is complete.
         overwrite: Whether to replace an existing `target`.
 
     Raises:

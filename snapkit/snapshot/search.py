@@ -72,7 +72,7 @@ class Searcher:
                 yield from self._hits(record, query, in_payload, namespace, mask)
 
     def _records_with(self, literal: bytes, scans: Sequence[str]) -> list[int]:
-        """Return the numbers of the records that have a literal and match RE2 patterns for bytes, and maybe others."""
+        """Return the numbers of the records that have a literal and match the RE2 patterns, plus false positives."""
         state = memoryview(self._store.bytes)
         if self._index.end >= MIN_SCANNED_BYTES:
             return _scanned(state, self._index, scans)
@@ -120,27 +120,27 @@ def hits_in_variable(key: tuple[Any, ...], items: Mapping[str, str], query: Quer
 
 
 def _scanned(state: memoryview, index: RecordOffsets, scans: Sequence[str]) -> list[int]:
-    """Return the numbers of the records that match all of some RE2 patterns. RE2 is part of pyarrow."""
+    """Return the numbers of the records that match all the RE2 patterns. RE2 is part of pyarrow."""
     import numpy as np
     import pyarrow as pa
     import pyarrow.compute as pc
 
     offsets = np.append(np.frombuffer(index.starts, np.int64), index.end)
     records = pa.Array.from_buffers(pa.large_binary(), len(index), [None, pa.py_buffer(offsets), pa.py_buffer(state)])
-    found: list[int] = []
+    matching: list[int] = []
     for start in range(0, len(records), BATCH):
         batch = records.slice(start, BATCH)
         numbers = np.arange(start, start + len(batch))
         for scan in scans:
-            with suppress(pa.ArrowInvalid):  # RE2 refuses the pattern as too large
+            with suppress(pa.ArrowInvalid):  # RE2 rejects the pattern as too large
                 matches = pc.match_substring_regex(batch, scan)
                 numbers, batch = numbers[np.asarray(matches)], batch.filter(matches)
-        found += numbers.tolist()
-    return found
+        matching += numbers.tolist()
+    return matching
 
 
 def place_of(index: RecordOffsets, record: int) -> str:
-    """Return where a record is, for an error."""
+    """Return the location of a record, for an error message."""
     return f"state.bin record {record + 1:,} ({type_name(index.types[record])}), byte {index.starts[record]:,}"
 
 
@@ -154,9 +154,9 @@ def _fields(packed: Buffer, names: Sequence[str]) -> tuple[Any, ...]:
 
 
 def _unpack_parts(packed: bytes, literal: bytes, depth: int = MAX_DEPTH) -> Any:
-    """Unpack the parts of a value that contain a literal. Others are left out of maps, and become None in lists."""
-    if depth and literal:  # `walk()` refuses what is nested more deeply
-        with suppress(*MSGSPEC_ERRORS):  # a map has a key that is not text
+    """Unpack the parts of a value that contain a literal. Others are omitted from maps, and become None in lists."""
+    if depth and literal:  # `walk()` rejects deeper nesting
+        with suppress(*MSGSPEC_ERRORS):  # a map has a key that is not a string
             if is_map(packed[0]):
                 fields = {name.encode(): bytes(item) for name, item in FIELDS.decode(packed).items()}
                 return {

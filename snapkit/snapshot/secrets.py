@@ -12,9 +12,9 @@ _PROCESS_KEY = secrets.token_bytes(32)
 
 
 def masker(key: bytes | str | None = None) -> Mask:
-    """Return a function that replaces a secret by `masked:<fingerprint>`."""
+    """Return a function that replaces a secret with `masked:<fingerprint>`."""
     if key is not None and not key:
-        raise SnapshotError("The key for fingerprints is empty.", advice="Use text or bytes that only you know.")
+        raise SnapshotError("The key for fingerprints is empty.", advice="Use a secret string or secret bytes.")
     if key is None:
         secret_key = _PROCESS_KEY
     else:

@@ -104,7 +104,7 @@ class Snapshot:
 
     Attributes:
         archive: The container: its metadata, members and warnings.
-        salvage: The account of the recovered and lost records. None if the source was undamaged.
+        salvage: The report on the recovered and lost records. None if the source was undamaged.
     """
 
     def __init__(
@@ -177,7 +177,7 @@ class Snapshot:
         )
 
     def _last_write(self) -> int | None:
-        """Return the highest index in the Index table, where Nomad notes the last write to each table."""
+        """Return the highest index in the Index table, where Nomad records the last write to each table."""
         rows = (self._json(number, mask=None) for number in self._record_numbers("indexes"))
         return max((row["Value"] for row in rows if isinstance(row, dict) and row.get("Value")), default=None)
 
@@ -195,7 +195,7 @@ class Snapshot:
 
     @property
     def table_sizes(self) -> dict[str, int]:
-        """The size of each table in bytes, the largest first. Tables without records are left out."""
+        """The size of each table in bytes, the largest first. Empty tables are omitted."""
         return {record_type(byte).table: size for byte, size in self._sizes.items()}
 
     @cached_property
@@ -419,7 +419,7 @@ class Snapshot:
 
         Args:
             table: The table's name.
-            key: The key fields, one by one, as one tuple, or joined by slashes. Leave them out for a table without a
+            key: The key fields, one by one, as one tuple, or joined by slashes. Omit them for a table without a
                 key. IDs must be complete, so that a program never gets the wrong object. `find()` resolves short IDs.
             reveal: Show secrets.
             metadata: Show metadata, such as `Meta`, apart from the credentials in it.
@@ -431,7 +431,7 @@ class Snapshot:
         return self._json(self._find(table, _key_parts(table, key)), self._mask_unless(reveal, metadata))
 
     def find(self, table: str, *key: Any) -> tuple[str, ...]:
-        """Return the complete key of an object, from a key as people type it.
+        """Return the complete key of an object, from a key as a user types it.
 
         `snap.find("jobs", "shop/web")` is `("shop", "web")`. IDs may be shortened, as for the nomad command. Nodes,
         tokens and roles may be given by name, and `web` is enough for a job if no other namespace has one.
@@ -454,7 +454,7 @@ class Snapshot:
             matches = list(self._keys_by_name(kind, parts))
             if len(matches) > 1:
                 message = f"{len(matches):,} objects have the name {parts[-1]!r:.60}."
-                advice = f"Give the ID of one: {', '.join('/'.join(each) for each in matches[:8])}"
+                advice = f"Use one of these IDs: {', '.join('/'.join(each) for each in matches[:8])}"
                 raise AmbiguousError(message, f"table {table}", advice)
             if matches:
                 [parts] = matches
@@ -540,11 +540,11 @@ class Snapshot:
             advice = ""
             if similar:
                 advice = f"Did you mean {', '.join(similar)}?"
-            return NotInSnapshotError(f"A key of {kind.table} {form}, and you gave {len(parts)}", advice=advice)
+            return NotInSnapshotError(f"A key of {kind.table} {form}, but got {len(parts)}", advice=advice)
         matches = match_prefix(parts, keys)
         choices = ["/".join(key) for key in matches or keys]
         has_id_and_name = "Name" in fields(kind.struct) and len(kind.key) == 1 and "Name" not in kind.key
-        if not matches and has_id_and_name:  # people type names, and not IDs
+        if not matches and has_id_and_name:  # users type names rather than IDs
             choices = [*dict.fromkeys(str(each.get("Name")) for each in self.objects(kind.table, {"Name": None}))]
         message = f"Table {kind.table} is empty"
         if keys:
@@ -554,7 +554,7 @@ class Snapshot:
         return NotInSnapshotError(message, advice=suggest("/".join(parts), choices))
 
     def _keys_of(self, kind: RecordType) -> dict[tuple[str, ...], int]:
-        """Return the keys of a type as text, with the number of each record. If a key occurs twice, the last counts."""
+        """Return the keys of a type as strings, with their record numbers. If a key occurs twice, the last wins."""
         if kind.byte not in self._numbers_by_key:
             records = zip(self._record_keys(kind), self._index.of_type(kind.byte), strict=True)
             self._numbers_by_key[kind.byte] = {tuple(str(part) for part in key): number for key, number in records}
@@ -572,7 +572,7 @@ class Snapshot:
     def records(self, table: str) -> dict[tuple[Any, ...], memoryview]:
         """Return the packed value of each record by its key.
 
-        If a key occurs twice, the last record counts, as in a restore. Records of an unknown type have no key. They
+        If a key occurs twice, the last record wins, as in a restore. Records of an unknown type have no key. They
         get the key `("sha256:…",)`, with the hash of their bytes.
 
         Raises:
@@ -622,7 +622,7 @@ class Snapshot:
 
         Args:
             keystore: A copy of `server/keystore` from a server's data directory. Before Nomad 1.9, the root keys are
-                only there, and not in the snapshot. Default: the folder of the data directory that was opened.
+                only there, and not in the snapshot. Default: the keystore of the data directory that was opened.
 
         Returns:
             Index Namespace, Path; Items (object; dicts of strings, or None if the variable can't be decrypted);
@@ -640,7 +640,7 @@ class Snapshot:
         """List the root keys that exist or are needed, with their state and their uses. Key material is never shown.
 
         Args:
-            keystore: A keystore folder. See `unlock()`.
+            keystore: A keystore directory. See `unlock()`.
             now: The current time, for the age of the keys. Default: the time of the snapshot.
 
         Returns:
@@ -659,7 +659,7 @@ class Snapshot:
 
         Raises:
             SourceError: The keystore can't be read.
-            KeyringError: A key is not as Nomad writes it.
+            KeyringError: A key is not in Nomad's format.
         """
         return keyring_report(self, keystore, now or self.meta.created)
 
@@ -681,7 +681,7 @@ class Snapshot:
         return bytes(self._store.bytes[: self._index.offset(0)])
 
     def chunks(self, size: int = 1 << 20) -> Iterator[memoryview]:
-        """Return state.bin in pieces of `size` bytes."""
+        """Return state.bin in chunks of `size` bytes."""
         state = memoryview(self._store.bytes)
         return (state[start : start + size] for start in range(0, self._index.end, size))
 
@@ -699,9 +699,9 @@ class Snapshot:
         reveal: bool = False,
         metadata: bool = False,
     ) -> pd.DataFrame:
-        """Find all values that contain a text, some bytes or a match of a regular expression.
+        """Find all values that contain a string, bytes or a match of a regular expression.
 
-        Texts, bytes and the keys of maps are searched. Field names, numbers and times are not. The payloads of
+        Strings, bytes and the keys of maps are searched. Field names, numbers and times are not. The payloads of
         dispatched jobs are searched both compressed and decompressed. Variables are decrypted if the snapshot has their
         root keys. Base64 is not decoded.
 
@@ -710,7 +710,7 @@ class Snapshot:
                 text, with U+FFFD for each byte that is not UTF-8. A pattern for bytes searches their bytes. Python's
                 `re` matches the pattern against each value, so a pattern that is slow there is slow here.
             regex: Whether text or bytes are a regular expression.
-            ignore_case: Whether to ignore upper and lower case.
+            ignore_case: Whether to ignore case.
             tables: The tables to search. Default: all tables.
             namespace: Search only records with this Namespace.
             reveal: Show the context of hits in secrets. By default it is masked.
@@ -812,7 +812,7 @@ class Snapshot:
 
 
 def _flat_tables() -> Mapping[str, FlatTable]:
-    from snapkit.snapshot.flat_tables import FLAT_TABLES  # it imports pandas, which takes long
+    from snapkit.snapshot.flat_tables import FLAT_TABLES  # it imports pandas, which is slow
 
     return FLAT_TABLES
 
@@ -836,7 +836,7 @@ def _require_columns(table: str, columns: Iterable[str], known: Sequence[str]) -
 
 
 def _key_parts(table: str, key: tuple[Any, ...]) -> tuple[str, ...]:
-    """Return key fields as text, also if the caller passed only one argument: a tuple, or text such as `shop/web`."""
+    """Return key fields as strings. A single argument may be a tuple, or a string such as `shop/web`."""
     if len(key) == 1 and isinstance(key[0], tuple):
         [key] = key
     if len(key) == 1:

@@ -1,6 +1,6 @@
 """Converts the records of one type into an Arrow table, with one column for each field.
 
-`Rows.split()` collects the values of each field, which stay msgpack. `Rows.column()` decodes those that somebody needs.
+`Rows.split()` collects the values of each field, which stay msgpack. `Rows.column()` decodes those that are requested.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ from snapkit.schema.credentials import HINT, mask_credentials
 from snapkit.schema.json_text import JsonEncoder
 from snapkit.schema.types import ANY, Field, RecordType, Type, fields
 
-BATCH = 512  # records that are split at once, while they are in the processor's cache
+BATCH = 512  # records that are split at once, while they are in the CPU cache
 BATCH_BYTES = 4 << 20  # bytes of records in one batch of an export
 MAX_FIELDS = 1_000  # fields of one table; Nomad's widest record has about 40
 MAX_CACHED_JSON = 1_000  # distinct nested values of a column whose JSON is cached
@@ -103,8 +103,8 @@ class Rows:
                         packed[name] = [NIL * count]  # the earlier records lack it
             if len(names) > MAX_FIELDS:
                 raise LimitError(f"There are more than {MAX_FIELDS:,} fields.", f"{kind.name} records")
-            for name, pieces in packed.items():
-                pieces.append(b"".join([row.get(name, NIL) for row in rows]))
+            for name, chunks in packed.items():
+                chunks.append(b"".join([row.get(name, NIL) for row in rows]))
             count += len(batch)
         return cls(kind, count, list(names), packed)
 
@@ -115,7 +115,7 @@ class Rows:
     def field(self, name: str) -> Field:
         """Return the definition of a field. If the schema lacks the field, guess its type from the values.
 
-        The text in such a field is masked, because a newer Nomad may keep secrets there.
+        The strings in such a field are masked, because a newer Nomad may store secrets there.
         """
         known = fields(self.kind.struct).get(name)
         if known is not None:
@@ -162,7 +162,7 @@ class Rows:
         place = f"{self.kind.name} records, field {field.name}"
         packed = self._packed_values(field.name)
         if not field.type.nested:
-            # A key must stay as it is, so that `get()` finds its record.
+            # A key is never masked, so that `get()` finds its record.
             return decode_column(packed, field, None if field.name in self.kind.key else encoder.mask, place)
         plan = json_plan(field.type, field.secret)
         try:
@@ -263,25 +263,25 @@ def _column(packed: bytes, field: Field, mask: Mask) -> pa.Array:
     if kind == "bytes":
         return pa.array(map(_require_bytes, values), SCALARS[kind], size=len(values))
     if kind == "time":
-        return pa.array(map(_moment, values), TIMES, size=len(values))
+        return pa.array(map(_unix_nanoseconds, values), TIMES, size=len(values))
     types = set(map(type, values))
     if kind == "float64" and bool in types:
         raise TypeError("a bool")  # Arrow would turn it into a number
     if kind in (*INTEGERS, "duration") and not types <= {int, type(None)}:
-        raise TypeError("not a whole number")  # Arrow would drop the fraction
+        raise TypeError("not an integer")  # Arrow would drop the fraction
     if field.time_unit:
         factor = {"s": 1_000_000_000, "ns": 1}[field.time_unit]
-        moments = [_in_64_bits(value * factor) if value else None for value in values]  # 0: the time is not set
-        return pa.array(moments, TIMES)
+        times = [_in_64_bits(value * factor) if value else None for value in values]  # 0: the time is not set
+        return pa.array(times, TIMES)
     return pa.array(values, SCALARS[kind])
 
 
 def _mask_credentials(texts: pa.Array, mask: Mask, free_text: bool) -> pa.Array:
-    """Return texts with their credentials masked. Most columns have none, and few distinct texts that may have one."""
+    """Mask the credentials in a string column. Most columns have none, and only a few distinct candidates."""
     if mask is None:
         return texts
-    suspects = texts if free_text else texts.filter(pc.match_substring_regex(texts, HINT))
-    distinct = suspects.unique().drop_null().to_pylist()
+    candidates = texts if free_text else texts.filter(pc.match_substring_regex(texts, HINT))
+    distinct = candidates.unique().drop_null().to_pylist()
     masked = {old: new for old in distinct if (new := mask_credentials(old, mask, free_text=free_text)) != old}
     if not masked:
         return texts
@@ -295,7 +295,7 @@ def _require_bytes(value: Any) -> bytes | None:
     return value
 
 
-def _moment(value: Any) -> int | None:
+def _unix_nanoseconds(value: Any) -> int | None:
     """Return a time.Time in Unix nanoseconds. None if it is not set, or too large."""
     time = go_time(value)
     if time is None or time.is_zero:

@@ -38,7 +38,7 @@ def test_show_accepts_names_and_printed_keys() -> None:
 def test_an_ambiguous_id_lists_its_matches() -> None:
     line = failed(run("show", FRIDAY, "allocs", "0"))
     assert line == (
-        "snapkit: table allocs: 3 IDs begin with '0'. Give more of it: 07725bc9-7bed-7c9e-d99a-b3ef35a00218, "
+        "snapkit: table allocs: 3 IDs begin with '0'. Use a longer prefix: 07725bc9-7bed-7c9e-d99a-b3ef35a00218, "
         "09680067-e2d2-f711-8ecf-fc64cb46cdeb, 02423c8f-68f9-25cc-2373-aaacd060511f."
     )
     for name in ("we", "w"):

@@ -162,7 +162,7 @@ def test_sql_sorts_versions_as_numbers(open_: Callable[[Any], snapkit.Snapshot],
 
 
 def test_an_unknown_suffix_is_an_error_and_not_a_folder(opened: Open, tmp_path: Path) -> None:
-    with pytest.raises(SnapshotError, match="has no known suffix"):
+    with pytest.raises(SnapshotError, match="has no known extension"):
         export(opened("v2.0.5/monday"), tmp_path / "out.xlsx")
     assert list(tmp_path.iterdir()) == []
     export(opened("v2.0.5/monday"), tmp_path / "2026.11", tables=["jobs"])

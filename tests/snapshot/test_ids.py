@@ -49,7 +49,7 @@ def test_an_ambiguous_prefix_lists_up_to_ten_ids() -> None:
     with pytest.raises(AmbiguousError) as caught:
         resolve_prefix(("shop", "00000000"), [("shop", each) for each in ids], "table host_volumes")
     assert str(caught.value) == (
-        "table host_volumes: 12 IDs begin with 'shop/00000000'. Give more of it: "
+        "table host_volumes: 12 IDs begin with 'shop/00000000'. Use a longer prefix: "
         f"{', '.join(f'shop/{each}' for each in ids[:10])} and 2 more."
     )
 

@@ -156,7 +156,7 @@ def test_one_damaged_root_key_does_not_hide_the_others(sealed: Sealed) -> None:
     keyring = Keyring(lambda *_, **__: records)
     assert keyring.key(sealed.key_id) == Keyring(sealed.objects).key(sealed.key_id)
     assert keyring.material("damaged") == "damaged"
-    with pytest.raises(KeyringError, match="not as Nomad writes it"):
+    with pytest.raises(KeyringError, match="not in Nomad's format"):
         keyring.key("damaged")
 
 

@@ -202,8 +202,8 @@ def test_a_missing_object_is_an_error_with_suggestions(open_: Open) -> None:
     error = no_such(lambda: snap.get("jobs", "shop", "wbe"))
     assert str(error) == "Table jobs has no record 'shop/wbe'. Did you mean shop/web?"
     messages: dict[str, tuple[str, ...]] = {
-        "A key of jobs has 2 parts (Namespace, ID), and you gave 1. Did you mean shop/web?": ("jobs", "web"),
-        "A key of scheduler_config has no parts, and you gave 1.": ("scheduler_config", "x"),
+        "A key of jobs has 2 parts (Namespace, ID), but got 1. Did you mean shop/web?": ("jobs", "web"),
+        "A key of scheduler_config has no parts, but got 1.": ("scheduler_config", "x"),
         "Table csi_volumes is empty.": ("csi_volumes", "a", "b"),
         "Table unknown_200 is empty.": ("unknown_200",),
     }

@@ -148,7 +148,7 @@ def test_an_exported_database_has_a_table_about_the_salvage(cut: snapkit.Snapsho
 
 @pytest.mark.parametrize("suffix", [".csv", ".jsonl", ".parquet"])
 def test_an_exported_file_must_have_salvaged_in_its_name(suffix: str, cut: snapkit.Snapshot, tmp_path: Path) -> None:
-    with pytest.raises(SnapshotError, match=rf"Call it jobs\.salvaged\{suffix}"):
+    with pytest.raises(SnapshotError, match=rf"Name it jobs\.salvaged\{suffix}"):
         export(cut, tmp_path / f"jobs{suffix}", tables=["jobs"])
     assert list(tmp_path.iterdir()) == []
     export(cut, tmp_path / f"jobs.salvaged{suffix}", tables=["jobs"])
