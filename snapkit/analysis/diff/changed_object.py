@@ -8,7 +8,7 @@ from functools import cached_property
 from typing import Any, Literal, TypeAlias
 
 from snapkit.analysis.actions.objects import USER_CREATED_TABLES, USER_TABLES
-from snapkit.analysis.records.changed_fields import changes_of
+from snapkit.analysis.records.changed_fields import user_changes
 from snapkit.analysis.records.field_diff import FieldChange, differences
 from snapkit.analysis.records.packed import index_of
 from snapkit.compat import with_old_attributes
@@ -127,10 +127,10 @@ class ChangedObject:
         if self.before is None or self.after is None:
             return table in (*USER_TABLES, *USER_CREATED_TABLES, "jobs", "nodes")
         if table == "variables":
-            return True  # changes_of() can't read their encrypted data
+            return True  # user_changes() can't read their encrypted data
         if table not in (*USER_TABLES, "jobs", "nodes"):
             return False
-        return _went_down(table, self.before, self.after) or bool(changes_of(table, self.before, self.after))
+        return _went_down(table, self.before, self.after) or bool(user_changes(table, self.fields))
 
     @property
     def last(self) -> bytes:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
 from os.path import commonprefix
 from typing import Any
@@ -91,12 +91,17 @@ def _is_content(field: bytes) -> bool:
 
 @lru_cache(maxsize=10_000)  # triage needs the same changes for its rules and for several summaries
 def changes_of(table: str, before: bytes, after: bytes) -> Sequence[FieldChange]:
-    """Return the differences between two versions of a packed object, without the fields that servers set.
+    """Return the differences between two versions of a packed object, without the fields that servers set."""
+    return user_changes(table, differences(before, after, BY_TABLE[table].type))
+
+
+def user_changes(table: str, all_changes: Iterable[FieldChange]) -> Sequence[FieldChange]:
+    """Return the changes to fields that users set.
 
     Payloads are decompressed and shown as text. The items of variables are encrypted, so they are omitted.
     """
     changes = []
-    for change in differences(before, after, BY_TABLE[table].type):
+    for change in all_changes:
         if change.path == "Payload":
             was, now = (packed and _decompressed(packed) for packed in (change.before, change.after))
             change = change._replace(before=was, after=now, kind=Type("string"))
