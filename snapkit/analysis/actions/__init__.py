@@ -12,11 +12,12 @@ from contextlib import ExitStack
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import cached_property, partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from snapkit.analysis.access.scopes import MANAGEMENT, explain, explain_acl
 from snapkit.analysis.actions.ledger import ledger
 from snapkit.analysis.actions.objects import ACL_TABLES, BY_NOMAD, Action, rights_of
+from snapkit.analysis.actions.selection import ALL, Selection
 from snapkit.analysis.records.changed_fields import content_of, describe_changes, describe_programs, noun
 from snapkit.analysis.records.excerpts import Excerpt
 from snapkit.analysis.records.one_cluster import require_one_cluster
@@ -175,12 +176,19 @@ def time_text(first: int | None, last: int | None) -> str:
 
 
 def find_actions(
-    snapshots: Sequence[Snapshot], log: Log | None = None, *, reveal: bool = False, **options: Any
+    snapshots: Sequence[Snapshot],
+    log: Log | None = None,
+    *,
+    reveal: bool = False,
+    between: bool = False,
+    routine: bool = False,
+    selection: Selection = ALL,
 ) -> list[Action]:
-    """Return the user actions in order, with their changes in `detail`. `options` are passed to `ledger()`."""
+    """Return the user actions in order, with their changes in `detail`. See `ledger()` for the filters."""
     require_one_cluster(snapshots, log)
     describer = _Describer(snapshots, reveal)
-    return [describer.describe(action) for action in ledger(snapshots, log, **options)]
+    undescribed = ledger(snapshots, log, between=between, routine=routine, selection=selection)
+    return [describer.describe(action) for action in undescribed]
 
 
 #: Returns the user actions after the first snapshot. With only one snapshot, returns all actions in it.
