@@ -77,7 +77,7 @@ def check(
     store: Store = None,
     max_age: Annotated[
         str | None,
-        option("Fail if a cluster's newest good backup is older, such as 26h. Default: 1.5 intervals.", "AGE"),
+        option("Fail if a cluster's newest valid backup is older, such as 26h. Default: 1.5 backup intervals.", "AGE"),
     ] = None,
     keep: Annotated[str | None, option("The retention policy, such as daily=14,monthly=12.", "RULE")] = None,
     prune: Annotated[bool, option("Delete the backups that --keep does not retain.")] = False,
@@ -104,9 +104,9 @@ def check(
     identity: Identity = None,
     json_: Json = False,
 ) -> None:
-    """Check whether each cluster has a good backup: for cron and CI.
+    """Check that each cluster has a recent, valid backup. For cron and CI.
 
-    Exit status: 0 if so; 1 if there are findings that need attention; 2 if an operation failed.
+    Exit status: 0 on success; 1 if there are findings that need attention; 2 if an operation failed.
     """
     from snapkit.fleet.check import check as run_check
     from snapkit.fleet.gaps import parse_interval

@@ -73,7 +73,7 @@ def restore(
     ] = False,
     restart_job: Annotated[
         list[str] | None,
-        option("Restart this job too, of any type, if it might not be running; may be repeated.", "JOB"),
+        option("Also restart this job, of any type, if it might not be running; may be repeated.", "JOB"),
     ] = None,
     accept: Annotated[list[str] | None, option("Ignore the errors of this check; may be repeated.", "CHECK")] = None,
     keystore: Keystore = None,

@@ -59,11 +59,12 @@ def recover(
         ),
     ] = None,
     dry_run: Annotated[bool, option("Show what would change, and write nothing.")] = False,
-    overwrite: Annotated[bool, option("Replace live objects that differ, or with --to existing files.")] = False,
+    overwrite: Annotated[bool, option("Overwrite live objects that differ. With --to: existing files.")] = False,
     name: Annotated[str | None, option("Recover one object under this name.", "NAME")] = None,
     namespace: Annotated[str | None, option("Write jobs and variables into this namespace.", "NAMESPACE")] = None,
     stopped: Annotated[
-        bool | None, typer.Option("--stopped/--running", help="Recover jobs stopped; --running starts stopped ones.")
+        bool | None,
+        typer.Option("--stopped/--running", help="Register jobs as stopped; --running starts stopped jobs."),
     ] = None,
     same_secrets: Annotated[bool, option("Recover client tokens with their old secrets (needs Nomad 2.0.5).")] = False,
     to: Annotated[

@@ -43,7 +43,7 @@ def redact(
     out: Annotated[Path | None, argument("The new snapshot.")] = None,
     profile: Annotated[
         Literal["share", "training", "strict"],
-        option("share: replace secrets. training: names of people and machines too. strict: all user-supplied text."),
+        option("share: replace secrets. training: also user and host names. strict: all user-supplied text."),
     ] = "share",
     key_file: Annotated[
         Path | None,

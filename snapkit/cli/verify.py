@@ -56,11 +56,11 @@ def verify(
     ] = None,
     level: Annotated[
         Literal["archive", "framing", "records", "references"] | None,
-        option("The last level to check. Default: references."),
+        option("The deepest level to check. Default: references."),
     ] = None,
     now: Now = None,
     all_: Annotated[bool, option("List all findings, including notes, and file details.")] = False,
-    fail_on: Annotated[SeverityName, option("The lowest severity that exits with 1.")] = "error",
+    fail_on: Annotated[SeverityName, option("The lowest severity that causes exit status 1.")] = "error",
     json_: Json = False,
     format_: Annotated[Literal["text", "json", "junit", "html"] | None, option("Default: text.")] = None,
     output: Output = None,
