@@ -1,1 +1,1 @@
-"""Nomad's HTTP API as a client: save, restore and read."""
+"""A client for Nomad's HTTP API: save, restore and read."""

@@ -39,21 +39,21 @@ from snapkit.client.cluster_errors import (  # noqa: F401 - programs import all 
     TLSError,
 )
 from snapkit.client.connection import CHUNK, Connection, Credentials, Timeouts, body_of, parse_address, tls_context
-from snapkit.client.result import PATIENCE, is_refusal, look, raft_index
+from snapkit.client.result import DEFAULT_WAIT, is_refusal, look, raft_index
 from snapkit.client.transfer import (
     HEAD_SIZE,
     PROXY_ADVICE,
     Saved,
     Upload,
     check_archive,
+    check_object_absent,
     describe_content,
     how_to_archive,
-    is_remote_folder,
+    is_remote_directory,
     number_in,
     open_from_start,
     put_object,
     receive,
-    refuse_existing_object,
     translate_write_errors,
 )
 from snapkit.compat import with_old_attributes
@@ -67,22 +67,22 @@ if TYPE_CHECKING:
     from snapkit.snapshot import Snapshot
 
 SNAPSHOT = "/v1/operator/snapshot"
-_COPY_THE_DIRECTORY = "Without a leader, copy its data directory, and check the copy with `snapkit verify DIR`."
+_COPY_ADVICE = "Without a leader, copy its data directory, and check the copy with `snapkit verify DIR`."
 DEFAULT_ADDRESS = "http://127.0.0.1:4646"
 
 MAX_RESPONSE_BYTES = 1 << 30  # bytes of a JSON response, which is kept in memory
 
-#: The token that Nomad names in a cluster without ACLs, since 1.10.1. Everybody may do everything there.
+#: The token accessor that Nomad 1.10.1 and later reports if ACLs are disabled. All requests are then allowed.
 ACLS_DISABLED = "acls-disabled"
 
 CONNECT_TIMEOUT = 10.0  # seconds
 READ_TIMEOUT = 60.0
-STATE_TIMEOUT = 1800.0  # a server needs minutes to collect or replace a state of gigabytes
-PIECE_TIMEOUT = 30.0  # once an answer has begun, its pieces follow each other
+STATE_TIMEOUT = 1800.0  # a server needs minutes to save or restore gigabytes of state
+CHUNK_TIMEOUT = 30.0  # between the chunks of a response body
 
 _UNCLEAR_ADVICE = (
-    "The state of the cluster may have been replaced, with its ACL tokens. Before you try again, save what it has now "
-    "with `snapkit save --stale`. Try your token, then one of the snapshot."
+    "The state of the cluster may have been replaced, with its ACL tokens. Before you retry, save its current state "
+    "with `snapkit save --stale`. Try your token, then one from the snapshot."
 )
 
 
@@ -91,8 +91,8 @@ class ApiResponse:
     """A server's response."""
 
     value: Any  # the decoded JSON; None for an empty response, as some writes return
-    index: int | None  # x-Nomad-Index; None if it was not sent
-    known_leader: bool | None  # x-Nomad-KnownLeader; None if it was not sent
+    index: int | None  # X-Nomad-Index; None if it was not sent
+    known_leader: bool | None  # X-Nomad-KnownLeader; None if it was not sent
     status: int = 200  # the HTTP status
 
 
@@ -124,17 +124,17 @@ class Client:
         Args:
             address: `http://…`, `https://…` or `unix://path`.
             token: The SecretID of an ACL token.
-            region: The region of all requests. Default: the server's own.
+            region: The region of all requests. Default: the server's region.
             namespace: The namespace of requests that name none.
             ca_cert: A PEM file of the CAs to trust; by default those of the system.
-            ca_path: A folder of such files, if there is no `ca_cert`.
+            ca_path: A directory of such files, if there is no `ca_cert`.
             client_cert: A PEM file with a client certificate, if the server needs one.
             client_key: A PEM file with its key, unless that is in the same file.
             tls_server_name: The name in the server's certificate, such as `server.global.nomad`.
             skip_verify: Accept any certificate.
             http_auth: `user:password`, or a pair, for a proxy that needs basic authentication.
-            timeout: The seconds without any bytes after which a request fails. Default: 60, or 1,800 for a save or
-                restore until the answer begins, and then 30.
+            timeout: The connect and read timeout in seconds. Default: 10 to connect, 60 for the response headers
+                (1,800 for a save or restore), and 30 between chunks of the body.
 
         Raises:
             ClusterError: The address or the token can't be used.
@@ -157,7 +157,7 @@ class Client:
 
     @classmethod
     def from_env(cls, environ: Mapping[str, str] | None = None) -> Self:
-        """Create a client from NOMAD_ADDR and its family, as the nomad command does. An empty variable counts as unset.
+        """Create a client from the NOMAD_* environment variables, as the nomad command does. Empty ones are ignored.
 
         Raises:
             ClusterError: A variable has a value that can't be used.
@@ -226,17 +226,17 @@ class Client:
         progress: Progress | None = None,
         encrypt_to: Recipient | Iterable[Recipient] = (),
     ) -> Saved:
-        """Save a snapshot. It is checked while it arrives, and the file exists only if it is complete.
+        """Save a snapshot. It is verified during the download, and the file exists only if it is complete.
 
         Args:
-            path: A file, `-` for standard output, or any fsspec URL. In a folder (by default the current one), the file
-                gets a name with cluster, time and index: `nomad-global-20261123T220821Z-205.snap`. A path that ends in
-                `/` is a folder, which is created if it is missing.
-            stale: Save the state of the server that is asked. This works without a leader, and may lack new changes.
+            path: A file, `-` for standard output, or any fsspec URL. In a directory (by default the current one), the
+                file name has the cluster, time and index: `nomad-global-20261123T220821Z-205.snap`. A path that ends in
+                `/` is a directory, which is created if it is missing.
+            stale: Save the contacted server's local state. This works without a leader, and may miss recent writes.
             overwrite: Whether to replace an existing file.
-            progress: Called with the bytes that have arrived, and the total (None: servers don't send it).
+            progress: Called with the bytes received, and the total (None: servers don't send it).
             encrypt_to: Recipients for age: `age1…`, an SSH public key, or the path of a file with these. The snapshot
-                is then never on the disk in plaintext. In a folder, the name ends in `.age`.
+                is then never written to disk in plaintext. In a directory, the name ends in `.age`.
 
         Raises:
             TargetExistsError: The file exists, and `overwrite` is false.
@@ -258,22 +258,22 @@ class Client:
         if target.endswith("/"):
             with translate_write_errors(str(local)):
                 local.mkdir(parents=True, exist_ok=True)
-        folder = local.is_dir()
-        if not folder:
+        is_directory = local.is_dir()
+        if not is_directory:
             refuse_existing(local, overwrite)
-        # In a folder, the file gets its name later, from the metadata of the snapshot.
-        with translate_write_errors(str(local)), temporary_name(local / "new" if folder else local) as temporary:
+        # In a directory, the file gets its name later, from the metadata of the snapshot.
+        with translate_write_errors(str(local)), temporary_name(local / "new" if is_directory else local) as temporary:
             with temporary.open("w+b") as file:
                 saved = download(file)
                 os.fsync(file.fileno())
-            if folder:
+            if is_directory:
                 local /= self._file_name(saved)
             publish(temporary, local, overwrite)
         return replace(saved, path=str(local))
 
     def _save_to_stdout(self, download: Callable[[IO[bytes]], Saved]) -> Saved:
         if sys.stdout.isatty():
-            raise SourceError("Standard output is a terminal.", "", "Send the snapshot to a file or a command.")
+            raise SourceError("Standard output is a terminal.", "", "Redirect the snapshot to a file or a pipe.")
         with tempfile.TemporaryFile(prefix="snapkit-") as file:
             saved = download(file)
             file.seek(0)
@@ -286,11 +286,11 @@ class Client:
         with translate_write_errors(url, Exception), tempfile.TemporaryFile(prefix="snapkit-") as file:
             # A separate instance, so that the transaction of the upload does not include other uploads.
             system, path = file_system(url, {"skip_instance_cache": True})
-            folder = url.endswith("/") or is_remote_folder(system, path)
-            if not (folder or overwrite):
-                refuse_existing_object(system, path, shown)
+            is_directory = url.endswith("/") or is_remote_directory(system, path)
+            if not (is_directory or overwrite):
+                check_object_absent(system, path, shown)
             saved = download(file)
-            if folder:
+            if is_directory:
                 name = self._file_name(saved)
                 path, shown = f"{path.rstrip('/')}/{name}", f"{shown.rstrip('/')}/{name}"
             file.seek(0)
@@ -304,9 +304,9 @@ class Client:
         """Return the live state as a snapshot, which is in a temporary file until it is closed.
 
         Args:
-            stale: Read the state of the server that is asked. This works without a leader, and may lack new changes.
-            key: The key of the fingerprints that stand for secrets. Default: a new one for each process.
-            progress: Called with the bytes that have arrived, and the total (None).
+            stale: Read the contacted server's local state. This works without a leader, and may miss recent writes.
+            key: The key of the fingerprints that replace secrets. Default: a new one for each process.
+            progress: Called with the bytes received, and the total (None).
 
         Raises:
             SnapshotError: The cluster did not send a complete archive, or it is damaged.
@@ -349,11 +349,11 @@ class Client:
             with self._connection.exchange("GET", SNAPSHOT, query, timeout=timeout) as response:
                 return receive(response, file, recipients, progress, self.address, sink)
         except ServerError as error:
-            # A restarted server applies its log only once there is a leader. Until then, it may know no token.
+            # A restarted server applies its log only once there is a leader. Until then, it may reject all tokens.
             if "nothing new to snapshot" in error.body:
-                error.advice = _COPY_THE_DIRECTORY
+                error.advice = _COPY_ADVICE
             elif stale and isinstance(error, PermissionDeniedError):
-                error.advice += f" A server that restarted without a leader may know no token. {_COPY_THE_DIRECTORY}"
+                error.advice += f" A server that restarted without a leader may not recognize any token. {_COPY_ADVICE}"
             raise
 
     @with_progress("Restoring")
@@ -369,8 +369,8 @@ class Client:
     ) -> Archive:
         """Replace the whole state of the cluster, ACL tokens included, with that of an archive.
 
-        The archive is verified before it is sent. It is sent only once. If the answer does not say what became of it,
-        such as a proxy's timeout, the state of the cluster decides.
+        The archive is verified before it is sent. It is sent only once. If the response is inconclusive, as after a
+        proxy timeout, the outcome is determined from the cluster's state.
 
         Args:
             src: The path or URL of an archive, its bytes or a binary stream. A wrapper, such as HTTP
@@ -378,26 +378,26 @@ class Client:
             force: Send it even if `verify` finds errors in its state. A damaged container is never sent.
             progress: Called with the bytes that were sent, and the total.
             identity: The age identity that decrypts the archive: the path of an identity file, or its text. The
-                decrypted archive is never on the disk.
-            wait: The seconds to look at the cluster after an unclear answer; 0 to raise the error at once. Default: 30,
-                and more for a large archive.
-            before_end: Called before the last bytes are sent. An error in it stops the restore, and nothing changes.
+                decrypted archive is never written to disk.
+            wait: The seconds to poll the cluster after an inconclusive response; 0 to raise the error immediately.
+                Default: 30, and more for a large archive.
+            before_end: Called before the last bytes are sent. An exception in it aborts the restore, with no effect.
 
         Returns:
             The metadata of the archive.
 
         Raises:
             SourceError: There is nothing to read, or the identity does not decrypt it.
-            NotAnArchiveError: It is a raft snapshot directory or a bare state.bin.
-            SnapshotError: It is damaged, or a server would refuse it.
-            ClusterError: The cluster or a proxy refused it.
-            RestoreUnclearError: The answer was unclear, and the cluster has not shown the state of the archive so far.
+            NotAnArchiveError: It is a Raft snapshot directory or a bare state.bin.
+            SnapshotError: It is damaged, or a server would reject it.
+            ClusterError: The cluster or a proxy rejected it.
+            RestoreUnclearError: The response was inconclusive, and the cluster does not yet have the archive's state.
         """
         name = archive.describe(src)
         if isinstance(src, str | os.PathLike) and Path(src).is_dir():
-            folder, _ = archive.find_raft_snapshot(Path(src))
-            message = "This is a server's own copy of its state, and servers restore only archives."
-            raise NotAnArchiveError(message, name, how_to_archive(str(folder)))
+            directory, _ = archive.find_raft_snapshot(Path(src))
+            message = "This is a Raft snapshot directory, and servers restore only archives."
+            raise NotAnArchiveError(message, name, how_to_archive(str(directory)))
         with archive.RereadableSource(src) as source, source.open() as file:
             with open_from_start(file, name, identity) as stream:
                 reader = HashingReader(stream, name)
@@ -407,38 +407,38 @@ class Client:
                 raise NotAnArchiveError(message, name, how_to_archive(name))
             if not force:
                 self._require_valid_state(file, name, identity)
-            if not self.leader():  # this also finds errors of the network and of TLS before the upload
+            if not self.leader():  # this also detects network and TLS errors before the upload
                 message = "The cluster has no leader, and a restore needs one."
                 raise NoLeaderError(message, self.address, "Wait for an election.")
             self._require_management()
             if wait is None:
-                wait = PATIENCE
+                wait = DEFAULT_WAIT
             index = raft_index(self) if wait else 0
             with open_from_start(file, name, identity) as stream:
                 upload = Upload(stream, name, reader.done, progress, before_end)
                 try:
                     self._upload(upload)
                 except RestoreUnclearError:
-                    if not index or not self._gets_state_of(file, identity, index, wait):
+                    if not index or not self._wait_for_state(file, identity, index, wait):
                         raise
             if upload.digest != reader.digest:
-                raise self._unclear(f"The file {name} changed while it was sent.")
+                raise self._unclear(f"The file {name} changed during the upload.")
         return container
 
     def _require_management(self) -> None:
-        """Raise an error if the token may not restore. During an upload, Nomad's refusal can get lost."""
+        """Raise an error if the token may not restore. During an upload, Nomad's 403 response can get lost."""
         try:
             token = self.self_token()
         except PermissionDeniedError:
             raise
         except (ClusterError, AttributeError):
-            return  # without ACLs, releases up to 1.10.0 answer with an error
+            return  # without ACLs, releases up to 1.10.0 respond with an error
         if token.get("Type") not in (None, "management") and token.get("AccessorID") != ACLS_DISABLED:
             message = f"The token {token.get('Name')!r:.40} is a {token['Type']} token."
             raise PermissionDeniedError(message, self.address, "Set NOMAD_TOKEN to a management token.", 403)
 
-    def _gets_state_of(self, file: IO[bytes], identity: Identity | None, index: int, seconds: float) -> bool:
-        """Whether the cluster gets the state of an archive in this time. `index`: Raft's index before the upload."""
+    def _wait_for_state(self, file: IO[bytes], identity: Identity | None, index: int, seconds: float) -> bool:
+        """Whether the cluster has the archive's state within `seconds`. `index`: the Raft index before the upload."""
         from snapkit.snapshot import open_snapshot
 
         file.seek(0)
@@ -452,12 +452,12 @@ class Client:
         file.seek(0)
         report = verify(file, identity=identity)
         for finding in report.finding_list:
-            if finding.severity == "error" and finding.check != "archive.wrapped":  # what is around it is not sent
+            if finding.severity == "error" and finding.check != "archive.wrapped":  # the wrapper is not sent
                 advice = f"{finding.advice} `snapkit verify` lists all errors."
                 raise SnapshotError(finding.message, f"{name}: {finding.place}", advice)
 
     def _upload(self, upload: Upload) -> None:
-        """Send an archive once. Raise RestoreUnclearError if the answer does not say what became of it."""
+        """Send an archive once. Raise RestoreUnclearError if the response is inconclusive."""
         try:
             with self._connection.exchange(
                 "PUT",
@@ -471,7 +471,7 @@ class Client:
         except ServerError as error:
             if is_refusal(error):
                 if error.body.startswith("failed to restore"):
-                    error.advice = "The server refused the archive. Its state has not changed."
+                    error.advice = "The server rejected the archive. Its state has not changed."
                 raise
             # Nomad sends "failed to read stream" with status 400, but after the restore.
             if error.status < 500 and "failed to read stream" not in error.body:
@@ -497,7 +497,7 @@ class Client:
 
         Args:
             path: The path, with or without `/v1/`.
-            query: Parameters. True for one without a value; None and False leave one out.
+            query: Query parameters. True sends one without a value; None and False omit it.
 
         Raises:
             ClusterError: The request failed.
@@ -505,7 +505,7 @@ class Client:
         return self._request("GET", path, query)
 
     def get_bytes(self, path: str) -> bytes:
-        """Return the body of an answer that is not JSON, such as a page of the web UI.
+        """Return the body of a response that is not JSON, such as a page of the web UI.
 
         Raises:
             ClusterError: The request failed.
@@ -542,14 +542,16 @@ class Client:
         return ApiResponse(value, number_in(response, "X-Nomad-Index"), known_leader, status)
 
     def _content(self, response: requests.Response) -> bytes:
-        pieces, size = [], 0
-        for piece in body_of(response, decoded=True):
-            pieces.append(piece)
-            size += len(piece)
+        chunks, size = [], 0
+        for chunk in body_of(response, decoded=True):
+            chunks.append(chunk)
+            size += len(chunk)
             if size > MAX_RESPONSE_BYTES:
                 message = f"The server returned more than {MAX_RESPONSE_BYTES:,} bytes."
-                raise ServerError(message, self.address, "Ask for less.", response.status_code)
-        return b"".join(pieces)
+                raise ServerError(
+                    message, self.address, "Narrow the request with a filter or pagination.", response.status_code
+                )
+        return b"".join(chunks)
 
     def leader(self) -> str:
         """Return the RPC address of the leader; "" if the cluster has no leader."""
@@ -560,7 +562,7 @@ class Client:
         return cast("list[str]", self.get("/v1/status/peers").value)
 
     def members(self) -> list[dict[str, Any]]:
-        """Return the servers that gossip knows, including failed ones. The version is `Tags.build`."""
+        """Return the servers in the gossip pool, including failed ones. The version is `Tags.build`."""
         return cast("list[dict[str, Any]]", self.get("/v1/agent/members").value["Members"])
 
     def autopilot_health(self) -> dict[str, Any]:
@@ -572,7 +574,7 @@ class Client:
 
         Args:
             reveal: Show the SecretID.
-            stale: Accept the answer of a server without a leader.
+            stale: Accept a response from a server without a leader.
 
         Raises:
             PermissionDeniedError: The cluster does not know the token.
@@ -618,12 +620,12 @@ class Client:
     def put(
         self, path: str, body: Mapping[str, Any], *, accept: tuple[int, ...] = (), **query: str | int | bool | None
     ) -> ApiResponse:
-        """Return the response to a PUT request. It is sent once. After an error, read whether it had an effect.
+        """Return the response to a PUT request. It is sent once. After an error, check whether it took effect.
 
         Args:
             path: The path, with or without `/v1/`.
             body: The content, sent as JSON.
-            accept: More HTTP statuses, besides 2xx, that do not raise an error. For example, 409 means that a variable
+            accept: Status codes besides 2xx that do not raise an error. For example, 409 means that a variable
                 has changed in the meantime.
             query: Parameters, as in `get()`.
 
@@ -633,14 +635,14 @@ class Client:
         return self._request("PUT", path, query, accept, json.dumps(body).encode())
 
     def _query(self, query: Mapping[str, str | int | bool | None], namespace: bool = True) -> dict[str, str]:
-        """Return the parameters of a request, with the client's region and, unless it is off, its namespace."""
+        """Return the parameters of a request, with the client's region and, if `namespace` is true, its namespace."""
         defaults = {"region": self.region or None, "namespace": (namespace and self.namespace) or None}
         parameters = (defaults | dict(query)).items()
         # Not `value in (None, False)`, because 0 is equal to False, and `cas=0` protects a variable.
         given = {name: value for name, value in parameters if value is not None and value is not False}
         return {name: "" if value is True else str(value) for name, value in given.items()}
 
-    def _timeouts(self, answer: float) -> Timeouts:
+    def _timeouts(self, response: float) -> Timeouts:
         if self.timeout is None:
-            return Timeouts(CONNECT_TIMEOUT, answer, PIECE_TIMEOUT)
+            return Timeouts(CONNECT_TIMEOUT, response, CHUNK_TIMEOUT)
         return Timeouts(self.timeout, self.timeout, self.timeout)

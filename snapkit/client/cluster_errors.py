@@ -1,4 +1,4 @@
-"""The errors of requests to a cluster, and the meaning of a server's or proxy's error answer.
+"""The exceptions for failed requests, and their mapping from the error responses of servers and proxies.
 
 Source: Nomad's command/agent/http.go and nomad/structs/errors.go; hashicorp/raft, snapshot.go.
 """
@@ -17,7 +17,7 @@ class NoRouteError(ClusterError):
 
 
 class TLSError(ClusterError):
-    """A certificate was refused, or one side does not use TLS."""
+    """A certificate was rejected, or one side does not use TLS."""
 
 
 class ClusterTimeoutError(ClusterError):
@@ -25,11 +25,11 @@ class ClusterTimeoutError(ClusterError):
 
 
 class InterruptedStreamError(ClusterError):
-    """The connection was cut before the response was complete."""
+    """The connection was closed before the response was complete."""
 
 
 class DigestError(ClusterError):
-    """The archive was altered on the way: it does not match the server's Digest header."""
+    """The archive was altered in transit: it does not match the server's Digest header."""
 
 
 class NotAnArchiveError(ClusterError):
@@ -37,12 +37,12 @@ class NotAnArchiveError(ClusterError):
 
 
 class ServerError(ClusterError):
-    """The server answered with an error."""
+    """The server responded with an error."""
 
     def __init__(self, message: str, place: str = "", advice: str = "", status: int = 0, body: str = "") -> None:
         super().__init__(message, place, advice)
         self.status = status  #: The HTTP status
-        self.body = body  #: The beginning of the response
+        self.body = body  #: The beginning of the response body
 
 
 class PermissionDeniedError(ServerError):
@@ -54,55 +54,55 @@ class NoLeaderError(ServerError):
 
 
 class RedirectError(ServerError):
-    """The server redirects to another address. snapkit does not follow, so that nobody else gets the token."""
+    """The server redirects to another address. snapkit does not follow redirects, so that the token does not leak."""
 
 
 class RestoreUnclearError(ServerError):
-    """A restore failed after its upload had begun. The state may have been replaced. Status 0: there was no answer."""
+    """A restore failed after its upload had begun. The state may have been replaced. Status 0: no response."""
 
 
 _OWN_ADDRESS = "set NOMAD_ADDR to a server's own address"
-#: The status of a proxy's answer -> what it means, and the advice. Nomad's own answers have a text of `_OF_NOMAD`.
-_OF_PROXIES = {
+#: The status code of a proxy's response -> its meaning and the advice. `_NOMAD_ERRORS` matches Nomad's own responses.
+_PROXY_ERRORS = {
     401: ("A proxy requires authentication", "Set NOMAD_HTTP_AUTH."),
-    403: ("A proxy refused the request", f"Ask for access, or {_OWN_ADDRESS}."),
-    413: ("A proxy refused the upload, because it is too large", f"Raise the proxy's limit, or {_OWN_ADDRESS}."),
-    502: ("A proxy can't reach the server", f"Check that the server runs, or {_OWN_ADDRESS}."),
-    503: ("A proxy can't reach the server", f"Check that the server runs, or {_OWN_ADDRESS}."),
+    403: ("A proxy rejected the request", f"Ask for access, or {_OWN_ADDRESS}."),
+    413: ("A proxy rejected the upload, because it is too large", f"Raise the proxy's limit, or {_OWN_ADDRESS}."),
+    502: ("A proxy can't reach the server", f"Check that the server is running, or {_OWN_ADDRESS}."),
+    503: ("A proxy can't reach the server", f"Check that the server is running, or {_OWN_ADDRESS}."),
     504: ("A proxy timed out waiting for the server", f"Raise the proxy's timeout, or {_OWN_ADDRESS}."),
 }
 _TOKEN = "Set NOMAD_TOKEN to a management token of this cluster."
-#: A part of Nomad's answer -> the error, and the advice.
-_OF_NOMAD: dict[str, tuple[type[ServerError], str]] = {
+#: A substring of Nomad's response -> the exception class, and the advice.
+_NOMAD_ERRORS: dict[str, tuple[type[ServerError], str]] = {
     "token expired": (PermissionDeniedError, "Set NOMAD_TOKEN to another token."),
     "token not found": (PermissionDeniedError, _TOKEN),
     "Permission denied": (PermissionDeniedError, _TOKEN),
     "No cluster leader": (NoLeaderError, "Wait for an election. Until then, `snapkit save --stale` saves the state."),
     "failed to get conn": (NoLeaderError, "The leader may have stopped. Wait for an election."),
     "Not ready to serve consistent reads": (NoLeaderError, "The cluster has a new leader. Try again in a minute."),
-    "cannot take snapshot now": (ServerError, "Type `nomad system reconcile summaries`, and try again."),
+    "cannot take snapshot now": (ServerError, "Run `nomad system reconcile summaries`, and try again."),
     "No path to region": (ServerError, "Check NOMAD_REGION."),
     "disabled by the scheduler configuration": (
         ServerError,
-        "To allow it, type `nomad operator scheduler set-config -reject-job-registration=false`.",
+        "To allow it, run `nomad operator scheduler set-config -reject-job-registration=false`.",
     ),
-    "404 page not found": (ServerError, "Check that this is a Nomad server, and that its release has this request."),
+    "404 page not found": (ServerError, "Check that this is a Nomad server, and that its version has this endpoint."),
 }
 
 
-def answer_error(status: int, body: str, reason: str, request: str, address: str) -> ServerError:
-    """Return the error for an answer that is no success. `request`: such as `GET /v1/jobs`."""
+def response_error(status: int, body: str, reason: str, request: str, address: str) -> ServerError:
+    """Return the exception for an error response. `request` has the form `GET /v1/jobs`."""
     if body.startswith("<"):
         return _proxy_error(status, "an HTML page", request, address, body)
-    # If an object is missing, "token not found" is about the token that was asked for, and not about the client's own.
+    # In a 404, "token not found" refers to the requested token, not to the client's own.
     is_missing = status == 404 and not request.endswith("/token/self")
-    for part, (error_type, advice) in _OF_NOMAD.items():
+    for part, (error_type, advice) in _NOMAD_ERRORS.items():
         if part in body and not (is_missing and error_type is PermissionDeniedError):
             if advice == _TOKEN and request == "GET /v1/operator/snapshot":
                 advice = "Set NOMAD_TOKEN to a management token, or to one with the capability snapshot-save."
             return error_type(f"The server returned {status} for {request}: {body:.300}", address, advice, status, body)
-    excerpt = f"{body or reason:.300}" or "nothing more"
-    if status in _OF_PROXIES:
+    excerpt = f"{body or reason:.300}" or "(empty body)"
+    if status in _PROXY_ERRORS:
         return _proxy_error(status, excerpt, request, address, body)
     advice = "See the server log for details: `nomad monitor`."
     if is_missing:
@@ -113,6 +113,6 @@ def answer_error(status: int, body: str, reason: str, request: str, address: str
 def _proxy_error(status: int, excerpt: str, request: str, address: str, body: str) -> ServerError:
     error_type = PermissionDeniedError if status in (401, 403) else ServerError
     other = ("This is a proxy or another program, and not Nomad", "Set NOMAD_ADDR to the address of a Nomad server.")
-    meaning, advice = _OF_PROXIES.get(status, other)
+    meaning, advice = _PROXY_ERRORS.get(status, other)
     message = f"{meaning}. It returned {status} for {request}: {excerpt}"
     return error_type(message, address, advice, status, body)

@@ -1,6 +1,6 @@
 """Sends requests to a cluster, with TLS and credentials, and translates each failure to an exception.
 
-Proxy settings and ~/.netrc are ignored, because both could send a management token to somebody else.
+Proxy settings and ~/.netrc are ignored, because both could send a management token to a third party.
 """
 
 from __future__ import annotations
@@ -38,25 +38,25 @@ from snapkit.client.cluster_errors import (
     RedirectError,
     ServerError,
     TLSError,
-    answer_error,
+    response_error,
 )
 from snapkit.version import __version__
 
 log = logging.getLogger(__name__)
 
 CHUNK = 1 << 18  # bytes sent or received at once
-MAX_ERROR_TEXT = 4096  # bytes of an answer that an error keeps
-RETRY_DELAYS = (0.2, 0.6, 1.8)  # seconds before each repetition
-RETRY_STATUSES = (429, 502, 503, 504)  # the server or a proxy is busy, so a GET is repeated
-#: A server still asks a leader that is gone. It notices this after about 4 seconds, which is one delay more.
-_LEADER_GONE = re.compile("failed to get conn|broken pipe|connection reset by peer")
+MAX_ERROR_TEXT = 4096  # bytes of a response body that an error retains
+RETRY_DELAYS = (0.2, 0.6, 1.8)  # seconds before each retry
+RETRY_STATUSES = (429, 502, 503, 504)  # the server or a proxy is busy, so a GET is retried
+#: A server still forwards to a failed leader. It detects the failure after about 4 seconds, which takes one more retry.
+_LEADER_FAILED = re.compile("failed to get conn|broken pipe|connection reset by peer")
 
 _HEADERS = {
     "User-Agent": f"snapkit/{__version__}",
-    "Accept-Encoding": "identity",  # without this, servers compress an archive once more
-    "Connection": "close",  # one that was kept alive may be dead at the next request, and a PUT can't be repeated
+    "Accept-Encoding": "identity",  # without this, servers compress an archive a second time
+    "Connection": "close",  # a reused connection may be dead, and a PUT can't be retried
 }
-#: A server may send nothing for minutes while it collects its state. Keepalive detects a dead one in that time.
+#: A server may send nothing for minutes while it creates a snapshot. TCP keepalive detects a dead peer meanwhile.
 _KEEPALIVE = [*HTTPConnection.default_socket_options, (socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)]
 if hasattr(socket, "TCP_KEEPIDLE"):  # macOS lacks it
     _KEEPALIVE.append((socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 60))
@@ -64,11 +64,11 @@ PathOrNone: TypeAlias = str | os.PathLike[str] | None
 
 
 class Timeouts(NamedTuple):
-    """The seconds to wait for the connection, for the beginning of the answer, and then for each further piece."""
+    """The seconds to wait for the connection, for the response headers, and then for each chunk of the body."""
 
     connection: float
-    answer: float
-    piece: float
+    response: float
+    chunk: float
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +76,7 @@ class ServerAddress:
     shown: str  # the address without credentials
     url: str  # the URL that the paths of requests are appended to
     host: str  # the name or IP address; "" for a unix socket
-    port: int | None  # None for the scheme's own
+    port: int | None  # None for the scheme's default
     socket: str = ""  # the path of a Unix socket; "" for TCP
     login: str | None = None  # `user:password`, if the address had one
 
@@ -86,7 +86,7 @@ class ServerAddress:
 
 
 def parse_address(address: str) -> ServerAddress:
-    """Parse NOMAD_ADDR: http://, https:// or unix://path. Like the nomad command, accept the address of a web page."""
+    """Parse NOMAD_ADDR: http://, https:// or unix://path. Like the nomad command, accept a web UI or API URL."""
     advice = "Use http://HOST:PORT, https://HOST:PORT or unix://PATH."
     scheme, separator, rest = address.strip().partition("://")
     if scheme == "unix" and rest:
@@ -96,10 +96,10 @@ def parse_address(address: str) -> ServerAddress:
         parts = urlsplit(address.strip())
         host, port = parts.hostname, parts.port
     except ValueError as error:
-        # Not `from error`: its text may have a password.
+        # Not `from error`: its message may contain a password.
         raise ClusterError(f"The address is not valid ({error}).", shown, advice) from None
     if parts.scheme not in ("http", "https") or not host:
-        raise ClusterError("This is not the address of a cluster.", shown, advice)
+        raise ClusterError("This is not a valid cluster address.", shown, advice)
     login = None
     if parts.username is not None:
         login = f"{unquote(parts.username)}:{unquote(parts.password or '')}"
@@ -112,7 +112,7 @@ def parse_address(address: str) -> ServerAddress:
 def tls_context(
     ca_cert: PathOrNone, ca_path: PathOrNone, client_cert: PathOrNone, client_key: PathOrNone, skip_verify: bool
 ) -> ssl.SSLContext:
-    """Return the TLS settings. Like the nomad command, use a CA file before a folder, and both before the system's."""
+    """Return the TLS context. As in the nomad command, the precedence is CA file, CA directory, system CAs."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # like Go, trust any given CA, even if it is not a root
@@ -123,29 +123,29 @@ def tls_context(
         with _translate_tls_errors("CA file", ca_cert):
             context.load_verify_locations(ca_cert)
     elif ca_path:
-        with _translate_tls_errors("CA folder", ca_path):
-            _load_ca_folder(context, Path(ca_path))
+        with _translate_tls_errors("CA directory", ca_path):
+            _load_ca_directory(context, Path(ca_path))
     else:
         context.load_default_certs()
     if client_cert:
         with _translate_tls_errors("client certificate", client_cert):
-            # Without a password, OpenSSL would ask for it at the terminal. An empty one makes that an error.
+            # Without a password, OpenSSL would prompt for one. An empty one makes that an error.
             context.load_cert_chain(client_cert, client_key, password="")
     elif client_key:
         raise TLSError("The client key has no certificate.", str(client_key), "Set NOMAD_CLIENT_CERT as well.")
     return context
 
 
-def _load_ca_folder(context: ssl.SSLContext, folder: Path) -> None:
-    """Load all certificates below a folder, as Go does. OpenSSL itself only reads files whose names are hashes."""
-    for path in sorted(folder.rglob("*")):
+def _load_ca_directory(context: ssl.SSLContext, directory: Path) -> None:
+    """Load all certificates below a directory, as Go does. OpenSSL itself only reads files whose names are hashes."""
+    for path in sorted(directory.rglob("*")):
         if path.is_file():
             try:
                 context.load_verify_locations(path)
             except ssl.SSLError:
                 log.debug("%s is not a certificate", path)
     if not context.cert_store_stats()["x509"]:
-        raise OSError(None, "no certificate in it" if folder.is_dir() else "no such folder")
+        raise OSError(None, "no certificate in it" if directory.is_dir() else "no such directory")
 
 
 @contextmanager
@@ -159,11 +159,11 @@ def _translate_tls_errors(file_type: str, path: str | os.PathLike[str]) -> Itera
         else:
             reason = error.strerror or "not PEM"
         message = f"The {file_type} can't be used ({reason})."
-        raise TLSError(message, str(path), "Name a PEM file that you may read.") from error
+        raise TLSError(message, str(path), "Specify a readable PEM file.") from error
 
 
 class Credentials:
-    """The token and the login of a proxy. They are sent with each request, and never shown."""
+    """The ACL token and the basic auth credentials of a proxy. They are sent with each request, and never shown."""
 
     def __init__(self, token: str | None, login: str | None) -> None:
         self._token = (token or "").strip()  # files with tokens often end with a newline
@@ -201,7 +201,7 @@ class Connection:
     """The settings for requests to one cluster. Nothing stays open between requests, so it needs no closing."""
 
     endpoint: ServerAddress  # the address
-    credentials: Credentials  # the token and the login
+    credentials: Credentials  # the token and the basic auth credentials
     context: ssl.SSLContext | None = None  # the TLS settings; None without TLS
     server_name: str | None = None  # the name in the server's certificate, if it is not the one in the address
 
@@ -217,9 +217,9 @@ class Connection:
         body: Any = None,
         accept: tuple[int, ...] = (),
     ) -> Iterator[requests.Response]:
-        """Send a request, and yield the response. Only a GET is repeated after temporary errors.
+        """Send a request, and yield the response. Only a GET is retried after transient errors.
 
-        `accept` has more statuses, besides 2xx, that do not raise an error.
+        `accept` lists status codes besides 2xx that do not raise an error.
         """
         all_headers = {**_HEADERS, **self.credentials.headers, **(headers or {})}
         request = requests.Request(method, self.endpoint.url + path, all_headers, data=body, params=query)
@@ -237,30 +237,30 @@ class Connection:
                     delays = _delays(error)
                     if method != "GET" or attempt >= len(delays):
                         raise
-                    log.info("%s Trying again in %g seconds.", error, delays[attempt])
+                    log.info("%s Retrying in %g seconds.", error, delays[attempt])
                     time.sleep(delays[attempt])
             try:
                 yield response
             except (requests.RequestException, urllib3_errors.HTTPError) as error:
-                raise self._connection_error(error, timeout.connection, timeout.piece) from error
+                raise self._connection_error(error, timeout.connection, timeout.chunk) from error
 
     @contextmanager
     def _send_once(
         self, request: requests.Request, timeout: Timeouts, accept: tuple[int, ...] = ()
     ) -> Iterator[requests.Response]:
-        with closing(_Adapter(self._pool(timeout.piece))) as adapter:
+        with closing(_Adapter(self._pool(timeout.chunk))) as adapter:
             try:
-                seconds = (timeout.connection, timeout.answer)
+                seconds = (timeout.connection, timeout.response)
                 response = adapter.send(request.prepare(), stream=True, timeout=seconds)
             except (requests.RequestException, urllib3_errors.HTTPError) as error:
-                raise self._connection_error(error, timeout.connection, timeout.answer) from error
+                raise self._connection_error(error, timeout.connection, timeout.response) from error
             with response:
                 if not 200 <= response.status_code < 300 and response.status_code not in accept:
                     raise self._http_error(response, f"{request.method} {request.url.removeprefix(self.endpoint.url)}")
                 yield response
 
     def _is_token_expired(self, timeout: Timeouts) -> bool:
-        """Whether the token expired. Nomad says so only if it is asked about the token itself."""
+        """Whether the token expired. Nomad reports this only for a request for the token itself."""
         headers = {**_HEADERS, **self.credentials.headers}
         request = requests.Request("GET", f"{self.endpoint.url}/v1/acl/token/self", headers)
         try:
@@ -272,11 +272,11 @@ class Connection:
         except (ClusterError, urllib3_errors.HTTPError, ValueError, LookupError, TypeError):
             return False
 
-    def _pool(self, piece_timeout: float) -> HTTPConnectionPool:
+    def _pool(self, chunk_timeout: float) -> HTTPConnectionPool:
         """Return a pool for one connection."""
         host = self.endpoint.host or "localhost"
         options: dict[str, Any] = {"port": self.endpoint.port, "blocksize": CHUNK, "socket_options": _KEEPALIVE}
-        options |= {"piece_timeout": piece_timeout, "socket_path": self.endpoint.socket}
+        options |= {"chunk_timeout": chunk_timeout, "socket_path": self.endpoint.socket}
         if self.context is None:
             pool = HTTPConnectionPool(host, **options)
             pool.ConnectionCls = _HttpConnection
@@ -301,19 +301,19 @@ class Connection:
     def _http_error(self, response: requests.Response, request: str) -> ClusterError:
         status, body, address = response.status_code, self.response_text(response), self.endpoint.shown
         if "HTTP request to an HTTPS server" in body:
-            message = "The server speaks https, but the address says http."
+            message = "The server uses HTTPS, but the address starts with http://."
             return TLSError(message, address, "Use https:// in NOMAD_ADDR.")
         if 300 <= status < 400:
-            place = self._to_one_line(_without_secrets(response.headers.get("Location", "")))
-            message = f"The server returned {status} for {request} and redirects to {place}."
+            location = self._to_one_line(_without_secrets(response.headers.get("Location", "")))
+            message = f"The server returned {status} for {request} and redirects to {location}."
             advice = (
                 "To protect your token, snapkit does not follow redirects. If that address is correct, set NOMAD_ADDR."
             )
             return RedirectError(message, address, advice, status, body)
-        return answer_error(status, body, self._to_one_line(response.reason or ""), request, address)
+        return response_error(status, body, self._to_one_line(response.reason or ""), request, address)
 
-    def _connection_error(self, error: Exception, connecting: float, waiting: float) -> ClusterError:
-        """Return the error for a failed connection, based on the exceptions that caused it and the seconds allowed."""
+    def _connection_error(self, error: Exception, connect_timeout: float, read_timeout: float) -> ClusterError:
+        """Return the error for a failed connection, based on its causes and the two timeouts."""
         address, causes = self.endpoint.shown, list(_causes(error))
         certificate_advice = "Try again. If that does not help, check the certificate in NOMAD_CLIENT_CERT."
         reason = next((e.strerror for e in causes if isinstance(e, OSError) and e.strerror), "")
@@ -332,10 +332,14 @@ class Connection:
         if isinstance(cause := find(ssl.SSLError), ssl.SSLError):
             return _tls_error(cause, address)
         if find(urllib3_errors.ConnectTimeoutError):
-            message = f"The connection timed out after {connecting:g} seconds."
-            return ClusterTimeoutError(message, address, "Check NOMAD_ADDR, and whether a firewall is in between.")
+            message = f"The connection timed out after {connect_timeout:g} seconds."
+            return ClusterTimeoutError(
+                message, address, "Check NOMAD_ADDR, and whether a firewall blocks the connection."
+            )
         if find(urllib3_errors.ReadTimeoutError, requests.ReadTimeout):
-            return ClusterTimeoutError(f"The server did not respond for {waiting:g} seconds.", address, "Try again.")
+            return ClusterTimeoutError(
+                f"The server did not respond for {read_timeout:g} seconds.", address, "Try again."
+            )
         if find(urllib3_errors.ProtocolError):
             message = "The server closed the connection."
             if reason:
@@ -347,9 +351,9 @@ class Connection:
 
 
 class _Adapter(HTTPAdapter):
-    """Sends requests through one pool, and so to one address with its own TLS settings.
+    """Sends requests through one pool, and so to one address with that pool's TLS settings.
 
-    Unlike a session of requests, it ignores proxy settings and ~/.netrc, and follows no redirects.
+    Unlike `requests.Session`, it ignores proxy settings and ~/.netrc, and follows no redirects.
     """
 
     def __init__(self, pool: HTTPConnectionPool) -> None:
@@ -370,12 +374,12 @@ class _Adapter(HTTPAdapter):
 class _HttpConnection(HTTPConnection):
     """A connection to a TCP port or a Unix socket.
 
-    It has a timeout of its own for the rest of an answer, because only the beginning takes long.
+    It has a separate timeout for the response body, because only the wait for the headers is long.
     """
 
-    def __init__(self, *args: Any, piece_timeout: float, socket_path: str, **kwargs: Any) -> None:
+    def __init__(self, *args: Any, chunk_timeout: float, socket_path: str, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
-        self._piece_timeout = piece_timeout
+        self._chunk_timeout = chunk_timeout
         self._socket_path = socket_path
 
     def connect(self) -> None:
@@ -394,28 +398,28 @@ class _HttpConnection(HTTPConnection):
     def getresponse(self) -> Any:
         sock = self.sock
         response = super().getresponse()
-        if sock.fileno() >= 0:  # an answer without a body has closed it
-            sock.settimeout(self._piece_timeout)
+        if sock.fileno() >= 0:  # a response without a body has closed it
+            sock.settimeout(self._chunk_timeout)
         return response
 
 
 class _HttpsConnection(_HttpConnection, HTTPSConnection):
     def connect(self) -> None:
         super().connect()
-        self.is_verified = True  # or the user wants none, and urllib3 need not warn at each request
+        self.is_verified = True  # also with skip_verify, so that urllib3 does not warn on each request
 
 
 def _without_secrets(location: str) -> str:
-    """Return a URL without its login and query."""
+    """Return a URL without its credentials and query."""
     try:
         target = urlsplit(location)
     except ValueError:
-        return "no address"
+        return "an invalid URL"
     return f"{target.scheme or 'http'}://{target.netloc.rpartition('@')[2]}{target.path}"
 
 
 def body_of(response: requests.Response, *, decoded: bool = False) -> Iterator[bytes]:
-    """Yield a response's body in pieces. With `decoded`, any Content-Encoding is removed."""
+    """Yield a response's body in chunks. With `decoded`, any Content-Encoding is removed."""
     try:
         yield from response.iter_content(CHUNK) if decoded else response.raw.stream(CHUNK, decode_content=False)
     except ValueError as error:  # neither requests nor urllib3 translate this error of Python's http.client
@@ -423,12 +427,12 @@ def body_of(response: requests.Response, *, decoded: bool = False) -> Iterator[b
 
 
 def _delays(error: ClusterError) -> tuple[float, ...]:
-    """Return the seconds to wait before each repetition; none if the error is not temporary."""
+    """Return the seconds to wait before each retry; none if the error is not transient."""
     if isinstance(error, ServerError):
-        if error.status >= 500 and _LEADER_GONE.search(error.body):
+        if error.status >= 500 and _LEADER_FAILED.search(error.body):
             return (*RETRY_DELAYS, 3 * RETRY_DELAYS[-1])
-        passes = isinstance(error, NoLeaderError) or "cannot take snapshot now" in error.body
-        if passes or error.status in RETRY_STATUSES:
+        is_transient = isinstance(error, NoLeaderError) or "cannot take snapshot now" in error.body
+        if is_transient or error.status in RETRY_STATUSES:
             return RETRY_DELAYS
         return ()
     if isinstance(error, NoRouteError | InterruptedStreamError):
@@ -437,7 +441,7 @@ def _delays(error: ClusterError) -> tuple[float, ...]:
 
 
 def _causes(error: BaseException) -> Iterator[BaseException]:
-    """Yield an exception and its causes. urllib3 and requests hide them in several places."""
+    """Yield an exception and its causes. urllib3 and requests store them in several attributes."""
     queue, seen = [error], set()
     while queue:
         error = queue.pop(0)
@@ -457,11 +461,11 @@ def _tls_error(error: ssl.SSLError, address: str) -> TLSError:
             advice = "Set NOMAD_TLS_SERVER_NAME to a name in the certificate, often server.REGION.nomad."
         else:
             advice = "Set NOMAD_CACERT or NOMAD_CAPATH to the CA that signed it."
-        return TLSError(f"The server's certificate is not accepted ({message.rstrip('.')}).", address, advice)
+        return TLSError(f"The server's certificate was rejected ({message.rstrip('.')}).", address, advice)
     if reason in ("WRONG_VERSION_NUMBER", "HTTP_REQUEST", "UNKNOWN_PROTOCOL", "RECORD_LAYER_FAILURE"):
-        return TLSError("The server does not speak https.", address, "Use http:// in NOMAD_ADDR.")
+        return TLSError("The server does not use HTTPS.", address, "Use http:// in NOMAD_ADDR.")
     if "ALERT" in reason:
         alert = reason.partition("ALERT_")[2].replace("_", " ").lower() or reason
         advice = "Set NOMAD_CLIENT_CERT and NOMAD_CLIENT_KEY to a certificate that it accepts."
-        return TLSError(f"The server does not accept this client ({alert}).", address, advice)
+        return TLSError(f"The server rejected this client ({alert}).", address, advice)
     return TLSError(f"TLS failed ({reason}).", address, "Check the NOMAD_* variables for TLS.")

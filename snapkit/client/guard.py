@@ -1,9 +1,9 @@
-"""Runs a server until the process that started it ends, even if that is killed. `IsolatedServer` starts this file.
+"""Runs a server, and stops it when the parent process exits or is killed. `IsolatedServer` starts this file.
 
-    guard.py '["/folder/to/delete"]' COMMAND ARGUMENT…
+    guard.py '["/directory/to/delete"]' COMMAND ARGUMENT…
 
-Only the other process can write to the standard input. It writes a byte to stop the server. Without this byte, the
-input ends because that process was killed, and then nobody else can delete its folders.
+Only the parent can write to stdin. It writes one byte to stop the server. EOF without that byte means that the parent
+was killed, so this process deletes the parent's directories.
 """
 
 import json
@@ -13,11 +13,11 @@ import shutil
 import subprocess
 import sys
 
-INTERVAL = 0.2  # seconds between two looks whether the server still runs
-STOP_TIMEOUT = 10.0  # seconds until a server that was asked to stop is killed
+INTERVAL = 0.2  # seconds between checks that the server is still running
+STOP_TIMEOUT = 10.0  # seconds between SIGTERM and SIGKILL
 
 
-def main(folders: str, *command: str) -> int:
+def main(directories: str, *command: str) -> int:
     os.environ.pop("LC_CTYPE", None)  # Python sets it for itself
     server = subprocess.Popen(command, stdin=subprocess.DEVNULL)
     while not select.select([0], [], [], INTERVAL)[0]:
@@ -31,8 +31,8 @@ def main(folders: str, *command: str) -> int:
         server.wait()
     was_killed = not os.read(0, 1)
     if was_killed:
-        for folder in json.loads(folders):
-            shutil.rmtree(folder, ignore_errors=True)
+        for directory in json.loads(directories):
+            shutil.rmtree(directory, ignore_errors=True)
     return 0
 
 

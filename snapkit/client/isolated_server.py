@@ -1,6 +1,6 @@
 """Runs a real Nomad server on loopback that reaches no other system, and that no other user can reach.
 
-Its uses are to rehearse a restore, to replay a Raft log, and to get the web UI from the binary:
+It is used to rehearse a restore, to replay a Raft log, and to get the web UI from the binary:
 
     with IsolatedServer() as server:             # NOMAD_BIN, or `nomad` on PATH
         server.wait_for_leader()
@@ -11,8 +11,8 @@ Its uses are to rehearse a restore, to replay a Raft log, and to get the web UI 
     with IsolatedServer(data_dir=copy) as server:
         server.wait_for(lambda: any((copy / "server/raft/snapshots").glob("*-150-*")))
 
-The server has no ACLs, so its TLS certificate is what protects the state. The certificate exists only in a folder that
-belongs to this user (mode 0700), and the server accepts no client without it.
+The server has no ACLs, so its TLS certificate protects the state. The certificate exists only in a private directory
+(permissions 0700), and the server accepts no client without it.
 
 If this process is killed, guard.py stops the server and deletes its files.
 """
@@ -44,12 +44,12 @@ LOOPBACK = "127.0.0.1"
 NOWHERE = f"{LOOPBACK}:1"  # an address on which nothing listens
 START_TIMEOUT = 60.0  # seconds until a server has a leader
 GUARD = Path(__file__).with_name("guard.py")
-#: The only environment variables that the server inherits. Others, such as CONSUL_*, could lead it to other systems.
+#: The only environment variables that the server inherits. Others, such as CONSUL_*, could point it to other systems.
 INHERITED = ("PATH", "HOME", "LANG", "TZ", "GOMAXPROCS", "GOMEMLIMIT")
 
 
 def find_nomad(binary: str | os.PathLike[str] | None = None) -> str:
-    """Return the path of a Nomad binary: the given one, or the one that NOMAD_BIN or PATH names."""
+    """Return the path of a Nomad binary: the given one, or the one in NOMAD_BIN or on PATH."""
     name = os.fspath(binary or os.environ.get("NOMAD_BIN") or "")
     path = shutil.which(name or "nomad")
     if path is None:
@@ -70,7 +70,7 @@ def read_version(nomad: str) -> str:
 
 
 def free_ports(count: int) -> list[int]:
-    """Return ports of 127.0.0.1 on which nothing listens."""
+    """Return unused ports on 127.0.0.1."""
     with ExitStack() as stack:
         sockets = [stack.enter_context(socket.socket()) for _ in range(count)]
         for sock in sockets:
@@ -79,11 +79,11 @@ def free_ports(count: int) -> list[int]:
 
 
 class IsolatedServer:
-    """A running Nomad server that is cut off from all other systems and users. Leave the `with` block to stop it."""
+    """A running Nomad server that is isolated from all other systems and users. Leave the `with` block to stop it."""
 
     client: Client  #: A client with the only certificate that the server accepts
-    process: subprocess.Popen[bytes]  #: The guard of the `nomad agent`. It ends with the agent
-    folder: Path  #: A private folder that is deleted when the server stops
+    process: subprocess.Popen[bytes]  #: The guard process of `nomad agent`. It exits with the agent
+    folder: Path  #: A private directory that is deleted when the server stops
     data_dir: Path  #: The server's data directory
 
     def __init__(
@@ -97,11 +97,11 @@ class IsolatedServer:
         """Find the binary. The server starts when the `with` block is entered.
 
         Args:
-            binary: The Nomad binary; by default the one that NOMAD_BIN or PATH names.
+            binary: The Nomad binary; by default the one in NOMAD_BIN or on PATH.
             data_dir: A data directory to start with. The server writes to it, so pass a copy. It is deleted if this
                 process is killed. By default the server starts empty, and its data directory is deleted when it stops.
-            parent: The folder in which the server's private folder is created. Default: TMPDIR.
-            key_files: Files of a keystore folder that the server gets before it starts.
+            parent: The directory in which the server's private directory is created. Default: TMPDIR.
+            key_files: Keystore files to copy into the data directory before the server starts.
 
         Raises:
             SnapshotError: There is no such binary.
@@ -127,15 +127,15 @@ class IsolatedServer:
             config = folder / "config.json"
             config.write_text(json.dumps(self._config(certificate, http, rpc, serf)))
             environment = {name: os.environ[name] for name in INHERITED if name in os.environ}
-            folders = json.dumps([str(folder), str(self.data_dir)])
+            directories = json.dumps([str(folder), str(self.data_dir)])
             with self._log.open("wb") as log:
                 self.process = subprocess.Popen(
-                    [sys.executable, "-I", "-S", str(GUARD), folders, self.binary, "agent", "-config", str(config)],
+                    [sys.executable, "-I", "-S", str(GUARD), directories, self.binary, "agent", "-config", str(config)],
                     stdin=subprocess.PIPE,
                     stdout=log,
                     stderr=log,
                     env=environment | {"TMPDIR": str(folder)},  # servers spool snapshots there
-                    start_new_session=True,  # a signal to this process group must not end the guard
+                    start_new_session=True,  # a signal to this process group must not kill the guard
                 )
             stack.callback(self.process.communicate, b".")  # tells the guard to stop the server
             self.client = Client(f"https://{LOOPBACK}:{http}", ca_cert=certificate, client_cert=certificate)
@@ -155,7 +155,9 @@ class IsolatedServer:
             "server": {
                 "enabled": True,
                 "bootstrap_expect": 1,
-                "encrypt": base64.b64encode(secrets.token_bytes(32)).decode(),  # keeps others out of the gossip
+                "encrypt": base64.b64encode(
+                    secrets.token_bytes(32)
+                ).decode(),  # prevents others from joining the gossip pool
             },
             "tls": {
                 "http": True,
@@ -174,7 +176,7 @@ class IsolatedServer:
         return self._log.read_text(errors="replace")
 
     def wait_for(self, condition: Callable[[], object], timeout: float = START_TIMEOUT) -> bool:
-        """Wait until the condition is true. Return False if the server ends or the time is over before that."""
+        """Wait until the condition is true. Return False on timeout, or if the server exits first."""
         deadline = time.monotonic() + timeout
         while time.monotonic() < deadline and self.process.poll() is None:
             if condition():
@@ -183,7 +185,7 @@ class IsolatedServer:
         return False
 
     def has_leader(self) -> bool:
-        """Whether the server is the leader of its cluster, and answers reads."""
+        """Whether the server is the leader of its cluster, and serves reads."""
         try:
             return bool(self.client.leader()) and self.client.get("/v1/jobs").index is not None
         except ClusterError:
@@ -193,7 +195,7 @@ class IsolatedServer:
         """Wait until the server can be used.
 
         Raises:
-            SnapshotError: It ended, or has no leader when the time is over.
+            SnapshotError: The server exited, or has no leader at the timeout.
         """
         if not self.wait_for(self.has_leader, timeout):
             last = (self.log.strip().splitlines() or ["it logged nothing"])[-1]

@@ -1,4 +1,4 @@
-"""Finds out what became of an upload: whether Nomad refused it, and whose state the cluster has."""
+"""Determines the outcome of a restore upload: whether Nomad rejected it, and which state the cluster now has."""
 
 from __future__ import annotations
 
@@ -15,16 +15,16 @@ from snapkit.schema.types import index_row
 if TYPE_CHECKING:
     from snapkit.snapshot import Snapshot
 
-PAUSE = 0.5  # seconds between two looks at the cluster
-PATIENCE = 30.0  # seconds in which a small upload takes effect, after a proxy gave up
-RATE = 10_000_000  # bytes of a state for which each further second is allowed
+PAUSE = 0.5  # seconds between polls of the cluster
+DEFAULT_WAIT = 30.0  # seconds for a small upload to take effect after a proxy timed out
+BYTES_PER_SECOND = 10_000_000  # the assumed speed of a restore, which extends the wait for a large state
 
-#: Whose state a cluster has: that of the snapshot that was `sent`, the one from `before`, or an `other` one.
+#: The state of a cluster: the snapshot that was `sent`, the one from `before`, or an `other` one.
 Found: TypeAlias = Literal["sent", "before", "other", "unreadable"]
 
-#: How Nomad refuses an upload before it replaces its state (nomad/operator_endpoint.go, helper/snapshot, raft's
-#: restoreUserSnapshot). Each other answer can come from a proxy, or after the state was replaced.
-_REFUSED = re.compile(
+#: Nomad's errors for an upload that it rejects before it replaces its state (nomad/operator_endpoint.go,
+#: helper/snapshot, raft's restoreUserSnapshot). Any other error may come from a proxy, or follow the replacement.
+_REJECTED = re.compile(
     r"No cluster leader|No path to region|404 page not found|failed to restore from snapshot: ("
     r"failed to (decompress snapshot|read snapshot file|\w+ temp snapshot)\b|gzip: |\d+ unread uncompressed bytes|"
     r"Raft error when restoring snapshot: (cannot restore snapshot now|unsupported|failed to (create|write) snapshot))"
@@ -44,10 +44,10 @@ class ClusterReader(Protocol):
 
 
 def is_refusal(error: ServerError) -> bool:
-    """Whether Nomad itself refused an upload, so that its state has not changed."""
+    """Whether Nomad itself rejected an upload, so that its state has not changed."""
     if isinstance(error, PermissionDeniedError):
-        return not error.body.startswith("<")  # a page is from a proxy
-    return _REFUSED.match(error.body) is not None
+        return not error.body.startswith("<")  # an HTML page comes from a proxy
+    return _REJECTED.match(error.body) is not None
 
 
 def raft_index(client: ClusterReader) -> int:
@@ -60,10 +60,10 @@ def raft_index(client: ClusterReader) -> int:
 
 
 def wait_for_snapshot(client: ClusterReader, index: int, seconds: float) -> int | None:
-    """Wait until the server has a snapshot of its own with a higher Raft index, and return that index.
+    """Wait until the server has a local Raft snapshot with a higher Raft index, and return that index.
 
-    A server makes one for each restore, at the next free index, but also for each save. None if there was none in this
-    time, or if the server does not say, or is of another region.
+    A server creates one for each restore, at the next free index, but also for each save. Return None on timeout, or if
+    the server does not report the index or is in another region.
     """
     deadline = time.monotonic() + seconds
     while True:
@@ -82,30 +82,30 @@ def wait_for_snapshot(client: ClusterReader, index: int, seconds: float) -> int 
 
 
 def grew_from(live: Snapshot, origin: Snapshot, index: int) -> bool:
-    """Whether a live state is that of a snapshot, apart from what was written after a Raft index.
+    """Whether a live state descends from a snapshot: they differ only in writes after a Raft index.
 
-    Each record and each table has the index of its last write. A restore brings back the old indexes, and each later
+    Each record and each table has the index of its last write. A restore reinstates the old indexes, and each later
     write gets a higher one.
     """
-    now, then = last_writes(live, "indexes", "Value"), last_writes(origin, "indexes", "Value")
-    if then.keys() - now.keys() or _has_other_writes(now, then, index):
+    current, original = last_writes(live, "indexes", "Value"), last_writes(origin, "indexes", "Value")
+    if original.keys() - current.keys() or _has_other_writes(current, original, index):
         return False
     # The tables with a newer index may still have old records of another state.
     # The Index table has other names for some of them: `job_summary` for `job_summaries`.
-    written = [name for name in origin.tables.index if now.get((index_row(name),), 0) > index]
+    written = [name for name in origin.tables.index if current.get((index_row(name),), 0) > index]
     return not any(_has_other_writes(last_writes(live, name), last_writes(origin, name), index) for name in written)
 
 
-def _has_other_writes(now: Mapping[Any, int], then: Mapping[Any, int], index: int) -> bool:
-    """Whether a record has another index than in the origin, but not a new one.
+def _has_other_writes(current: Mapping[Any, int], original: Mapping[Any, int], index: int) -> bool:
+    """Whether a record's index differs from the origin's, but is not above `index`.
 
-    What a server creates in an empty state has the index 1, and does not count.
+    Objects that a server creates in an empty state have index 1, and are ignored.
     """
-    return any(1 < written <= index and then.get(key) != written for key, written in now.items())
+    return any(1 < written <= index and original.get(key) != written for key, written in current.items())
 
 
 def last_writes(snapshot: Snapshot, table: str, column: str = "ModifyIndex") -> dict[tuple[Any, ...], int]:
-    """Return the index of the last write to each record of a table by its key, or another index that it has."""
+    """Return the ModifyIndex, or another index field, of each record of a table by its key."""
     written = {key: index_of(record, column) for key, record in snapshot.records(table).items()}
     return {key: index for key, index in written.items() if index}
 
@@ -121,23 +121,22 @@ def look(
 ) -> tuple[Found, str]:
     """Return which of these states the cluster has, and for `unreadable` the error.
 
-    What has a higher Raft index than `index` was written after the upload, and does not count. The clients have the
-    tokens that the cluster may know. Look again until it has one of the states `until`, or the time is over. A large
-    state gets more time.
+    Writes after the Raft index `index` followed the upload, and are ignored. `clients` have the tokens that the cluster
+    may accept. This polls until the state is one of `until`, or `seconds` have passed. A large state extends the wait.
     """
     index = max([index, *(state.meta.index or 0 for state in states.values())])
     size = max(state.meta.size for state in states.values())
     if seconds:
-        seconds += size / RATE
+        seconds += size / BYTES_PER_SECOND
     deadline = time.monotonic() + seconds
     while True:
-        found, message = _look_once(clients, states, index, stale)
-        if found in until or time.monotonic() >= deadline:
-            return found, message
+        state, message = _identify_once(clients, states, index, stale)
+        if state in until or time.monotonic() >= deadline:
+            return state, message
         time.sleep(min(PAUSE, max(deadline - time.monotonic(), 0)))
 
 
-def _look_once(
+def _identify_once(
     clients: Sequence[ClusterReader], states: Mapping[Found, Snapshot], index: int, stale: bool
 ) -> tuple[Found, str]:
     message = ""

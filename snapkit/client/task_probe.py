@@ -1,4 +1,4 @@
-"""Asks a client whether a task is running, for clients that publish no task statistics.
+"""Probes a client to check whether a task is running, for clients that publish no task statistics.
 
 The probe is `nomad alloc exec` with a command that does not exist, so nothing runs. A client hands the command to the
 task's driver only if the task is running (execImpl in Nomad's client/alloc_endpoint.go).
@@ -22,14 +22,14 @@ from snapkit.client.connection import Timeouts
 COMMAND = "/dev/null/x"
 TIMEOUT = 10.0  # seconds
 SWITCHING_PROTOCOLS = 101
-_ENDED = r"exec not possible, client status of allocation \S+ is (failed|complete)"  # the server knows it by now
-#: A session ends only after its input. This is a text frame of 24 bytes, whose mask is zero.
+_TERMINAL = r"exec not possible, client status of allocation \S+ is (failed|complete)"  # reported by the server
+#: A session ends only after stdin is closed. This is a text frame of 24 bytes, whose mask is zero.
 _CLOSE_STDIN = b'\x81\x98\0\0\0\0{"stdin":{"close":true}}'
 _CLOSE = 8  # the opcode of a WebSocket frame that has an error
 
 
 def is_task_running(client: Client, namespace: str, allocation: str, task: str) -> bool | None:
-    """Whether a task is running. None if the answer proves nothing, for example with `disable_remote_exec`."""
+    """Whether a task is running. None if the response is inconclusive, for example with `disable_remote_exec`."""
     for command in (COMMAND, "true"):
         with suppress(EOFError):  # A driver's error can be too long for a frame. `true` causes none.
             return _execute(client, allocation, {"namespace": namespace, "task": task}, command)
@@ -51,16 +51,16 @@ def _execute(client: Client, allocation: str, target: dict[str, str], command: s
         ) as response:
             if response.status_code != SWITCHING_PROTOCOLS:
                 return None
-            with suppress(OSError):  # The server may have sent its answer and closed the connection.
+            with suppress(OSError):  # The server may have sent its response and closed the connection.
                 response.raw.connection.sock.sendall(_CLOSE_STDIN)  # type: ignore[union-attr]
-            # For HTTP, this response has no body. The frames follow in the buffer below it.
-            return read_answer(response.raw._fp.fp)  # type: ignore[union-attr]
+            # For HTTP, this response has no body. The frames follow in the underlying buffer.
+            return read_task_status(response.raw._fp.fp)  # type: ignore[union-attr]
     except (ClusterError, OSError):
         return None
 
 
-def read_answer(stream: IO[bytes]) -> bool | None:
-    """Return what the first WebSocket frame of an exec session says about the task (RFC 6455, section 5.2).
+def read_task_status(stream: IO[bytes]) -> bool | None:
+    """Return whether the task is running, from an exec session's first WebSocket frame (RFC 6455, section 5.2).
 
     Raises:
         EOFError: There is no frame.
@@ -72,6 +72,6 @@ def read_answer(stream: IO[bytes]) -> bool | None:
         # Output or an exit code: Docker reports a missing command this way.
         return True if header[0] & 0x0F in (1, 2) else None
     reason = stream.read(header[1] & 0x7F)[2:].decode("utf-8", "replace")
-    if reason.endswith('" is not running.') or re.fullmatch(_ENDED, reason):
+    if reason.endswith('" is not running.') or re.fullmatch(_TERMINAL, reason):
         return False
     return True if COMMAND in reason else None

@@ -1,4 +1,4 @@
-"""Receives archives from a cluster and sends them, and checks them on the way."""
+"""Downloads and uploads archives, and verifies them during the transfer."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ GZIP = b"\x1f\x8b"
 HEAD_SIZE = 512  # bytes from the start of a response that identify its type
 MAX_CODINGS = 4  # Content-Encodings of one response
 
-PROXY_ADVICE = "Use the address of a Nomad server, and not that of a proxy."
+PROXY_ADVICE = "Use the address of a Nomad server, not of a proxy."
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,9 +65,9 @@ def receive(
         if recipients:
             received = HashingWriter(stack.enter_context(age.encrypted(written.stream, recipients)))
         checking = stack.enter_context(Consumer(partial(_read_to_end, place=place, sink=sink), "snapkit-check"))
-        for piece in _archive_of(response, progress, place):
-            received.write(piece)
-            checking.write(piece)
+        for chunk in _archive_of(response, progress, place):
+            received.write(chunk)
+            checking.write(chunk)
         announced = digest_of(response.headers.get("Digest", ""))
         container = _complete(checking.result(), received, announced, place)
     file.flush()
@@ -76,7 +76,7 @@ def receive(
 
 
 class HashingWriter:
-    """A stream that passes bytes on to a function, and computes their size and SHA-256."""
+    """A stream that forwards bytes to a function, and computes their size and SHA-256."""
 
     def __init__(self, write: Callable[[bytes], object]) -> None:
         self.size = 0
@@ -114,17 +114,17 @@ def _complete(
 ) -> Archive:
     """Return the archive if it is complete and undamaged, and has the digest that the server announced.
 
-    The errors are, in this order: its end did not arrive, it was altered on the way, or the server's copy is damaged.
+    The errors are, in this order: it is truncated, it was altered in transit, or the server's copy is damaged.
     """
     digest = received.digest
     error = container if isinstance(container, SnapshotError) else None
-    ends_early = isinstance(error, ArchiveError) and error.nomad.endswith("unexpected EOF")  # as a server says it
-    if ends_early and announced != digest:
-        message = f"The archive ended early, after {received.size:,} bytes."
+    is_truncated = isinstance(error, ArchiveError) and error.nomad.endswith("unexpected EOF")  # Nomad's error message
+    if is_truncated and announced != digest:
+        message = f"The download was truncated after {received.size:,} bytes."
         raise InterruptedStreamError(message, place, "Save it again.") from error
     if announced not in (None, digest):
-        arrived, sent = (base64.b64encode(value or b"").decode() for value in (digest, announced))
-        message = f"The archive arrived altered. Its SHA-256 is {arrived}, but the Digest header has {sent}."
+        actual, expected = (base64.b64encode(value or b"").decode() for value in (digest, announced))
+        message = f"The archive was altered in transit. Its SHA-256 is {actual}, but the Digest header has {expected}."
         raise DigestError(message, place, f"Save it again. {PROXY_ADVICE}")
     if isinstance(container, SnapshotError):
         raise container
@@ -144,57 +144,57 @@ def digest_of(header: str) -> bytes | None:
 
 
 def _archive_of(response: requests.Response, progress: Progress | None, place: str) -> Iterator[bytes]:
-    """Yield the pieces of an archive, without any Content-Encoding."""
-    pieces = _report_progress(body_of(response), number_in(response, "Content-Length"), progress)
+    """Yield the chunks of an archive, without any Content-Encoding."""
+    chunks = _report_progress(body_of(response), number_in(response, "Content-Length"), progress)
     codings = [coding.strip() for coding in response.headers.get("Content-Encoding", "").lower().split(",")]
     if len(codings) > MAX_CODINGS:
         message = f"The server sent the archive in {len(codings):,} encodings."
         raise ClusterError(message, place, PROXY_ADVICE)
     for coding in reversed(codings):
-        pieces = _decode(pieces, coding, place)
+        chunks = _decode(chunks, coding, place)
     head = b""
-    for piece in pieces:
+    for chunk in chunks:
         if len(head) < len(GZIP):
-            head = (head + piece)[:HEAD_SIZE]
-            if not GZIP.startswith(head[: len(GZIP)]):  # the first piece may have a single byte
+            head = (head + chunk)[:HEAD_SIZE]
+            if not GZIP.startswith(head[: len(GZIP)]):  # the first chunk may have a single byte
                 message = f"The server returned {describe_content(head)} instead of an archive."
                 raise NotAnArchiveError(message, place, PROXY_ADVICE)
-        yield piece
+        yield chunk
     if not head:
-        raise InterruptedStreamError("The archive ended before its first byte.", place, "Save it again.")
+        raise InterruptedStreamError("The server sent an empty response.", place, "Save it again.")
 
 
-def _report_progress(pieces: Iterator[bytes], total: int | None, progress: Progress | None) -> Iterator[bytes]:
+def _report_progress(chunks: Iterator[bytes], total: int | None, progress: Progress | None) -> Iterator[bytes]:
     done = 0
-    for piece in pieces:
-        done += len(piece)
+    for chunk in chunks:
+        done += len(chunk)
         if progress is not None:
             progress(done, total)
-        yield piece
+        yield chunk
 
 
-def _decode(pieces: Iterator[bytes], coding: str, place: str) -> Iterator[bytes]:
-    """Remove a Content-Encoding. Unlike urllib3's decoder, this notices if it ends too early."""
+def _decode(chunks: Iterator[bytes], coding: str, place: str) -> Iterator[bytes]:
+    """Remove a Content-Encoding. Unlike urllib3's decoder, this detects truncation."""
     if coding in ("", "identity"):
-        yield from pieces
+        yield from chunks
         return
     if coding not in ("gzip", "x-gzip", "deflate"):
-        message = f"The server sent the archive in the encoding {coding!r:.40}, which snapkit did not ask for."
+        message = f"The server sent the archive in the encoding {coding!r:.40}, which snapkit did not request."
         raise ClusterError(message, place, PROXY_ADVICE)
     try:
-        yield from _decompress(pieces, coding)
+        yield from _decompress(chunks, coding)
     except (zlib.error, EOFError) as error:
-        problem = f"is damaged ({error})" if isinstance(error, zlib.error) else "ended early"
-        message = f"The {coding} layer around the archive {problem}."
+        problem = f"is damaged ({error})" if isinstance(error, zlib.error) else "is truncated"
+        message = f"The {coding} encoding of the response {problem}."
         raise InterruptedStreamError(message, place, f"Save it again. {PROXY_ADVICE}") from error
 
 
-def _decompress(pieces: Iterator[bytes], coding: str) -> Iterator[bytes]:
-    """Yield the decompressed data. With gzip, there may be several parts. EOFError: the last one is incomplete."""
+def _decompress(chunks: Iterator[bytes], coding: str) -> Iterator[bytes]:
+    """Yield the decompressed data. A gzip stream may have several members. EOFError: the last is truncated."""
     part: Any = None
-    for data in pieces:
+    for data in chunks:
         while data:
-            part = part or _begin_part(coding, data[0])
+            part = part or _decompressor(coding, data[0])
             yield part.decompress(data, CHUNK)
             data = part.unconsumed_tail
             if part.eof:
@@ -205,7 +205,7 @@ def _decompress(pieces: Iterator[bytes], coding: str) -> Iterator[bytes]:
             raise EOFError
 
 
-def _begin_part(coding: str, first_byte: int) -> Any:
+def _decompressor(coding: str, first_byte: int) -> Any:
     """Return a decompressor for data with this first byte."""
     if coding != "deflate":
         return zlib.decompressobj(16 + zlib.MAX_WBITS)  # with the header of gzip
@@ -239,17 +239,17 @@ class Upload(HashingReader):
     def __iter__(self) -> Iterator[bytes]:  # requests only streams a body that can be iterated
         return iter(lambda: self.read(CHUNK), b"")
 
-    def read(self, most: int = -1) -> bytes:
-        left = self._size - self.done
-        advice = "The server got only a part, and ignores it. Its state has not changed."
+    def read(self, size: int = -1) -> bytes:
+        remaining = self._size - self.done
+        advice = "The server received only part of the archive, and ignores it. Its state has not changed."
         try:
-            data = super().read(left if most < 0 else min(most, left))
+            data = super().read(remaining if size < 0 else min(size, remaining))
         except OSError as error:  # an error of the file, which urllib3 would report as one of the connection
             raise SourceError(f"The file can't be read ({error.strerror}).", self.name, advice) from error
         except SnapshotError as error:  # the file is encrypted, and has changed since it was checked
             raise SourceError(error.message, self.name, advice) from error
-        if left and not data:
-            raise SourceError("The file became shorter while it was sent.", self.name, advice)
+        if remaining and not data:
+            raise SourceError("The file became shorter during the upload.", self.name, advice)
         if self._progress is not None and data:
             self._progress(self.done, self._size)
         if self._before_end is not None and data and self.done == self._size:
@@ -284,7 +284,7 @@ def check_archive(source: NamedStream, sink: Sink | None = None) -> Archive:
             framer.close()
         for warning in container.warnings:
             if warning.refused:
-                raise ArchiveError(warning.message, warning.place, "A server refuses it. Use another copy.")
+                raise ArchiveError(warning.message, warning.place, "A server would reject it. Use another copy.")
         if container.kind == "archive" and container.meta.get("Version") != 1:
             message = f"The version is {container.meta.get('Version')!r:.20}, and servers accept only 1."
             raise ArchiveError(message, archive.META, "Use another copy.")
@@ -294,12 +294,12 @@ def check_archive(source: NamedStream, sink: Sink | None = None) -> Archive:
 
 
 def how_to_archive(source: str) -> str:
-    """Return advice on how to make an archive from a raft directory."""
-    return f"Make an archive first: `snapkit export {source} --archive backup.snap`."
+    """Return advice on creating an archive from a Raft directory."""
+    return f"Create an archive first: `snapkit export {source} --archive backup.snap`."
 
 
 def number_in(response: requests.Response, header: str) -> int | None:
-    """Return the number in a header; None if it has none."""
+    """Return the integer value of a header; None if it has none."""
     value = response.headers.get(header, "")
     if value.isdecimal():
         return int(value)
@@ -323,7 +323,7 @@ def describe_content(head: bytes) -> str:
 
 @contextmanager
 def translate_write_errors(target: str, errors: type[Exception] = OSError) -> Iterator[None]:
-    """Raise a SourceError without credentials if the block fails to write a file or folder."""
+    """Raise a SourceError without credentials if the block fails to write a file or directory."""
     try:
         yield
     except SnapshotError:
@@ -335,8 +335,8 @@ def translate_write_errors(target: str, errors: type[Exception] = OSError) -> It
         raise SourceError(f"The file can't be written ({reason}).", archive.describe(target), advice) from None
 
 
-def is_remote_folder(system: Any, path: str) -> bool:
-    """Whether a path in a file system of fsspec is a folder. False if the credentials may not list it."""
+def is_remote_directory(system: Any, path: str) -> bool:
+    """Whether a path in an fsspec file system is a directory. False if permission to list it is denied."""
     try:
         return bool(system.isdir(path))
     except Exception as error:
@@ -345,8 +345,8 @@ def is_remote_folder(system: Any, path: str) -> bool:
         return False
 
 
-def refuse_existing_object(system: Any, path: str, shown: str) -> bool:
-    """Raise an error if a file exists in a file system of fsspec. Return False if the credentials may not ask."""
+def check_object_absent(system: Any, path: str, shown: str) -> bool:
+    """Raise an error if a file exists in an fsspec file system. Return False if permission to check is denied."""
     try:
         exists = system.exists(path)
     except Exception as error:
@@ -359,8 +359,8 @@ def refuse_existing_object(system: Any, path: str, shown: str) -> bool:
 
 
 def put_object(system: Any, path: str, shown: str, file: IO[bytes], size: int, overwrite: bool) -> None:
-    """Upload a file. The permission to write is enough: then the storage itself refuses to replace a file."""
-    exclusive = not overwrite and not refuse_existing_object(system, path, shown)
+    """Upload a file. Write permission is enough: a conditional upload then prevents overwriting."""
+    exclusive = not overwrite and not check_object_absent(system, path, shown)
     try:
         upload(system, path, file, exclusive=exclusive)
     except OSError as error:
@@ -378,6 +378,6 @@ def put_object(system: Any, path: str, shown: str, file: IO[bytes], size: int, o
 
 
 def _is_forbidden(error: Exception) -> bool:
-    """Whether a storage library reports HTTP 403: s3fs, adlfs and gcsfs each do so in another way."""
+    """Whether a storage library reports HTTP 403. s3fs, adlfs and gcsfs each report it differently."""
     is_403 = 403 in (getattr(error, "status_code", None), getattr(error, "code", None))
     return isinstance(error, PermissionError) or is_403 or str(error).startswith("Forbidden")

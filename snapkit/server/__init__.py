@@ -1,1 +1,1 @@
-"""A snapshot served as Nomad's HTTP API."""
+"""Serves a snapshot through Nomad's HTTP API."""

@@ -1,6 +1,6 @@
-"""One state of a cluster: it answers the requests of Nomad's API, and applies their changes.
+"""A simulated cluster, which handles requests to Nomad's API and applies their writes to its state.
 
-The package `api` computes the answers, and `endpoint` receives and sends the HTTP messages.
+The package `api` computes the responses, and `endpoint` receives and sends the HTTP messages.
 
 A state is immutable, and a write replaces it. Each request works on the state that was current when it began, so reads
 wait neither for each other nor for writes. Only writes are serialized.
@@ -27,7 +27,7 @@ from snapkit.analysis.access.authority import Identity, TokenExpiredError, Token
 from snapkit.archive import Source, age, describe
 from snapkit.errors import RecordError, SnapshotError
 from snapkit.schema.codec import parse_duration
-from snapkit.server.api.core import Answer, Api, ApiError, Request, Server, Session
+from snapkit.server.api.core import Api, ApiError, Request, Response, Server, Session
 from snapkit.server.api.operate import fail_nodes_except
 from snapkit.server.api.routing import find_route
 from snapkit.server.go import FALSE, TRUE
@@ -35,7 +35,7 @@ from snapkit.server.state import ServedState, open_restored, open_source, runnin
 from snapkit.snapshot.edit import Edits
 
 STATUSES = "/v1/jobs/statuses"  # this endpoint only reads, although the web UI sends it a POST
-MAX_KEPT = 4 << 20  # bytes of the compressed answers that are kept for a state
+MAX_CACHED_BYTES = 4 << 20  # total size of the compressed responses in a cluster's cache
 DEFAULT_WAIT, MAX_WAIT = 300.0, 600.0  # seconds that a blocking query waits for a change
 
 
@@ -44,13 +44,13 @@ class Faults:
     """Simulated faults, for tests and training.
 
     Attributes:
-        no_leader: Whether the cluster has no leader. Then it answers only `stale` reads.
-        delay: The seconds before each answer.
-        cut: The number of bytes of an archive after which the connection breaks.
+        no_leader: Whether the cluster has no leader. It then serves only `stale` reads.
+        delay: The delay of each response, in seconds.
+        cut: The number of bytes of an archive after which the connection is dropped.
         digest: `wrong` or `missing` for a faulty Digest header of an archive.
-        corrupt: Whether one bit of a saved archive is wrong. The Digest header matches the wrong archive.
-        forbidden: Whether all requests are refused with status 403.
-        html: Whether a save returns an HTML page with status 200, as from a proxy.
+        corrupt: Whether one bit of a saved archive is flipped. The Digest header matches the corrupt archive.
+        forbidden: Whether all requests are rejected with HTTP 403.
+        html: Whether a save returns an HTML page with status 200, as a proxy might.
     """
 
     no_leader: bool = False
@@ -63,7 +63,7 @@ class Faults:
 
     def __post_init__(self) -> None:
         if self.digest not in (None, "wrong", "missing"):
-            raise SnapshotError(f"The Digest can't be {self.digest!r}", advice="say wrong or missing")
+            raise SnapshotError(f"Invalid digest fault {self.digest!r}", advice="use wrong or missing")
 
 
 NO_FAULTS = Faults()
@@ -78,7 +78,7 @@ class _View(NamedTuple):
 
 
 class SimulatedCluster:
-    """A cluster of one server whose state is a snapshot."""
+    """A single-server cluster whose state is a snapshot."""
 
     def __init__(
         self,
@@ -92,14 +92,14 @@ class SimulatedCluster:
         faults: Faults = NO_FAULTS,
         heartbeat: float | None = None,
         clock: Callable[[], float] = time.monotonic,
-        keeps_answers: bool = False,
+        caches_responses: bool = False,
     ) -> None:
-        """Open the source. With `keeps_answers`, the state can go on sleeping while the web UI shows a page again."""
-        self.faults = faults  # they can be changed at any time
+        """Open the source. With `caches_responses`, a repeated read does not reload an unloaded state."""
+        self.faults = faults  # can be changed at any time
         self.source = describe(source)
         self.server = server
         self.session = session
-        self.changes = 0  # the number of changes of the state so far
+        self.changes = 0  # the number of state changes so far
         self._now = now
         self._keystore = os.fspath(keystore) if keystore is not None else None
         self._heartbeat = heartbeat
@@ -110,9 +110,9 @@ class SimulatedCluster:
         self.in_memory = self._state.in_memory
         self._raft_index = self._state.snapshot.meta.index or 0
         self._initial_nodes = set(self._state.snapshot.table("nodes", []).index)  # only these nodes send heartbeats
-        self._restored_at: float | None = None  # the time of a restore, until missing heartbeats are noticed
-        self._keeps_answers = keeps_answers
-        self._answers: dict[Any, bytes] = {}  # by request: what answer() returned, pickled and compressed
+        self._restored_at: float | None = None  # the time of a restore, until missed heartbeats are handled
+        self._caches_responses = caches_responses
+        self._responses: dict[Any, bytes] = {}  # the results of answer() by request, pickled and compressed
 
     @property
     def token(self) -> str:
@@ -124,7 +124,7 @@ class SimulatedCluster:
         """Whether restored nodes may still miss their heartbeats, so that the state changes without a request."""
         return self._heartbeat is not None and self._restored_at is not None
 
-    # -- sleep
+    # -- unloading
 
     def close_state(self) -> None:
         """Delete the temporary files of the state."""
@@ -132,22 +132,22 @@ class SimulatedCluster:
             self._state.close()
 
     def sleep(self) -> None:
-        """Free the memory of the state until a request needs it. A state that is in use stays awake."""
-        self._state.sleep()
+        """Unload the state from memory until a request needs it. A state that is in use stays loaded."""
+        self._state.unload()
 
     def wake(self) -> None:
-        """Open the state ahead of the next request."""
+        """Load the state ahead of the next request."""
         with self._current():
             pass
 
     @contextmanager
     def _current(self) -> Iterator[_View]:
-        """Return the current state, awake. It stays open until the block ends, even if a write replaces it."""
+        """Yield the current state, loaded. It stays open until the block ends, even if a write replaces it."""
         with self._lock:
             view = _View(self._state, self.server, self._raft_index)
             view.state.retain()
         try:
-            view.state.wake()
+            view.state.load()
             yield view
         finally:
             view.state.release()
@@ -156,32 +156,32 @@ class SimulatedCluster:
 
     def answer(
         self, method: str, path: str, query: dict[str, str], secret: str, body: bytes, *, host: str = ""
-    ) -> tuple[Answer, dict[str, str]]:
-        """Answer a request, apply its changes to the state, and return the answer with its headers.
+    ) -> tuple[Response, dict[str, str]]:
+        """Handle a request, apply its writes to the state, and return the response with its headers.
 
-        The path has its escapes, and `host` is the address that the client used. A refused request raises an ApiError.
+        `path` is percent-encoded, and `host` is the address that the client used. A rejected request raises ApiError.
         """
-        only_reads = method == "GET" or path == STATUSES
-        if not self._keeps_answers or not only_reads or self.ages:
-            return self._compute_answer(method, path, query, secret, body, host)
-        asked = frozenset((name, value) for name, value in query.items() if name not in ("index", "wait"))
-        key = self.changes, self.faults, method, path, asked, secret, body, host
-        if packed := self._answers.get(key):
-            kept: tuple[Answer, dict[str, str]] = pickle.loads(zlib.decompress(packed))
-            return kept
-        answer = self._compute_answer(method, path, query, secret, body, host)
-        self._answers[key] = zlib.compress(pickle.dumps(answer), 1)
-        if sum(map(len, self._answers.values())) > MAX_KEPT:
-            self._answers.clear()
-        return answer
+        is_read = method == "GET" or path == STATUSES
+        if not self._caches_responses or not is_read or self.ages:
+            return self._handle(method, path, query, secret, body, host)
+        parameters = frozenset((name, value) for name, value in query.items() if name not in ("index", "wait"))
+        key = self.changes, self.faults, method, path, parameters, secret, body, host
+        if packed := self._responses.get(key):
+            cached: tuple[Response, dict[str, str]] = pickle.loads(zlib.decompress(packed))
+            return cached
+        result = self._handle(method, path, query, secret, body, host)
+        self._responses[key] = zlib.compress(pickle.dumps(result), 1)
+        if sum(map(len, self._responses.values())) > MAX_CACHED_BYTES:
+            self._responses.clear()
+        return result
 
-    def _compute_answer(
+    def _handle(
         self, method: str, path: str, query: dict[str, str], secret: str, body: bytes, host: str
-    ) -> tuple[Answer, dict[str, str]]:
+    ) -> tuple[Response, dict[str, str]]:
         route, captured = find_route(method, path)
         check_query(query)
 
-        def run_handler(view: _View) -> tuple[Answer, Api]:
+        def run_handler(view: _View) -> tuple[Response, Api]:
             for_tokens = path.startswith("/v1/acl/token/")
             identity = self._identify(view.state, "" if route.public else secret, for_tokens=for_tokens)
             document = parse_body(body, required=method in ("PUT", "POST") and not route.bodiless)
@@ -191,28 +191,28 @@ class SimulatedCluster:
             except (AttributeError, KeyError, TypeError, ValueError, RecordError) as error:
                 if method == "GET":
                     raise
-                # The JSON does not have the form of Nomad's. A real server returns the error of Go's decoder.
-                raise ApiError(400, f"the body does not have the form of Nomad's API ({error})") from error
+                # The JSON does not match Nomad's schema. A real server returns the error of Go's decoder.
+                raise ApiError(400, f"the body does not match the schema of Nomad's API ({error})") from error
 
         self._expire_heartbeats()
         with self._current() as view:
-            answer, api = run_handler(view)
+            response, api = run_handler(view)
         if api.edits:  # only this identifies a write: searches and plans are POST requests too
             with self._write_lock, self._current() as latest:
                 if latest.state is not view.state:  # another write came first, so checks and edits are stale
-                    answer, api = run_handler(latest)
+                    response, api = run_handler(latest)
                 self._apply(latest.state, api)
         headers = {"Content-Type": "application/json"}
-        if answer.write:
-            headers["X-Nomad-Index"] = str(answer.index)
+        if response.write:
+            headers["X-Nomad-Index"] = str(response.index)
         else:
-            headers |= self.state_headers(answer.index)
-        if answer.next_token:
-            headers["X-Nomad-Nexttoken"] = answer.next_token
-        return answer, headers
+            headers |= self.state_headers(response.index)
+        if response.next_token:
+            headers["X-Nomad-Nexttoken"] = response.next_token
+        return response, headers
 
     def _api(self, view: _View, reached_at: str = "") -> Api:
-        """Return the API for one request or another change of the state."""
+        """Return the API for one request or another state change."""
         server = replace(view.server, leader=not self.faults.no_leader, reached_at=reached_at)
         snapshot, authority, cache = view.state.snapshot, view.state.authority, view.state.cache
         return Api(snapshot, authority, server, self.session, self._keystore, cache, view.raft_index + 1)
@@ -237,21 +237,21 @@ class SimulatedCluster:
         return secrets.compare_digest(secret.encode(), self.token.encode())
 
     def state_headers(self, index: int | None) -> dict[str, str]:
-        """Return the headers about the state of an answer. Some answers have none, and then `index` is None."""
+        """Return Nomad's index and leader headers. `index` is None for responses that have none."""
         if index is None:
             return {}
         leader = str(not self.faults.no_leader).lower()
         return {"X-Nomad-Index": str(index), "X-Nomad-Lastcontact": "0", "X-Nomad-Knownleader": leader}
 
     def knows(self, secret: str) -> bool:
-        """Whether a token is that of the session or one in the state."""
-        if self._is_session_token(secret):  # this needs no state, which can go on sleeping
+        """Whether a token is the session token or exists in the state."""
+        if self._is_session_token(secret):  # the state can stay unloaded
             return True
         with self._current() as view:
             return view.state.authority.has(secret.lower())
 
     def has_acls(self) -> bool:
-        """Whether the state is that of a cluster with ACLs."""
+        """Whether ACLs are enabled in the state."""
         with self._current() as view:
             return view.state.authority.enabled
 
@@ -277,7 +277,7 @@ class SimulatedCluster:
             return os.fdopen(os.dup(self._state.file.fileno()), "rb"), self._state.digest
 
     def swap(self, file: IO[bytes]) -> None:
-        """Replace the state with that of an archive, as a restore does. If Nomad would refuse it, raise an ApiError."""
+        """Replace the state with an archive, as a restore does. Raise ApiError if Nomad would reject it."""
         state = open_restored(file, self._now, self.in_memory)
         with self._write_lock, self._current() as old:
             # Clients keep running their allocations, and start none that only the restored state lists.
@@ -316,11 +316,11 @@ class SimulatedCluster:
         old.close()
 
 
-# -- the form of requests
+# -- request parsing
 
 
 def seconds_to_wait(query: Mapping[str, str]) -> float:
-    """Return how long a request waits for a change of the state."""
+    """Return the timeout of a blocking query, in seconds."""
     try:
         seconds = parse_duration(query.get("wait")) / 10**9
     except RecordError as error:
@@ -329,7 +329,7 @@ def seconds_to_wait(query: Mapping[str, str]) -> float:
 
 
 def check_query(query: Mapping[str, str]) -> None:
-    """Check the parameters that all endpoints share. An int64 has up to 19 digits, and a uint64 up to 20."""
+    """Validate the parameters that all endpoints share. An int64 has up to 19 digits, and a uint64 up to 20."""
     if query.get("stale", "") not in ("", *TRUE, *FALSE):
         raise ApiError(400, "Expect `true` or `false` for `stale` query string parameter")
     if not re.fullmatch("[+-]?[0-9]{1,19}|", query.get("per_page", "")):
@@ -347,7 +347,7 @@ def parse_body(body: bytes, required: bool) -> dict[str, Any]:
     try:
         document = msgspec.json.decode(body)
     except (UnicodeDecodeError, RecursionError) as error:
-        raise ApiError(400, "the body is no JSON, or is nested too deep") from error
+        raise ApiError(400, "the body is not JSON, or is nested too deeply") from error
     except msgspec.DecodeError as error:
         message = "unexpected EOF"
         if position := re.search(r"\(byte (\d+)\)", str(error)):

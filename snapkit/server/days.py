@@ -1,8 +1,7 @@
-"""The days that a server can show: backups, and any moment that a Raft log covers.
+"""Manages the states that one server can switch between: backups, and any point in time that a Raft log covers.
 
-A day is one state of the cluster. A name in an address finds it: the name of its file, the time
-(`2026-11-24T08:00:00Z`), or the last entry of the Raft log in it (`entry-34`). Days that nobody looks at sleep: their
-state is on the disk, and not in memory.
+Each state is called a day. A URL identifies it by its file name, by a timestamp (`2026-11-24T08:00:00Z`), or by its
+last Raft log entry (`entry-34`). Idle days are unloaded from memory, and stay on disk.
 """
 
 from __future__ import annotations
@@ -28,72 +27,72 @@ from snapkit.raftlog.entries import OutsideLogError, find_log
 from snapkit.report.text import format_time
 from snapkit.server.api import ApiError
 from snapkit.server.cluster import SimulatedCluster
-from snapkit.server.judge import Judge
+from snapkit.server.triage_worker import TriageWorker
 from snapkit.snapshot import open_snapshot
 
 if TYPE_CHECKING:
     from snapkit.restore.rebuild import RebuiltState
 
-WRITES = "writes"  # stands for the list of writes in place of a name
-EARLIEST, LATEST = datetime(1970, 1, 1, tzinfo=UTC), datetime(2262, 1, 1, tzinfo=UTC)  # of times in nanoseconds
+WRITES = "writes"  # a reserved name, for the endpoint that lists the writes
+EARLIEST, LATEST = datetime(1970, 1, 1, tzinfo=UTC), datetime(2262, 1, 1, tzinfo=UTC)  # for nanosecond timestamps
 
 
 @dataclass(eq=False)
 class Day:
-    """A state that the server can show."""
+    """A point-in-time state that the server can serve."""
 
-    name: str  # its name in addresses
-    source: Source  # what it is read from
+    name: str  # its name in URLs
+    source: Source  # the snapshot that it is read from
     taken: datetime | None  # its time; None if unknown
     index: int | None  # the last Raft entry in it; None if unknown
-    #: Answers for it, once somebody asked. A day that was built from the Raft log always has it.
+    #: Its cluster, created on the first request. A day that was rebuilt from the Raft log always has one.
     cluster: SimulatedCluster | None = None
-    #: What `triage` reports between the day before and this one; None if it was not judged yet.
+    #: The findings of `triage` between the previous day and this one; None until triage has run.
     findings: list[dict[str, str]] | None = None
-    label: str = ""  # what the web UI shows beside the name
-    note: str = ""  # why the state may be wrong
-    #: Another name, by which a page asks for its day before somebody has logged in. It says nothing about the file.
+    label: str = ""  # the text that the web UI shows beside the name
+    note: str = ""  # a warning that the state may be inaccurate
+    #: A random alias, by which a page requests its day before the user has logged in. It does not reveal the file name.
     key: str = field(default_factory=lambda: secrets.token_hex(8))
 
     @property
     def moment(self) -> str:
-        """Its time in addresses; empty if unknown."""
+        """Its timestamp in URLs; empty if unknown."""
         if self.taken is None:
             return ""
         return f"{self.taken:%Y-%m-%dT%H:%M:%SZ}"
 
-    def is_until(self, wanted: int | datetime) -> bool:
-        """Whether it is the state at a Raft entry or a time, or an earlier one."""
-        moment: Any = self.index if isinstance(wanted, int) else self.taken
-        return moment is not None and bool(moment <= wanted)
+    def is_until(self, point: int | datetime) -> bool:
+        """Whether this state is at or before a Raft index or a time."""
+        moment: Any = self.index if isinstance(point, int) else self.taken
+        return moment is not None and bool(moment <= point)
 
     def to_json(self) -> dict[str, Any]:
-        about = {"Name": self.name, "Taken": self.moment or None, "Findings": self.findings}
-        return about | {"Key": self.key, "Label": self.label, "Note": self.note}
+        summary = {"Name": self.name, "Taken": self.moment or None, "Findings": self.findings}
+        return summary | {"Key": self.key, "Label": self.label, "Note": self.note}
 
 
 class Days:
-    """The days of one server, in the order of their times."""
+    """The days of one server, in chronological order."""
 
     def __init__(
         self, sources: Sequence[Source], identity: age.Identity | None, serve: Callable[[Source], SimulatedCluster]
     ):
-        """Read the times of the sources. `serve` opens one."""
+        """Read the timestamps of the sources. `serve` opens one source."""
         self._identity = identity
         self._serve = serve
         self._opening = threading.Lock()  # held while a day is opened. Days that are already open still respond
-        self._building = threading.Lock()  # while Nomad builds a day. This takes long, and the other days still answer
-        self._judge: Judge | None = None
+        self._building = threading.Lock()  # held during a slow log replay. The other days still respond
+        self._triage_worker: TriageWorker | None = None
         #: The Raft log, from which more days can be built.
         self.log = next((log for log in map(log_of, sources) if log is not None), None)
         self.all: list[Day] = []
         for source in sources:
-            self._add(Day(_name_of(source), source, *_moment_of(source, identity)))
+            self._add(Day(_name_of(source), source, *_time_and_index(source, identity)))
         self._backups = list(self.all)  # without the days that are built later
-        self.chosen = self.all[-1]  # it answers if a request names none
+        self.chosen = self.all[-1]  # the selected day, for requests that name none
 
     def _add(self, day: Day) -> None:
-        """Add a day in its place. If its name is taken, it gets a number."""
+        """Insert a day in order. A duplicate name gets a numeric suffix."""
         names = chain([day.name], (f"{day.name}-{number}" for number in count(2)))
         day.name = next(name for name in names if self.named(name) is None and name != WRITES)
         unknown = datetime.min.replace(tzinfo=UTC)
@@ -101,8 +100,8 @@ class Days:
 
     def close(self) -> None:
         """Close all days."""
-        if self._judge is not None:
-            self._judge.close()
+        if self._triage_worker is not None:
+            self._triage_worker.close()
         for day in self.all:
             if day.cluster is not None:
                 day.cluster.close_state()
@@ -113,7 +112,7 @@ class Days:
     # -- finding a day
 
     def find(self, name: str = "") -> SimulatedCluster:
-        """Return the cluster of a day, or of the chosen one. Let all others sleep but the chosen one."""
+        """Return the cluster of a day, or of the selected day. Unload all others except the selected day."""
         day = self.chosen
         if name:
             day = self._find_or_build(name)
@@ -130,12 +129,12 @@ class Days:
             return day.cluster
 
     def choose(self, name: str, label: str = "") -> None:
-        """Let a day answer if a request names none."""
+        """Select the day that serves requests that name none."""
         day = self._find_or_build(name)
-        self.find(day.key).wake()  # first, so that a damaged day is not chosen
+        self.find(day.key).wake()  # first, so that a damaged day is not selected
         day.label = label or day.label
         self.chosen = day
-        self.find()  # the day that was chosen before falls asleep
+        self.find()  # unloads the previously selected day
 
     def named(self, name: str) -> Day | None:
         """Return the day with this name, if it does not need to be built."""
@@ -145,15 +144,15 @@ class Days:
         day = self.named(name)
         if day is not None:
             return day
-        wanted = _parse_moment(name)
-        if self.log is None or wanted is None:
+        point = _parse_point_in_time(name)
+        if self.log is None or point is None:
             raise ApiError(404, f"There is no state {name!r:.60}. {suggest(name, [day.name for day in self.all])}")
-        with self._building, temporary_folder() as folder:
+        with self._building, temporary_folder() as directory:
             try:
-                built = self._replay(wanted, folder / "state.snap")
+                built = self._replay(point, directory / "state.snap")
             except OutsideLogError as error:
                 raise ApiError(404, f"{error.message} {error.advice}") from error
-            # Another request may have built it. Only the replay tells at which entry the state of a time ends.
+            # Another request may have built it. Only the replay determines the last entry for a timestamp.
             return self.named(f"entry-{built.index}") or self._add_built(built)
 
     def _add_built(self, built: RebuiltState) -> Day:
@@ -165,51 +164,51 @@ class Days:
         self._add(day)
         return day
 
-    def _replay(self, wanted: int | datetime, target: Path) -> RebuiltState:
+    def _replay(self, point: int | datetime, target: Path) -> RebuiltState:
         """Write the state at an entry or a time of the Raft log. Nomad replays the log up to there."""
         from snapkit.restore.rebuild import rebuild
 
-        moment: dict[str, Any] = {"index" if isinstance(wanted, int) else "until": wanted}
+        moment: dict[str, Any] = {"index" if isinstance(point, int) else "until": point}
         try:
             return rebuild(str(self.log), target, **moment)
         except OutsideLogError:
             raise
         except SnapshotError:  # perhaps the log does not begin with the first entry
-            earlier = [day for day in self._backups if day.is_until(wanted)]
+            earlier = [day for day in self._backups if day.is_until(point)]
             if not earlier:
                 raise
             return rebuild(str(self.log), target, base=earlier[-1].source, **moment)
 
-    # -- what happened
+    # -- triage and the Raft log
 
     def judge(self) -> None:
-        """Start to fill in `Day.findings`."""
-        if self._judge is None:
-            self._judge = Judge(self._backups, self._identity)
+        """Start the background triage that sets `Day.findings`."""
+        if self._triage_worker is None:
+            self._triage_worker = TriageWorker(self._backups, self._identity)
 
     def writes(self) -> list[dict[str, Any]]:
-        """Return what people wrote, by the Raft log. The newest write is the last one."""
+        """Return the writes of users in the Raft log, oldest first."""
         if self.log is None:
             return []
         with open_log(self.log) as log:
             columns = log.writes.reset_index()[["Index", "Time", "Token", "Summary"]]
         return [
-            {"Entry": int(entry), "Time": format_time(time), "Who": who, "What": what}
-            for entry, time, who, what in columns.itertuples(index=False, name=None)
+            {"Entry": int(entry), "Time": format_time(time), "Who": token, "What": summary}
+            for entry, time, token, summary in columns.itertuples(index=False, name=None)
         ]
 
 
 def list_sources(source: Source | Sequence[Source]) -> list[Source]:
-    """Return the sources that a caller names, one or several."""
+    """Return one or several sources as a list."""
     if not isinstance(source, list | tuple):
         return [cast("Source", source)]
     if not source:
-        raise SnapshotError("There is no snapshot to serve", "", "name at least one")
+        raise SnapshotError("There is no snapshot to serve", "", "specify at least one")
     return list(source)
 
 
 def log_of(source: Source) -> Path | None:
-    """Return the Raft log in a server's data directory. Another source has none."""
+    """Return the Raft log in a server's data directory; None for any other source."""
     if not isinstance(source, str | os.PathLike) or not Path(source).is_dir():
         return None
     try:
@@ -219,13 +218,13 @@ def log_of(source: Source) -> Path | None:
 
 
 def _name_of(source: Source) -> str:
-    """Return the name of a file without its ending, as a part of an address."""
+    """Return the name of a file without its extension, as a URL path segment."""
     stem = re.sub(r"\.snap(\.age)?$", "", archive.describe(source).rstrip("/").rpartition("/")[2], flags=re.IGNORECASE)
     return re.sub(r"[^\w.+-]+", "-", stem) or "state"
 
 
-def _moment_of(source: Source, identity: age.Identity | None) -> tuple[datetime | None, int | None]:
-    """Return the time and the Raft index of a state. A damaged file has none: whoever chooses it gets the error."""
+def _time_and_index(source: Source, identity: age.Identity | None) -> tuple[datetime | None, int | None]:
+    """Return the time and the Raft index of a state. A damaged file has neither, and fails when it is selected."""
     if hasattr(source, "read"):
         message = "A stream can be read only once"
         raise SnapshotError(message, archive.describe(source), "save it as a file, or serve it alone")
@@ -240,8 +239,8 @@ def _moment_of(source: Source, identity: age.Identity | None) -> tuple[datetime 
         return None, None
 
 
-def _parse_moment(name: str) -> int | datetime | None:
-    """Return the entry or the time that a name means; None if it means neither."""
+def _parse_point_in_time(name: str) -> int | datetime | None:
+    """Parse a name as a Raft index or a timestamp; None if it is neither."""
     if entry := re.fullmatch(r"entry-(\d{1,19})", name):
         return int(entry[1])
     try:

@@ -1,6 +1,6 @@
-"""Handles the HTTP requests to a served cluster: access, days, blocking queries and restores.
+"""Handles the HTTP requests to a served cluster: authentication, days, blocking queries and restores.
 
-The package `api` computes the answers, and `responses` sends them. The module `days` explains what a day is.
+The package `api` computes the responses, and `responses` encodes them. The module `days` defines a day.
 """
 
 from __future__ import annotations
@@ -21,30 +21,30 @@ from urllib.parse import unquote
 from starlette.concurrency import run_in_threadpool
 from starlette.requests import ClientDisconnect
 from starlette.requests import Request as HttpRequest
-from starlette.responses import Response
+from starlette.responses import Response as HttpResponse
 
 from snapkit.errors import SnapshotError
 from snapkit.files import closed_on_error
 from snapkit.server import state
-from snapkit.server.api.core import Answer, ApiError
+from snapkit.server.api.core import ApiError, Response
 from snapkit.server.cluster import STATUSES, SimulatedCluster, seconds_to_wait
 from snapkit.server.days import WRITES, Days
 from snapkit.server.go import TRUE, go_json
-from snapkit.server.protocol import receive_pieces
-from snapkit.server.responses import answer_response, archive_response, compressed_response, redirect, text_response
+from snapkit.server.protocol import receive_chunks
+from snapkit.server.responses import archive_response, compressed_response, json_response, redirect, text_response
 from snapkit.server.web_ui import POLICY, WebUI
 
-_Answered = tuple[Answer, dict[str, str]]  # an answer and its headers
+_WithHeaders = tuple[Response, dict[str, str]]
 
 SNAPSHOT = "/v1/operator/snapshot"
-DAYS = "/v1/at/"  # the beginning of paths such as /v1/at/monday/jobs, on a server with several days
+DAYS = "/v1/at/"  # the prefix of paths such as /v1/at/monday/jobs, on a server with several days
 MAX_LABEL = 80  # characters that the web UI shows beside the name of a day
-#: Paths that Nomad redirects to the same path with a slash at the end.
+#: Paths that Nomad redirects to the same path with a trailing slash.
 _WITHOUT_SLASH = re.compile("/v1/(job|node|allocation|evaluation|deployment|service|var)")
-MAX_BODY = 64 << 20  # bytes; a job's specification has some kilobytes
+MAX_BODY = 64 << 20  # bytes; a job specification is a few kilobytes
 MAX_ANONYMOUS_BODY = 256 << 10  # bytes from a caller without a valid token; parsed JSON needs 25 times as much memory
 POLL_INTERVAL = 1.0  # seconds after which a blocking query checks whether nodes have missed their heartbeats
-#: What needs no token: it has nothing of the state, or is the exchange of a login link.
+#: Paths that need no token: they reveal no state, or exchange the one-time token of a login link.
 OPEN_PATHS = (
     "/v1/status/leader",
     "/v1/status/peers",
@@ -59,7 +59,7 @@ NEEDS_TOKEN = (
 
 
 class Site(SimulatedCluster):
-    """A cluster with the settings that an `Endpoint` needs. `ServedCluster` sets and describes them."""
+    """A cluster with the settings that an `Endpoint` needs. `ServedCluster` sets and documents them."""
 
     address: str
     uds: Path | None
@@ -87,7 +87,7 @@ class Endpoint:
         except ApiError as error:
             response = text_response(error.status, error.text)
             response.headers.update(self._served.state_headers(error.index))
-            if error.status in (408, 413):  # the rest of the body was not read, so the connection can't be used again
+            if error.status in (408, 413):  # the rest of the body is unread, so the connection can't be reused
                 response.headers["Connection"] = "close"
         except ClientDisconnect:
             return
@@ -97,57 +97,57 @@ class Endpoint:
         response.raw_headers = [(name.title(), value) for name, value in response.raw_headers]  # as in Go
         await response(scope, receive, send)
 
-    async def _respond(self, request: HttpRequest) -> Response:
-        """Return the response to a request, or raise the error with which a server refuses it."""
+    async def _respond(self, request: HttpRequest) -> HttpResponse:
+        """Return the response to a request, or raise the error with which a server rejects it."""
         served = self._served
         if served.faults.delay:
             await asyncio.sleep(served.faults.delay)
         path = request.scope["raw_path"].decode("ascii", "replace")
-        self._refuse_other_sites(request)
+        self._reject_cross_origin(request)
         self._check_http_auth(request)
         if served.web_ui is not None and (path in ("/", "/ui") or path.startswith("/ui/")):
             return await self._serve_ui_file(served.web_ui, request, path)
         if served.days is None:
             return await self._respond_from(served, request, path, lambda: served.ending)
-        return await self._respond_for_day(served.days, request, path)
+        return await self._respond_from_day(served.days, request, path)
 
-    async def _respond_for_day(self, days: Days, request: HttpRequest, path: str) -> Response:
-        """Return the response of the day that a request names, or of the chosen one."""
+    async def _respond_from_day(self, days: Days, request: HttpRequest, path: str) -> HttpResponse:
+        """Respond from the day that a request names, or from the selected day."""
         served = self._served
         name, path = self._named_day(request, path)
-        is_about_days = not path
+        is_days_endpoint = not path
         is_unknown = name != "" and days.named(name) is None
-        if is_about_days or is_unknown:  # the answer has names of files, or Nomad has to build the day
-            await self._check_right_to_archive(served, request, restore=True)
-        if is_about_days:
-            return await self._respond_about_days(days, request, name)
-        if not _secret(request) and path not in OPEN_PATHS:  # refuse it before a day is opened
+        if is_days_endpoint or is_unknown:  # the response lists file names, or Nomad must rebuild the day
+            await self._authorize_snapshot(served, request, restore=True)
+        if is_days_endpoint:
+            return await self._respond_for_days(days, request, name)
+        if not _secret(request) and path not in OPEN_PATHS:  # reject it before a day is opened
             await self._require_token(served, request)
         chosen = days.chosen
         try:
             cluster = await run_in_threadpool(days.find, name)
-        except SnapshotError:  # the error has the path of the file
-            await self._check_right_to_archive(served, request, restore=True)
+        except SnapshotError:  # the error contains the file's path
+            await self._authorize_snapshot(served, request, restore=True)
             raise
         cluster.faults = served.faults
-        # If somebody chooses another day, the web UI asks nothing more about this one.
+        # Blocking queries end when another day is selected, because the web UI no longer needs them.
         return await self._respond_from(cluster, request, path, lambda: served.ending or days.chosen is not chosen)
 
     def _named_day(self, request: HttpRequest, path: str) -> tuple[str, str]:
-        """Return the name of a day, and the path without it. The path is "" if the request is about the days.
+        """Return the name of a day, and the path without it. The path is "" for the endpoints that manage days.
 
         For `/v1/at/monday/jobs`, this is `("monday", "/v1/jobs")`, and for `/v1/at/monday`, `("monday", "")`. The name
-        can also be in the address, as in `http://monday@127.0.0.1:4646`. If there is none, it is "".
+        can also be the URL's user name, as in `http://monday@127.0.0.1:4646`. If there is none, it is "".
         """
         if path.startswith(DAYS):
             name, slash, endpoint = path.removeprefix(DAYS).partition("/")
             return unquote(name), f"/v1/{endpoint}" if slash else ""
-        if self._served.http_auth is None:  # otherwise the login in the address is that of the server
-            return _named_by_address(request), path
+        if self._served.http_auth is None:  # otherwise the URL's credentials are for basic authentication
+            return _basic_auth_user(request), path
         return "", path
 
-    async def _respond_about_days(self, days: Days, request: HttpRequest, name: str) -> Response:
-        """List the days (`GET /v1/at/`) or the writes in the log (`…/writes`), or choose a day (`PUT …/friday`)."""
+    async def _respond_for_days(self, days: Days, request: HttpRequest, name: str) -> HttpResponse:
+        """List the days (`GET /v1/at/`) or the writes in the log (`…/writes`), or select a day (`PUT …/friday`)."""
         if request.method == "PUT" and name:
             await run_in_threadpool(days.choose, name, request.query_params.get("label", "")[:MAX_LABEL])
             body: Any = days.to_json()
@@ -159,20 +159,20 @@ class Endpoint:
             if "triage" in request.query_params:
                 await run_in_threadpool(days.judge)
             body = days.to_json()
-        return Response(go_json(body), media_type="application/json")
+        return HttpResponse(go_json(body), media_type="application/json")
 
     async def _respond_from(
-        self, cluster: SimulatedCluster, request: HttpRequest, path: str, is_over: Callable[[], bool]
-    ) -> Response:
-        """Return the response of one state. `is_over` tells a request that waits for a change to end."""
-        query = dict(reversed(request.query_params.multi_items()))  # if a parameter is repeated, the first value counts
+        self, cluster: SimulatedCluster, request: HttpRequest, path: str, is_canceled: Callable[[], bool]
+    ) -> HttpResponse:
+        """Respond from one cluster. A blocking query ends as soon as `is_canceled` returns True."""
+        query = dict(reversed(request.query_params.multi_items()))  # if a parameter is repeated, the first value wins
         lacks_slash = _WITHOUT_SLASH.fullmatch(path) is not None
         if "//" in path or lacks_slash:
             with_day = request.scope["raw_path"].decode("ascii", "replace")
             return redirect(re.sub("/+", "/", with_day) + "/" * lacks_slash, request.url.query)
-        _refuse_early(cluster, request.method, path, query)
+        _reject_early(cluster, request.method, path, query)
         if path == SNAPSHOT:
-            await self._check_right_to_archive(cluster, request, restore=request.method != "GET")
+            await self._authorize_snapshot(cluster, request, restore=request.method != "GET")
             if request.method == "GET":
                 return await run_in_threadpool(archive_response, cluster, request)
             return await self._receive_archive(cluster, request)
@@ -183,50 +183,52 @@ class Endpoint:
         if request.method != "GET" and await run_in_threadpool(cluster.knows, secret):
             max_body = MAX_BODY
         body = await _read_body(request, max_body)
-        ask = partial(cluster.answer, request.method, path, query, secret, body, host=request.headers.get("Host", ""))
+        handle = partial(
+            cluster.answer, request.method, path, query, secret, body, host=request.headers.get("Host", "")
+        )
         if query.get("index") and (request.method == "GET" or path == STATUSES):
-            answer, headers = await _wait_for_answer(cluster, request, query, ask, is_over)
+            response, headers = await _blocking_query(cluster, request, query, handle, is_canceled)
         else:
-            answer, headers = await run_in_threadpool(ask)
+            response, headers = await run_in_threadpool(handle)
         is_pretty = query.get("pretty", "0") != "0"
         # Encoding and compressing a long list must not block the event loop.
-        return await run_in_threadpool(answer_response, answer, headers, request, is_pretty=is_pretty)
+        return await run_in_threadpool(json_response, response, headers, request, is_pretty=is_pretty)
 
     async def _require_token(self, cluster: SimulatedCluster, request: HttpRequest) -> None:
-        """Refuse a request without a known token, whatever the snapshot's own ACLs allow."""
+        """Reject a request without a known token, regardless of the snapshot's own ACLs."""
         secret = _secret(request)
         if self._served.allow_anonymous or (secret and await run_in_threadpool(cluster.knows, secret)):
             return
         has_acls = await run_in_threadpool(cluster.has_acls) if secret else False
-        if has_acls:  # Nomad refuses this token, too
+        if has_acls:  # Nomad rejects this token, too
             raise ApiError(403, "Permission denied")
         raise ApiError(403, NEEDS_TOKEN)
 
-    async def _check_right_to_archive(self, cluster: SimulatedCluster, request: HttpRequest, *, restore: bool) -> None:
-        """Refuse a request whose token may not save a snapshot or, with `restore`, restore one."""
+    async def _authorize_snapshot(self, cluster: SimulatedCluster, request: HttpRequest, *, restore: bool) -> None:
+        """Reject a request whose token may not save a snapshot or, with `restore`, restore one."""
         await self._require_token(cluster, request)
         if not await run_in_threadpool(cluster.may_snapshot, _secret(request), restore=restore):
             raise ApiError(403, "Permission denied")
 
-    def _refuse_other_sites(self, request: HttpRequest) -> None:
-        """Refuse requests that another web site makes through the user's browser.
+    def _reject_cross_origin(self, request: HttpRequest) -> None:
+        """Reject requests that another website makes through the user's browser.
 
         This includes DNS rebinding, where the other site's host name resolves to this server.
         """
         served = self._served
-        # Other sites may have links to the web UI.
+        # Other sites may link to the web UI.
         opens_page = request.headers.get("Sec-Fetch-Dest") == "document" and request.url.path.startswith("/ui/")
         if request.headers.get("Sec-Fetch-Site") == "cross-site" and not opens_page:
-            raise ApiError(403, f"This is {served.address}. Cross-origin requests are refused.")
+            raise ApiError(403, f"This is {served.address}. Cross-origin requests are rejected.")
         if served.uds is not None or not is_loopback(served.server.host):
             return
         for header in (request.headers.get("Host", ""), request.headers.get("Origin", "").rpartition("//")[2]):
             name = header[1:].partition("]")[0] if header.startswith("[") else header.partition(":")[0]
             if name and not is_loopback(name.lower()):
-                raise ApiError(403, f"This is {served.address}. It does not answer {name:.100}.")
+                raise ApiError(403, f"This is {served.address}. It rejects requests for {name:.100}.")
 
     def _check_http_auth(self, request: HttpRequest) -> None:
-        """Check the login of basic authentication, if the cluster needs one."""
+        """Check the credentials of basic authentication, if the cluster requires them."""
         credentials = self._served.http_auth
         if credentials is None:
             return
@@ -234,26 +236,26 @@ class Endpoint:
         if not secrets.compare_digest(request.headers.get("Authorization", "").encode(), expected.encode()):
             raise ApiError(401, "Unauthorized")
 
-    async def _serve_ui_file(self, web_ui: WebUI, request: HttpRequest, path: str) -> Response:
+    async def _serve_ui_file(self, web_ui: WebUI, request: HttpRequest, path: str) -> HttpResponse:
         if request.method not in ("GET", "HEAD"):
             raise ApiError(405, "Invalid method")
         if not path.startswith("/ui/"):
             return redirect("/ui/", request.url.query)
         prefix = request.headers.get("X-Forwarded-Prefix", "")
         if not re.fullmatch(r"(/[\w.@%~-]+)*", prefix):
-            raise ApiError(400, "X-Forwarded-Prefix is no path")
+            raise ApiError(400, "X-Forwarded-Prefix is not a path")
         name = unquote(path.removeprefix("/ui/"))
         content, media_type = await run_in_threadpool(web_ui.file, name, prefix, _secret(request), self._served.days)
         if not content:
             raise ApiError(404, "")
         return compressed_response(content, {"Content-Security-Policy": POLICY}, request, media_type=media_type)
 
-    async def _receive_archive(self, cluster: SimulatedCluster, request: HttpRequest) -> Response:
+    async def _receive_archive(self, cluster: SimulatedCluster, request: HttpRequest) -> HttpResponse:
         with closed_on_error(state.temporary_file("the restored archive", cluster.in_memory)) as file:
-            async for piece in receive_pieces(request):
-                await run_in_threadpool(file.write, piece)
+            async for chunk in receive_chunks(request):
+                await run_in_threadpool(file.write, chunk)
             await run_in_threadpool(cluster.swap, file)
-        return Response()
+        return HttpResponse()
 
 
 def is_loopback(host: str) -> bool:
@@ -267,8 +269,8 @@ def is_loopback(host: str) -> bool:
 # -- requests
 
 
-def _refuse_early(cluster: SimulatedCluster, method: str, path: str, query: dict[str, str]) -> None:
-    """Refuse what a server refuses before it looks at the token and the body."""
+def _reject_early(cluster: SimulatedCluster, method: str, path: str, query: dict[str, str]) -> None:
+    """Raise the errors that a server returns before it checks the token and the body."""
     if cluster.faults.forbidden:
         raise ApiError(403, "Permission denied")
     if query.get("region", cluster.server.region) != cluster.server.region:
@@ -280,49 +282,49 @@ def _refuse_early(cluster: SimulatedCluster, method: str, path: str, query: dict
         raise ApiError(500, "No cluster leader")
 
 
-async def _wait_for_answer(
+async def _blocking_query(
     cluster: SimulatedCluster,
     request: HttpRequest,
     query: dict[str, str],
-    ask: Callable[[], _Answered],
-    is_over: Callable[[], bool],
-) -> _Answered:
-    """Ask again after each change, until the answer has a higher index than the query or the time is over.
+    handle: Callable[[], _WithHeaders],
+    is_canceled: Callable[[], bool],
+) -> _WithHeaders:
+    """Repeat a request after each state change, until the response's index exceeds the query's or it times out.
 
-    Return the last answer and its headers, or raise its error: a query can also wait for an object that is missing.
+    Return the last response and its headers, or raise its error: a query can also wait for an object that is missing.
     """
-    end = time.monotonic() + seconds_to_wait(query)
-    pages: list[set[Any]] = []  # the jobs in each answer of /v1/jobs/statuses
+    deadline = time.monotonic() + seconds_to_wait(query)
+    pages: list[set[Any]] = []  # the jobs in each response of /v1/jobs/statuses
     while True:
         changes = cluster.changes
-        refusal = None
+        api_error = None
         try:
-            answer, headers = await run_in_threadpool(ask)
-            index = answer.index
-            if answer.list_index:
-                pages.append({(job["Namespace"], job["ID"]) for job in answer.body})
+            response, headers = await run_in_threadpool(handle)
+            index = response.index
+            if response.list_index:
+                pages.append({(job["Namespace"], job["ID"]) for job in response.body})
                 # The index is that of the last change to a job on the page. A job that left the page does not raise it,
-                # but Nomad answers then, too, with the index of the last change to any job.
+                # but Nomad then also responds, with the index of the last change to any job.
                 if pages[-1] != pages[0]:
-                    index = answer.list_index
+                    index = response.list_index
                     headers |= cluster.state_headers(index)
         except ApiError as error:
-            refusal, index = error, error.index
+            api_error, index = error, error.index
         is_new = index is None or index > int(query["index"])
-        if is_new or not await _wait_for_change(cluster, changes, request, end, is_over):
-            if refusal is not None:
-                raise refusal
-            return answer, headers
+        if is_new or not await _wait_for_change(cluster, changes, request, deadline, is_canceled):
+            if api_error is not None:
+                raise api_error
+            return response, headers
 
 
 async def _wait_for_change(
-    cluster: SimulatedCluster, changes: int, request: HttpRequest, end: float, is_over: Callable[[], bool]
+    cluster: SimulatedCluster, changes: int, request: HttpRequest, deadline: float, is_canceled: Callable[[], bool]
 ) -> bool:
-    """Wait until a cluster has had more than this number of changes. Return False if the query is over before."""
+    """Wait until a cluster has had more than this number of changes. Return False if the query ends first."""
     # Without a change, restored nodes may still miss their heartbeats.
     next_check = time.monotonic() + POLL_INTERVAL if cluster.ages else math.inf
     while cluster.changes == changes and time.monotonic() < next_check:
-        if time.monotonic() >= end or is_over():
+        if time.monotonic() >= deadline or is_canceled():
             return False
         await asyncio.sleep(0.05)
         if await request.is_disconnected():
@@ -332,8 +334,8 @@ async def _wait_for_change(
 
 async def _read_body(request: HttpRequest, limit: int) -> bytes:
     body = bytearray()
-    async for piece in receive_pieces(request):
-        body += piece
+    async for chunk in receive_chunks(request):
+        body += chunk
         if len(body) > limit:
             raise ApiError(413, "http: request body too large")
     return bytes(body)
@@ -353,9 +355,11 @@ def _credentials(request: HttpRequest, scheme: str) -> str:
     return credentials if sent_scheme.lower() == scheme else ""
 
 
-def _named_by_address(request: HttpRequest) -> str:
-    """Return the name in `http://monday@127.0.0.1:4646`, which clients send as a login; "" if there is none."""
+def _basic_auth_user(request: HttpRequest) -> str:
+    """Return the name in `http://monday@127.0.0.1:4646`, which clients send as basic auth; "" if there is none."""
     try:
-        return base64.b64decode(_credentials(request, "basic")).decode().removesuffix(":")  # a time has colons, too
+        return (
+            base64.b64decode(_credentials(request, "basic")).decode().removesuffix(":")
+        )  # a timestamp has colons, too
     except ValueError:
         return ""

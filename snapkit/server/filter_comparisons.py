@@ -1,6 +1,6 @@
-"""The tests of which a filter consists, such as `Status == "failed"` or `any TaskGroups as group { … }`.
+"""The predicates that make up a filter, such as `Status == "failed"` or `any TaskGroups as group { … }`.
 
-A test gets the object in a `Scope`, finds the value that a `Selector` names, and compares it like Nomad.
+A predicate receives the object in a `Scope`, finds the value that a `Selector` names, and compares it like Nomad.
 Source: hashicorp/go-bexpr 0.1.16, evaluate.go; mitchellh/pointerstructure, get.go.
 """
 
@@ -19,14 +19,14 @@ MAX_ELEMENTS = 2_000_000  # elements that `any` and `all` test in one request; n
 
 
 class FilterError(SnapshotError):
-    """A filter expression is not valid, or does not fit the objects. `message` is the text of a real server."""
+    """A filter expression is not valid, or does not apply to the objects. `message` is that of a real server."""
 
 
 # -- values
 
-#: The names of types in Go's reflection, for those of Python and of the schema.
-_OF_PYTHON = {bool: "bool", int: "int64", float: "float64", str: "string", list: "slice", dict: "map"}
-_OF_SCHEMA = {"list": "slice", "bytes": "slice", "time": "struct", "duration": "int64"}
+#: Go's reflect.Kind for the types of Python and of the schema.
+_PYTHON_KINDS = {bool: "bool", int: "int64", float: "float64", str: "string", list: "slice", dict: "map"}
+_SCHEMA_KINDS = {"list": "slice", "bytes": "slice", "time": "struct", "duration": "int64"}
 
 
 class Value(NamedTuple):
@@ -34,8 +34,8 @@ class Value(NamedTuple):
 
     value: Any
     type: Type
-    path: tuple[str, ...] = ()  # its place in the object, such as `("TaskGroups", "0")`. Empty for the object itself
-    is_key: bool = False  # whether it is the key or position of an element, to which `any` and `all` can give a name
+    path: tuple[str, ...] = ()  # its path in the object, such as `("TaskGroups", "0")`. Empty for the object itself
+    is_key: bool = False  # whether it is the key or index of an element, which `any` and `all` can bind to a name
 
     @property
     def kind(self) -> str:
@@ -46,8 +46,8 @@ class Value(NamedTuple):
         if self.value is None and self.type.kind not in ("list", "map", "bytes"):
             return "invalid"
         if self.type.kind == "any":
-            return _OF_PYTHON.get(type(self.value), "struct")
-        return _OF_SCHEMA.get(self.type.kind, self.type.kind)
+            return _PYTHON_KINDS.get(type(self.value), "struct")
+        return _SCHEMA_KINDS.get(self.type.kind, self.type.kind)
 
     def part(self, name: str) -> Value:
         """Return the field, entry or item with this name. A LookupError has Nomad's reason."""
@@ -97,21 +97,21 @@ def _position(text: str, length: int) -> int:
 
 
 class Scope(NamedTuple):
-    """The object that a test looks at, and the names in the filter."""
+    """The object that a predicate evaluates, and the variables of the filter."""
 
     item: Value
-    names: Mapping[str, Value]  # what the names stand for that `any` and `all` define
+    names: Mapping[str, Value]  # the variables that `any` and `all` bind
     elements: Iterator[int]  # counts the elements that `any` and `all` test
 
 
-Test = Callable[[Scope], bool]
+Predicate = Callable[[Scope], bool]
 
 
 class Selector(NamedTuple):
     """The name of a value, such as `Meta["owner"]` or, as a JSON pointer, `"/Meta/owner"`."""
 
     path: tuple[str, ...]
-    text: str  # for errors, and for `Status == running`, where `running` is a text
+    text: str  # for errors, and for `Status == running`, where `running` is a string
 
     def find(self, scope: Scope) -> Value | None:
         """Return the value; None if a map has no such key."""
@@ -121,8 +121,8 @@ class Selector(NamedTuple):
         if value.is_key and parts:
             kind = value.kind.removesuffix("64")
             raise FilterError(f"/{self.path[0]} references a {kind} so /{'/'.join(self.path)} is invalid")
-        place = "".join(f"/{part.replace('~', '~0').replace('/', '~1')}" for part in (*value.path, *parts))
-        problem = f"error finding value in datum: {place}"
+        pointer = "".join(f"/{part.replace('~', '~0').replace('/', '~1')}" for part in (*value.path, *parts))
+        problem = f"error finding value in datum: {pointer}"
         for number, part in enumerate(parts, 1):
             depth = len(value.path)
             if value.kind not in ("struct", "map", "slice"):
@@ -140,8 +140,8 @@ class Selector(NamedTuple):
 # -- comparisons
 
 
-def comparison(selector: Selector, operator: str, text: str = "") -> Test:
-    """Return the test for an operator, such as `==` or `not in`. Some operators need no text."""
+def comparison(selector: Selector, operator: str, text: str = "") -> Predicate:
+    """Return the predicate for an operator, such as `==` or `not in`. Some operators have no operand `text`."""
     words = operator.replace("!=", "not ==").split()
     is_negated = "not" in words
     plain_operator = " ".join(word for word in words if word != "not")
@@ -180,7 +180,7 @@ def _compare(operator: str, selector: Selector, value: Value, text: str) -> bool
             require("is-nil", "map", "slice", "struct", "invalid")
             return value.value is None
         case _:  # `in` and `contains`
-            _convert(text, value.kind)  # Nomad looks at the text first, so an error about it comes first
+            _convert(text, value.kind)  # Nomad converts the operand first, so this error takes precedence
             require("in/contains", "map", "slice", "string")
             if value.kind == "slice":
                 return _list_contains(value, text)
@@ -221,40 +221,39 @@ def _regular_expression(text: str) -> Any:
     except re2.error as error:
         reason, _, where = error.args[0].decode("utf-8", "replace").partition(": ")
         reason = reason.replace("invalid perl operator", "invalid or unsupported Perl syntax")
-        words = f"failed to compile regular expression {quote(text)}: error parsing regexp: {reason}: `{where}`"
-        raise FilterError(words) from None
+        message = f"failed to compile regular expression {quote(text)}: error parsing regexp: {reason}: `{where}`"
+        raise FilterError(message) from None
 
 
 # -- combinations
 
 
-def opposite(test: Test) -> Test:
+def negate(test: Predicate) -> Predicate:
     return lambda scope: not test(scope)
 
 
-def all_of(*tests: Test) -> Test:
+def all_of(*tests: Predicate) -> Predicate:
     return lambda scope: all(test(scope) for test in tests)
 
 
-def any_of(*tests: Test) -> Test:
+def any_of(*tests: Predicate) -> Predicate:
     return lambda scope: any(test(scope) for test in tests)
 
 
-def any_element(selector: Selector, names: tuple[str, ...], inner: Test) -> Test:
-    """Return the test for `any X as y { … }` or `any X as i, y { … }`."""
+def any_element(selector: Selector, names: tuple[str, ...], inner: Predicate) -> Predicate:
+    """Return the predicate for `any X as y { … }` or `any X as i, y { … }`."""
     return lambda scope: any(inner(each) for each in _scopes(selector, names, scope))
 
 
-def every_element(selector: Selector, names: tuple[str, ...], inner: Test) -> Test:
-    """Return the test for `all X as y { … }` or `all X as i, y { … }`."""
+def every_element(selector: Selector, names: tuple[str, ...], inner: Predicate) -> Predicate:
+    """Return the predicate for `all X as y { … }` or `all X as i, y { … }`."""
     return lambda scope: all(inner(each) for each in _scopes(selector, names, scope))
 
 
 def _scopes(selector: Selector, names: tuple[str, ...], scope: Scope) -> Iterator[Scope]:
-    """Yield a scope for each element of a list or map, in which the names have a meaning.
+    """Yield a scope for each element of a list or map, with the names bound.
 
-    Two names stand for the position or key, and for the element. One name alone stands for the element of a list, and
-    for the key of a map.
+    Two names bind the index or key, and the element. A single name binds the element of a list, or the key of a map.
     """
     collection = selector.find(scope)
     if collection is None:
@@ -266,8 +265,8 @@ def _scopes(selector: Selector, names: tuple[str, ...], scope: Scope) -> Iterato
         keys, key_type = range(len(keys)), Type("int64")
     for key in keys:
         if next(scope.elements) > MAX_ELEMENTS:
-            raise FilterError(f"the filter looks at more than {MAX_ELEMENTS:,} elements")
-        meanings = [Value(key, key_type, is_key=True), collection.part(str(key))]
+            raise FilterError(f"the filter evaluates more than {MAX_ELEMENTS:,} elements")
+        bindings = [Value(key, key_type, is_key=True), collection.part(str(key))]
         if len(names) == 1 and collection.kind == "slice":
-            meanings.reverse()
-        yield scope._replace(names={**scope.names, **dict(zip(names, meanings, strict=False))})
+            bindings.reverse()
+        yield scope._replace(names={**scope.names, **dict(zip(names, bindings, strict=False))})

@@ -1,7 +1,7 @@
 """Parses the `filter` parameter of Nomad's lists, such as `Status == "failed" and JobID matches "^web"`.
 
-The grammar and the error texts are those of Nomad's library go-bexpr. A filter applies to the record in the state, not
-to the stub in the list.
+The grammar and the error messages are those of Nomad's library go-bexpr. A filter applies to the record in the state,
+not to the stub in the list.
 Source: hashicorp/go-bexpr 0.1.16, grammar.peg.
 """
 
@@ -25,7 +25,7 @@ MAX_DEPTH = 50  # nested parentheses, `not`, `any` and `all`
 
 
 class Matcher:
-    """A parsed filter expression. Calling it tests an object, and raises FilterError if the object does not fit.
+    """A parsed filter expression. Calling it tests an object, or raises FilterError if it can't be evaluated.
 
     Attributes:
         names: The names in the expression's selectors. They include all top-level fields that it reads.
@@ -43,7 +43,7 @@ class Matcher:
         return self._test(Scope(Value(item, self._type), {}, self._elements))
 
 
-# -- what rules of the grammar result in
+# -- semantic actions of the grammar
 
 
 def _selector(*names: str) -> Selector:
@@ -56,19 +56,19 @@ def _pointer(text: str) -> Selector:
     return Selector(path, "/".join(path))
 
 
-#: The inner part of a Go string in double quotes. Python knows its escapes, and others.
+#: The content of a double-quoted Go string. Python accepts a superset of its escapes.
 _GO_STRING = re.compile(
     r"""([^\\\n]|\\([abfnrtv\\"]|x[0-9a-fA-F]{2}|[0-3][0-7]{2}|u[0-9a-fA-F]{4}|U[0-9a-fA-F]{8}))*""",
 )
 
 
 def _unquoted(text: str) -> str:
-    """Return the text of a Go string literal, like strconv.Unquote."""
+    """Return the value of a Go string literal, like strconv.Unquote."""
     inner = text[1:-1]
     if text[0] == "`":
         return inner.replace("\r", "")
     if _GO_STRING.fullmatch(inner):
-        with suppress(UnicodeDecodeError):  # no character has such a number
+        with suppress(UnicodeDecodeError):  # an invalid code point
             return inner.encode("latin-1", "backslashreplace").decode("unicode_escape")
     raise FilterError("invalid syntax")
 
@@ -77,13 +77,13 @@ def _unquoted(text: str) -> str:
 
 
 class _Rule(NamedTuple):
-    #: What it matches, in the usual notation of such grammars (PEG). The first alternative that matches counts. `x*` is
-    #: any number of x, and `x?` is optional. `&x` must follow and `!x` must not, but neither is a part of the match.
+    #: The parsing expression (PEG). The first matching alternative wins. `x*` is any number of x, and `x?` is optional.
+    #: `&x` and `!x` are positive and negative lookahead.
     pattern: str
-    #: Makes its result from those of its parts: `comparison` gets three. If the parts have none, it gets the text that
+    #: Builds the result from those of the parts: `comparison` gets three. If the parts have none, it gets the text that
     #: the rule matches, as for `operator`. Without this function, the results of the parts are passed on.
     result: Callable[..., Any] | None = None
-    mistake: str = ""  # Nomad's error for this pattern, if it is never valid
+    syntax_error: str = ""  # Nomad's error for this pattern, if it is never valid
 
 
 #: For `Status == "dead"`, the result is `comparison(Selector(("Status",), "Status"), "==", "dead")`.
@@ -94,10 +94,10 @@ _RULES: Mapping[str, _Rule] = {
     "or_collection": _Rule('space "or" space collection'),
     "and": _Rule("not and_not*", comparisons.all_of),
     "and_not": _Rule('space "and" space not'),
-    "not": _Rule("opposite / group"),
-    "opposite": _Rule('"not" space not', comparisons.opposite),
+    "not": _Rule("negation / group"),
+    "negation": _Rule('"not" space not', comparisons.negate),
     "group": _Rule('"(" _ or _ ")" / comparison / contained / no_selector / unmatched'),
-    "unmatched": _Rule('"(" _ or _', mistake='rule "grouping": Unmatched parentheses'),
+    "unmatched": _Rule('"(" _ or _', syntax_error='rule "grouping": Unmatched parentheses'),
     "collection": _Rule("any / all"),
     "any": _Rule('"any" elements', comparisons.any_element),
     "all": _Rule('"all" elements', comparisons.every_element),
@@ -109,7 +109,7 @@ _RULES: Mapping[str, _Rule] = {
     "state": _Rule('space "is" space no? "empty" / space "is" space no? "nil"', str),
     "no": _Rule('"not" space'),
     "contained": _Rule("value in selector", lambda text, word, name: comparisons.comparison(name, word, text)),
-    "no_selector": _Rule("value in", mistake='rule "match": Invalid selector'),
+    "no_selector": _Rule("value in", syntax_error='rule "match": Invalid selector'),
     "in": _Rule('space no? "in" space', str),
     "selector": _Rule("path / pointer"),
     "path": _Rule("name part*", _selector),
@@ -117,21 +117,21 @@ _RULES: Mapping[str, _Rule] = {
     "part": _Rule('"." name / index / "." position'),
     "position": _Rule("digits", str),
     "index": _Rule('"[" _ string _ "]" / no_index / unclosed_index'),
-    "no_index": _Rule('"[" _ !string', mistake='rule "index": Invalid index'),
-    "unclosed_index": _Rule('"[" _ string _', mistake='rule "index": Unclosed index expression'),
+    "no_index": _Rule('"[" _ !string', syntax_error='rule "index": Invalid index'),
+    "unclosed_index": _Rule('"[" _ string _', syntax_error='rule "index": Unclosed index expression'),
     "pointer": _Rule(r'"\"" step* "\""', _pointer),
     "step": _Rule(r'"/" [\pL\pN-_.~:|] [\pL\pN-_.~:|]*'),
     "value": _Rule("word / number / string"),
     "word": _Rule("selector", lambda selector: selector.text),  # the value in `Status == running`
     "number": _Rule("decimal &after_number / no_number"),
-    "no_number": _Rule("decimal", mistake='rule "number": Invalid number literal'),
+    "no_number": _Rule("decimal", syntax_error='rule "number": Invalid number literal'),
     "after_number": _Rule('space / EOF / ")"'),
     "decimal": _Rule('"-"? integer "." digits / "-"? integer', str),
     "integer": _Rule('"0" / [1-9] [0-9]*'),
     "digits": _Rule("[0-9] [0-9]*"),
     "string": _Rule("quoted / unterminated"),
     "quoted": _Rule(r'"`" [^`]* "`" / "\"" [^"]* "\""', _unquoted),
-    "unterminated": _Rule(r'"`" [^`]* EOF / "\"" [^"]* EOF', mistake='rule "string": Unterminated string literal'),
+    "unterminated": _Rule(r'"`" [^`]* EOF / "\"" [^"]* EOF', syntax_error='rule "string": Unterminated string literal'),
     "_": _Rule(r"[ \t\r\n]*"),
     "space": _Rule(r"[ \t\r\n] [ \t\r\n]*"),
 }
@@ -145,7 +145,7 @@ _NESTING = ("not", "collection")  # every nested expression passes one of these 
 
 # -- the parser
 
-#: What matched: the results of its parts, and the offset behind it. None if it did not match.
+#: The results of a match's parts, and its end offset. None if there is no match.
 _Match = tuple[list[Any], int] | None
 
 
@@ -156,25 +156,25 @@ class _Parser:
         self._text = text
         self.names: set[str] = set()  # the parts of all selectors
         self._depth = 0
-        self._mistakes: list[str] = []
-        self._expected: dict[int, set[str]] = defaultdict(set)  # what would have been valid at each offset
-        # Without this memory, each pair of parentheses would double the work.
+        self._syntax_errors: list[str] = []
+        self._expected: dict[int, set[str]] = defaultdict(set)  # the expected tokens at each offset
+        # Without memoization, each pair of parentheses would double the work.
         self._match_rule_once = cache(self._match_rule)
 
-    def parse(self) -> comparisons.Test:
+    def parse(self) -> comparisons.Predicate:
         match = self._match("filter", 0)
-        if self._mistakes:
-            raise FilterError("\n".join(dict.fromkeys(self._mistakes)))
+        if self._syntax_errors:
+            raise FilterError("\n".join(dict.fromkeys(self._syntax_errors)))
         if match is None:
             furthest = max(self._expected)
             expected = sorted(self._expected[furthest], key=lambda part: (part == "EOF", part))
             alternatives = " or ".join(filter(None, [", ".join(expected[:-1]), expected[-1]]))
-            raise FilterError(f"{self._place(furthest)}: no match found, expected: {alternatives}")
-        test: comparisons.Test = match[0][0]
+            raise FilterError(f"{self._position(furthest)}: no match found, expected: {alternatives}")
+        test: comparisons.Predicate = match[0][0]
         return test
 
-    def _place(self, offset: int) -> str:
-        """Return a position as Nomad's errors have it: `line:column (byte)`."""
+    def _position(self, offset: int) -> str:
+        """Format a position as in Nomad's errors: `line:column (byte)`."""
         before = self._text[:offset]
         line, column = before.count("\n") + 1, offset - before.rfind("\n")
         if self._text[offset : offset + 1] == "\n":  # Go counts a newline as the start of the next line
@@ -186,7 +186,7 @@ class _Parser:
         if part in _RULES:
             self._depth += part in _NESTING
             if self._depth > MAX_DEPTH + 1:  # the whole expression is the first level
-                raise FilterError("the expression is nested too deep")
+                raise FilterError("the expression is nested too deeply")
             match = self._match_rule_once(part, start)
             self._depth -= part in _NESTING
             return match
@@ -205,7 +205,7 @@ class _Parser:
         return self._match_text(part, start)
 
     def _match_text(self, part: str, start: int) -> _Match:
-        """Match a text in quotes, one character, or the end."""
+        """Match a literal, a character class, or the end of input."""
         pattern = part.replace(r"\pL\pN-_", r"-\w")  # letters and digits, for which Python has another name
         if part == "EOF":
             pattern = r"\Z"
@@ -230,17 +230,17 @@ class _Parser:
         return None
 
     def _result(self, rule: _Rule, results: list[Any], start: int, end: int) -> _Match:
-        """Return the match of a rule, from the results of its parts. A mistake does not match."""
-        if rule.mistake:
-            self._mistakes.append(f"{self._place(end)}: {rule.mistake}")
+        """Return the match of a rule, from the results of its parts. An error rule does not match."""
+        if rule.syntax_error:
+            self._syntax_errors.append(f"{self._position(end)}: {rule.syntax_error}")
             return None
         if rule.result is None:
             return results, end
         try:
             result = rule.result(*(results or [self._text[start:end]]))
         except FilterError as error:
-            self._mistakes.append(f'{self._place(start)}: rule "string": {error.message}')
-            return [""], end  # like Nomad, go on to find more mistakes
+            self._syntax_errors.append(f'{self._position(start)}: rule "string": {error.message}')
+            return [""], end  # like Nomad, continue to find more errors
         if isinstance(result, Selector):
             self.names.update(result.path)
         return [result], end

@@ -1,4 +1,4 @@
-"""Values and texts in the form of Go's libraries, as Nomad's API has them."""
+"""Parses and formats values as Go's libraries do, to match Nomad's API."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ _SPECIAL_IN_HTML = "<>&\N{LINE SEPARATOR}\N{PARAGRAPH SEPARATOR}"
 
 
 def parse_bool(text: str) -> bool:
-    """Parse a boolean. Like in the next functions, a ValueError has the text of Go's error."""
+    """Parse a boolean. As in the next functions, a ValueError has Go's error message."""
     if text not in TRUE + FALSE:
         raise ValueError(f"strconv.ParseBool: parsing {quote(text)}: invalid syntax")
     return text in TRUE
 
 
 def parse_integer(text: str, kind: str = "int64") -> int:
-    """Parse a whole number in any of Go's notations, such as `-10`, `0x1f` and `017`."""
+    """Parse an integer in any of Go's notations, such as `-10`, `0x1f` and `017`."""
     function, sign, smallest, largest = "ParseInt", "[+-]?", -(2**63), 2**63 - 1
     if kind.startswith("uint"):
         function, sign, smallest, largest = "ParseUint", "", 0, 2**64 - 1
@@ -75,6 +75,6 @@ def go_json(value: Any, separators: tuple[str, str] | None = (",", ":"), **style
 
 
 def multierror(messages: Sequence[str]) -> str:
-    """Return several errors as one text, like hashicorp/go-multierror."""
+    """Format several errors as one message, like hashicorp/go-multierror."""
     lines = "".join(f"\t* {message}\n" for message in messages)
     return f"{len(messages)} error{'s' * (len(messages) != 1)} occurred:\n{lines}\n"

@@ -1,10 +1,10 @@
-"""Compares two versions of a job, with a result in the form of Nomad's JobDiff. `job/…/versions?diffs=true` needs it.
+"""Compares two versions of a job, and returns Nomad's JobDiff format, for `job/…/versions?diffs=true`.
 
 The diff of a field is `{"Type": "Edited", "Name": "Count", "Old": "1", "New": "3", "Annotations": None}`. The diff of a
 block has those of its `Fields` and of its inner blocks (`Objects`). A changed block also shows its unchanged fields.
 
-`_BLOCKS` says which fields of a struct are blocks, such as `Constraints`. `_BLOCK_RULES` says how these are compared.
-For the inner blocks of `connect` and `multiregion`, Nomad has rules of its own. Here the general rule applies to them.
+`_BLOCKS` lists the fields of a struct that are blocks, such as `Constraints`. `_BLOCK_RULES` defines their comparison.
+For the inner blocks of `connect` and `multiregion`, Nomad has special rules. Here the general rule applies to them.
 Source: Nomad's nomad/structs/diff.go and helper/flatmap.
 """
 
@@ -43,14 +43,14 @@ class _BlockRule(NamedTuple):
     pair: Callable[[Any, Any], _Pairs] = _single  # takes the old and the new block
     flat: bool = False  # whether the fields of inner blocks are in the same list
     unchanged: bool = True  # whether unchanged fields appear, too
-    omitted: str = ""  # the plain fields that never appear
+    omitted: str = ""  # the scalar fields that never appear
 
 
 # -- the comparison
 
 
 def diff_jobs(old: Object, new: Object) -> Diff:
-    """Return the diff of two versions of a job. Both have the form of Nomad's JSON."""
+    """Return the diff of two versions of a job. Both are in Nomad's JSON format."""
     diff = _compare_structs("Job", _JOB, old, new)
     groups = _compare_by_name(old.get("TaskGroups"), new.get("TaskGroups"), _compare_group)
     changed = diff["Fields"] or diff["Objects"] or any(group["Type"] != NONE for group in groups)
@@ -72,7 +72,7 @@ def _type_and_name(old: Object | None, new: Object | None) -> Diff:
 
 
 def _change_type(old: Any, new: Any) -> str:
-    """Return the type of a change. What is empty does not exist."""
+    """Return the type of a change. An empty value counts as missing."""
     if old == new:
         return NONE
     if not old:
@@ -92,7 +92,7 @@ def _compare_structs(struct: str, rule: _BlockRule, old: Object | None, new: Obj
     objects: list[Diff] = []
     for field in _BLOCKS.get(struct, "").split():
         objects += _compare_block(struct, field, (old or {}).get(field), (new or {}).get(field))
-    field_diffs = _compare_fields(rule, _plain_fields(struct, old), _plain_fields(struct, new))
+    field_diffs = _compare_fields(rule, _scalar_fields(struct, old), _scalar_fields(struct, new))
     return {"Fields": field_diffs or None, "Objects": objects or None}
 
 
@@ -102,19 +102,19 @@ def _compare_block(struct: str, field: str, old: Any, new: Any) -> list[Diff]:
     inner_struct = (kind.element or kind).struct
     if kind.kind == "list" and not inner_struct:
         return _compare_strings(field, set(old or ()), set(new or ()))
-    usual_rule = _BlockRule(field, flat=kind.kind == "map")
-    rule = _BLOCK_RULES.get(field, usual_rule)
+    default_rule = _BlockRule(field, flat=kind.kind == "map")
+    rule = _BLOCK_RULES.get(field, default_rule)
     diffs = [_compare_objects(inner_struct, rule, *pair) for pair in rule.pair(old, new)]
     return _sort_diffs(diff for diff in diffs if diff is not None)
 
 
 def _compare_strings(field: str, old: set[str], new: set[str]) -> list[Diff]:
-    """Return the diff of two lists of strings, whose order does not count. It is in a list, which can be empty."""
+    """Return the diff of two lists of strings, ignoring their order, as a list of at most one diff."""
     if old == new and (not old or field in _ONLY_IF_CHANGED):
         return []
-    # A text that is only in one of the sets has "" in place of the other.
+    # A string that is in only one of the sets is paired with "".
     pairs = sorted((text if text in old else "", text if text in new else "") for text in old | new)
-    diffs = [_compare_texts(field, *pair) for pair in pairs]
+    diffs = [_compare_values(field, *pair) for pair in pairs]
     removed, added = old - new, new - old
     return [{"Type": _change_type(removed, added), "Name": field, "Fields": diffs, "Objects": None}]
 
@@ -137,8 +137,8 @@ def _compare_objects(struct: str, rule: _BlockRule, old: Object | None, new: Obj
     return {"Type": _change_type(old, new), "Name": rule.name, **diff}
 
 
-def _plain_fields(struct: str, item: Object | None) -> dict[str, str]:
-    """Return the plain fields of an object as text. The entries of maps are included, as `Meta[owner]`."""
+def _scalar_fields(struct: str, item: Object | None) -> dict[str, str]:
+    """Return the scalar fields of an object as strings. The entries of maps are included, as `Meta[owner]`."""
     if not item:
         return {}
     schema = fields(struct)
@@ -148,13 +148,13 @@ def _plain_fields(struct: str, item: Object | None) -> dict[str, str]:
     for field in complete.keys() - _BLOCKS.get(struct, "").split():
         value = complete[field]
         if isinstance(value, Mapping) and (field not in schema or schema[field].type.kind == "map"):
-            result |= {f"{field}[{key}]": _to_text(part) for key, part in value.items() if _is_plain(part)}
-        elif _is_plain(value):
+            result |= {f"{field}[{key}]": _to_text(part) for key, part in value.items() if _is_scalar(part)}
+        elif _is_scalar(value):
             result[field] = _to_text(value)
     return result
 
 
-def _is_plain(value: Any) -> bool:
+def _is_scalar(value: Any) -> bool:
     return isinstance(value, str | int | float)
 
 
@@ -167,31 +167,31 @@ def _to_text(value: Any) -> str:
 
 
 def _flatten(value: Any, prefix: str = "") -> dict[str, str]:
-    """Return all inner fields as text, with names such as `volumes[0]` or `port_map[0][db]`."""
+    """Return all inner fields as strings, with names such as `volumes[0]` or `port_map[0][db]`."""
     if isinstance(value, Mapping):
-        pieces = ((f"{prefix}[{key}]" if prefix else key, item) for key, item in value.items())
+        children = ((f"{prefix}[{key}]" if prefix else key, item) for key, item in value.items())
     elif isinstance(value, list):
-        pieces = ((f"{prefix}[{i}]", item) for i, item in enumerate(value))
+        children = ((f"{prefix}[{i}]", item) for i, item in enumerate(value))
     else:
         return {prefix: _to_text(value)}
-    return {name: text for key, item in pieces for name, text in _flatten(item, key).items()}
+    return {name: text for key, item in children for name, text in _flatten(item, key).items()}
 
 
 def _compare_fields(rule: _BlockRule, old: Mapping[str, str], new: Mapping[str, str]) -> list[Diff]:
     names = sorted({*old, *new} - {*rule.omitted.split()})
-    diffs = [_compare_texts(name, old.get(name, ""), new.get(name, "")) for name in names]
+    diffs = [_compare_values(name, old.get(name, ""), new.get(name, "")) for name in names]
     return [diff for diff in diffs if rule.unchanged or diff["Type"] != NONE]
 
 
-def _compare_texts(name: str, old: str, new: str) -> Diff:
+def _compare_values(name: str, old: str, new: str) -> Diff:
     return {"Type": _change_type(old, new), "Name": name, "Old": old, "New": new, "Annotations": None}
 
 
 def _sort_diffs(diffs: Iterable[Diff]) -> list[Diff]:
     def key(diff: Diff) -> Any:
         field_diffs = diff["Fields"] or []
-        texts = [(part["Name"], part["Old"], part["New"]) for part in field_diffs]
-        return diff["Name"], _ORDER[diff["Type"]], len(field_diffs), len(diff["Objects"] or ()), texts
+        values = [(part["Name"], part["Old"], part["New"]) for part in field_diffs]
+        return diff["Name"], _ORDER[diff["Type"]], len(field_diffs), len(diff["Objects"] or ()), values
 
     return sorted(diffs, key=key)
 
@@ -200,12 +200,12 @@ def _sort_diffs(diffs: Iterable[Diff]) -> list[Diff]:
 
 
 def _single_with_lists(old: Object | None, new: Object | None) -> _Pairs:
-    """Return the only pair. Each list of strings in its objects is joined to one text."""
+    """Return the only pair. Each list of strings in its objects is joined into one string."""
 
     def joined(item: Object | None) -> Object | None:
         if item is None:
             return None
-        return {name: ",".join(texts) for name, texts in item.items() if texts}
+        return {name: ",".join(values) for name, values in item.items() if values}
 
     return [(joined(old), joined(new))]
 
@@ -233,7 +233,7 @@ def _by(*names: str) -> Callable[[Any, Any], _Pairs]:
     return pair
 
 
-_by_content = _by()  # without names, it pairs only objects that are wholly equal
+_by_content = _by()  # without names, it pairs only objects that are identical
 
 
 def _by_similarity(old: Any, new: Any) -> _Pairs:
@@ -261,7 +261,7 @@ def _by_similarity(old: Any, new: Any) -> _Pairs:
 # -- the blocks and their rules
 
 
-#: The blocks of each struct, in Nomad's order. Lists of strings are blocks, too. Its other fields are plain values.
+#: The blocks of each struct, in Nomad's order. Lists of strings are blocks, too. Its other fields are scalars.
 _BLOCKS: Mapping[str, str] = {
     "Job": "Datacenters Constraints Affinities Periodic ParameterizedJob Multiregion UI",
     "TaskGroup": "Constraints Affinities RestartPolicy Migrate ReschedulePolicy EphemeralDisk Consul Update Disconnect "
@@ -290,7 +290,7 @@ _BLOCKS: Mapping[str, str] = {
     "VolumeRequest": "MountOptions",
     "CSIMountOptions": "MountFlags",
 }
-#: The structs whose objects appear even if only omitted fields differ: Nomad compares each in a function of its own.
+#: The structs whose objects appear even if only omitted fields differ: Nomad compares each in a dedicated function.
 _ALWAYS_SHOWN = {*_BLOCKS, "RequestedDevice", "TaskArtifact", "VolumeMount"}
 
 #: Lists of strings that appear only if they changed. Others, such as `Tags`, always appear.

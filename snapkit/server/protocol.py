@@ -1,4 +1,4 @@
-"""Adapts the web server uvicorn: requests must arrive in time, and its log has only problems."""
+"""Adds request timeouts to uvicorn, and filters expected warnings out of its log."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from uvicorn.protocols.http.h11_impl import H11Protocol
 from snapkit.server.api import ApiError
 from snapkit.server.responses import CutError
 
-RECEIVE_TIMEOUT = 30.0  # seconds for a request's header, and for each piece of its body
+RECEIVE_TIMEOUT = 30.0  # seconds for a request's header, and for each chunk of its body
 
 
 class Protocol(H11Protocol):
@@ -23,31 +23,31 @@ class Protocol(H11Protocol):
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
-        self._watch_header()
+        self._update_header_timeout()
 
     def data_received(self, data: bytes) -> None:
         super().data_received(data)
-        self._watch_header()
+        self._update_header_timeout()
 
     def connection_lost(self, exc: Exception | None) -> None:
         super().connection_lost(exc)
-        self._stop_watching()
+        self._cancel_timeout()
 
-    def _watch_header(self) -> None:
+    def _update_header_timeout(self) -> None:
         """Start the timeout while a request header is expected, and stop it when the header is complete."""
         if self.conn.their_state is not h11.IDLE:
-            self._stop_watching()
+            self._cancel_timeout()
         elif self._deadline is None:
             self._deadline = self.loop.call_later(RECEIVE_TIMEOUT, self.transport.close)
 
-    def _stop_watching(self) -> None:
+    def _cancel_timeout(self) -> None:
         if self._deadline is not None:
             self._deadline.cancel()
             self._deadline = None
 
 
-async def receive_pieces(request: Request) -> AsyncIterator[bytes]:
-    """Yield the body of a request, with a timeout for each piece."""
+async def receive_chunks(request: Request) -> AsyncIterator[bytes]:
+    """Yield the body of a request, with a timeout for each chunk."""
     stream = request.stream()
     while True:
         try:
@@ -55,10 +55,10 @@ async def receive_pieces(request: Request) -> AsyncIterator[bytes]:
         except StopAsyncIteration:
             return
         except TimeoutError:
-            raise ApiError(408, "the request body did not arrive in time") from None
+            raise ApiError(408, "timed out reading the request body") from None
 
 
-#: The beginnings of uvicorn's warnings if a client requests a websocket, as `nomad alloc exec` does.
+#: The prefixes of uvicorn's warnings when a client requests a WebSocket, as `nomad alloc exec` does.
 _WEBSOCKET_WARNINGS = ("Unsupported upgrade request", "No supported WebSocket library")
 
 

@@ -1,7 +1,7 @@
 """Serves a snapshot with Nomad's own HTTP API, so that the `nomad` command works with a backup.
 
-`cluster.py` has the state, and `api/` computes the answers. Writes change the served state, which can be saved as an
-archive at any time. Nothing is scheduled, and nothing reaches the cluster from which the snapshot was saved.
+`cluster.py` holds the state, and `api/` computes the responses. Writes change the served state, which can be saved as
+an archive at any time. Nothing is scheduled, and nothing reaches the cluster from which the snapshot was saved.
 """
 
 from __future__ import annotations
@@ -43,8 +43,8 @@ __all__ = ["NO_FAULTS", "Faults", "ServedCluster", "require_consent", "serve"]
 
 DEFAULT_VERSION = "2.0.5"  # the Nomad release that a served cluster claims to be
 ANONYMOUS_WARNING = (
-    "Requests without a token are allowed, as far as the snapshot's own ACLs allow them. "
-    "Everybody who can connect may be able to read its secrets."
+    "Requests without a token are allowed, subject to the snapshot's own ACLs. "
+    "Anyone who can connect may be able to read its secrets."
 )
 
 log = logging.getLogger(__name__)
@@ -52,18 +52,18 @@ log = logging.getLogger(__name__)
 
 @with_old_attributes
 class ServedCluster(Site):
-    """A cluster that answers on an address. Call `close()` or leave the `with` block to stop it.
+    """A simulated cluster that listens on an address. Call `close()` or leave the `with` block to stop it.
 
-    This object is the HTTP server, and also the cluster whose state it serves. With several days, it is the cluster of
-    the newest one. Each of the others has a `SimulatedCluster` in `days`, once somebody asks for it.
+    This object is the HTTP server, and also the cluster whose state it serves. If it serves several snapshots (see
+    `days`), it is the cluster of the newest. Each of the others gets a `SimulatedCluster` on its first request.
 
     Attributes:
         address: The value for NOMAD_ADDR: `http://127.0.0.1:PORT`, `https://…` or `unix://…`.
         uds: The path of the unix socket; None for TCP.
         http_auth: The `user:password` that each request needs; None if none is needed.
-        allow_anonymous: Whether the snapshot's own ACLs decide about requests without a token.
+        allow_anonymous: Whether the snapshot's own ACLs apply to requests without a token.
         web_ui: Nomad's web UI; None until `ui()` is called.
-        days: The days between which the web UI switches; None if there is only one state.
+        days: The point-in-time states that the web UI can switch between; None if there is only one.
     """
 
     def __init__(
@@ -106,15 +106,15 @@ class ServedCluster(Site):
             self.address = _address(host, port, self.uds, "https" if tls_cert else "http")
             server_id = str(uuid.uuid5(uuid.NAMESPACE_URL, self.address))
             server = Server(server_id, host, port, version, region=region, tls=tls_cert is not None)
-            options: Mapping[str, Any] = {  # of the cluster of each day
+            options: Mapping[str, Any] = {  # shared by the clusters of all days
                 "server": server, "session": Session(), "keystore": keystore, "identity": identity, "now": now,
                 "heartbeat": heartbeat, "clock": clock,
             }  # fmt: skip
             served = sources[0]
             if len(sources) > 1 or log_of(served) is not None:
-                self.days = Days(sources, identity, partial(SimulatedCluster, keeps_answers=True, **options))
+                self.days = Days(sources, identity, partial(SimulatedCluster, caches_responses=True, **options))
                 served = self.days.chosen.source  # the newest
-            super().__init__(served, faults=faults, keeps_answers=self.days is not None, **options)
+            super().__init__(served, faults=faults, caches_responses=self.days is not None, **options)
             if self.days is not None:
                 self.days.chosen.cluster = self
             with closed_on_error(self._state):  # no other day is open yet
@@ -135,11 +135,11 @@ class ServedCluster(Site):
             **tls,
         )
         try:
-            config.load()  # not in the thread, which could not report a wrong certificate
+            config.load()  # not in the thread, which could not report an invalid certificate
         except (OSError, AssertionError) as error:  # AssertionError: a key without a certificate
             reason = getattr(error, "strerror", None) or "no certificate"
-            advice = "name a certificate and its key, both as PEM files"
-            raise SnapshotError(f"TLS can't be set up ({reason})", self.address, advice) from error
+            advice = "specify a certificate and its key, both as PEM files"
+            raise SnapshotError(f"TLS setup failed ({reason})", self.address, advice) from error
         self._uvicorn = uvicorn.Server(config)
         self._listener = listener
         self._ended = threading.Event()
@@ -167,7 +167,7 @@ class ServedCluster(Site):
         if self.days is None:
             self.close_state()
         else:
-            self.days.close()  # this cluster is that of a day
+            self.days.close()  # including this cluster
         if self.web_ui is not None:
             self.web_ui.close()
 
@@ -175,8 +175,8 @@ class ServedCluster(Site):
         """Open Nomad's web UI for this cluster, and return a link that logs in once. JupyterLab shows the UI itself.
 
         Args:
-            source: The source of the UI's files: a `nomad` binary, the address of an agent, or a folder. By default
-                the one that SNAPKIT_WEB_UI names, or the binary that NOMAD_BIN or PATH names.
+            source: The source of the UI's files: a `nomad` binary, the address of an agent, or a directory.
+                Default: SNAPKIT_WEB_UI, or the binary in NOMAD_BIN or on PATH.
 
         Raises:
             SnapshotError: There is no web UI.
@@ -185,10 +185,10 @@ class ServedCluster(Site):
             created = view.state.snapshot.meta.created
             needs_login = view.state.authority.enabled or not self.allow_anonymous
         if self.web_ui is None:
-            moment = "of an unknown time"
+            taken = "of an unknown time"
             if created is not None:
-                moment = f"of {format_time(created)} UTC"
-            self.web_ui = WebUI(source, f"This is a backup {moment}. {WebUI.LIMITS}")
+                taken = f"of {format_time(created)} UTC"
+            self.web_ui = WebUI(source, f"This is a backup {taken}. {WebUI.LIMITS}")
             self.prepare()
         login = ""
         if needs_login:
@@ -207,7 +207,7 @@ class ServedCluster(Site):
     @paused()
     def wait(self) -> None:
         """Wait until the server is stopped, usually by Ctrl-C."""
-        # If Ctrl-C comes in join() or is_alive() of a thread, Python before 3.13 treats the thread as ended.
+        # If Ctrl-C interrupts join() or is_alive() of a thread, Python before 3.13 treats the thread as ended.
         while not self._ended.wait(0.5):
             pass
 
@@ -225,25 +225,25 @@ class ServedCluster(Site):
 def serve(source: Source | Sequence[Source], **options: Any) -> ServedCluster:
     """Serve a snapshot, or several, with Nomad's HTTP API on loopback, in this process.
 
-    `with snapkit.serve(source) as cluster:` gives `cluster.address` and `cluster.token`.
+    `with snapkit.serve(source) as cluster:` provides `cluster.address` and `cluster.token`.
 
     Args:
-        source: Anything that `snapkit.open()` takes, or a list of files. Of several, the newest one answers until
-            somebody chooses another one. A server's data directory also offers any moment of its Raft log.
+        source: Anything that `snapkit.open()` accepts, or a list of files. Of several, the newest is served until
+            another is selected. A server's data directory also offers any point in time in its Raft log.
         options: More keyword arguments:
 
-            - `host`, `port`: The address to listen on. Default: a free port of 127.0.0.1.
-            - `consent`: True allows a host that others can reach. It also needs `tls_cert`.
+            - `host`, `port`: The address to listen on. Default: a free port on 127.0.0.1.
+            - `consent`: True allows a non-loopback host. This also requires `tls_cert`.
             - `uds`: The path of a unix socket to listen on instead.
-            - `keystore`: The folder with the root keys, which decrypt the variables of Nomad 1.4 to 1.8.
+            - `keystore`: The directory with the root keys, which decrypt the variables of Nomad 1.4 to 1.8.
             - `identity`: The age identity for an encrypted source. Its state stays in memory.
             - `now`: The time at which tokens are checked for expiry. Default: the time of the snapshot.
             - `version`, `region`: The Nomad version and region that the server claims to have.
             - `faults`: Simulated faults, as `Faults`.
             - `tls_cert`, `tls_key`, `tls_client_ca`: PEM files for TLS.
             - `http_auth`: The `user:password` that each request needs.
-            - `allow_anonymous`: True lets the snapshot's `anonymous` policy decide about requests without a token, as
-              in Nomad, and allows everything if it has no ACLs. By default such requests get status 403.
+            - `allow_anonymous`: True applies the snapshot's `anonymous` policy to requests without a token, as Nomad
+              does, and allows everything if ACLs are disabled. By default such requests get HTTP 403.
             - `heartbeat`: The seconds after a restore until nodes that do not exist go down. Default: never.
             - `clock`: A replacement for `time.monotonic`, for tests.
 
@@ -267,13 +267,13 @@ def _bound_socket(host: str, port: int, uds: Path | None) -> Iterator[socket.soc
     If the block fails, the socket is closed, and its file is deleted. Otherwise, it stays open for the caller.
     """
     address: Any = (host, port)
-    advice = "name another port, on the command line with --port"
+    advice = "choose another port (on the command line, with --port)"
     if uds is not None:
         listener, address = socket.socket(socket.AF_UNIX), os.fspath(uds)
-        advice = "name a new file in an existing folder"
+        advice = "specify a new file in an existing directory"
     else:
         family = socket.AF_INET6 if ":" in host else socket.AF_INET
-        # asyncio sets TCP_NODELAY only if the protocol is given. Without it, answers take 40 ms longer.
+        # asyncio sets TCP_NODELAY only if the protocol is given. Without it, responses take 40 ms longer.
         listener = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     with closed_on_error(listener):
@@ -282,8 +282,8 @@ def _bound_socket(host: str, port: int, uds: Path | None) -> Iterator[socket.soc
             listener.listen()  # so that no other program can take the port
         except (OSError, OverflowError) as error:  # OverflowError: the port is above 65535
             reason = getattr(error, "strerror", None) or error
-            place = str(uds or f"{host}:{port}")
-            raise SnapshotError(f"This address can't be used ({reason})", place, advice) from error
+            location = str(uds or f"{host}:{port}")
+            raise SnapshotError(f"Can't listen on this address ({reason})", location, advice) from error
         try:
             yield listener
         except BaseException:

@@ -1,6 +1,6 @@
 """The state of a served cluster: an archive in a temporary file, which is copied and replaced for each change.
 
-The state of an encrypted source is never on the disk: its files are in memory.
+The state of an encrypted source is never written to disk: its temporary files are in memory.
 """
 
 from __future__ import annotations
@@ -34,12 +34,12 @@ _CRASHING_CHECKS = {"state.field-type", "state.not-a-map", "state.depth", "state
 
 
 class ServedState:
-    """One immutable state of a served cluster. It is awake while its archive is open, which needs memory.
+    """One immutable state of a served cluster. It can be unloaded from memory, and reloaded from its archive.
 
-    Any number of threads can read it, each between `retain()` and `release()`. It neither sleeps nor closes meanwhile.
+    Any number of threads can read it, each between `retain()` and `release()`. It stays loaded and open meanwhile.
     """
 
-    # These exist only while the state is awake.
+    # These exist only while the state is loaded.
     snapshot: Snapshot
     authority: Authority
     cache: Cache  # the values that the API has computed
@@ -48,15 +48,15 @@ class ServedState:
         """Take ownership of a file, and open it."""
         self.file = file
         self.in_memory = in_memory
-        self.is_awake = False
+        self.is_loaded = False
         self._now = now
         self._readers = 0
         self._is_closing = False
         self._lock = threading.RLock()  # guards the two attributes above, and is held while memory is freed
-        self._wake_lock = threading.Lock()
+        self._load_lock = threading.Lock()
         with closed_on_error(file):
             self.digest = sha256(file)
-            self.wake()
+            self.load()
 
     def retain(self) -> None:
         with self._lock:
@@ -68,22 +68,22 @@ class ServedState:
             if self._is_closing:
                 self.close()
 
-    def wake(self) -> None:
+    def load(self) -> None:
         """Open the archive unless it is open. The caller must have retained the state."""
-        with self._wake_lock:
-            if not self.is_awake:
+        with self._load_lock:
+            if not self.is_loaded:
                 self.file.seek(0)
                 self.snapshot = open_snapshot(self.file, spill=not self.in_memory)
                 self.snapshot.header  # noqa: B018 - the first access maps the state, and is not thread-safe
                 self.authority = Authority(self.snapshot, now=self._now)
                 self.cache = Cache()
-                self.is_awake = True
+                self.is_loaded = True
 
-    def sleep(self) -> None:
+    def unload(self) -> None:
         """Free the memory, unless the state has readers. The archive stays in its file."""
         with self._lock:
-            if self.is_awake and not self._readers:
-                self.is_awake = False
+            if self.is_loaded and not self._readers:
+                self.is_loaded = False
                 del self.cache, self.authority
                 self.snapshot.close()
                 del self.snapshot
@@ -93,16 +93,16 @@ class ServedState:
         with self._lock:
             self._is_closing = True
             if not self._readers:
-                self.sleep()
+                self.unload()
                 self.file.close()
 
     def changed(self, edits: Edits, index: int) -> ServedState:
-        """Return the state after some changes, with the metadata of this one and a new Raft index."""
+        """Return the state after some edits, with the same metadata and a new Raft index."""
         meta = dict(self.snapshot.archive.meta)
         meta |= {"Index": index, "ID": f"{meta.get('Term', 1)}-{index}-{time.time_ns() // 1_000_000}"}
         records: Iterable[bytes] = edited(self.snapshot, edits=edits)
         size = None
-        if self.in_memory:  # to count the bytes, write_to() would put them on the disk
+        if self.in_memory:  # to count the bytes, write_to() would write them to disk
             records = [b"".join(records)]
             size = len(records[0])
         with closed_on_error(temporary_file(self.snapshot.meta.source, self.in_memory)) as file:
@@ -111,7 +111,7 @@ class ServedState:
 
 
 def running_allocations(snapshot: Snapshot) -> frozenset[str]:
-    """Return the IDs of the allocations that run and are meant to run."""
+    """Return the IDs of the running allocations whose desired status is `run`."""
     allocs = snapshot.table("allocs", ["ClientStatus", "DesiredStatus"])
     return frozenset(allocs.index[(allocs["ClientStatus"] == "running") & (allocs["DesiredStatus"] == "run")])
 
@@ -151,7 +151,7 @@ def _decrypt(source: Source, identity: age.Identity | None) -> tuple[IO[bytes], 
 
 
 def _to_archive(snapshot: Snapshot, in_memory: bool) -> IO[bytes]:
-    """Write a state that is no archive, such as a bare state.bin or a server's data directory, as an archive."""
+    """Write a state that is not an archive, such as a bare state.bin or a server's data directory, as an archive."""
     with closed_on_error(temporary_file(snapshot.meta.source, in_memory)) as file:
         meta = snapshot.archive.meta or archive.BARE_META
         archive.write_to(file, meta, snapshot.chunks(), snapshot.meta.size)
@@ -159,7 +159,7 @@ def _to_archive(snapshot: Snapshot, in_memory: bool) -> IO[bytes]:
 
 
 def temporary_file(name: str, in_memory: bool) -> IO[bytes]:
-    """Open a file without a path, on disk or in memory. `name` stands for it in messages."""
+    """Open an anonymous file, on disk or in memory. Messages refer to it as `name`."""
     if not in_memory:
         file: IO[bytes] = tempfile.TemporaryFile(prefix="snapkit-serve-")  # noqa: SIM115 - the caller closes it
     elif hasattr(os, "memfd_create"):
@@ -172,7 +172,7 @@ def temporary_file(name: str, in_memory: bool) -> IO[bytes]:
 
 
 def open_restored(file: IO[bytes], now: datetime | None, in_memory: bool) -> ServedState:
-    """Open an archive that was sent for a restore. Refuse what a real server refuses, or what crashes it."""
+    """Open an archive that was sent for a restore. Reject it if a real server would reject it or crash."""
     file.seek(0)
     try:
         reason = _nomad_error(archive.read_unwrapped(file))
@@ -190,16 +190,16 @@ def open_restored(file: IO[bytes], now: datetime | None, in_memory: bool) -> Ser
 
 
 def _nomad_error(sent: archive.Archive) -> str | None:
-    """Return the error of a real server if it would refuse this archive, although snapkit can read it."""
+    """Return the error of a real server if it would reject this archive, although snapkit can read it."""
     version = sent.meta.get("Version") or 0
     if version != 1:
         step = ""
-        if version == 0:  # Raft's first check lets it pass, and the next step fails
+        if version == 0:  # it passes Raft's first check, and the next step fails
             step = "failed to create snapshot: "
         return f"Raft error when restoring snapshot: {step}unsupported snapshot version {version}"
     for warning in sent.warnings:
         if warning.refused:
-            if warning.check == "archive.gzip-trailing":  # Go takes the bytes behind the archive for another one
+            if warning.check == "archive.gzip-trailing":  # Go parses trailing bytes as another gzip member
                 return "gzip: invalid header"
             return warning.message
     return None
@@ -214,18 +214,18 @@ def _crash_reason(file: IO[bytes]) -> str | None:
     return None
 
 
-def pieces(file: IO[bytes]) -> Iterator[bytes]:
-    """Yield the content of a file in pieces. This leaves the file's position alone, because other readers share it."""
+def chunks(file: IO[bytes]) -> Iterator[bytes]:
+    """Yield the content of a file in chunks. The file offset is not moved, because other readers share it."""
     offset = 0
-    while piece := os.pread(file.fileno(), CHUNK, offset):
-        offset += len(piece)
-        yield piece
+    while chunk := os.pread(file.fileno(), CHUNK, offset):
+        offset += len(chunk)
+        yield chunk
 
 
 def flip_a_bit(file: IO[bytes], in_memory: bool) -> tuple[IO[bytes], bytes]:
-    """Return a copy of an archive with one wrong bit, for `Faults.corrupt`, and its SHA-256. Close the original."""
+    """Return a copy of an archive with one flipped bit, for `Faults.corrupt`, and its SHA-256. Close the original."""
     with file:
-        content = bytearray(b"".join(pieces(file)))
+        content = bytearray(b"".join(chunks(file)))
     content[len(content) // 2] ^= 1
     damaged = temporary_file("a damaged archive", in_memory)
     damaged.write(content)

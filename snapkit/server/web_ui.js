@@ -1,12 +1,12 @@
-// Runs in Nomad's web UI before its own scripts. It adds the banner and the bar with the days, and answers the requests
+// Runs in Nomad's web UI before its own scripts. It adds the banner and the bar with the days, and stubs the requests
 // that need a real node.
 (() => {
   const { prefix, banner, token, several, taken, log } = document.currentScript.dataset;
-  const sentence = "This is a backup. It has no logs, files, shells or live statistics.";
+  const notice = "This is a backup. It has no logs, files, shells or live statistics.";
 
   // -- storage
 
-  // Behind a proxy, the page has an origin of its own. Browsers give it no storage, so this one lasts as long as the page.
+  // Behind a proxy, the page has an opaque origin and no Web Storage. This substitute lasts as long as the page.
   if (prefix) {
     const storage = Object.create({
       getItem(name) {
@@ -25,14 +25,14 @@
 
   // -- the banner
 
-  const make = (kind, properties = {}, ...children) => {
-    const element = Object.assign(document.createElement(kind), properties);
+  const create = (tag, properties = {}, ...children) => {
+    const element = Object.assign(document.createElement(tag), properties);
     element.append(...children);
     return element;
   };
-  const about = make("span", { textContent: banner });
-  const login = make("span");
-  const note = make("div", { id: "snapkit-backup", role: "note" }, about, login);
+  const bannerText = create("span", { textContent: banner });
+  const login = create("span");
+  const note = create("div", { id: "snapkit-backup", role: "note" }, bannerText, login);
   note.style.cssText =
     "position:fixed;bottom:0;left:0;right:0;z-index:1000;padding:6px 16px;text-align:center;" +
     "background:#ffd814;color:#1f2124;font:600 13px/1.4 system-ui,sans-serif";
@@ -43,27 +43,27 @@
 
   // -- the days
 
-  // The states between which the bar switches, and the one that this page shows. Until somebody has logged in, the
+  // The states between which the bar switches, and the one that this page shows. Until the user has logged in, the
   // server does not list them, and the page only knows the key and time of its own. A single state needs no bar.
   let days = [];
   let day = several && { Key: several, Taken: taken };
   const pathOf = (name) => `/v1/at/${encodeURIComponent(name)}`;
-  const shown = (time) => (time ? time.replace("T", " ").replace("Z", " UTC") : "an unknown time");
+  const formatTime = (time) => (time ? time.replace("T", " ").replace("Z", " UTC") : "an unknown time");
 
-  // Asks the server about the states themselves.
-  const ask = (path, options) =>
+  // Sends a request for the banner or the bar, with the user's token.
+  const request = (path, options) =>
     fetch(prefix + path, {
       ...options,
       ...(prefix && { credentials: "omit" }), // behind a proxy, the page has no cookies
       headers: { "X-Nomad-Token": localStorage.nomadTokenSecret || "" },
     });
 
-  const chips = make("span");
-  const message = make("div", { role: "status" });
-  const rebuilt = make("div");
-  const writes = make("div", { id: "snapkit-log", hidden: true });
-  const bar = make("nav", { id: "snapkit-days", ariaLabel: "Days" }, chips, rebuilt, message, writes);
-  const style = make("style", {
+  const chips = create("span");
+  const message = create("div", { role: "status" });
+  const rebuilt = create("div");
+  const writes = create("div", { id: "snapkit-log", hidden: true });
+  const bar = create("nav", { id: "snapkit-days", ariaLabel: "Days" }, chips, rebuilt, message, writes);
+  const style = create("style", {
     textContent: `
       #snapkit-days { position: fixed; top: 0; left: 0; right: 0; z-index: 1000; padding: 4px 12px; background: #1f2124;
         color: #fff; font: 13px/1.4 system-ui, sans-serif }
@@ -90,16 +90,16 @@
     chips.replaceChildren(
       ...days.map((each) => {
         const level = worst(each.Findings);
-        const name = make("span", {}, make("b", {}, each.Name), ` ${each.Label}`);
-        if (level) name.append(make("i", { className: level }));
-        const time = make("small", {}, shown(each.Taken).replace(" UTC", ""));
-        const found = (each.Findings || []).map((finding) => `${finding.Severity}: ${finding.Title}`);
-        const title = [`${each.Name}, saved at ${shown(each.Taken)}`, ...found].join("\n");
-        const chip = make("button", { title, onclick: () => choose(each.Name) }, name, time);
+        const name = create("span", {}, create("b", {}, each.Name), ` ${each.Label}`);
+        if (level) name.append(create("i", { className: level }));
+        const time = create("small", {}, formatTime(each.Taken).replace(" UTC", ""));
+        const findings = (each.Findings || []).map((finding) => `${finding.Severity}: ${finding.Title}`);
+        const title = [`${each.Name}, saved at ${formatTime(each.Taken)}`, ...findings].join("\n");
+        const chip = create("button", { title, onclick: () => choose(each.Name) }, name, time);
         if (each.Name === day.Name) chip.setAttribute("aria-current", "true");
         return chip;
       }),
-      ...(log ? [make("button", { title: "Any moment of the Raft log", onclick: toggleLog }, "Raft log …")] : []),
+      ...(log ? [create("button", { title: "Any time in the Raft log", onclick: toggleLog }, "Raft log …")] : []),
     );
     chips.querySelector("[aria-current]")?.scrollIntoView({ block: "nearest", inline: "center" });
     rebuilt.textContent = day.Note;
@@ -107,34 +107,34 @@
   }
 
   function drawBanner() {
-    if (day) about.textContent = banner.replace(/of (.*? UTC|an unknown time)/, `of ${shown(day.Taken)}`);
+    if (day) bannerText.textContent = banner.replace(/of (.*? UTC|an unknown time)/, `of ${formatTime(day.Taken)}`);
   }
   drawBanner();
 
-  // Shows the same page of another day, once the server has chosen it. A moment of the Raft log must be built first.
-  let wanted;
+  // Shows the same page of another day, once the server has selected it. A state from the Raft log is rebuilt first.
+  let requested;
   async function choose(name, label = "") {
-    wanted = name;
+    requested = name;
     message.textContent = "";
     if (!days.some((each) => each.Name === name)) {
-      message.textContent = "Nomad replays the Raft log. This can take a minute …";
+      message.textContent = "Nomad is replaying the Raft log. This can take a minute …";
     }
-    endWaiting();
-    const response = await ask(`${pathOf(name)}?label=${encodeURIComponent(label)}`, { method: "PUT" });
-    const answer = await response.text();
-    if (wanted !== name) return;
-    message.textContent = response.ok ? "" : answer;
+    abortBlockingQueries();
+    const response = await request(`${pathOf(name)}?label=${encodeURIComponent(label)}`, { method: "PUT" });
+    const body = await response.text();
+    if (requested !== name) return;
+    message.textContent = response.ok ? "" : body;
     if (response.ok) {
-      days = JSON.parse(answer);
+      days = JSON.parse(body);
       day = days.find((each) => each.Chosen);
       writes.hidden = true;
       draw();
     }
-    endWaiting();
+    abortBlockingQueries();
     restart();
   }
 
-  // Starts the web UI again on the same page, without loading its files again.
+  // Restarts the web UI on the same page, without reloading its files.
   function restart() {
     const { NAMESPACES = [] } = window.require?.("@ember/application/namespace").default || {};
     const application = NAMESPACES.find((each) => each.reset);
@@ -142,27 +142,27 @@
     else location.reload();
   }
 
-  // Returns a function that gets the status of the answer to a request of the web UI.
+  // Returns a callback for the response status of a request of the web UI.
   let page = "";
   function watch(url) {
-    const asked = day;
+    const requestedDay = day;
     return async (status) => {
       await checkLogin();
-      if (!days.length || asked.Key !== day.Key) return;
-      judgeLater();
+      if (!days.length || requestedDay.Key !== day.Key) return;
+      scheduleTriage();
       if (page !== location.pathname + location.hash) message.textContent = ""; // it was about another page
       page = location.pathname + location.hash;
       if (status === 404) explainMissing(url);
     };
   }
 
-  // Shows the bar, or says how to log in, once for each token that somebody logs in with.
+  // Shows the bar or the login prompt, once for each token.
   let checked = {};
   function checkLogin() {
     const secret = localStorage.nomadTokenSecret || "";
     if (checked.secret !== secret) {
-      const done = [ask("/v1/acl/token/self").then(showLogin)];
-      if (several) done.push(ask("/v1/at/").then(showBar));
+      const done = [request("/v1/acl/token/self").then(showLogin)];
+      if (several) done.push(request("/v1/at/").then(showBar));
       checked = { secret, done: Promise.all(done) };
     }
     return checked.done;
@@ -170,7 +170,7 @@
   async function showLogin(response) {
     login.textContent = "";
     if (response.ok && (await response.json()).AccessorID !== "anonymous") return;
-    const secret = make("input", { type: "password", ariaLabel: "Token" });
+    const secret = create("input", { type: "password", ariaLabel: "Token" });
     secret.onkeydown = (event) => {
       if (event.key !== "Enter") return;
       localStorage.nomadTokenSecret = secret.value.trim();
@@ -188,28 +188,29 @@
     draw();
   }
 
-  // Says since when or until when an object exists that this day lacks.
+  // After a 404, reports on which other days the object exists.
   async function explainMissing(url) {
     const [, kind, key] = url.pathname.match(/^\/v1\/(job|node|allocation|var)\/([^/]+)$/) || [];
     if (!kind || !day) return;
-    const asked = day.Key;
+    const dayKey = day.Key;
     const path = url.pathname.slice(3) + url.search;
-    const hasIt = async (each) => asked === day.Key && (await ask(pathOf(each.Name) + path)).ok;
-    const place = days.findIndex((each) => each.Key === asked);
+    const hasIt = async (each) => dayKey === day.Key && (await request(pathOf(each.Name) + path)).ok;
+    const position = days.findIndex((each) => each.Key === dayKey);
     let last;
-    for (const each of days.slice(0, place).reverse()) {
+    for (const each of days.slice(0, position).reverse()) {
       if (await hasIt(each)) {
         last = each;
         break;
       }
     }
     const later = [];
-    for (const each of days.slice(place + 1)) if (await hasIt(each)) later.push(each);
-    if (asked !== day.Key) return;
+    for (const each of days.slice(position + 1)) if (await hasIt(each)) later.push(each);
+    if (dayKey !== day.Key) return;
     const stays = later.length && days.indexOf(later[0]) === days.length - later.length;
-    const link = (each) => make("button", { onclick: () => choose(each.Name) }, `${each.Name} (${shown(each.Taken)})`);
-    const words = { job: "job", node: "client", allocation: "allocation", var: "variable" };
-    message.replaceChildren(`${day.Name} has no ${words[kind]} ${decodeURIComponent(key)}.`);
+    const link = (each) =>
+      create("button", { onclick: () => choose(each.Name) }, `${each.Name} (${formatTime(each.Taken)})`);
+    const labels = { job: "job", node: "client", allocation: "allocation", var: "variable" };
+    message.replaceChildren(`${day.Name} has no ${labels[kind]} ${decodeURIComponent(key)}.`);
     if (last) message.append(" It existed until ", link(last));
     if (later.length) message.append(last ? " and again " : " It exists ");
     if (stays) message.append("since ", link(later[0]));
@@ -217,23 +218,23 @@
     if (!last && !later.length) message.append(" No other day has it.");
   }
 
-  // Returns the name of the state at a time that somebody typed. A time without a date is on the day of this page.
-  function momentOf(text) {
+  // Returns the name of the state at a time that the user entered. The date defaults to that of this page's day.
+  function parseTimestamp(text) {
     const [, date, time] =
       text.trim().match(/^(\d{4}-\d\d-\d\d)?[ T]?(\d\d:\d\d(?::\d\d(?:\.\d+)?)?)?(?: ?UTC|Z)?$/) || [];
     const on = date || (time && day.Taken?.slice(0, 10));
     return on && `${on}T${time || "00:00:00"}Z`;
   }
 
-  // Lists the writes in the Raft log. The state before and after each can be chosen.
+  // Lists the writes in the Raft log. The state before and after each can be selected.
   async function toggleLog() {
     writes.hidden = !writes.hidden;
     if (writes.hidden || writes.firstChild) return;
-    const time = make("input", { placeholder: "2026-11-24 08:00:00", ariaLabel: "Time (UTC)" });
+    const time = create("input", { placeholder: "2026-11-24 08:00:00", ariaLabel: "Time (UTC)" });
     const go = () => {
-      const moment = momentOf(time.value);
+      const moment = parseTimestamp(time.value);
       if (moment) choose(moment);
-      else message.textContent = "Type a time (UTC) like 2026-11-24 08:00:00.";
+      else message.textContent = "Enter a time (UTC) such as 2026-11-24 08:00:00.";
     };
     time.onkeydown = (event) => {
       if (event.key === "Enter") go();
@@ -241,44 +242,44 @@
     writes.append(
       "The state at ",
       time,
-      make("button", { onclick: go }, "Show"),
+      create("button", { onclick: go }, "Show"),
       "or before or after one of these writes:",
     );
-    const response = await ask("/v1/at/writes");
+    const response = await request("/v1/at/writes");
     if (!response.ok) return writes.append(await response.text());
     const rows = (await response.json()).map(({ Entry, Time, Who, What }) => {
       const short = What.replace(/:.*/, "").replace(/^registered \S+\/(.+), version /, "$1 v");
       const buttons = [
         ["before", Entry - 1],
         ["after", Entry],
-      ].map(([word, entry]) => make("button", { onclick: () => choose(`entry-${entry}`, `${word} ${short}`) }, word));
-      return make(
+      ].map(([word, entry]) => create("button", { onclick: () => choose(`entry-${entry}`, `${word} ${short}`) }, word));
+      return create(
         "tr",
         {},
-        make("td", {}, ...buttons),
-        ...[Time, Who || "unknown", What].map((text) => make("td", {}, text)),
+        create("td", {}, ...buttons),
+        ...[Time, Who || "unknown", What].map((text) => create("td", {}, text)),
       );
     });
-    writes.append(make("table", {}, ...rows.reverse()));
+    writes.append(create("table", {}, ...rows.reverse()));
   }
 
-  // Marks the days on which something happened that `triage` reports, once the page is there.
+  // Marks the days that have `triage` findings, once the page has loaded.
   let timer;
-  function judgeLater() {
-    const isBackup = (each) => !each.Name.startsWith("entry-"); // only backups are judged
-    if (days.some((each) => !each.Findings && isBackup(each))) timer ??= setTimeout(judge, 3000);
+  function scheduleTriage() {
+    const isBackup = (each) => !each.Name.startsWith("entry-"); // triage runs only on backups
+    if (days.some((each) => !each.Findings && isBackup(each))) timer ??= setTimeout(pollTriage, 3000);
   }
-  async function judge() {
+  async function pollTriage() {
     timer = undefined;
-    if (!document.querySelector(".page-layout")) return judgeLater();
-    const response = await ask("/v1/at/?triage");
+    if (!document.querySelector(".page-layout")) return scheduleTriage();
+    const response = await request("/v1/at/?triage");
     if (!response.ok) return;
     for (const { Name, Findings } of await response.json()) {
       const known = days.find((each) => each.Name === Name);
       if (known) known.Findings = Findings;
     }
     draw();
-    judgeLater();
+    scheduleTriage();
   }
 
   new ResizeObserver(() =>
@@ -287,9 +288,9 @@
 
   // -- requests
 
-  // The requests that wait for a change end when somebody chooses a day, because a browser has only a few connections.
+  // Blocking queries are aborted when the user selects a day, because a browser has only a few connections.
   let waiting = new AbortController();
-  function endWaiting() {
+  function abortBlockingQueries() {
     waiting.abort();
     waiting = new AbortController();
   }
@@ -297,14 +298,14 @@
   const encode = (text) => btoa(String.fromCharCode(...new TextEncoder().encode(text)));
   const json = (value) => new Response(JSON.stringify(value), { headers: { "Content-Type": "application/json" } });
 
-  // Returns an answer that contains the sentence, if the UI requests logs or files of a node.
-  function answerForNode(url) {
+  // Returns a response that contains the notice, if the UI requests logs or files of a node.
+  function stubNodeResponse(url) {
     const [, what] = url.pathname.match(/^\/v1\/client\/fs\/(\w+)\//) || [];
-    const file = { Name: sentence, IsDir: false, Size: 0, FileMode: "----------", ModTime: new Date() };
+    const file = { Name: notice, IsDir: false, Size: 0, FileMode: "----------", ModTime: new Date() };
     if (what === "stat") return json({ ...file, Name: "/", IsDir: true });
     if (what === "ls") return json([file]);
-    if (what === "logs" || what === "stream") return json({ Offset: 0, File: "backup", Data: encode(`${sentence}\n`) });
-    return what && new Response(sentence);
+    if (what === "logs" || what === "stream") return json({ Offset: 0, File: "backup", Data: encode(`${notice}\n`) });
+    return what && new Response(notice);
   }
 
   // Returns the URL of a request. The API's paths begin with the prefix of a proxy, such as a Jupyter server, and with
@@ -321,8 +322,8 @@
   const fetch = window.fetch.bind(window);
   window.fetch = async (input, init) => {
     const target = new URL(input instanceof Request ? input.url : input, location.href);
-    const answer = answerForNode(target);
-    if (answer) return answer;
+    const stub = stubNodeResponse(target);
+    if (stub) return stub;
     const options = { ...init };
     if (prefix) options.credentials = "omit"; // behind a proxy, the page has no cookies
     const { signal } = waiting;
@@ -336,7 +337,7 @@
       seen(response.status);
       return response;
     } catch (error) {
-      if (signal.aborted) return new Promise(() => {}); // the page starts again, and must not show an error before
+      if (signal.aborted) return new Promise(() => {}); // the page restarts, and must not show an error first
       throw error;
     }
   };
@@ -354,12 +355,12 @@
     open.call(this, method, addPrefix(target), ...rest);
   };
 
-  // Replaces the connection to a shell in a task. The terminal shows the sentence, and that the connection has closed.
+  // Replaces the connection to a shell in a task. The terminal shows the notice, and that the connection has closed.
   window.WebSocket = class {
     constructor() {
       setTimeout(() => {
         this.onopen?.({});
-        this.onmessage?.({ data: JSON.stringify({ stdout: { data: encode(`${sentence}\r\n`) } }) });
+        this.onmessage?.({ data: JSON.stringify({ stdout: { data: encode(`${notice}\r\n`) } }) });
         this.onclose?.({});
       });
     }

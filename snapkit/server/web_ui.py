@@ -1,8 +1,8 @@
 """Serves Nomad's own web UI for a served snapshot.
 
-The licence of the UI's files does not allow snapkit to ship them. They come from an agent, a folder, or the user's own
-`nomad` binary, which runs isolated while the UI is open. web_ui.js adds a banner, and explains what does not work with
-a backup.
+The license of the UI's files does not allow snapkit to ship them. They come from an agent, a directory, or the user's
+own `nomad` binary, which runs isolated while the UI is open. web_ui.js adds a banner, and explains which features do
+not work with a backup.
 """
 
 from __future__ import annotations
@@ -25,11 +25,11 @@ from snapkit.client.isolated_server import IsolatedServer
 from snapkit.errors import SnapshotError
 from snapkit.server.days import Days
 
-#: A text that only the pages of the UI contain. A binary without the UI answers with another page.
+#: A string that only the UI's pages contain. A binary without the UI serves another page.
 _UI_MARKER = b"nomad-ui/config/environment"
 #: The names of the UI's files. Only these are loaded, so a request can't reach the API of the agent that has them.
 _ASSET = re.compile(r"assets(/[\w@+-][\w.@+-]*)+|(favicon|robots)[\w.-]*", re.ASCII)
-MAX_CACHED = 500  # files. An agent answers any name, and these requests need no token
+MAX_CACHED = 500  # files. An agent responds to any name, and these requests need no token
 #: Two files that snapkit adds to those of the UI: web_ui.js, which each page loads, and one that contains `WebUI.name`.
 SCRIPT, NAME = "snapkit.js", "snapkit.txt"
 #: The Content-Security-Policy. It stops the UI from requesting logs and files from the nodes themselves.
@@ -46,12 +46,12 @@ class WebUI:
 
     def __init__(self, source: str | os.PathLike[str] | None, banner: str) -> None:
         self.banner = banner  # the text about the backup on each page
-        self.name = secrets.token_hex(16)  # by it, JupyterLab's proxy recognizes this server before each request
+        self.name = secrets.token_hex(16)  # JupyterLab's proxy verifies this ID before each request
         self._files: dict[str, bytes] = {}
         with ExitStack() as stack:
             self._load, name = _loader(source or os.environ.get("SNAPKIT_WEB_UI") or None, stack)
             if _UI_MARKER not in self._load("index.html"):
-                message, advice = "There is no web UI", "name a nomad binary, an agent or a folder that has it"
+                message, advice = "There is no web UI", "specify a nomad binary, an agent or a directory that has it"
                 raise SnapshotError(message, name, advice)
             self._stack = stack.pop_all()
 
@@ -61,7 +61,7 @@ class WebUI:
     def file(self, path: str, prefix: str = "", token: str = "", days: Days | None = None) -> tuple[bytes, str]:
         """Return the content and media type of a file of the UI. A path that names no file gets the UI's page.
 
-        `prefix` is the path below which a proxy shows this server. The page uses `token` for its requests.
+        `prefix` is the path under which a proxy exposes this server. The page uses `token` for its requests.
         """
         if path == NAME:
             return self.name.encode(), "text/plain"
@@ -83,7 +83,7 @@ class WebUI:
         return content, media_type
 
     def _page(self, content: bytes, prefix: str, token: str, days: Days | None) -> bytes:
-        """Return the page with snapkit's script, and with addresses that begin with the prefix."""
+        """Return the page with snapkit's script, and with URLs that begin with the prefix."""
         attributes = {"prefix": prefix, "banner": self.banner, "token": token}  # web_ui.js reads them
         if days is not None:
             attributes |= {
@@ -94,9 +94,9 @@ class WebUI:
         data = " ".join(f'data-{name}="{html.escape(value)}"' for name, value in attributes.items())
         script = f'<script src="{html.escape(prefix)}/ui/{SCRIPT}" {data}></script>'
         moved = content.replace(b'="/ui/', f'="{html.escape(prefix)}/ui/'.encode())
-        # The UI's configuration is in a <meta> element, as JSON that is escaped like a URL.
+        # The UI's configuration is in a <meta> element, as percent-encoded JSON.
         moved = moved.replace(b"%22%2Fui%2F%22", f"%22{prefix}/ui/%22".replace("/", "%2F").encode())
-        if prefix:  # a proxy gives the page an origin of its own. Then it can change only the part behind `#`
+        if prefix:  # a proxy sandboxes the page in an opaque origin, so it can change only the URL fragment
             moved = re.sub(rb"(%22locationType%22%3A%22)\w+", rb"\1hash", moved)
         return re.sub(b"(<head[^>]*>)", lambda head: head[1] + script.encode(), moved, count=1)
 
@@ -150,9 +150,9 @@ def _loader(source: str | os.PathLike[str] | None, stack: ExitStack) -> tuple[Ca
     return partial(_fetch, server.client), server.binary
 
 
-def _read_file(folder: Path, name: str) -> bytes:
-    path = (folder / name).resolve()
-    if path.is_relative_to(folder) and path.is_file():
+def _read_file(directory: Path, name: str) -> bytes:
+    path = (directory / name).resolve()
+    if path.is_relative_to(directory) and path.is_file():
         return path.read_bytes()
     return b""
 

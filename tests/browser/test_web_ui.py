@@ -260,7 +260,7 @@ def test_the_state_before_and_after_a_write_can_be_chosen(browser: Any, web_ui: 
         page.get_by_role("button", name="Raft log").click()
         time.fill("yesterday")
         time.press("Enter")
-        page.get_by_text("Type a time (UTC) like 2026-11-24 08:00:00.").wait_for()
+        page.get_by_text("Enter a time (UTC) such as 2026-11-24 08:00:00.").wait_for()
         page.context.close()
 
 

@@ -116,7 +116,7 @@ def test_save_to_a_terminal_is_refused(served: ServedCluster) -> None:
     os.close(ours)
     assert (done.returncode, done.stderr.decode().splitlines()) == (
         2,
-        ["snapkit: Standard output is a terminal. Send the snapshot to a file or a command."],
+        ["snapkit: Standard output is a terminal. Redirect the snapshot to a file or a pipe."],
     )
 
 
@@ -142,7 +142,7 @@ def test_save_without_a_leader_needs_stale(served: ServedCluster, tmp_path: Path
     ("faults", "hint"),
     [
         (Faults(cut=1000), "closed the connection"),
-        (Faults(digest="wrong"), "arrived altered"),
+        (Faults(digest="wrong"), "altered in transit"),
         (Faults(corrupt=True), "Fetch"),
         (Faults(forbidden=True), "returned 403 for GET /v1/operator/snapshot: Permission denied"),
         (Faults(html=True), "an HTML page"),
@@ -327,7 +327,7 @@ def test_the_newest_snapshot_of_a_folder_answers_and_the_others_are_listed() -> 
     [
         (["--fault-no-leader"], "No cluster leader"),
         (["--fault-cut", "1000"], "closed the connection"),
-        (["--fault-digest", "wrong"], "arrived altered"),
+        (["--fault-digest", "wrong"], "altered in transit"),
         (["--fault-corrupt"], "damaged"),
         (["--fault-forbidden"], "Permission denied"),
     ],
@@ -373,8 +373,8 @@ def test_a_source_that_can_not_be_served_is_explained_in_one_line(tmp_path: Path
     assert str(tmp_path / "a.snap") in failed(run("serve", tmp_path / "a.snap", "--port", 0))
     assert "missing.snap" in failed(run("serve", tmp_path / "missing.snap", "--port", 0))
     line = failed(run("serve", MONDAY, "--port", 0, "--tls-cert", tmp_path / "missing.pem"))
-    assert "TLS can't be set up" in line
+    assert "TLS setup failed" in line
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
-        assert f"127.0.0.1:{port}: This address can't be used" in failed(run("serve", MONDAY, "--port", port))
-    assert "Say wrong or missing" in failed(run("serve", MONDAY, "--port", 0, "--fault-digest", "wrnog"))
+        assert f"127.0.0.1:{port}: Can't listen on this address" in failed(run("serve", MONDAY, "--port", port))
+    assert "Use wrong or missing" in failed(run("serve", MONDAY, "--port", 0, "--fault-digest", "wrnog"))

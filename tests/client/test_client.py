@@ -354,7 +354,7 @@ def test_a_truncated_or_damaged_encoding_is_an_interrupted_stream(
     for data in bad:
         server = raw(http(data, Content_Encoding=coding, Digest=digest(SMALL)))
         error = no_save(InterruptedStreamError, Client(server.address), tmp_path)
-        assert "layer around the archive" in error.message
+        assert "encoding of the response" in error.message
 
 
 def test_an_unknown_content_encoding_is_an_error(raw: Callable[..., Raw], tmp_path: Path) -> None:
@@ -367,7 +367,7 @@ def test_an_unknown_content_encoding_is_an_error(raw: Callable[..., Raw], tmp_pa
     [
         (http(SMALL, Content_Encoding="gzip," * 10_000 + "gzip"), ClusterError, "10,001 encodings"),
         (b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n-5\r\n" + SMALL, InterruptedStreamError, "closed"),
-        (b"HTTP/1.1 302 Found\r\nLocation: //[::1\r\n\r\n", RedirectError, "redirects to no address"),
+        (b"HTTP/1.1 302 Found\r\nLocation: //[::1\r\n\r\n", RedirectError, "redirects to an invalid URL"),
         (b"HTTP/1.1 500 \x1b[31m5ec4e7-70ce4\r\nContent-Length: 0\r\n\r\n", ServerError, ": [31m[secret]"),
     ],
 )
@@ -836,7 +836,7 @@ def test_a_file_that_changes_during_the_upload_is_an_error(raw: Callable[..., Ra
 
     server = raw(http())
     error = error_of(RestoreUnclearError, lambda: Client(server.address).restore(path, progress=change))
-    assert f"{path} changed while it was sent" in error.message
+    assert f"{path} changed during the upload" in error.message
     (put,) = server.asked("PUT")
     assert put.body != LARGE
 
@@ -913,7 +913,7 @@ def test_a_server_that_stops_during_the_archive_is_a_timeout(raw: Callable[..., 
 def test_a_stalled_download_ends_sooner_than_a_server_may_collect_its_state(
     raw: Callable[..., Raw], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("snapkit.client.client.PIECE_TIMEOUT", 0.2)
+    monkeypatch.setattr("snapkit.client.client.CHUNK_TIMEOUT", 0.2)
 
     def stall(server: Raw, sock: socket.socket) -> None:
         server.over.wait(0.5)  # while it collects the state
@@ -1015,8 +1015,8 @@ def test_no_answer_of_nomad_is_followed_by_doubts_about_the_address(
             "A proxy timed out",
             "timeout",
         ),
-        ("502 Bad Gateway", b"", "A proxy can't reach the server", "Check that the server runs"),
-        ("403 Forbidden", b"<html>WAF</html>", "A proxy refused the request", "Ask for access"),
+        ("502 Bad Gateway", b"", "A proxy can't reach the server", "Check that the server is running"),
+        ("403 Forbidden", b"<html>WAF</html>", "A proxy rejected the request", "Ask for access"),
         ("500 E", b"<html>Oops</html>", "a proxy or another program", "the address of a Nomad server"),
     ],
 )

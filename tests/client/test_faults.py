@@ -52,13 +52,13 @@ def faulty(cluster: ServedCluster) -> Iterator[Callable[..., Client]]:
 
 
 FAULTS: dict[str, tuple[Faults, type[SnapshotError], str]] = {
-    "cut at once": (Faults(cut=0), InterruptedStreamError, "ended before its first byte|closed the connection"),
+    "cut at once": (Faults(cut=0), InterruptedStreamError, "sent an empty response|closed the connection"),
     "cut in the header": (Faults(cut=1), InterruptedStreamError, "closed the connection"),
     "cut in the middle": (Faults(cut=len(MONDAY) // 2), InterruptedStreamError, "closed the connection"),
     "cut in the last byte": (Faults(cut=len(MONDAY) - 1), InterruptedStreamError, "closed the connection"),
-    "wrong digest": (Faults(digest="wrong"), DigestError, "arrived altered"),
+    "wrong digest": (Faults(digest="wrong"), DigestError, "altered in transit"),
     "corrupt": (Faults(corrupt=True), ArchiveError, "damaged|hash check failed"),
-    "corrupt, wrong digest": (Faults(corrupt=True, digest="wrong"), DigestError, "arrived altered"),
+    "corrupt, wrong digest": (Faults(corrupt=True, digest="wrong"), DigestError, "altered in transit"),
     "corrupt, no digest": (Faults(corrupt=True, digest="missing"), ArchiveError, "damaged|hash check failed"),
     "forbidden": (Faults(forbidden=True), PermissionDeniedError, "returned 403 .*: Permission denied"),
     "no leader": (Faults(no_leader=True), NoLeaderError, "returned 500 .*: No cluster leader"),

@@ -122,7 +122,7 @@ def test_an_unknown_ca_is_an_error_that_names_the_variable(
     cluster = served(tls_cert=pem("server.pem"))
     client = Client(cluster.address, token=cluster.token, ca_cert=pem(trusted) if trusted else None)
     error = error_of(TLSError, lambda: client.save(tmp_path / "a.snap"))
-    assert "certificate is not accepted" in error.message
+    assert "certificate was rejected" in error.message
     assert "NOMAD_CACERT" in error.advice
     error_of(TLSError, lambda: client.restore(MONDAY))
     assert list(tmp_path.iterdir()) == []
@@ -139,7 +139,7 @@ def test_a_certificate_for_another_name_needs_tls_server_name(
     assert_works(client(NAME), tmp_path)
     for wrong in (None, "", "client.global.nomad"):
         error = error_of(TLSError, client(wrong).leader)
-        assert "certificate is not accepted" in error.message
+        assert "certificate was rejected" in error.message
         assert "NOMAD_TLS_SERVER_NAME" in error.advice
 
 
@@ -231,7 +231,7 @@ def test_a_tls_alert_about_the_client_certificate_is_explained(
         client = Client(address, ca_cert=pem("ca.pem"), client_cert=pem(cert) if cert else None)
         error = error_of(TLSError, client.leader)
         shaken.result(10)
-    assert "does not accept this client" in error.message
+    assert "rejected this client" in error.message
     assert "NOMAD_CLIENT_CERT" in error.advice
 
 
@@ -264,7 +264,7 @@ def test_certificate_files_are_ignored_without_tls() -> None:
 def test_https_to_an_http_port_is_explained(served: Any) -> None:
     address = served().address.replace("http://", "https://")
     error = error_of(TLSError, Client(address, skip_verify=True).leader)
-    assert "does not speak https" in error.message
+    assert "does not use HTTPS" in error.message
     assert "http://" in error.advice
 
 
@@ -403,7 +403,7 @@ def test_ipv6_works() -> None:
 def test_an_invalid_server_certificate_is_an_error(options: dict[str, str], pem: Callable[[str], Path]) -> None:
     paths = {name: pem(file) for name, file in options.items()}
     error = error_of(SnapshotError, lambda: snapkit.serve(MONDAY, **paths))
-    assert "TLS can't be set up" in error.message
+    assert "TLS setup failed" in error.message
 
 
 def test_a_used_or_impossible_address_is_an_error(tmp_path: Path) -> None:

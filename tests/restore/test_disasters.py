@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 import snapkit
-from snapkit.client.task_probe import COMMAND, read_answer
+from snapkit.client.task_probe import COMMAND, read_task_status
 from snapkit.restore.journal import read
 from snapkit.restore.restore import Plan, PlanChangedError, plan, preflight
 from snapkit.restore.workloads import find_workloads, restart_command
@@ -87,4 +87,4 @@ def test_an_allocation_that_failed_since_the_backup_is_restarted_unless_nomad_do
 )
 def test_only_a_clear_answer_to_a_probe_counts(reason: str, is_running: bool | None) -> None:
     frame = bytes([0x88, len(reason) + 2, 3, 0xF3]) + reason.encode()
-    assert read_answer(io.BytesIO(frame)) is is_running
+    assert read_task_status(io.BytesIO(frame)) is is_running

@@ -50,7 +50,7 @@ def wait_until(condition: Callable[[], bool]) -> None:
 def awake(cluster: ServedCluster) -> list[str]:
     """Return the states that are in memory."""
     assert cluster.days is not None
-    return [day.name for day in cluster.days.all if day.cluster is not None and day.cluster._state.is_awake]
+    return [day.name for day in cluster.days.all if day.cluster is not None and day.cluster._state.is_loaded]
 
 
 def test_the_newest_state_answers_and_every_other_one_has_a_path_and_a_user(week: ServedCluster) -> None:

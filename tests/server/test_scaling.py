@@ -137,7 +137,7 @@ def test_a_slow_read_blocks_nothing_and_keeps_its_state(cluster, monkeypatch):
         cluster.sleep()
         send(cluster, "job/web", "DELETE", namespace="shop", purge="true")
         assert "web" not in [job["ID"] for job in send(cluster, "jobs", namespace="shop").body]
-        assert old_state.is_awake
+        assert old_state.is_loaded
     assert ("shop", "web") in [(job["Namespace"], job["ID"]) for job in slow.result().body]
     assert old_state.file.closed
 

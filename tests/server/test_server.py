@@ -96,14 +96,14 @@ def test_an_unreadable_source_is_an_error(serve: Callable[..., ServedCluster]) -
 
 def test_a_used_port_is_an_error(serve: Callable[..., ServedCluster]) -> None:
     first = serve(FRIDAY)
-    with pytest.raises(snapkit.SnapshotError, match="can't be used"):
+    with pytest.raises(snapkit.SnapshotError, match="Can't listen"):
         serve(FRIDAY, port=int(first.address.rpartition(":")[2]))
 
 
 def test_a_used_path_of_a_unix_socket_is_an_error(tmp_path: Path, serve: Callable[..., ServedCluster]) -> None:
     path = tmp_path / "nomad.sock"
     path.touch()
-    with pytest.raises(snapkit.SnapshotError, match="Name a new file in an existing folder"):
+    with pytest.raises(snapkit.SnapshotError, match="Specify a new file in an existing directory"):
         serve(FRIDAY, uds=path)
 
 
@@ -114,7 +114,7 @@ def test_a_failed_start_leaves_no_unix_socket(tmp_path: Path, serve: Callable[..
             serve(source, uds=path, **options)
         assert not path.exists()
     serve(FRIDAY, uds=path)
-    with pytest.raises(snapkit.SnapshotError, match="can't be used"):
+    with pytest.raises(snapkit.SnapshotError, match="Can't listen"):
         serve(b"damaged", uds=path)
     assert path.is_socket(), "it belongs to the running server"
 
@@ -479,7 +479,7 @@ def test_extra_slashes_are_redirected(friday: ServedCluster) -> None:
         (b"[]", "json: cannot unmarshal array into Go value"),
         (b"1", "json: cannot unmarshal number into Go value"),
         (b"null", "Job must be specified"),
-        (b"[" * 100_000, "the body is no JSON, or is nested too deep"),
+        (b"[" * 100_000, "the body is not JSON, or is nested too deeply"),
         (
             b'{"Job":{"ID":""}}',
             "3 errors occurred:\n\t* Missing job ID\n\t* Missing job name\n\t* Missing job task groups\n\n",

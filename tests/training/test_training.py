@@ -603,7 +603,7 @@ def test_exercise_5_accepts_a_recovery_by_command(one_job: live.OneJob, capsys: 
 @pytest.fixture
 def drill(here: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[live.Drill]:
     monkeypatch.setattr(live, "LEADERLESS", 600.0)  # until a test elects a leader
-    monkeypatch.setattr("snapkit.client.client.PATIENCE", 1.0)
+    monkeypatch.setattr("snapkit.client.client.DEFAULT_WAIT", 1.0)
     exercise = training.exercise(6)
     assert isinstance(exercise, live.Drill)
     yield exercise

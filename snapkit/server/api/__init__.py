@@ -1,8 +1,8 @@
-"""Answers the requests of Nomad's HTTP API from a snapshot. Each endpoint is a function and knows nothing of HTTP.
+"""Implements Nomad's HTTP API on a snapshot. Each endpoint is a function that is independent of the HTTP server.
 
-Answers have the form of Nomad 2.0.5, with the fields that the snapshot's release has. Lists contain stubs, and requests
-for one object return all of it. The supported writes are those that restore single objects, and some that operators
-use. No allocation is ever scheduled.
+Responses have the format of Nomad 2.0.5, with the fields of the snapshot's release. Lists contain stubs, and a request
+for one object returns the complete object. The supported writes are those that restore single objects, and some common
+operator actions. No allocation is ever scheduled.
 Source: Nomad's command/agent/*_endpoint.go for the paths, nomad/*_endpoint.go for the required permissions.
 """
 

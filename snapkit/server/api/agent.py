@@ -1,41 +1,41 @@
-"""The endpoints about the server and its cluster. Most of their answers do not come from the snapshot."""
+"""The endpoints about the server and its cluster. Most of their responses do not come from the snapshot."""
 
 from __future__ import annotations
 
 from datetime import UTC, datetime
 
-from snapkit.server.api.core import Answer, Api, ApiError, Object, Request, Server, authorize, query_meta, route
+from snapkit.server.api.core import Api, ApiError, Object, Request, Response, Server, authorize, query_meta, route
 
 # -- the server itself
 
 
 @route("/status/leader", public=True)
-def status_leader(api: Api, request: Request) -> Answer:
+def status_leader(api: Api, request: Request) -> Response:
     if not api.server.leader:
         raise ApiError(500, "No cluster leader")
-    return Answer(api.server.rpc)
+    return Response(api.server.rpc)
 
 
 @route("/status/peers", public=True)
-def status_peers(api: Api, request: Request) -> Answer:
-    return Answer([api.server.rpc])
+def status_peers(api: Api, request: Request) -> Response:
+    return Response([api.server.rpc])
 
 
 @route("/regions", public=True)
-def regions(api: Api, request: Request) -> Answer:
-    return Answer([api.server.region])
+def regions(api: Api, request: Request) -> Response:
+    return Response([api.server.region])
 
 
 @route("/agent/members")
-def agent_members(api: Api, request: Request) -> Answer:
+def agent_members(api: Api, request: Request) -> Response:
     authorize(request.acl.allow_node("read"))
     server = api.server
     body = {"ServerName": server.name, "ServerRegion": server.region, "ServerDC": server.datacenter}
-    return Answer(body | {"Members": [_member(server)]})
+    return Response(body | {"Members": [_member(server)]})
 
 
-#: What Nomad 2.0.5 reports about a cluster of one server, and the versions of Serf's protocols.
-_ALONE = {"role": "nomad", "revision": "", "vsn": "1", "bootstrap": "1", "expect": "1", "raft_vsn": "3"}
+#: The member tags of a single-server cluster in Nomad 2.0.5, and the versions of Serf's protocols.
+_SINGLE_SERVER = {"role": "nomad", "revision": "", "vsn": "1", "bootstrap": "1", "expect": "1", "raft_vsn": "3"}
 _PROTOCOLS = {
     "ProtocolMin": 1,
     "ProtocolMax": 5,
@@ -47,7 +47,7 @@ _PROTOCOLS = {
 
 
 def _member(server: Server) -> Object:
-    tags = _ALONE | {
+    tags = _SINGLE_SERVER | {
         "region": server.region,
         "dc": server.datacenter,
         "build": server.version,
@@ -60,7 +60,7 @@ def _member(server: Server) -> Object:
 
 
 @route("/agent/self")
-def agent_self(api: Api, request: Request) -> Answer:
+def agent_self(api: Api, request: Request) -> Response:
     authorize(request.acl.allow_agent("read"))
     server = api.server
     config = {
@@ -85,43 +85,43 @@ def agent_self(api: Api, request: Request) -> Answer:
         "last_snapshot_index": str(server.restored),
     }
     stats = {"nomad": nomad | {"leader": str(server.leader).lower()}, "raft": raft}
-    return Answer({"config": config, "member": _member(server), "stats": stats})
+    return Response({"config": config, "member": _member(server), "stats": stats})
 
 
 @route("/agent/servers")
-def agent_servers(api: Api, request: Request) -> Answer:
+def agent_servers(api: Api, request: Request) -> Response:
     authorize(request.acl.allow_agent("read"))
     raise ApiError(501, "Invalid method")  # only agents that are also clients return a list
 
 
 @route("/agent/health", public=True)
-def agent_health(api: Api, request: Request) -> Answer:
+def agent_health(api: Api, request: Request) -> Response:
     kind = request.query.get("type")
     if kind == "client":
-        return Answer({"client": {"ok": False, "message": "client not enabled"}}, status=500)
-    return Answer({"server": {"ok": True, "message": "ok"}} if kind in (None, "", "server") else {})
+        return Response({"client": {"ok": False, "message": "client not enabled"}}, status=500)
+    return Response({"server": {"ok": True, "message": "ok"}} if kind in (None, "", "server") else {})
 
 
 @route("/metrics", public=True)
-def metrics(api: Api, request: Request) -> Answer:
+def metrics(api: Api, request: Request) -> Response:
     """Return empty lists: no metrics are collected."""
     now = datetime.fromtimestamp(api.now // 10**9, UTC)
     body: Object = {"Timestamp": f"{now:%Y-%m-%d %H:%M:%S} +0000 UTC"}
-    return Answer(body | {"Counters": [], "Gauges": [], "Points": [], "Samples": []})
+    return Response(body | {"Counters": [], "Gauges": [], "Points": [], "Samples": []})
 
 
 @route("/operator/license")
-def license_(api: Api, request: Request) -> Answer:
+def license_(api: Api, request: Request) -> Response:
     """Return nothing: only Nomad Enterprise has a license."""
-    return Answer(None, status=204)
+    return Response(None, status=204)
 
 
 @route("/operator/raft/configuration")
-def raft_configuration(api: Api, request: Request) -> Answer:
+def raft_configuration(api: Api, request: Request) -> Response:
     authorize(request.acl.management)
     server = api.server
     peer = _peer(server) | {"Node": server.member, "RaftProtocol": "3"}
-    return Answer({"Servers": [peer], "Index": 0})
+    return Response({"Servers": [peer], "Index": 0})
 
 
 def _peer(server: Server) -> Object:
@@ -129,7 +129,7 @@ def _peer(server: Server) -> Object:
 
 
 @route("/operator/autopilot/health")
-def autopilot_health(api: Api, request: Request) -> Answer:
+def autopilot_health(api: Api, request: Request) -> Response:
     authorize(request.acl.allow_operator("read"))
     server = api.server
     health = _peer(server) | {
@@ -143,11 +143,11 @@ def autopilot_health(api: Api, request: Request) -> Answer:
         "StableSince": "1970-01-01T00:00:00Z",
     }
     body = {"Healthy": server.leader, "FailureTolerance": 0, "Leader": server.id, "Voters": [server.id]}
-    return Answer(body | {"Servers": [health]})
+    return Response(body | {"Servers": [health]})
 
 
 @route("/operator/autopilot/configuration")
-def autopilot_configuration(api: Api, request: Request) -> Answer:
+def autopilot_configuration(api: Api, request: Request) -> Response:
     """Return Nomad's defaults, because a snapshot does not contain autopilot's configuration."""
     authorize(request.acl.allow_operator("read"))
     body = {
@@ -162,12 +162,12 @@ def autopilot_configuration(api: Api, request: Request) -> Answer:
         "CreateIndex": 0,
         "ModifyIndex": 0,
     }
-    return Answer(body)
+    return Response(body)
 
 
 @route("/operator/scheduler/configuration")
-def scheduler_configuration(api: Api, request: Request) -> Answer:
+def scheduler_configuration(api: Api, request: Request) -> Response:
     authorize(request.acl.allow_operator("read"))
     config = api.get("scheduler_config", missing=ApiError(404, "scheduler config not found"))
     index = int(config["ModifyIndex"])
-    return Answer({"SchedulerConfig": config, **query_meta(index)}, index)
+    return Response({"SchedulerConfig": config, **query_meta(index)}, index)

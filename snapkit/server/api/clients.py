@@ -1,7 +1,7 @@
 """The endpoints that a server forwards to its clients: logs, files, shells and statistics.
 
-They check the request and then refuse it, because a backup has no clients. After a restore, as people practise it, the
-statistics tell which allocations would still run.
+They validate the request and then reject it, because a backup has no clients. After a practice restore, the statistics
+endpoint reports which allocations would still be running.
 """
 
 from __future__ import annotations
@@ -10,57 +10,57 @@ import time
 from collections.abc import Mapping
 from typing import Any
 
-from snapkit.server.api.core import Answer, Api, ApiError, Object, Request, authorize, route
+from snapkit.server.api.core import Api, ApiError, Object, Request, Response, authorize, route
 
 NO_PATH = "No path to node: this is a backup, and its tasks run elsewhere"
 
-#: The statistics of an allocation that still runs. They have no figures, but show that a client knows it.
+#: The statistics of an allocation that is still running. They are empty, but prove that a client has it.
 _STATS: Mapping[str, Any] = {
     "ResourceUsage": {"MemoryStats": None, "CpuStats": None, "DeviceStats": []}, "Tasks": {},
 }  # fmt: skip
 
 
-@route("/client/fs/{what}/")
-def no_allocation(api: Api, request: Request) -> Answer:
+@route("/client/fs/{action}/")
+def no_allocation(api: Api, request: Request) -> Response:
     raise ApiError(400, "must provide a valid alloc id")
 
 
-@route("/client/fs/{what}/{id:path}")
-def files(api: Api, request: Request) -> Answer:
-    rights = ["read-fs"]
-    if request.path["what"] == "logs":
-        rights.append("read-logs")
+@route("/client/fs/{action}/{id:path}")
+def files(api: Api, request: Request) -> Response:
+    capabilities = ["read-fs"]
+    if request.path["action"] == "logs":
+        capabilities.append("read-logs")
         if not request.query.get("task"):
             raise ApiError(400, "must provide task name")
-    _require_allocation(api, request, *rights)
+    _require_allocation(api, request, *capabilities)
     raise ApiError(404, NO_PATH)
 
 
-#: The rights to act on an allocation. Everything else needs `read-job`.
-_RIGHTS = {"gc": "submit-job", **dict.fromkeys(("restart", "signal", "pause", "resume"), "alloc-lifecycle")}
+#: The capability for each action on an allocation. All others need `read-job`.
+_CAPABILITIES = {"gc": "submit-job", **dict.fromkeys(("restart", "signal", "pause", "resume"), "alloc-lifecycle")}
 
 
-@route("/client/allocation/{id}/{what}", "GET", "PUT", "POST", "DELETE", bodiless=True)
-def allocation(api: Api, request: Request) -> Answer:
-    what, ended = request.path["what"], api.server.ended
-    alloc = _require_allocation(api, request, _RIGHTS.get(what, "read-job"))
-    if what != "stats" or ended is None:  # only after a restore is it known which allocations still run
+@route("/client/allocation/{id}/{action}", "GET", "PUT", "POST", "DELETE", bodiless=True)
+def allocation(api: Api, request: Request) -> Response:
+    action, ended = request.path["action"], api.server.ended
+    alloc = _require_allocation(api, request, _CAPABILITIES.get(action, "read-job"))
+    if action != "stats" or ended is None:  # only after a restore is it known which allocations still run
         raise ApiError(404, NO_PATH)
     if alloc["ID"] in ended or alloc["ClientStatus"] != "running":
         raise _unknown(alloc["ID"])
-    return Answer({**_STATS, "Timestamp": time.time_ns()})
+    return Response({**_STATS, "Timestamp": time.time_ns()})
 
 
 @route("/allocation/{id}/checks")
-def checks(api: Api, request: Request) -> Answer:
+def checks(api: Api, request: Request) -> Response:
     _require_allocation(api, request, "read-job")
     raise ApiError(404, NO_PATH)
 
 
-def _require_allocation(api: Api, request: Request, *rights: str) -> Object:
-    """Return the allocation in the path, if it exists and the caller has one of the permissions."""
+def _require_allocation(api: Api, request: Request, *capabilities: str) -> Object:
+    """Return the allocation in the path, if it exists and the caller has one of the capabilities."""
     alloc = api.get("allocs", request.path["id"], missing=_unknown(request.path["id"]))
-    request.require(*rights, namespace=alloc["Namespace"])
+    request.require(*capabilities, namespace=alloc["Namespace"])
     return alloc
 
 
@@ -71,21 +71,21 @@ def _unknown(alloc_id: str) -> ApiError:
 @route("/client/stats")
 @route("/client/metadata")
 @route("/client/identity")
-def read_node(api: Api, request: Request) -> Answer:
-    return _refuse_for_node(api, request, "read")
+def read_node(api: Api, request: Request) -> Response:
+    return _reject_node_request(api, request, "read")
 
 
 @route("/client/gc", "GET", "PUT", "POST", bodiless=True)
 @route("/client/metadata", "PUT", "POST")
 @route("/client/identity/renew", "PUT", "POST")
-def write_node(api: Api, request: Request) -> Answer:
-    return _refuse_for_node(api, request, "write")
+def write_node(api: Api, request: Request) -> Response:
+    return _reject_node_request(api, request, "write")
 
 
-def _refuse_for_node(api: Api, request: Request, right: str) -> Answer:
+def _reject_node_request(api: Api, request: Request, level: str) -> Response:
     node = request.query.get("node_id") or str(request.body.get("NodeID") or "")
     if not node:
         raise ApiError(400, "No local Node and node_id not provided")
-    authorize(request.acl.allow_node(right))
+    authorize(request.acl.allow_node(level))
     api.get("nodes", node, missing=ApiError(404, f"Unknown node {node}"))
     raise ApiError(404, NO_PATH)

@@ -1,7 +1,7 @@
 """The parts that all endpoints share.
 
-An endpoint is a function with `@route`. It gets an `Api`, which reads and changes one snapshot, and a `Request`. It
-returns an `Answer`, or raises an `ApiError`.
+An endpoint is a function with `@route`. It receives an `Api`, which reads and edits one snapshot, and a `Request`. It
+returns a `Response`, or raises an `ApiError`.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from snapkit.snapshot.edit import Edits
 
 
 class ApiError(Exception):
-    """An error response, with Nomad's text."""
+    """An error response, with Nomad's message."""
 
     def __init__(self, status: int, text: str, index: int | None = None) -> None:
         super().__init__(status, text)
@@ -48,13 +48,13 @@ class Server:
     host: str  # the host of all addresses
     port: int  # the HTTP port. The API reports the next two ports for RPC and Serf
     version: str  # the Nomad version that the server claims to have
-    name: str = "snapkit"  # the name
-    region: str = "global"  # the region
-    datacenter: str = "dc1"  # the datacenter
+    name: str = "snapkit"
+    region: str = "global"
+    datacenter: str = "dc1"
     leader: bool = True  # whether the cluster has a leader
     tls: bool = False  # whether the server uses TLS
     reached_at: str = ""  # the address that the client used, as `host:port`
-    #: The allocations of the state that no client runs; None if the state was never restored.
+    #: The allocations in the state that no client is running; None if the state was never restored.
     ended: frozenset[str] | None = None
     restored: int = 0  # the Raft index of the last restore; 0 if the state was never restored
 
@@ -88,7 +88,7 @@ class Session:
         self._issued: dict[str, tuple[str, float]] = {}  # by one-time token: the secret, and the Unix time of expiry
 
     def issue(self, secret: str, seconds: float) -> str:
-        """Return a new one-time token for a token's secret. It works for some seconds."""
+        """Return a new one-time token for a token's secret. It expires after `seconds`."""
         one_time = str(uuid.uuid4())
         self._issued[one_time] = (secret, time.time() + seconds)
         return one_time
@@ -103,7 +103,7 @@ class Session:
 @dataclass(frozen=True, slots=True)
 class Request:
     query: Mapping[str, str]  # the query parameters
-    identity: Identity  # the caller and its rights
+    identity: Identity  # the caller and its permissions
     path: Mapping[str, str] = field(default_factory=dict)  # the parts of the path that the route's pattern captured
     #: The JSON object in the body; empty if the request has no body.
     body: Mapping[str, Any] = field(default_factory=dict)
@@ -143,19 +143,19 @@ class Request:
             raise ApiError(500, f'Failed to parse value of "{name}" ({value}) as a bool: {error}') from error
 
     def number(self, name: str) -> int | None:
-        """Return a parameter that is a whole number; None if it is missing."""
+        """Return an unsigned integer parameter; None if it is missing."""
         value = self.query.get(name)
         if not value:
             return None
         if not value.isdecimal() or not value.isascii():
-            words = f'strconv.ParseUint: parsing "{value}": invalid syntax'
-            raise ApiError(500, f'Failed to parse value of "{name}" ({value}) as a uint64: {words}')
+            reason = f'strconv.ParseUint: parsing "{value}": invalid syntax'
+            raise ApiError(500, f'Failed to parse value of "{name}" ({value}) as a uint64: {reason}')
         return int(value)
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
-    body: Any  # the value to send as JSON. If it is None, only an answer to a read that has an index sends `null`
+class Response:
+    body: Any  # the value to send as JSON. None is sent as `null` only for a read that has an index
     index: int | None = None  # the X-Nomad-Index header; None if Nomad does not send it
     next_token: str = ""  # the X-Nomad-Nexttoken header
     status: int = 200  # the HTTP status
@@ -164,7 +164,7 @@ class Answer:
     list_index: int = 0
 
 
-Handler = Callable[["Api", Request], Answer]
+Handler = Callable[["Api", Request], Response]
 
 
 @dataclass(frozen=True, slots=True)
@@ -174,7 +174,7 @@ class Route:
     #: The path. `{x}` captures one segment, `{x:path}` one or more, and `{x:job}` a job's ID. The last does not match
     #: endpoints below a job.
     pattern: str
-    handler: Handler  # the function that returns the answer
+    handler: Handler  # the function that returns the response
     methods: tuple[str, ...] = ("GET",)  # the HTTP methods
     public: bool = False  # whether the token is ignored, so that an unknown one is accepted too
     bodiless: bool = False  # whether a PUT or POST may have no body
@@ -193,7 +193,7 @@ def route(pattern: str, *methods: str, public: bool = False, bodiless: bool = Fa
     return register
 
 
-#: A function that shortens an object for a list. `dict` leaves it complete.
+#: A function that reduces an object to its list stub. `dict` leaves it complete.
 Stub = Callable[[Object], Object]
 
 
@@ -205,7 +205,7 @@ class Api:
     authority: Authority
     server: Server
     session: Session
-    keystore: str | None  # the folder with the root keys, if the state does not have them
+    keystore: str | None  # the directory with the root keys, if the state does not have them
     cache: Cache  # the values that were computed for this state
     next_index: int  # the Raft index of the write. A request that makes several writes increments it
     edits: Edits = field(default_factory=Edits)  # the changes of a write. The caller applies them
@@ -242,7 +242,7 @@ class Api:
         return max((int(row["Value"]) for row in rows if row is not None), default=0)
 
     def get(self, table: str, *key: str | int, missing: str | ApiError) -> Object:
-        """Return a complete object. If there is none, raise `missing`: most requests get a 404 with this text."""
+        """Return a complete object. If there is none, raise `missing`: a string becomes the message of a 404."""
         if table in LOOKUP_FAILED:
             check_uuid(str(key[0]), LOOKUP_FAILED[table][0])
         item = self.lookup(table, *key)
@@ -265,7 +265,7 @@ class Api:
     def put(self, table: str, item: Object) -> Object:
         """Write an object with the indexes of this write, and return it. A new one has no CreateIndex, or 0.
 
-        `edits.put()` writes an object as it is.
+        `edits.put()` writes an object unchanged.
         """
         written = item | {"CreateIndex": item.get("CreateIndex") or self.next_index, "ModifyIndex": self.next_index}
         self.edits.put(table, written)
@@ -282,21 +282,20 @@ class Api:
             self.edits.stamp(self.next_index, name)
 
     def time(self, after: int = 0) -> str:
-        """Return the time of the write, or some nanoseconds after it, in the form of Nomad's JSON."""
+        """Return the time of the write, or some nanoseconds after it, formatted as in Nomad's JSON."""
         return str(GoTime(*divmod(self.now + after, 10**9)))
 
-    def write_answer(self, body: Any = None, status: int = 200) -> Answer:
-        return Answer(body, self.next_index, status=status, write=True)
+    def write_response(self, body: Any = None, status: int = 200) -> Response:
+        return Response(body, self.next_index, status=status, write=True)
 
-    def job_answer(self, body: Object, index: int | None = None, *, known_leader: bool = False) -> Answer:
-        """Return the answer to a write of a job. Nomad adds the fields of structs.QueryMeta, and leaves most empty."""
+    def job_response(self, body: Object, index: int | None = None, *, known_leader: bool = False) -> Response:
+        """Return the response to a job write. Nomad adds the fields of structs.QueryMeta, and leaves most empty."""
         if index is None:
             index = self.next_index
-        return Answer(body | query_meta(index) | {"KnownLeader": known_leader}, index, write=True)
+        return Response(body | query_meta(index) | {"KnownLeader": known_leader}, index, write=True)
 
 
-#: The beginnings of errors about an ID that is not a UUID, for each table that has UUIDs: if it was sent to get one
-#: object, and as the prefix of a list.
+#: Nomad's error prefixes for an invalid UUID, by table: for the ID of one object, and for the `prefix` of a list.
 LOOKUP_FAILED = {
     "acl_tokens": ("acl token lookup failed: ", "acl token lookup failed: "),
     "allocs": ("alloc lookup failed: ", "alloc lookup failed: "),
@@ -307,23 +306,23 @@ LOOKUP_FAILED = {
 
 
 def check_uuid(text: str, error_prefix: str = "", *, is_prefix: bool = False) -> None:
-    """Check that a text is a UUID or, with `is_prefix`, its beginning. Nomad looks UUIDs up by their bytes."""
+    """Check that a string is a UUID or, with `is_prefix`, a UUID prefix. Nomad looks UUIDs up by their bytes."""
     digits = text.replace("-", "")
-    wrong = next((c for c in digits if c not in string.hexdigits), None)
+    invalid = next((c for c in digits if c not in string.hexdigits), None)
     if not is_prefix and len(text.encode()) != 36:
-        why = "UUID must be 36 characters"
+        reason = "UUID must be 36 characters"
     elif text.count("-") > 4:
-        why = f'UUID should have maximum of 4 "-"; got {text.count("-")}'
+        reason = f'UUID should have maximum of 4 "-"; got {text.count("-")}'
     elif len(digits.encode()) % 2:
-        why = "Input (without hyphens) must be even length"
-    elif wrong is not None:
-        byte = wrong.encode()[0]
-        why = f"Invalid UUID: encoding/hex: invalid byte: U+{byte:04X}"
+        reason = "Input (without hyphens) must be even length"
+    elif invalid is not None:
+        byte = invalid.encode()[0]
+        reason = f"Invalid UUID: encoding/hex: invalid byte: U+{byte:04X}"
         if chr(byte).isprintable():
-            why += f" {chr(byte)!r}"
+            reason += f" {chr(byte)!r}"
     else:
         return
-    raise ApiError(500, f"{error_prefix}index error: {why}")
+    raise ApiError(500, f"{error_prefix}index error: {reason}")
 
 
 def without(*names: str) -> Stub:
@@ -332,7 +331,7 @@ def without(*names: str) -> Stub:
 
 
 def pick(item: Object, names: Iterable[str]) -> Object:
-    """Return an object with only these fields, as far as it has them."""
+    """Return an object with only those of these fields that it has."""
     return {name: item[name] for name in names if name in item}
 
 

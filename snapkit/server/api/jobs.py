@@ -11,7 +11,7 @@ from typing import Any
 from urllib.parse import unquote_plus
 
 from snapkit.schema.codec import decompress_payload
-from snapkit.server.api.core import Answer, Api, ApiError, Object, Request, Stub, check_uuid, query_meta, route
+from snapkit.server.api.core import Api, ApiError, Object, Request, Response, Stub, check_uuid, query_meta, route
 from snapkit.server.api.lists import Selection, full_list, in_namespaces, namespace_filter, paginate, select_page
 from snapkit.server.api.table import Row
 from snapkit.server.go import TRUE, zero_struct
@@ -31,7 +31,7 @@ JOB_FIELDS = (*JOB_STUB, "Dispatched")
 
 
 @route("/jobs")
-def jobs(api: Api, request: Request) -> Answer:
+def jobs(api: Api, request: Request) -> Response:
     selection = in_namespaces(request, "list-jobs", "jobs")
     return paginate(api, request, selection, fields=JOB_FIELDS, stub=job_stub(api, request))
 
@@ -40,25 +40,25 @@ def job_stub(api: Api, request: Request) -> Stub:
     with_meta = request.flag("meta")
 
     def stub(job: Object) -> Object:
-        shown = {name: job.get(name) for name in JOB_STUB}
-        shown["Periodic"] = job.get("Periodic") is not None
+        result = {name: job.get(name) for name in JOB_STUB}
+        result["Periodic"] = job.get("Periodic") is not None
         # A dispatched child also has the `parameterized` block of its parent.
-        shown["ParameterizedJob"] = job.get("ParameterizedJob") is not None and not job.get("Dispatched")
-        shown["JobSummary"] = api.lookup("job_summaries", job["Namespace"], job["ID"])
+        result["ParameterizedJob"] = job.get("ParameterizedJob") is not None and not job.get("Dispatched")
+        result["JobSummary"] = api.lookup("job_summaries", job["Namespace"], job["ID"])
         if not with_meta:
-            shown["Meta"] = None
-        return shown
+            result["Meta"] = None
+        return result
 
     return stub
 
 
 def is_periodic_or_parameterized(job_: Mapping[str, Any]) -> bool:
-    """Whether only the children of a job run. Nomad makes no evaluations for such a job."""
+    """Whether only the children of a job run. Nomad creates no evaluations for such a job."""
     return bool(job_.get("Periodic")) or (bool(job_.get("ParameterizedJob")) and not job_.get("Dispatched"))
 
 
 @route("/job/{id:path}/allocations")
-def job_allocations(api: Api, request: Request) -> Answer:
+def job_allocations(api: Api, request: Request) -> Response:
     request.require("read-job")
     create_index = _create_index_of_job(api, request)
     rows = api.rows_of_job("allocs", *request.key)
@@ -80,23 +80,23 @@ def _create_index_of_job(api: Api, request: Request) -> int | None:
 
 
 @route("/job/{id:path}/evaluations")
-def job_evaluations(api: Api, request: Request) -> Answer:
+def job_evaluations(api: Api, request: Request) -> Response:
     request.require("read-job")
     return full_list(api, request, "evals", api.rows_of_job("evals", *request.key), ("Status", "ID"))
 
 
 @route("/job/{id:path}/deployments")
-def job_deployments(api: Api, request: Request) -> Answer:
+def job_deployments(api: Api, request: Request) -> Response:
     return full_list(api, request, "deployments", _deployments_of(api, request))
 
 
 @route("/job/{id:path}/deployment")
-def job_deployment(api: Api, request: Request) -> Answer:
+def job_deployment(api: Api, request: Request) -> Response:
     rows = _deployments_of(api, request)
     latest = None
     if rows:
         [latest] = api.table("deployments").decode([max(rows, key=lambda row: int(row["CreateIndex"]))])
-    return Answer(latest, api.index("deployments"))
+    return Response(latest, api.index("deployments"))
 
 
 def _deployments_of(api: Api, request: Request) -> list[Row]:
@@ -107,7 +107,7 @@ def _deployments_of(api: Api, request: Request) -> list[Row]:
 
 
 @route("/job/{id:path}/services")
-def job_services(api: Api, request: Request) -> Answer:
+def job_services(api: Api, request: Request) -> Response:
     request.require("read-job")
     matches = api.rows_of_job("services", *request.key)
     if not matches and api.table("jobs").find(*request.key) is None:
@@ -116,7 +116,7 @@ def job_services(api: Api, request: Request) -> Answer:
 
 
 @route("/job/{id:path}/actions")
-def job_actions(api: Api, request: Request) -> Answer:
+def job_actions(api: Api, request: Request) -> Response:
     request.require("read-job")
     job_ = api.get("jobs", *request.key, missing=ApiError(500, f'Unknown job "{request.path["id"]}"'))
     actions = [
@@ -125,11 +125,11 @@ def job_actions(api: Api, request: Request) -> Answer:
         for task in group["Tasks"] or ()
         for action in task.get("Actions") or ()
     ]
-    return Answer(actions, 0)
+    return Response(actions, 0)
 
 
 @route("/job/{id:path}/versions")
-def job_versions(api: Api, request: Request) -> Answer:
+def job_versions(api: Api, request: Request) -> Response:
     with_diffs, version_number = request.flag("diffs"), request.number("diff_version")
     tag_name = request.query.get("diff_tag")
     request.require("read-job")
@@ -141,7 +141,7 @@ def job_versions(api: Api, request: Request) -> Answer:
     if with_diffs:
         diffs = _diff_versions(versions, version_number, tag_name)
     index = max(int(v["ModifyIndex"]) for v in versions)
-    return Answer({"Versions": versions, "Diffs": diffs, **query_meta(index)}, index)
+    return Response({"Versions": versions, "Diffs": diffs, **query_meta(index)}, index)
 
 
 def _diff_versions(versions: list[Object], number: int | None, tag_name: str | None) -> list[Object] | None:
@@ -164,27 +164,27 @@ def tagged_version(versions: Iterable[Object], tag_name: str) -> Object | None:
 
 
 @route("/job/{id:path}/submission")
-def job_submission(api: Api, request: Request) -> Answer:
+def job_submission(api: Api, request: Request) -> Response:
     version = request.query.get("version", "")
     if not version.isdecimal():
         raise ApiError(400, "Unable to parse job submission version parameter")
     request.require("read-job")
     submission = api.get("job_submissions", *request.key, int(version), missing="job source not found")
-    submission["VariableFlags"] = {  # the state has them escaped
+    submission["VariableFlags"] = {  # they are URL-encoded in the state
         name: unquote_plus(value) for name, value in (submission.get("VariableFlags") or {}).items()
     } or None
-    return Answer(submission, submission["JobModifyIndex"])
+    return Response(submission, submission["JobModifyIndex"])
 
 
 @route("/job/{id:path}/summary")
-def job_summary(api: Api, request: Request) -> Answer:
+def job_summary(api: Api, request: Request) -> Response:
     request.require("read-job")
     summary = api.get("job_summaries", *request.key, missing="job not found")
-    return Answer(summary, summary["ModifyIndex"])
+    return Response(summary, summary["ModifyIndex"])
 
 
 @route("/job/{id:path}/scale")
-def job_scale(api: Api, request: Request) -> Answer:
+def job_scale(api: Api, request: Request) -> Response:
     request.require("read-job", "read-job-scaling")
     last_index = max((row["Value"] for row in api.rows("indexes")), default=0)  # a blocking query can wait for the job
     job_ = api.get("jobs", *request.key, missing=ApiError(404, "job not found", last_index))
@@ -216,18 +216,18 @@ def job_scale(api: Api, request: Request) -> Answer:
         "JobStopped": job_["Stop"],
         "TaskGroups": groups,
     }
-    return Answer(body, index)
+    return Response(body, index)
 
 
 @route("/job/{id:job}")
-def job(api: Api, request: Request) -> Answer:
+def job(api: Api, request: Request) -> Response:
     request.require("read-job")
     job_ = api.get("jobs", *request.key, missing="job not found")
     if job_.get("Payload"):  # it is compressed in the state
         payload = base64.b64decode(job_["Payload"])
-        plain = decompress_payload(payload)
-        job_["Payload"] = base64.b64encode(payload if plain is None else plain).decode()
-    return Answer(job_, job_["ModifyIndex"])
+        decompressed = decompress_payload(payload)
+        job_["Payload"] = base64.b64encode(payload if decompressed is None else decompressed).decode()
+    return Response(job_, job_["ModifyIndex"])
 
 
 # -- allocations, evaluations, deployments
@@ -237,7 +237,7 @@ _ALLOC_STUB = zero_struct("AllocListStub")
 
 
 @route("/allocations")
-def allocations(api: Api, request: Request) -> Answer:
+def allocations(api: Api, request: Request) -> Response:
     selection = in_namespaces(request, "read-job", "allocs")
     return paginate(api, request, selection, stub=alloc_stub(request), fields=alloc_fields(request))
 
@@ -256,35 +256,35 @@ def alloc_stub(request: Request) -> Stub:
     resources, task_states = request.flag("resources"), request.flag("task_states", default=True)
 
     def stub(alloc: Object) -> Object:
-        shown = {name: alloc.get(name, default) for name, default in _ALLOC_STUB.items()}
+        result = {name: alloc.get(name, default) for name, default in _ALLOC_STUB.items()}
         job_ = alloc.get("Job") or {}
-        shown["JobType"], shown["JobVersion"] = job_.get("Type", ""), job_.get("Version", 0)
-        shown["DesiredTransition"] = _ALLOC_STUB["DesiredTransition"] | (alloc.get("DesiredTransition") or {})
+        result["JobType"], result["JobVersion"] = job_.get("Type", ""), job_.get("Version", 0)
+        result["DesiredTransition"] = _ALLOC_STUB["DesiredTransition"] | (alloc.get("DesiredTransition") or {})
         if not resources:
-            shown["AllocatedResources"] = None
+            result["AllocatedResources"] = None
         if not task_states:
-            shown["TaskStates"] = None
-        return shown
+            result["TaskStates"] = None
+        return result
 
     return stub
 
 
 def is_terminal(alloc: Object) -> bool:
-    """Whether an allocation has ended or must stop."""
+    """Whether an allocation is terminal: it has ended, or its desired status is stop or evict."""
     must_stop = alloc.get("DesiredStatus") in ("stop", "evict")
     return must_stop or alloc.get("ClientStatus") in ("complete", "failed", "lost")
 
 
 @route("/allocation/{id}")
-def allocation(api: Api, request: Request) -> Answer:
+def allocation(api: Api, request: Request) -> Response:
     alloc = api.get("allocs", request.path["id"], missing="alloc not found")
     if not request.acl.allow_namespace(alloc["Namespace"], "read-job"):
         raise ApiError(500, f'Unknown allocation "{alloc["ID"]}"')
-    return Answer(alloc, alloc["ModifyIndex"])
+    return Response(alloc, alloc["ModifyIndex"])
 
 
 @route("/allocation/{id}/services")
-def allocation_services(api: Api, request: Request) -> Answer:
+def allocation_services(api: Api, request: Request) -> Response:
     request.require("read-job")
     missing = ApiError(404, "allocation not found", 0)
     alloc = api.get("allocs", request.path["id"], missing=missing)
@@ -294,7 +294,7 @@ def allocation_services(api: Api, request: Request) -> Answer:
 
 
 @route("/evaluations")
-def evaluations(api: Api, request: Request) -> Answer:
+def evaluations(api: Api, request: Request) -> Response:
     return paginate(api, request, _select_evaluations(request))
 
 
@@ -307,18 +307,18 @@ def _select_evaluations(request: Request) -> Selection:
 
 
 @route("/evaluations/count")
-def evaluations_count(api: Api, request: Request) -> Answer:
+def evaluations_count(api: Api, request: Request) -> Response:
     index = api.index("evals")
     page = select_page(api, request, _select_evaluations(request))
-    return Answer({"Count": len(page.rows)} | query_meta(index), index)
+    return Response({"Count": len(page.rows)} | query_meta(index), index)
 
 
 @route("/evaluation/{id}/allocations")
-def evaluation_allocations(api: Api, request: Request) -> Answer:
+def evaluation_allocations(api: Api, request: Request) -> Response:
     return _allocations_by(api, request, "EvalID")
 
 
-def _allocations_by(api: Api, request: Request, field: str) -> Answer:
+def _allocations_by(api: Api, request: Request, field: str) -> Response:
     """Return the allocations whose field has the ID in the path, from all namespaces."""
     check_uuid(request.path["id"])
     request.require("read-job")
@@ -329,12 +329,12 @@ def _allocations_by(api: Api, request: Request, field: str) -> Answer:
 
 
 @route("/evaluation/{id}")
-def evaluation(api: Api, request: Request) -> Answer:
+def evaluation(api: Api, request: Request) -> Response:
     eval_ = api.get("evals", request.path["id"], missing="eval not found")
     request.require("read-job", namespace=eval_["Namespace"])
     if request.flag("related") and (related := _related(api, eval_)):
         eval_["RelatedEvals"] = related
-    return Answer(eval_, eval_["ModifyIndex"])
+    return Response(eval_, eval_["ModifyIndex"])
 
 
 _EVAL_STUB = zero_struct("EvaluationStub")
@@ -357,28 +357,28 @@ def _related(api: Api, start: Object) -> list[Object]:
 
 
 @route("/deployments")
-def deployments(api: Api, request: Request) -> Answer:
+def deployments(api: Api, request: Request) -> Response:
     return paginate(api, request, in_namespaces(request, "read-job", "deployments"))
 
 
 @route("/deployment/allocations/{id}")
-def deployment_allocations(api: Api, request: Request) -> Answer:
+def deployment_allocations(api: Api, request: Request) -> Response:
     return _allocations_by(api, request, "DeploymentID")
 
 
 @route("/deployment/{id}")
-def deployment(api: Api, request: Request) -> Answer:
+def deployment(api: Api, request: Request) -> Response:
     deployment_ = api.get("deployments", request.path["id"], missing="deployment not found")
     if not request.acl.allow_namespace(deployment_["Namespace"], "read-job"):
         raise ApiError(404, "deployment not found", api.index("deployments"))
-    return Answer(deployment_, deployment_["ModifyIndex"])
+    return Response(deployment_, deployment_["ModifyIndex"])
 
 
 # -- services and scaling
 
 
 @route("/services")
-def services(api: Api, request: Request) -> Answer:
+def services(api: Api, request: Request) -> Response:
     tags: dict[str, dict[str, set[str]]] = {}
     selection = in_namespaces(request, "read-job", "services")
     for service_ in filter(selection.predicate, api.rows("services", **selection.values)):
@@ -388,21 +388,21 @@ def services(api: Api, request: Request) -> Answer:
         {"Namespace": ns, "Services": [{"ServiceName": name, "Tags": sorted(t)} for name, t in sorted(names.items())]}
         for ns, names in sorted(tags.items())
     ]
-    return Answer(body, api.index("services"))
+    return Response(body, api.index("services"))
 
 
 @route("/service/{name}")
-def service(api: Api, request: Request) -> Answer:
+def service(api: Api, request: Request) -> Response:
     selection = in_namespaces(request, "read-job", "services").where(ServiceName=request.path["name"])
-    answer = paginate(api, request, selection, ("Namespace", "ID"), reversible=False, by_prefix=False)
+    response = paginate(api, request, selection, ("Namespace", "ID"), reversible=False, by_prefix=False)
     choice = request.query.get("choose")
     if choice:
-        return replace(answer, body=_choose_services(choice, answer.body))
-    return answer
+        return replace(response, body=_choose_services(choice, response.body))
+    return response
 
 
 def _choose_services(choice: str, services_: list[Object]) -> list[Object]:
-    """Return some of the services, always the same ones for a key, by rendezvous hashing.
+    """Return a subset of the services that is stable for a key, by rendezvous hashing.
 
     `choice` has the form `NUMBER|KEY`.
     """
@@ -412,14 +412,14 @@ def _choose_services(choice: str, services_: list[Object]) -> list[Object]:
 
     def weight(service_: Object) -> bytes:
         names = ("AllocID", "ID", "Namespace", "Address", "ServiceName")
-        texts = (*(service_[name] for name in names), *(service_["Tags"] or ()), key)
-        return hashlib.sha256(int(service_["Port"]).to_bytes(8, "big") + "".join(texts).encode()).digest()
+        parts = (*(service_[name] for name in names), *(service_["Tags"] or ()), key)
+        return hashlib.sha256(int(service_["Port"]).to_bytes(8, "big") + "".join(parts).encode()).digest()
 
     return sorted(services_, key=weight)[: int(number)]
 
 
 @route("/scaling/policies")
-def scaling_policies(api: Api, request: Request) -> Answer:
+def scaling_policies(api: Api, request: Request) -> Response:
     names = ("ID", "Enabled", "Type", "Target", "CreateIndex", "ModifyIndex")
     may_list = namespace_filter(request, "list-scaling-policies")
     policies = [row for row in api.rows("scaling_policies") if may_list(row["Target"].get("Namespace", "default"))]
@@ -431,7 +431,7 @@ def scaling_policies(api: Api, request: Request) -> Answer:
 
 
 @route("/scaling/policy/{id}")
-def scaling_policy(api: Api, request: Request) -> Answer:
+def scaling_policy(api: Api, request: Request) -> Response:
     policy = api.get("scaling_policies", request.path["id"], missing="policy not found")
     request.require("read-scaling-policy", namespace=policy["Target"].get("Namespace", "default"))
-    return Answer(policy, policy["ModifyIndex"])
+    return Response(policy, policy["ModifyIndex"])

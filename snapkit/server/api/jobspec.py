@@ -1,6 +1,6 @@
-"""Completes and validates a job that was sent for registration, like a real server.
+"""Canonicalizes and validates a submitted job, like a real server.
 
-`problems()` finds only simple mistakes. Source: Nomad's nomad/structs.
+`problems()` finds only basic errors. Source: Nomad's nomad/structs.
 """
 
 from __future__ import annotations
@@ -24,15 +24,15 @@ _IGNORED_IN_COMPARISON = (
 JOB = Type("struct", struct="Job")
 
 
-def canonical(sent: Mapping[str, Any], namespace: str, region: str) -> Object:
+def canonical(submitted: Mapping[str, Any], namespace: str, region: str) -> Object:
     """Return a job with all defaults, as it is read from the state. The fields in `SET_BY_SERVER` are empty."""
-    job = with_defaults(sent, namespace, region)
+    job = with_defaults(submitted, namespace, region)
     complete: Object = to_json(from_json(job, JOB), JOB)  # as if written and read: this adds all other fields
     return complete
 
 
 def with_names(value: Any, kind: Type) -> Any:
-    """Return a value whose fields have the names of Nomad's JSON. Go's decoder ignores their letter case."""
+    """Return a value whose fields have the names of Nomad's JSON. Go's decoder is case-insensitive."""
     if isinstance(value, list):
         return [with_names(item, kind.element or ANY) for item in value]
     if not isinstance(value, dict):
@@ -43,13 +43,13 @@ def with_names(value: Any, kind: Type) -> Any:
         (field.json or name).lower(): (field.json or name, field.type) for name, field in fields(kind.struct).items()
     }
     named = {}
-    for written, item in value.items():
-        name, inner = known.get(written.lower(), (written, ANY))
+    for original, item in value.items():
+        name, inner = known.get(original.lower(), (original, ANY))
         named[name] = with_names(item, inner)
     return named
 
 
-# -- complete jobs
+# -- canonical jobs
 
 
 def same_spec(old: Mapping[str, Any], new: Mapping[str, Any]) -> bool:
@@ -84,7 +84,7 @@ def keep_policy_ids(job: Mapping[str, Any], old: Mapping[str, Any] | None) -> No
 
 
 def problems(job: Mapping[str, Any]) -> Iterator[str]:
-    """Yield the errors for which a server refuses a complete job. Errors that only a scheduler finds are missing."""
+    """Yield the errors for which a server rejects a canonical job, except those that only a scheduler finds."""
     if not job["ID"]:
         yield "Missing job ID"
     elif " " in job["ID"]:
@@ -105,8 +105,8 @@ def problems(job: Mapping[str, Any]) -> Iterator[str]:
     yield from _name_problems("Job task group", "group", groups)
     for group in groups:
         if job["Type"] == "system" and group["Count"] > 1:
-            words = f"Job task group {group['Name']} has count {group['Count']}."
-            yield f"{words} Count cannot exceed 1 with system scheduler"
+            message = f"Job task group {group['Name']} has count {group['Count']}."
+            yield f"{message} Count cannot exceed 1 with system scheduler"
     for group in groups:
         if group_problems := list(_group_problems(group)):
             yield f"Task group {group['Name']} validation failed: {multierror(group_problems)}"

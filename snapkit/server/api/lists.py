@@ -11,7 +11,7 @@ from itertools import dropwhile, islice, tee
 from operator import itemgetter
 from typing import Any, NamedTuple
 
-from snapkit.server.api.core import LOOKUP_FAILED, Answer, Api, ApiError, Request, Stub, authorize, check_uuid
+from snapkit.server.api.core import LOOKUP_FAILED, Api, ApiError, Request, Response, Stub, authorize, check_uuid
 from snapkit.server.api.table import Row, Table
 from snapkit.server.filters import FilterError, Matcher
 
@@ -59,14 +59,14 @@ def full_list(
     *,
     fields: Iterable[str] = (),
     stub: Stub = dict,
-) -> Answer:
+) -> Response:
     """Return a list without pagination, sorted by `order`. Its last field must begin with the request's `prefix`."""
     source = api.table(table)
     order = order or source.kind.key
     prefix = request.query.get("prefix", "")
     matches = [row for row in rows if str(row[order[-1]]).startswith(prefix)]
     matches.sort(key=itemgetter(*order))
-    return Answer([stub(item) for item in source.decode(matches, fields)], api.index(table))
+    return Response([stub(item) for item in source.decode(matches, fields)], api.index(table))
 
 
 class Page(NamedTuple):
@@ -85,14 +85,14 @@ def paginate(
     stub: Stub = dict,
     reversible: bool = True,
     by_prefix: bool = True,
-) -> Answer:
+) -> Response:
     """Return the objects of `select_page()`. `fields` are those that `stub` needs; by default all."""
     page = select_page(api, request, selection, order, reversible=reversible, by_prefix=by_prefix)
     index = api.index(selection.table)
     if selection.table == "jobs":
         index = api.index("jobs", "job_summaries")  # a stub contains the summary
     items = api.table(selection.table).decode(page.rows, fields)
-    return Answer([stub(item) for item in items], index, page.next_token)
+    return Response([stub(item) for item in items], index, page.next_token)
 
 
 def select_page(

@@ -8,7 +8,7 @@ from dataclasses import replace
 from functools import cache, partial
 from operator import itemgetter
 
-from snapkit.server.api.core import Answer, Api, ApiError, Object, Request, Stub, authorize, pick, route
+from snapkit.server.api.core import Api, ApiError, Object, Request, Response, Stub, authorize, pick, route
 from snapkit.server.api.jobs import JOB_FIELDS, alloc_fields, alloc_stub, is_terminal, job_stub
 from snapkit.server.api.lists import Selection, full_list, in_namespaces, paginate
 from snapkit.server.api.table import POSITION, Row
@@ -26,7 +26,7 @@ _READ_FOR_STUB = (*NODE_STUB, "HTTPAddr", "DrainStrategy")
 
 
 @route("/nodes")
-def nodes(api: Api, request: Request) -> Answer:
+def nodes(api: Api, request: Request) -> Response:
     try:
         stub = _node_stub(request)
     except ApiError as error:
@@ -40,84 +40,84 @@ def _node_stub(request: Request) -> Stub:
 
     def stub(node_: Object) -> Object:
         attributes = node_.get("Attributes") or {}
-        shown = {name: node_.get(name) for name in NODE_STUB}
-        shown["Address"] = (node_.get("HTTPAddr") or "").rpartition(":")[0].strip("[]")
-        shown["Version"] = attributes.get("nomad.version", "")
-        shown["Drain"] = node_.get("DrainStrategy") is not None
-        shown["Attributes"] = {"os.name": attributes.get("os.name", "")} if os else None
+        result = {name: node_.get(name) for name in NODE_STUB}
+        result["Address"] = (node_.get("HTTPAddr") or "").rpartition(":")[0].strip("[]")
+        result["Version"] = attributes.get("nomad.version", "")
+        result["Drain"] = node_.get("DrainStrategy") is not None
+        result["Attributes"] = {"os.name": attributes.get("os.name", "")} if os else None
         if not resources:
-            shown["NodeResources"] = shown["ReservedResources"] = None
-        _show_topology(shown)
-        return shown
+            result["NodeResources"] = result["ReservedResources"] = None
+        _convert_topology(result)
+        return result
 
     return stub
 
 
 @route("/node/pools")
-def node_pools(api: Api, request: Request) -> Answer:
+def node_pools(api: Api, request: Request) -> Response:
     readable = Selection("node_pools", predicate=lambda row: request.acl.allow_node_pool(row["Name"], "read"))
     return paginate(api, request, readable)
 
 
 @route("/node/pool/{name}/nodes")
-def node_pool_nodes(api: Api, request: Request) -> Answer:
+def node_pool_nodes(api: Api, request: Request) -> Response:
     name = request.path["name"]
     authorize(request.acl.allow_node("read") and request.acl.allow_node_pool(name, "read"))
     if not _has_pool(api, request):
-        return Answer([], 0)
+        return Response([], 0)
     selection = Selection("nodes", {} if name == "all" else {"NodePool": name})
     return paginate(api, request, selection, fields=_READ_FOR_STUB, stub=_node_stub(request), reversible=False)
 
 
 def _has_pool(api: Api, request: Request) -> bool:
-    """Whether the pool in the path exists. The lists about a pool refuse a prefix."""
+    """Whether the pool in the path exists. The lists of a pool's nodes and jobs reject a prefix."""
     if request.query.get("prefix"):
         raise ApiError(400, "prefix argument not allowed")
     return api.lookup("node_pools", request.path["name"]) is not None
 
 
 @route("/node/pool/{name}/jobs")
-def node_pool_jobs(api: Api, request: Request) -> Answer:
+def node_pool_jobs(api: Api, request: Request) -> Response:
     name = request.path["name"]
     authorize(request.acl.allow_node_pool(name, "read"))
     if not _has_pool(api, request):
-        return Answer([], 0)
+        return Response([], 0)
     selection = in_namespaces(request, "list-jobs", "jobs").where(NodePool=name)
     return paginate(api, request, selection, fields=JOB_FIELDS, stub=job_stub(api, request), reversible=False)
 
 
 @route("/node/pool/{name:path}")
-def node_pool(api: Api, request: Request) -> Answer:
+def node_pool(api: Api, request: Request) -> Response:
     authorize(request.acl.allow_node_pool(request.path["name"], "read"))
     pool = api.get("node_pools", request.path["name"], missing="node pool not found")
-    return Answer(pool, pool["ModifyIndex"])
+    return Response(pool, pool["ModifyIndex"])
 
 
 @route("/node/{id}/allocations")
-def node_allocations(api: Api, request: Request) -> Answer:
+def node_allocations(api: Api, request: Request) -> Response:
     authorize(request.acl.allow_node("read"))
     allocs = list(api.objects("allocs", NodeID=request.path["id"]))
-    last_index = api.index("allocs") or 1  # a client could not wait for a change of index 0
+    last_index = api.index("allocs") or 1  # a blocking query can't wait on index 0
     index = max((int(alloc["ModifyIndex"]) for alloc in allocs), default=last_index)
     readable_allocs = [alloc for alloc in allocs if request.acl.allow_namespace(alloc["Namespace"], "read-job")]
     readable_allocs.sort(key=lambda alloc: (is_terminal(alloc), alloc["ID"]))
-    return Answer(readable_allocs, index)
+    return Response(readable_allocs, index)
 
 
 @route("/node/{id}")
-def node(api: Api, request: Request) -> Answer:
+def node(api: Api, request: Request) -> Response:
     authorize(request.acl.allow_node("read"))
     node_ = api.get("nodes", request.path["id"], missing="node not found")
-    node_["SecretID"] = ""  # Nomad never shows it
+    node_["SecretID"] = ""  # Nomad never returns it
     node_["Drain"] = node_.get("DrainStrategy") is not None
     # With the node's own address, the nomad command and the web UI would send their token to a real node.
     node_ |= {"HTTPAddr": api.server.http, "TLSEnabled": api.server.tls}
-    _show_topology(node_)
-    return Answer(node_, node_["ModifyIndex"])
+    _convert_topology(node_)
+    return Response(node_, node_["ModifyIndex"])
 
 
-def _show_topology(node_: Object) -> None:
-    """Convert the topology of a node from the form in the state to that in the API, in place."""
+def _convert_topology(node_: Object) -> None:
+    """Convert the topology of a node from the state's format to the API's, in place."""
     topology = ((node_.get("NodeResources") or {}).get("Processors") or {}).get("Topology") or {}
     topology.pop("BusAssociativity", None)  # the API omits it
     if isinstance(topology.get("Nodes"), str):
@@ -145,10 +145,10 @@ PLUGIN_STUB = (
 
 
 @route("/volumes")
-def volumes(api: Api, request: Request) -> Answer:
+def volumes(api: Api, request: Request) -> Response:
     kind = request.query.get("type")
     if kind is None:
-        return Answer([])
+        return Response([])
     if kind == "host":
         return _host_volumes(api, request)
     if kind != "csi":
@@ -162,8 +162,8 @@ def volumes(api: Api, request: Request) -> Answer:
 
     def stub(volume: Object) -> Object:
         readers, writers = len(volume.get("ReadAllocs") or ()), len(volume.get("WriteAllocs") or ())
-        shown = pick(_with_health(volume, find_plugin(volume["PluginID"])), CSI_VOLUME_STUB)
-        return shown | {"CurrentReaders": readers, "CurrentWriters": writers}
+        result = pick(_with_health(volume, find_plugin(volume["PluginID"])), CSI_VOLUME_STUB)
+        return result | {"CurrentReaders": readers, "CurrentWriters": writers}
 
     return paginate(api, request, selection, stub=stub, reversible=False)
 
@@ -189,7 +189,7 @@ def _with_health(volume: Object, plugin_: Object | None) -> Object:
     return volume | from_plugin | {"ProviderVersion": plugin_["Version"]}
 
 
-def _host_volumes(api: Api, request: Request) -> Answer:
+def _host_volumes(api: Api, request: Request) -> Response:
     """Return the stubs of host volumes. The prefix may match the ID or the name.
 
     For all namespaces, Nomad checks the permission in a namespace called `*`.
@@ -207,46 +207,46 @@ def _host_volumes(api: Api, request: Request) -> Answer:
 
 
 @route("/volumes/claims")
-def volume_claims(api: Api, request: Request) -> Answer:
+def volume_claims(api: Api, request: Request) -> Response:
     """Return an empty list: snapkit does not read the claims of task groups on host volumes."""
-    return Answer([], api.index("task_group_host_volume_claim") or 1)
+    return Response([], api.index("task_group_host_volume_claim") or 1)
 
 
 @route("/volume/host/{id}")
-def host_volume(api: Api, request: Request) -> Answer:
+def host_volume(api: Api, request: Request) -> Response:
     request.require("host-volume-read")
     volume = api.get("host_volumes", *request.key, missing="volume not found")
     volume["Allocations"] = []
-    return Answer(volume, volume["ModifyIndex"])
+    return Response(volume, volume["ModifyIndex"])
 
 
 @route("/volume/csi/{id}")
-def csi_volume(api: Api, request: Request) -> Answer:
+def csi_volume(api: Api, request: Request) -> Response:
     request.require("csi-read-volume")
     volume = api.get("csi_volumes", *request.key, missing="volume not found")
-    claiming = {claim["AllocationID"] for claim in _claims(volume)}
+    claimed_by = {claim["AllocationID"] for claim in _claims(volume)}
     stub = alloc_stub(request)
-    rows = sorted((row for alloc_id in claiming for row in api.rows("allocs", ID=alloc_id)), key=itemgetter(POSITION))
+    rows = sorted((row for alloc_id in claimed_by for row in api.rows("allocs", ID=alloc_id)), key=itemgetter(POSITION))
     allocs = [stub(alloc) for alloc in api.table("allocs").decode(rows, alloc_fields(request))]
     volume = _with_health(volume, api.lookup("csi_plugins", volume["PluginID"])) | {"Allocations": allocs}
     if volume.get("Secrets"):
-        volume["Secrets"] = None  # Nomad never shows them
-    return Answer(volume, api.index("csi_volumes"))
+        volume["Secrets"] = None  # Nomad never returns them
+    return Response(volume, api.index("csi_volumes"))
 
 
 @route("/plugins")
-def plugins(api: Api, request: Request) -> Answer:
+def plugins(api: Api, request: Request) -> Response:
     kind = request.query.get("type")
     if kind is None:
-        return Answer([])
+        return Response([])
     if kind != "csi":
-        return Answer(None)
+        return Response(None)
     authorize(request.acl.allow_plugin("list"))
     return full_list(api, request, "csi_plugins", api.rows("csi_plugins"), fields=PLUGIN_STUB)
 
 
 @route("/plugin/csi/{id}")
-def plugin(api: Api, request: Request) -> Answer:
+def plugin(api: Api, request: Request) -> Response:
     authorize(request.acl.allow_plugin("read"))
     plugin_ = api.get("csi_plugins", request.path["id"], missing=ApiError(404, "plugin not found", 0))
-    return Answer(plugin_, plugin_["ModifyIndex"])
+    return Response(plugin_, plugin_["ModifyIndex"])

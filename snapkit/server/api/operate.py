@@ -1,8 +1,8 @@
 """The endpoints that change or delete existing objects, for example to revert or scale a job.
 
-The records change like on a real server, but nothing is scheduled.
-Source: Nomad's nomad/*_endpoint.go for permissions and errors, nomad/state/state_store*.go for the changes of the
-state.
+The records change as on a real server, but nothing is scheduled.
+Source: Nomad's nomad/*_endpoint.go for permissions and errors, nomad/state/state_store*.go for the state
+changes.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import uuid
 from collections.abc import Collection
 
 from snapkit.schema.codec import compress_payload
-from snapkit.server.api.core import Answer, Api, ApiError, Object, Request, authorize, check_uuid, route
+from snapkit.server.api.core import Api, ApiError, Object, Request, Response, authorize, check_uuid, route
 from snapkit.server.api.jobs import is_periodic_or_parameterized, tagged_version
 from snapkit.server.api.write_jobs import count_children, job_status, put_evaluation, put_job, register_canonical
 from snapkit.server.go import multierror
@@ -21,14 +21,14 @@ from snapkit.server.go import multierror
 
 
 @route("/acl/policy/{name}", "DELETE")
-def delete_policy(api: Api, request: Request) -> Answer:
+def delete_policy(api: Api, request: Request) -> Response:
     authorize(request.acl.management)
     api.delete("acl_policies", request.path["name"])  # Nomad accepts a policy that does not exist
-    return api.write_answer()
+    return api.write_response()
 
 
 @route("/acl/token/{id}", "DELETE")
-def delete_token(api: Api, request: Request) -> Answer:
+def delete_token(api: Api, request: Request) -> Response:
     authorize(request.acl.management)
     accessor = request.path["id"]
     try:
@@ -38,16 +38,16 @@ def delete_token(api: Api, request: Request) -> Answer:
     return _delete(api, "acl_tokens", accessor, ApiError(400, f"Cannot delete nonexistent tokens: {accessor}"))
 
 
-def _delete(api: Api, table: str, key: str, missing: ApiError) -> Answer:
+def _delete(api: Api, table: str, key: str, missing: ApiError) -> Response:
     api.get(table, key, missing=missing)
     api.delete(table, key)
-    return api.write_answer()
+    return api.write_response()
 
 
 @route("/acl/role/{acl_roles}", "DELETE")
 @route("/acl/auth-method/{acl_auth_methods}", "DELETE")
 @route("/acl/binding-rule/{acl_binding_rules}", "DELETE")
-def delete_acl_object(api: Api, request: Request) -> Answer:
+def delete_acl_object(api: Api, request: Request) -> Response:
     """Delete an object. The name in the route's pattern is that of its table."""
     authorize(request.acl.management)
     ((table, key),) = request.path.items()
@@ -56,7 +56,7 @@ def delete_acl_object(api: Api, request: Request) -> Answer:
 
 
 @route("/namespace/{name}", "DELETE")
-def delete_namespace(api: Api, request: Request) -> Answer:
+def delete_namespace(api: Api, request: Request) -> Response:
     authorize(request.acl.management)
     name = request.path["name"]
     if name == "default":
@@ -64,7 +64,7 @@ def delete_namespace(api: Api, request: Request) -> Answer:
     jobs = api.objects("jobs", ["Status"], Namespace=name)
     allocs = api.objects("allocs", ["ClientStatus"], Namespace=name)
     unfinished = (alloc for alloc in allocs if alloc["ClientStatus"] not in ("complete", "failed", "lost"))
-    _refuse_uses(
+    _reject_if_in_use(
         api,
         f'namespace "{name}"',
         (any(job["Status"] != "dead" for job in jobs), "non-terminal jobs"),
@@ -75,18 +75,18 @@ def delete_namespace(api: Api, request: Request) -> Answer:
     return _delete(api, "namespaces", name, ApiError(500, "namespace not found"))
 
 
-def _refuse_uses(api: Api, what: str, *checks: tuple[bool, str]) -> None:
-    """Refuse to delete what is still in use. Each check is a condition, and the use that it means."""
+def _reject_if_in_use(api: Api, subject: str, *checks: tuple[bool, str]) -> None:
+    """Reject the deletion of an object that is in use. Each check is a condition and a description of the use."""
     if uses := [use for is_used, use in checks if is_used]:
-        raise ApiError(500, multierror([f"{what} has {use} in regions: [{api.server.region}]" for use in uses]))
+        raise ApiError(500, multierror([f"{subject} has {use} in regions: [{api.server.region}]" for use in uses]))
 
 
 @route("/node/pool/{name}", "DELETE")
-def delete_node_pool(api: Api, request: Request) -> Answer:
+def delete_node_pool(api: Api, request: Request) -> Response:
     name = request.path["name"]
     authorize(request.acl.allow_node_pool(name, "delete"))
     jobs = api.objects("jobs", ["Status"], NodePool=name)
-    _refuse_uses(
+    _reject_if_in_use(
         api,
         f'node pool "{name}"',
         (any(job["Status"] != "dead" for job in jobs), "non-terminal jobs"),
@@ -101,7 +101,7 @@ def delete_node_pool(api: Api, request: Request) -> Answer:
 
 
 @route("/job/{id:path}/evaluate", "PUT", "POST", bodiless=True)
-def evaluate(api: Api, request: Request) -> Answer:
+def evaluate(api: Api, request: Request) -> Response:
     """Write an evaluation of a job. There is no scheduler, so it places nothing."""
     if request.body:
         _check_job_id(request, "JobID not same as job name")
@@ -113,7 +113,7 @@ def evaluate(api: Api, request: Request) -> Answer:
         raise ApiError(500, "can't evaluate parameterized job")
     eval_ = _evaluate(api, job, "job-register", job["ModifyIndex"])
     body = {"EvalID": eval_["ID"], "EvalCreateIndex": api.next_index, "JobModifyIndex": job["ModifyIndex"]}
-    return api.job_answer(body | {"Warnings": ""})
+    return api.job_response(body | {"Warnings": ""})
 
 
 def _evaluate(api: Api, job: Object, triggered_by: str, job_index: int) -> Object:
@@ -128,7 +128,7 @@ def _evaluate(api: Api, job: Object, triggered_by: str, job_index: int) -> Objec
 
 
 @route("/job/{id:path}/revert", "PUT", "POST")
-def revert(api: Api, request: Request) -> Answer:
+def revert(api: Api, request: Request) -> Response:
     """Register an old version of a job as its newest one."""
     job_id = request.path["id"]
     _check_job_id(request)
@@ -137,8 +137,8 @@ def revert(api: Api, request: Request) -> Answer:
     version = int(request.body.get("JobVersion") or 0)
     if version == job["Version"]:
         raise ApiError(500, "can't revert to current version")
-    words = f'job "{job_id}" in namespace "{request.namespace}" at version {version} not found'
-    old = api.get("job_versions", *request.key, version, missing=ApiError(500, words))
+    message = f'job "{job_id}" in namespace "{request.namespace}" at version {version} not found'
+    old = api.get("job_versions", *request.key, version, missing=ApiError(500, message))
     enforced = request.body.get("EnforcePriorVersion")
     if enforced is not None and int(enforced) != job["Version"]:
         raise ApiError(500, f"Current job has version {job['Version']}; enforcing version {int(enforced)}")
@@ -154,7 +154,7 @@ def _check_job_id(request: Request, mismatch_error: str = "Job ID does not match
 
 
 @route("/job/{id}/versions/{name}/tag", "PUT", "POST")
-def tag(api: Api, request: Request) -> Answer:
+def tag(api: Api, request: Request) -> Response:
     """Tag a version of a job: the newest one if the request has `Latest`."""
     name, job_id = request.path["name"], request.path["id"]
     request.require("submit-job", "tag-job-version")
@@ -172,18 +172,18 @@ def tag(api: Api, request: Request) -> Answer:
         raise ApiError(500, f'job "{job_id}" version {number} not found')
     new_tag = {"Name": name, "Description": str(request.body.get("Description") or ""), "TaggedTime": api.now}
     _put_version(api, version | {"VersionTag": new_tag})
-    return api.job_answer(new_tag)
+    return api.job_response(new_tag)
 
 
 @route("/job/{id}/versions/{name}/tag", "DELETE")
-def untag(api: Api, request: Request) -> Answer:
+def untag(api: Api, request: Request) -> Response:
     """Remove a tag from the version of a job that has it."""
     request.require("submit-job", "tag-job-version")
     tagged = tagged_version(api.of_job("job_versions", *request.key), request.path["name"])
     if tagged is None:
         raise ApiError(500, f'tag "{request.path["name"]}" not found on job "{request.path["id"]}"')
     _put_version(api, tagged | {"VersionTag": None})
-    return api.job_answer({"Name": "", "Description": "", "TaggedTime": 0})
+    return api.job_response({"Name": "", "Description": "", "TaggedTime": 0})
 
 
 def _put_version(api: Api, version: Object) -> None:
@@ -198,7 +198,7 @@ MAX_PAYLOAD = 16 << 10  # bytes: Nomad's DispatchPayloadSizeLimit
 
 
 @route("/job/{id:path}/dispatch", "PUT", "POST")
-def dispatch(api: Api, request: Request) -> Answer:
+def dispatch(api: Api, request: Request) -> Response:
     """Create a child of a parameterized job. There is no scheduler, so the child stays pending."""
     job_id = request.path["id"]
     if request.body.get("JobID") not in (None, "", job_id):
@@ -214,13 +214,13 @@ def dispatch(api: Api, request: Request) -> Answer:
     if earlier is not None:
         index = int(earlier["ModifyIndex"])
         body = {"DispatchedJobID": earlier["ID"], "JobCreateIndex": earlier["CreateIndex"], "Index": index}
-        return Answer(body | {"EvalID": "", "EvalCreateIndex": 0}, index, write=True)
+        return Response(body | {"EvalID": "", "EvalCreateIndex": 0}, index, write=True)
     index = api.next_index
     put_job(api, None, child, evaluated=True)
     eval_ = put_evaluation(api, child, "job-register", JobModifyIndex=index)
     count_children(api, child, Pending=1)
     body = {"DispatchedJobID": child["ID"], "JobCreateIndex": index, "Index": index}
-    return api.write_answer(body | {"EvalID": eval_["ID"], "EvalCreateIndex": index})
+    return api.write_response(body | {"EvalID": eval_["ID"], "EvalCreateIndex": index})
 
 
 def _new_child(api: Api, request: Request, parent: Object) -> Object:
@@ -268,7 +268,7 @@ MAX_SCALING_EVENTS = 20  # of a task group: Nomad's JobTrackedScalingEvents
 
 
 @route("/job/{id:path}/scale", "PUT", "POST")
-def scale(api: Api, request: Request) -> Answer:
+def scale(api: Api, request: Request) -> Response:
     """Set the count of a task group, or only record a scaling event if no count was sent.
 
     Like a real server, this makes up to three writes: the job, an evaluation and the scaling event.
@@ -296,7 +296,7 @@ def scale(api: Api, request: Request) -> Answer:
             body |= {"EvalID": eval_["ID"], "EvalCreateIndex": api.next_index}
             api.next_index += 1
     _put_scaling_event(api, job, name, event)
-    return api.job_answer(body, known_leader=True)
+    return api.job_response(body, known_leader=True)
 
 
 def _check_scaling(request: Request) -> tuple[str, int | None]:
@@ -346,15 +346,15 @@ def _put_scaling_event(api: Api, job: Object, group: str, event: Object) -> None
 
 
 @route("/acl/bootstrap", "PUT", "POST", public=True, bodiless=True)
-def bootstrap(api: Api, request: Request) -> Answer:
+def bootstrap(api: Api, request: Request) -> Response:
     if not api.authority.enabled:
-        raise ApiError(501, "ACLs are off in this state, and a served snapshot does not turn them on")
+        raise ApiError(501, "ACLs are disabled in this state, and a served snapshot can't enable them")
     reset = api.index("acl_token_bootstrap")
     raise ApiError(400, f"ACL bootstrap already done (reset index: {reset})")
 
 
 @route("/node/{id}/eligibility", "PUT", "POST")
-def set_eligibility(api: Api, request: Request) -> Answer:
+def set_eligibility(api: Api, request: Request) -> Response:
     authorize(request.acl.allow_node("write"))
     eligibility = str(request.body.get("Eligibility") or "")
     if eligibility not in ("eligible", "ineligible"):
@@ -364,11 +364,11 @@ def set_eligibility(api: Api, request: Request) -> Answer:
         raise ApiError(500, "can not set node's scheduling eligibility to eligible while it is draining")
     if node["SchedulingEligibility"] != eligibility:
         api.put("nodes", node | {"SchedulingEligibility": eligibility})
-    return api.write_answer({"EvalIDs": None, "EvalCreateIndex": 0, "NodeModifyIndex": 0, "Index": api.next_index})
+    return api.write_response({"EvalIDs": None, "EvalCreateIndex": 0, "NodeModifyIndex": 0, "Index": api.next_index})
 
 
 def fail_nodes_except(api: Api, existing: Collection[str]) -> None:
-    """Mark all other nodes as down and their allocations as lost, as a server does after missing heartbeats."""
+    """Mark all other nodes as down and their allocations as lost, as a server does after missed heartbeats."""
     for node in api.objects("nodes"):
         if node["Status"] != "ready" or node["ID"] in existing:
             continue
@@ -389,10 +389,10 @@ def fail_nodes_except(api: Api, existing: Collection[str]) -> None:
 
 
 @route("/allocation/{id}/stop", "PUT", "POST", bodiless=True)
-def stop_allocation(api: Api, request: Request) -> Answer:
+def stop_allocation(api: Api, request: Request) -> Response:
     """Stop an allocation, and start its replacement on the same node.
 
-    No other endpoint starts allocations. This one exists to practice how to restart lost jobs after a restore.
+    No other endpoint starts allocations. This one exists to practice restarting lost jobs after a restore.
     """
     allocation = api.get("allocs", request.path["id"], missing=ApiError(404, "alloc not found"))
     request.require("alloc-lifecycle", namespace=allocation["Namespace"])
@@ -404,4 +404,4 @@ def stop_allocation(api: Api, request: Request) -> Answer:
     api.put("allocs", allocation | started | times)
     job = api.lookup("jobs", allocation["Namespace"], allocation["JobID"]) or allocation["Job"]
     eval_ = put_evaluation(api, job, "alloc-stop")
-    return api.write_answer({"EvalID": eval_["ID"], "Index": api.next_index})
+    return api.write_response({"EvalID": eval_["ID"], "Index": api.next_index})

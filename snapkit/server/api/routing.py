@@ -23,16 +23,16 @@ from snapkit.server.api import (  # noqa: F401 - they register their routes
 )
 from snapkit.server.api.core import ROUTES, ApiError, Route
 
-#: The endpoints below a job. Nomad prefers them, although a job's ID may contain a slash and end with such a word.
-_BELOW_JOB = (
+#: The subresources of a job. Nomad prefers them, although a job's ID may contain a slash and end with such a word.
+_JOB_SUBRESOURCES = (
     r".*(?:/|%2[Ff])(?:evaluate|revert|stable|dispatch|payload|scale|actions?|force|versions|allocations|evaluations"
     r"|deployments?|summary|submission|services|plan|tag)"
 )
 #: The regular expressions for the variables in a route's pattern, such as `{id}`, `{id:path}` and `{id:job}`.
-_CAPTURED = {None: "[^/]+", "path": ".+", "job": f"(?!{_BELOW_JOB}$).+"}
+_CAPTURED = {None: "[^/]+", "path": ".+", "job": f"(?!{_JOB_SUBRESOURCES}$).+"}
 _WRITE = ("PUT", "POST")
-#: The requests that Nomad answers, and a served snapshot does not, unless there is a route for them.
-_UNANSWERED: Mapping[str, Collection[str]] = {
+#: The requests that Nomad supports and a served snapshot does not, unless a route matches them.
+_UNSUPPORTED: Mapping[str, Collection[str]] = {
     "/v1/jobs/parse": _WRITE,
     "/v1/job/.+/(stable|dispatch/payload|periodic/force)": _WRITE,
     "/v1/job/.+/action": ("GET",),
@@ -96,20 +96,20 @@ _COMPILED = [
 
 
 def find_route(method: str, path: str) -> tuple[Route, dict[str, str]]:
-    """Return the route for a request with an escaped path, and the parts of the path that its pattern captures."""
+    """Return the route for a percent-encoded path, and the parts of the path that its pattern captures."""
     has_path = False
     for pattern, route in _COMPILED:
         if match := pattern.fullmatch(path):
             if method in route.methods:
                 return route, {name: unquote(value) for name, value in match.groupdict().items()}
             has_path = True
-    raise _refusal(method, path, has_path)
+    raise _routing_error(method, path, has_path)
 
 
-def _refusal(method: str, path: str, has_path: bool) -> ApiError:
-    """Return the error for a request that no route answers. With `has_path`, one answers other methods."""
-    methods = next((methods for pattern, methods in _UNANSWERED.items() if re.fullmatch(pattern, path)), ())
-    if path == "/v1/operator/utilization" and method not in _WRITE:  # Nomad checks the method of no other one
+def _routing_error(method: str, path: str, has_path: bool) -> ApiError:
+    """Return the error for a request that matches no route. `has_path`: a route matches for other methods."""
+    methods = next((methods for pattern, methods in _UNSUPPORTED.items() if re.fullmatch(pattern, path)), ())
+    if path == "/v1/operator/utilization" and method not in _WRITE:  # the only Enterprise endpoint that checks it
         return ApiError(405, "Invalid method")
     if _ENTERPRISE.fullmatch(path):
         return ApiError(501, "Nomad Enterprise only endpoint")

@@ -1,7 +1,7 @@
-"""The endpoints that search objects by the beginning of their ID, or by any part of their name.
+"""The endpoints that search objects by ID prefix, or by a substring of their name (fuzzy search).
 
-A search looks at one context, such as `jobs`, or at all of them. The order and the limits are Nomad's, because they
-decide which objects it finds.
+A search covers one context, such as `jobs`, or all of them. The order and the limits are Nomad's, because they
+determine which objects it finds.
 Source: Nomad's nomad/search_endpoint.go.
 """
 
@@ -15,7 +15,7 @@ from itertools import islice
 from snapkit.analysis.access.acl import Acl
 from snapkit.analysis.access.rules import DENY
 from snapkit.schema.types import BY_TABLE, fields
-from snapkit.server.api.core import Answer, Api, ApiError, Object, Request, authorize, query_meta, route
+from snapkit.server.api.core import Api, ApiError, Object, Request, Response, authorize, query_meta, route
 from snapkit.server.api.table import Row
 
 #: The table of each context, in the order of Nomad's error message.
@@ -27,33 +27,33 @@ TABLES: Mapping[str, str] = {
 }  # fmt: skip
 
 
-# -- by the beginning of an ID
+# -- prefix search
 
 MAX_MATCHES = 20  # per context
 _WITH_UUIDS = ("evals", "allocs", "deployment", "nodes")
 
 
 @route("/search", "PUT", "POST")
-def search(api: Api, request: Request) -> Answer:
-    """Find IDs by their beginning."""
+def search(api: Api, request: Request) -> Response:
+    """Find IDs by prefix."""
     requested, namespace = _requested(request)
     prefix = str(request.body.get("Prefix") or "")
     permitted = _permitted_namespaces(api, request.acl, requested, namespace)
     permitted = _require_permission(request.acl, requested, namespace, permitted)
-    if "vars" in permitted:  # Nomad looks for variables in all namespaces
+    if "vars" in permitted:  # Nomad searches variables in all namespaces
         permitted |= _permitted_namespaces(api, request.acl, "vars", "*")
-    looked_up = prefix if requested == "jobs" else _even(prefix)
+    looked_up = prefix if requested == "jobs" else _round_down(prefix)
     matches: dict[str, list[str] | None] = {}
     truncated: dict[str, bool] = {}
     for context, namespaces in permitted.items():
-        if context not in _WITH_UUIDS or _can_begin_uuid(looked_up):
+        if context not in _WITH_UUIDS or _is_uuid_prefix(looked_up):
             ids = _visible_ids(api, request.acl, context, namespaces, looked_up)
             matches[context] = [each for each in ids[:MAX_MATCHES] if each.startswith(prefix)] or None
             truncated[context] = len(ids) > MAX_MATCHES
-    return _search_answer(api, permitted, matches, truncated)
+    return _search_response(api, permitted, matches, truncated)
 
 
-def _even(prefix: str) -> str:
+def _round_down(prefix: str) -> str:
     """Return a prefix without its last digit if their number is odd, because two digits of a UUID are one byte.
 
     Nomad does so with names, too: for `web`, it takes the first 20 IDs that begin with `we`, and returns those of them
@@ -62,16 +62,16 @@ def _even(prefix: str) -> str:
     return prefix[:-1] if len(prefix.replace("-", "")) % 2 else prefix
 
 
-def _can_begin_uuid(prefix: str) -> bool:
-    """Whether Nomad finds UUIDs by this prefix. It finds none by `abc`, which `_even()` makes of `abc-`."""
+def _is_uuid_prefix(prefix: str) -> bool:
+    """Whether Nomad finds UUIDs by this prefix. It finds none by `abc`, which `_round_down()` returns for `abc-`."""
     return set(prefix) <= set(f"{string.hexdigits}-") and len(prefix.replace("-", "")) % 2 == 0
 
 
-# -- by any part of a name
+# -- fuzzy search
 
-MIN_LENGTH = 2  # bytes of the text to search for: Nomad's min_term_length
+MIN_LENGTH = 2  # bytes of the search term: Nomad's min_term_length
 MAX_SEARCHED, MAX_FOUND = 20, 100  # per context: Nomad's limit_query and limit_results
-#: The contexts whose objects have names. In others, the search looks for the beginning of an ID.
+#: The contexts whose objects have names. In the others, the search matches ID prefixes.
 _WITH_NAMES = ("allocs", "jobs", "nodes", "node_pools", "plugins", "vars", "namespaces")
 #: For each task driver: the option that is searched, and the kind of its matches.
 _OPTIONS = {
@@ -84,12 +84,12 @@ _Matches = dict[str, list[Object]]  # such as {"tasks": [{"ID": "nginx", "Scope"
 
 
 @route("/search/fuzzy", "PUT", "POST")
-def fuzzy_search(api: Api, request: Request) -> Answer:
-    """Find names that contain a text. Like Nomad, this searches only the first objects of each context."""
+def fuzzy_search(api: Api, request: Request) -> Response:
+    """Find names that contain a string. Like Nomad, this searches only the first objects of each context."""
     requested, namespace = _requested(request)
     text = str(request.body.get("Text") or "")
     permitted = _permitted_namespaces(api, request.acl, requested, namespace)
-    if namespace != "*":  # for all namespaces, Nomad refuses nothing, and omits what the caller may not see
+    if namespace != "*":  # for all namespaces, Nomad denies nothing, and filters the results by ACL
         permitted = _require_permission(request.acl, requested, namespace, permitted)
     if len(text.encode()) < MIN_LENGTH:
         raise ApiError(500, f"fuzzy search query must be at least {MIN_LENGTH} characters, got {len(text.encode())}")
@@ -99,20 +99,20 @@ def fuzzy_search(api: Api, request: Request) -> Answer:
         if context in _WITH_NAMES:
             order = ("CreateIndex", "ID") if context == "allocs" and namespace == "*" else ()
             items = list(islice(_visible_rows(api, request.acl, context, namespaces, order=order), MAX_SEARCHED + 1))
-            found, is_truncated = _match_names(api, context, items, text.lower())
-            matches |= found
+            by_kind, is_truncated = _match_names(api, context, items, text.lower())
+            matches |= by_kind
             truncated |= is_truncated
-        elif namespaces:  # none are left if the caller has no rights, and asks for all namespaces
+        elif namespaces:  # empty if a caller without permissions requests all namespaces
             ids = _visible_ids(api, request.acl, context, namespaces)
             matches[context] = [{"ID": each} for each in ids[:MAX_MATCHES] if each.startswith(text)]
             truncated[context] = len(ids) > MAX_MATCHES
-    return _search_answer(api, permitted, matches, truncated)
+    return _search_response(api, permitted, matches, truncated)
 
 
 def _match_names(api: Api, context: str, items: Sequence[Row], text: str) -> tuple[_Matches, dict[str, bool]]:
     """Return the matches in the first objects of a context, and whether there are more.
 
-    Both are by the kind of the name. This is the context or, in a job, also `groups`, `tasks`, `services` or `images`.
+    Both are keyed by the kind of name: the context or, in a job, also `groups`, `tasks`, `services` or `images`.
     """
     matches: _Matches = defaultdict(list)
     in_last: set[str] = set()  # the kinds of the matches in the last object that is searched
@@ -124,12 +124,12 @@ def _match_names(api: Api, context: str, items: Sequence[Row], text: str) -> tup
                 in_last.add(kind)
     # Nomad notices that there are more objects only if the last one that it searches has a match.
     truncated = in_last if len(items) > MAX_SEARCHED else set()
-    truncated |= {kind for kind, found in matches.items() if len(found) > MAX_FOUND}
+    truncated |= {kind for kind, hits in matches.items() if len(hits) > MAX_FOUND}
 
     def by_relevance(match: Object) -> tuple[int, int, str]:
         return match["ID"].lower().find(text), len(match["ID"].encode()), match["ID"]
 
-    best = {kind: sorted(found[:MAX_FOUND], key=by_relevance) for kind, found in matches.items()}
+    best = {kind: sorted(hits[:MAX_FOUND], key=by_relevance) for kind, hits in matches.items()}
     return best, {context: False} | dict.fromkeys(truncated, True)
 
 
@@ -170,9 +170,9 @@ def _names_in_job(job: Object) -> Iterator[tuple[str, str, list[str]]]:
                 yield kind, value, in_task
 
 
-# -- the rights to search
+# -- permissions
 
-#: The capabilities of which one is enough to search a context in a namespace.
+#: The capabilities of which any one allows searching a context in a namespace.
 _CAPABILITIES: Mapping[str, Sequence[str]] = {
     **dict.fromkeys(("allocs", "jobs", "evals", "deployment"), ("read-job",)),
     "volumes": ("csi-list-volume", "csi-read-volume", "list-jobs", "read-job"),
@@ -205,8 +205,8 @@ def _permitted_namespaces(api: Api, acl: Acl, requested: str, namespace: str) ->
 def _require_permission(
     acl: Acl, requested: str, namespace: str, permitted: Mapping[str, Set[str]]
 ) -> dict[str, Set[str]]:
-    """Omit the contexts that the caller may search nowhere. If the request is for a single one, refuse it instead."""
-    if requested == "scaling_policy":  # the right to list them is only enough for the context `all`
+    """Omit the contexts that the caller may search nowhere. If the request is for a single one, deny it instead."""
+    if requested == "scaling_policy":  # list-scaling-policies suffices only for the context `all`
         authorize(acl.allow_namespace(namespace, "read-job"))
     authorize(requested == "all" or bool(permitted[requested]))
     return {context: namespaces for context, namespaces in permitted.items() if namespaces}
@@ -261,6 +261,6 @@ def _visible_rows(
     return filter(is_visible, table.sorted_by(order or table.kind.key, values, prefix=prefix))
 
 
-def _search_answer(api: Api, contexts: Iterable[str], matches: Mapping[str, object], truncated: Object) -> Answer:
+def _search_response(api: Api, contexts: Iterable[str], matches: Mapping[str, object], truncated: Object) -> Response:
     index = api.index(*(TABLES[context] for context in contexts if context != "plugins"))
-    return Answer({"Matches": matches, "Truncations": truncated, **query_meta(index)}, index)
+    return Response({"Matches": matches, "Truncations": truncated, **query_meta(index)}, index)

@@ -10,7 +10,7 @@ from functools import partial
 from operator import itemgetter
 from typing import NamedTuple
 
-from snapkit.server.api.core import Answer, Api, ApiError, Object, Request, route
+from snapkit.server.api.core import Api, ApiError, Object, Request, Response, route
 from snapkit.server.api.jobs import is_periodic_or_parameterized
 from snapkit.server.api.lists import Page, in_namespaces, take_page
 from snapkit.server.api.table import POSITION, Row, Table
@@ -39,25 +39,25 @@ JobKey = tuple[str, str]
 
 
 @route("/jobs/statuses", "GET", "POST", bodiless=True)
-def job_statuses(api: Api, request: Request) -> Answer:
-    """Return the status of each job, its allocations and its latest deployment. The last changed job comes first.
+def job_statuses(api: Api, request: Request) -> Response:
+    """Return the status of each job, its allocations and its latest deployment. The most recently modified is first.
 
-    The index of the answer is that of the last change on the page. So Nomad's web UI, which waits for a higher index,
-    hears nothing of changes elsewhere.
+    The response's index is that of the last change on the page, so changes elsewhere do not end the web UI's blocking
+    query.
     """
     page = _page_of_jobs(api, request)
-    # Nomad reads one job more than it returns, and the index of the answer includes it.
+    # Nomad reads one job more than it returns, and the response's index includes it.
     jobs = [*page.rows, page.next_row] if page.next_row else page.rows
     statuses = [api.cache.get(("status", job[POSITION]), partial(_status, api, job)) for job in jobs]
     index = max((status.last_change for status in statuses), default=0)
     body = [status.body for status in statuses[: len(page.rows)]]
-    return Answer(body, index, page.next_token, list_index=api.index("jobs"))
+    return Response(body, index, page.next_token, list_index=api.index("jobs"))
 
 
 def _page_of_jobs(api: Api, request: Request) -> Page:
     """Return the jobs that the body names or, if it names none, one page of all jobs."""
     body = {name.lower(): value for name, value in request.body.items()}  # Go ignores the case of JSON keys
-    try:  # Nomad has other statuses here for the errors that lists share
+    try:  # for the usual list errors, Nomad returns different status codes here
         with_children = request.flag("include_children") or bool(body.get("includechildren"))
     except ApiError as error:
         raise ApiError(400, error.text) from error

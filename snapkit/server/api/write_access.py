@@ -20,7 +20,7 @@ from snapkit.analysis.access.rules import RulesError, parse_rules
 from snapkit.schema.codec import go_duration, parse_duration, to_json
 from snapkit.schema.types import ANY, BY_TABLE, Type, fields
 from snapkit.server.api.access import decrypt, redact_auth_method, variable_stub
-from snapkit.server.api.core import Answer, Api, ApiError, Object, Request, authorize, route
+from snapkit.server.api.core import Api, ApiError, Object, Request, Response, authorize, route
 from snapkit.server.go import go_json, multierror
 from snapkit.snapshot.keyring import Keyring
 from snapkit.snapshot.root_keys import KeyringError
@@ -38,7 +38,7 @@ _DAY = 24 * 3600 * 10**9  # nanoseconds
 
 
 @route("/var/{path:path}", "PUT", "POST")
-def put_variable(api: Api, request: Request) -> Answer:
+def put_variable(api: Api, request: Request) -> Response:
     """Write a variable. With `cas`, write it only if its ModifyIndex still has that value (0: if it does not exist)."""
     if {"acquire", "lock-acquire", "lock-release", "lock-renew"} & request.query.keys():
         raise ApiError(501, "a served snapshot does not support locks")
@@ -46,7 +46,7 @@ def put_variable(api: Api, request: Request) -> Answer:
     if not items:
         raise ApiError(400, "variable missing required Items object")
     if not isinstance(items, dict) or not all(isinstance(value, str) for value in items.values()):
-        raise ApiError(400, "Items are not all text")
+        raise ApiError(400, "all Items must be strings")
     namespace, path = str(request.body.get("Namespace") or request.namespace), request.path["path"]
     cas = _parse_cas(request)
     authorize(request.acl.allow_variable(namespace, path, "write"))
@@ -62,11 +62,11 @@ def put_variable(api: Api, request: Request) -> Answer:
     encrypted = {"KeyID": key_id, "Data": base64.b64encode(data).decode()}
     written = api.put("variables", {"CreateTime": api.now, **old, "ModifyTime": api.now, "Lock": None, **encrypted})
     _add_to_quota(api, namespace, len(data) - _size(old))
-    return api.write_answer(variable_stub(written) | {"Items": items})
+    return api.write_response(variable_stub(written) | {"Items": items})
 
 
 @route("/var/{path:path}", "DELETE")
-def delete_variable(api: Api, request: Request) -> Answer:
+def delete_variable(api: Api, request: Request) -> Response:
     namespace, path = request.namespace, request.path["path"]
     cas = _parse_cas(request)
     authorize(request.acl.allow_variable(namespace, path, "destroy"))
@@ -77,7 +77,7 @@ def delete_variable(api: Api, request: Request) -> Answer:
         api.delete("variables", namespace, path)
         if api.lookup("variables_quotas", namespace) is not None:
             _add_to_quota(api, namespace, -_size(old))
-    return api.write_answer(status=204)
+    return api.write_response(status=204)
 
 
 def _current_variable(api: Api, namespace: str, path: str) -> Object:
@@ -86,7 +86,7 @@ def _current_variable(api: Api, namespace: str, path: str) -> Object:
 
 
 def _parse_cas(request: Request) -> int | None:
-    """Return the ModifyIndex that the variable must still have; None if the request says nothing about it."""
+    """Return the ModifyIndex that the variable must still have; None if the request has no `cas`."""
     text = request.query.get("cas")
     if not text:
         return None
@@ -100,22 +100,22 @@ def _validate_path(path: str) -> None:
         raise ApiError(400, f'{_RPC}invalid path "{path}"')
     first, *rest = path.split("/")
     if first == "nomad" and not rest:
-        words = (
+        message = (
             '"nomad" is a reserved top-level directory path, but you may write variables to "nomad/jobs", '
             '"nomad/job-templates", "nomad/sentinel", or below'
         )
-        raise ApiError(400, _RPC + words)
+        raise ApiError(400, _RPC + message)
     if first == "nomad" and rest[0] not in ("jobs", "job-templates", "sentinel"):
-        words = 'only paths at "nomad/jobs" or "nomad/job-templates" and below are valid paths under the top-level '
-        raise ApiError(400, f'{_RPC}{words}"nomad" directory')
+        message = 'only paths at "nomad/jobs" or "nomad/job-templates" and below are valid paths under the top-level '
+        raise ApiError(400, f'{_RPC}{message}"nomad" directory')
 
 
-def _conflict(api: Api, request: Request, current: Object) -> Answer:
-    """Return the answer to a write that conflicts with the current variable, with the items if the caller may read."""
+def _conflict(api: Api, request: Request, current: Object) -> Response:
+    """Return the response to a conflicting write. It includes the current items if the caller may read them."""
     body = variable_stub(current) | {"Lock": None, "Items": None}
     if current.get("KeyID") and request.acl.allow_variable(current["Namespace"], current["Path"], "read"):
         body["Items"] = decrypt(api, current)
-    return Answer(body, int(body["ModifyIndex"]), status=409, write=True)
+    return Response(body, int(body["ModifyIndex"]), status=409, write=True)
 
 
 def _size(variable: Object) -> int:
@@ -123,7 +123,7 @@ def _size(variable: Object) -> int:
 
 
 def _encrypt(api: Api, items: Mapping[str, str]) -> tuple[str, bytes]:
-    """Encrypt items with the active root key. Return the key's ID, and the nonce, ciphertext and tag in one piece."""
+    """Encrypt items with the active root key. Return the key's ID, and the concatenated nonce, ciphertext and tag."""
     keys = [key for table in ("root_keys", "root_key_meta") for key in api.objects(table, ("KeyID", "State"))]
     active = next((key["KeyID"] for key in keys if key["State"] == "active"), None)
     if active is None:
@@ -137,14 +137,14 @@ def _encrypt(api: Api, items: Mapping[str, str]) -> tuple[str, bytes]:
 
 
 def _add_to_quota(api: Api, namespace: str, added_bytes: int) -> None:
-    """Add bytes to the size that the state has for all variables of a namespace."""
+    """Add bytes to the tracked total size of a namespace's variables."""
     if not added_bytes:
         return
     quota = api.lookup("variables_quotas", namespace) or {"Namespace": namespace, "Size": 0}
     api.put("variables_quotas", quota | {"Size": max(0, int(quota["Size"]) + added_bytes)})
 
 
-# -- functions for all objects below
+# -- helpers for the endpoints below
 
 #: The fields of each struct in the hash of an object, in Nomad's order.
 _HASHED: Mapping[str, str] = {
@@ -173,29 +173,29 @@ _HASHED: Mapping[str, str] = {
 }
 
 
-def _put(api: Api, table: str, sent: Object) -> Any:
-    """Write an object with its hash and indexes, and return it in the form in which it is read from the state.
+def _put(api: Api, table: str, submitted: Object) -> Any:
+    """Write an object with its hash and indexes, and return it as it would be read from the state.
 
     The key of its table is a single field.
     """
     kind = BY_TABLE[table]
     (key,) = kind.key
-    digest = hashlib.blake2b(_hashed_text(sent, kind.type).encode(), digest_size=32).digest()
-    created = (api.lookup(table, sent[key]) or {}).get("CreateIndex")
-    api.put(table, sent | {"CreateIndex": created, "Hash": base64.b64encode(digest).decode()})
-    return to_json(api.edits.records[table][(sent[key],)], kind.type)
+    digest = hashlib.blake2b(_hash_input(submitted, kind.type).encode(), digest_size=32).digest()
+    created = (api.lookup(table, submitted[key]) or {}).get("CreateIndex")
+    api.put(table, submitted | {"CreateIndex": created, "Hash": base64.b64encode(digest).decode()})
+    return to_json(api.edits.records[table][(submitted[key],)], kind.type)
 
 
-def _hashed_text(value: Any, kind: Type, field: str = "") -> str:
-    """Return the text of which Nomad computes the hash of an object: that of its fields, joined."""
+def _hash_input(value: Any, kind: Type, field: str = "") -> str:
+    """Return the string that Nomad hashes for an object: its fields, concatenated."""
     match kind.kind:
         case "struct":
             item, schema = value or {}, fields(kind.struct)
             return "".join(
-                _hashed_text(item.get(name), schema[name].type, name) for name in _HASHED[kind.struct].split()
+                _hash_input(item.get(name), schema[name].type, name) for name in _HASHED[kind.struct].split()
             )
         case "list":
-            return "".join(_hashed_text(item, kind.element or ANY) for item in value or ())
+            return "".join(_hash_input(item, kind.element or ANY) for item in value or ())
         case "map":  # a real server hashes some maps in random order
             return "".join(text for pair in sorted((value or {}).items()) for text in pair)
         case "duration":
@@ -209,20 +209,20 @@ def _hashed_text(value: Any, kind: Type, field: str = "") -> str:
     return str(value or "")
 
 
-def _sent_object(request: Request, what: str, key: str = "Name") -> Object:
-    """Return the object in the body. If the path names one, it must be the same. `what` names its key."""
-    sent: Object = dict(request.body)
-    sent[key] = str(sent.get(key) or "")
-    if request.path and sent[key] not in request.path.values():
-        raise ApiError(400, f"{what} does not match request path")
-    return sent
+def _submitted_object(request: Request, label: str, key: str = "Name") -> Object:
+    """Return the object in the body. If the path names one, it must be the same. `label` names its key."""
+    submitted: Object = dict(request.body)
+    submitted[key] = str(submitted.get(key) or "")
+    if request.path and submitted[key] not in request.path.values():
+        raise ApiError(400, f"{label} does not match request path")
+    return submitted
 
 
-def _managed_object(request: Request, what: str, key: str = "Name") -> Object:
+def _managed_object(request: Request, label: str, key: str = "Name") -> Object:
     """Return the object in the body, which only a management token may write."""
-    sent = _sent_object(request, what, key)
+    submitted = _submitted_object(request, label, key)
     authorize(request.acl.management)
-    return sent
+    return submitted
 
 
 # -- namespaces and node pools
@@ -230,93 +230,93 @@ def _managed_object(request: Request, what: str, key: str = "Name") -> Object:
 
 @route("/namespace", "PUT", "POST")
 @route("/namespace/{name}", "PUT", "POST")
-def put_namespace(api: Api, request: Request) -> Answer:
-    sent = _managed_object(request, "Namespace name")
-    if not _NAME.fullmatch(sent["Name"]):
-        raise ApiError(500, f'Invalid namespace "{sent["Name"]}": invalid name "{sent["Name"]}"')
-    _put(api, "namespaces", sent)
-    return api.write_answer()
+def put_namespace(api: Api, request: Request) -> Response:
+    submitted = _managed_object(request, "Namespace name")
+    if not _NAME.fullmatch(submitted["Name"]):
+        raise ApiError(500, f'Invalid namespace "{submitted["Name"]}": invalid name "{submitted["Name"]}"')
+    _put(api, "namespaces", submitted)
+    return api.write_response()
 
 
 @route("/node/pools", "PUT", "POST")
 @route("/node/pool/{name}", "PUT", "POST")
-def put_node_pool(api: Api, request: Request) -> Answer:
-    sent = _sent_object(request, "Node pool name")
-    name = sent["Name"]
+def put_node_pool(api: Api, request: Request) -> Response:
+    submitted = _submitted_object(request, "Node pool name")
+    name = submitted["Name"]
     authorize(request.acl.allow_node_pool(name, "write"))
     if not _POOL_NAME.fullmatch(name):
         raise ApiError(400, f'invalid node pool "{name}": invalid name "{name}"')
     if name in ("all", "default"):
         raise ApiError(400, f'modifying node pool "{name}" is not allowed')
-    sent["NodeIdentityTTL"] = parse_duration(sent.get("NodeIdentityTTL")) or _DAY
-    _put(api, "node_pools", sent)
-    return api.write_answer()
+    submitted["NodeIdentityTTL"] = parse_duration(submitted.get("NodeIdentityTTL")) or _DAY
+    _put(api, "node_pools", submitted)
+    return api.write_response()
 
 
 # -- ACL
 
 
 @route("/acl/policy/{name}", "PUT", "POST")
-def put_policy(api: Api, request: Request) -> Answer:
-    sent = _managed_object(request, "ACL policy name")
+def put_policy(api: Api, request: Request) -> Response:
+    submitted = _managed_object(request, "ACL policy name")
     rules_error = None
     try:
-        parse_rules(str(sent.get("Rules") or ""))
+        parse_rules(str(submitted.get("Rules") or ""))
     except RulesError as error:
         rules_error = error
-    _refuse_problems(
+    _validate(
         "policy",
-        (not _NAME.fullmatch(sent["Name"]), f"invalid name '{sent['Name']}'"),
+        (not _NAME.fullmatch(submitted["Name"]), f"invalid name '{submitted['Name']}'"),
         (rules_error, f"failed to parse rules: {rules_error}"),
     )
-    sent.pop("RulesJSON", None)
-    _put(api, "acl_policies", sent)
-    return api.write_answer()
+    submitted.pop("RulesJSON", None)
+    _put(api, "acl_policies", submitted)
+    return api.write_response()
 
 
 @route("/acl/role", "PUT", "POST")
 @route("/acl/role/{id}", "PUT", "POST")
-def put_role(api: Api, request: Request) -> Answer:
-    sent = _managed_object(request, "ACL role ID", "ID")
-    name = str(sent.get("Name") or "")
-    policies = list(dict.fromkeys(link["Name"] for link in sent.get("Policies") or ()))
-    _refuse_problems(
+def put_role(api: Api, request: Request) -> Response:
+    submitted = _managed_object(request, "ACL role ID", "ID")
+    name = str(submitted.get("Name") or "")
+    policies = list(dict.fromkeys(link["Name"] for link in submitted.get("Policies") or ()))
+    _validate(
         "role",
         (not _NAME.fullmatch(name), f"invalid name '{name}'"),
         (not policies, "at least one policy should be specified"),
     )
-    if sent["ID"]:
-        api.get("acl_roles", sent["ID"], missing=ApiError(400, f"cannot find role {sent['ID']}"))
+    if submitted["ID"]:
+        api.get("acl_roles", submitted["ID"], missing=ApiError(400, f"cannot find role {submitted['ID']}"))
     elif api.rows("acl_roles", Name=name):
         raise ApiError(400, f"role with name {name} already exists")
     for policy in policies:
         api.get("acl_policies", policy, missing=ApiError(400, f"cannot find policy {policy}"))
-    role = {"ID": sent["ID"] or str(uuid.uuid4()), "Name": name, "Description": sent.get("Description") or ""}
+    role = {"ID": submitted["ID"] or str(uuid.uuid4()), "Name": name, "Description": submitted.get("Description") or ""}
     role["Policies"] = [{"Name": policy} for policy in policies]
-    return api.write_answer(_put(api, "acl_roles", role))
+    return api.write_response(_put(api, "acl_roles", role))
 
 
-def _refuse_problems(object_type: str, *checks: tuple[object, str]) -> None:
-    """Refuse an object if it has problems. Each check is a condition, and the problem that it means.
+def _validate(object_type: str, *checks: tuple[object, str]) -> None:
+    """Reject an invalid object. Each check is a condition and its error message.
 
-    Nomad writes lists of objects, and names the position of the wrong one. A request has one object, at position 0.
+    Nomad writes lists of objects, and names the position of the invalid one. A request has one object, at position 0.
     """
-    if problems := [problem for is_wrong, problem in checks if is_wrong]:
+    if problems := [problem for is_invalid, problem in checks if is_invalid]:
         raise ApiError(400, f"{object_type} 0 invalid: {multierror(problems)}")
 
 
 @route("/acl/auth-method", "PUT", "POST")
 @route("/acl/auth-method/{name}", "PUT", "POST")
-def put_auth_method(api: Api, request: Request) -> Answer:
+def put_auth_method(api: Api, request: Request) -> Response:
     """Write an auth method. If it exists, fields that were not sent keep their values."""
-    sent = _managed_object(request, "ACL auth-method name")
-    name = sent["Name"]
+    submitted = _managed_object(request, "ACL auth-method name")
+    name = submitted["Name"]
     old = api.lookup("acl_auth_methods", name) or {}
-    merged = _updated(old, sent)
-    merged["Config"] = {**(old.get("Config") or {}), **(sent.get("Config") or {})}
+    merged = _updated(old, submitted)
+    merged["Config"] = {**(old.get("Config") or {}), **(submitted.get("Config") or {})}
     merged["TokenNameFormat"] = merged.get("TokenNameFormat") or "${auth_method_type}-${auth_method_name}"
     locality, kind = merged.get("TokenLocality", ""), merged.get("Type", "")
-    _refuse_problems(
+    _validate(
         "auth method",
         (not _NAME.fullmatch(name), f"invalid name '{name}'"),
         (locality not in ("local", "global"), f"invalid token locality '{locality}'"),
@@ -327,76 +327,78 @@ def put_auth_method(api: Api, request: Request) -> Answer:
             if other["Default"] and other["Name"] != name:
                 raise ApiError(400, f"default method already exists: {other['Name']}")
     merged |= {"CreateTime": old.get("CreateTime") or api.time(), "ModifyTime": api.time()}
-    return api.write_answer(redact_auth_method(_put(api, "acl_auth_methods", merged)))
+    return api.write_response(redact_auth_method(_put(api, "acl_auth_methods", merged)))
 
 
-def _updated(old: Object, sent: Object) -> Object:
+def _updated(old: Object, submitted: Object) -> Object:
     """Return an object with the fields that were sent. Those that are missing or empty keep their old values."""
-    return {**old, **{field: value for field, value in sent.items() if value not in (None, "", 0)}}
+    return {**old, **{field: value for field, value in submitted.items() if value not in (None, "", 0)}}
 
 
 @route("/acl/binding-rule", "PUT", "POST")
 @route("/acl/binding-rule/{id}", "PUT", "POST")
-def put_binding_rule(api: Api, request: Request) -> Answer:
-    sent = _managed_object(request, "ACL binding rule ID", "ID")
+def put_binding_rule(api: Api, request: Request) -> Response:
+    submitted = _managed_object(request, "ACL binding rule ID", "ID")
     old: Object = {}
-    if sent["ID"]:
-        old = api.get("acl_binding_rules", sent["ID"], missing=ApiError(400, f"cannot find binding rule {sent['ID']}"))
-        sent = _updated(old, sent)
-        if sent["AuthMethod"] != old["AuthMethod"]:
+    if submitted["ID"]:
+        old = api.get(
+            "acl_binding_rules", submitted["ID"], missing=ApiError(400, f"cannot find binding rule {submitted['ID']}")
+        )
+        submitted = _updated(old, submitted)
+        if submitted["AuthMethod"] != old["AuthMethod"]:
             raise ApiError(400, "cannot update auth method for binding rule, create a new rule instead")
-    kind, name = str(sent.get("BindType") or ""), str(sent.get("BindName") or "")
-    _refuse_problems(
+    kind, name = str(submitted.get("BindType") or ""), str(submitted.get("BindName") or "")
+    _validate(
         "binding rule",
-        (not sent.get("AuthMethod"), "auth method is missing"),
+        (not submitted.get("AuthMethod"), "auth method is missing"),
         (kind in ("role", "policy") and not name, "bind name is missing"),
         (not kind, "bind type is missing"),
         (kind not in ("", "role", "policy", "management"), f'unsupported bind type: "{kind}"'),
     )
-    method = sent["AuthMethod"]
+    method = submitted["AuthMethod"]
     api.get("acl_auth_methods", method, missing=ApiError(400, f"ACL auth method {method} not found"))
     times = {"CreateTime": old.get("CreateTime") or api.time(), "ModifyTime": api.time()}
-    sent |= {"ID": sent["ID"] or str(uuid.uuid4())} | times
-    return api.write_answer(_put(api, "acl_binding_rules", sent))
+    submitted |= {"ID": submitted["ID"] or str(uuid.uuid4())} | times
+    return api.write_response(_put(api, "acl_binding_rules", submitted))
 
 
 @route("/acl/token", "PUT", "POST")
 @route("/acl/token/{id}", "PUT", "POST")
-def put_token(api: Api, request: Request) -> Answer:
-    """Create a token. Existing tokens can't be changed here.
+def put_token(api: Api, request: Request) -> Response:
+    """Create a token. Existing tokens can't be updated here.
 
     A client token gets the accessor and secret from the request, if both were sent. Others get new ones.
     """
-    sent = _managed_object(request, "ACL token accessor", "AccessorID")
-    accessor, secret = sent["AccessorID"], str(sent.get("SecretID") or "")
-    kind, policies = str(sent.get("Type") or ""), sent.get("Policies") or ()
+    submitted = _managed_object(request, "ACL token accessor", "AccessorID")
+    accessor, secret = submitted["AccessorID"], str(submitted.get("SecretID") or "")
+    kind, policies = str(submitted.get("Type") or ""), submitted.get("Policies") or ()
     if accessor and api.lookup("acl_tokens", accessor) is not None:
-        raise ApiError(501, "a served snapshot can create tokens, but not change them")
+        raise ApiError(501, "a served snapshot can create tokens, but not update them")
     has_own_ids = _UUID.fullmatch(accessor) and _UUID.fullmatch(secret)
     if accessor and (kind == "management" or not has_own_ids):
         raise ApiError(400, f"cannot find token {accessor}")
-    has_rights = policies or sent.get("Roles")
-    _refuse_problems(
+    has_grants = policies or submitted.get("Roles")
+    _validate(
         "token",
         (kind not in ("client", "management"), "token type must be client or management"),
-        (kind == "client" and not has_rights, "client token missing policies or roles"),
-        (kind == "management" and has_rights, "management token cannot be associated with policies or roles"),
+        (kind == "client" and not has_grants, "client token missing policies or roles"),
+        (kind == "management" and has_grants, "management token cannot be associated with policies or roles"),
     )
     role_names = {role["ID"]: role["Name"] for role in api.rows("acl_roles")}
-    role_ids = [_find_role(role_names, link) for link in sent.get("Roles") or ()]
+    role_ids = [_find_role(role_names, link) for link in submitted.get("Roles") or ()]
     if not accessor:
         accessor, secret = str(uuid.uuid4()), str(uuid.uuid4())
-    ttl = parse_duration(sent.get("ExpirationTTL"))
+    ttl = parse_duration(submitted.get("ExpirationTTL"))
     token: Object = {
         "AccessorID": accessor,
         "SecretID": secret,
-        "Name": str(sent.get("Name") or ""),
+        "Name": str(submitted.get("Name") or ""),
         "Type": kind,
         "Policies": policies or None,
         "Roles": [{"ID": role_id, "Name": ""} for role_id in role_ids] or None,
-        "Global": bool(sent.get("Global")),
+        "Global": bool(submitted.get("Global")),
         "CreateTime": api.time(),
-        "ExpirationTime": sent.get("ExpirationTime") or None,
+        "ExpirationTime": submitted.get("ExpirationTime") or None,
         "ExpirationTTL": ttl,
     }
     if ttl and not token["ExpirationTime"]:
@@ -404,7 +406,7 @@ def put_token(api: Api, request: Request) -> Answer:
     created = _put(api, "acl_tokens", token)
     for link in created.get("Roles") or ():  # the state has only their IDs
         link["Name"] = role_names[link["ID"]]
-    return api.write_answer(created)
+    return api.write_response(created)
 
 
 def _find_role(role_names: Mapping[str, str], link: Object) -> str:

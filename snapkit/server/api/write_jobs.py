@@ -1,9 +1,9 @@
 """The endpoints that plan, validate, register and stop jobs. Nothing is scheduled.
 
 The state gets the same records as on a real server: the job, its version, summary, evaluation, and so on.
-`request.require()` names some capabilities, of which the caller needs only one.
+`request.require()` takes several capabilities, of which the caller needs any one.
 Source: Nomad's command/agent/job_endpoint.go and nomad/job_endpoint.go for requests and permissions, nomad/fsm.go and
-nomad/state/state_store.go (upsertJobImpl, DeleteJobTxn) for the changes of the state.
+nomad/state/state_store.go (upsertJobImpl, DeleteJobTxn) for the state changes.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import Any
 from urllib.parse import quote_plus
 
 from snapkit.server.api import jobspec
-from snapkit.server.api.core import Answer, Api, ApiError, Object, Request, authorize, route
+from snapkit.server.api.core import Api, ApiError, Object, Request, Response, authorize, route
 from snapkit.server.api.jobs import is_periodic_or_parameterized, is_terminal
 from snapkit.server.go import multierror
 from snapkit.server.job_diff import diff_jobs
@@ -28,7 +28,7 @@ _WARNING = f"1 warning:\n\n* {_NOTHING_SCHEDULED}"
 
 
 @route("/job/{id:path}/plan", "PUT", "POST")
-def plan(api: Api, request: Request) -> Answer:
+def plan(api: Api, request: Request) -> Response:
     """Return the changes that registering a job would make. Like registering, it places no allocations."""
     job = _parse_job(api, request, for_plan=True)
     request.require("submit-job", "plan-job", namespace=job["Namespace"])
@@ -46,7 +46,7 @@ def plan(api: Api, request: Request) -> Answer:
         "Warnings": _WARNING,
         "Index": index,
     }
-    return Answer(body, index, write=True)
+    return Response(body, index, write=True)
 
 
 def _planned_diff(old: Object | None, job: Object) -> Object:
@@ -57,7 +57,7 @@ def _planned_diff(old: Object | None, job: Object) -> Object:
 
 
 @route("/validate/job", "PUT", "POST")
-def validate(api: Api, request: Request) -> Answer:
+def validate(api: Api, request: Request) -> Response:
     """Return the errors in a job. The configuration of its drivers is not checked."""
     job = _parse_job(api, request)
     request.require("read-job", namespace=job["Namespace"])
@@ -65,18 +65,18 @@ def validate(api: Api, request: Request) -> Answer:
     body = {"DriverConfigValidated": True, "ValidationErrors": problems or None, "Error": "", "Warnings": ""}
     if problems:
         body["Error"] = multierror(problems)
-    return Answer(body)
+    return Response(body)
 
 
 @route("/jobs", "PUT", "POST")
 @route("/job/{id:job}", "PUT", "POST")
-def register(api: Api, request: Request) -> Answer:
+def register(api: Api, request: Request) -> Response:
     job = _parse_job(api, request)
     request.require("submit-job", "register-job", namespace=job["Namespace"])
     return register_canonical(api, request, job)
 
 
-def register_canonical(api: Api, request: Request, job: Object) -> Answer:
+def register_canonical(api: Api, request: Request, job: Object) -> Response:
     """Register a job that `jobspec.canonical()` returned, or one from the state."""
     _check_volumes(request, job)
     old = api.lookup("jobs", job["Namespace"], job["ID"])
@@ -94,14 +94,14 @@ def register_canonical(api: Api, request: Request, job: Object) -> Answer:
         put_job(api, old, job, evaluated=is_evaluated, submission=_sent_submission(request))
     body = {"EvalID": "", "EvalCreateIndex": 0, "JobModifyIndex": job_index, "Warnings": ""}
     if not is_evaluated:
-        return api.job_answer(body, job_index)
+        return api.job_response(body, job_index)
     priority = request.body.get("EvalPriority") or job["Priority"]
     eval_ = put_evaluation(api, job, "job-register", Priority=priority, JobModifyIndex=evaluated_index)
-    return api.job_answer(body | {"EvalID": eval_["ID"], "EvalCreateIndex": api.next_index, "Warnings": _WARNING})
+    return api.job_response(body | {"EvalID": eval_["ID"], "EvalCreateIndex": api.next_index, "Warnings": _WARNING})
 
 
 def _sent_submission(request: Request) -> Any:
-    """Return the source that was sent with a job, in the form of the state: the values of variables are escaped."""
+    """Return the source that was sent with a job, as the state stores it: variable values are URL-encoded."""
     submission = request.body.get("Submission")
     if isinstance(submission, dict) and submission.get("VariableFlags"):
         flags = {name: quote_plus(value) for name, value in submission["VariableFlags"].items()}
@@ -110,19 +110,19 @@ def _sent_submission(request: Request) -> Any:
 
 
 @route("/job/{id:job}", "DELETE")
-def deregister(api: Api, request: Request) -> Answer:
+def deregister(api: Api, request: Request) -> Response:
     purge = request.flag("purge")
-    rights = ["submit-job", "purge-job"]
+    capabilities = ["submit-job", "purge-job"]
     if not purge:
-        rights.append("deregister-job")
-    request.require(*rights)
+        capabilities.append("deregister-job")
+    request.require(*capabilities)
     old = api.lookup("jobs", *request.key)
     body = {"EvalID": "", "EvalCreateIndex": 0, "JobModifyIndex": 0, "VolumeEvalID": "", "VolumeEvalIndex": 0}
     if old is None:
-        return api.job_answer(body, 0)
+        return api.job_response(body, 0)
     is_evaluated = not is_periodic_or_parameterized(old)
     if is_evaluated:
-        # Nomad evaluates the end of each job with the service scheduler, whatever the job's type.
+        # Nomad evaluates each deregistration with the service scheduler, regardless of the job's type.
         eval_ = put_evaluation(api, old, "job-deregister", Type="service", JobModifyIndex=api.next_index)
         body["EvalID"] = eval_["ID"]
     if purge:
@@ -133,23 +133,25 @@ def deregister(api: Api, request: Request) -> Answer:
             policy["Enabled"] = False
         put_job(api, old, stopped, evaluated=is_evaluated)
     body |= {"EvalCreateIndex": api.next_index, "JobModifyIndex": api.next_index}
-    return api.job_answer(body)
+    return api.job_response(body)
 
 
 def _parse_job(api: Api, request: Request, *, for_plan: bool = False) -> Object:
-    """Return the job in the body, with all defaults and its namespace. For a plan, Nomad has other errors."""
-    sent = next((value for name, value in request.body.items() if name.lower() == "job"), None)
-    if not isinstance(sent, dict):
+    """Return the job in the body, with all defaults and its namespace. Nomad's errors differ for a plan."""
+    submitted = next((value for name, value in request.body.items() if name.lower() == "job"), None)
+    if not isinstance(submitted, dict):
         raise ApiError(400, "Job must be specified")
-    sent = jobspec.with_names(sent, jobspec.JOB)
-    if for_plan and not sent.get("ID"):
+    submitted = jobspec.with_names(submitted, jobspec.JOB)
+    if for_plan and not submitted.get("ID"):
         raise ApiError(400, "Job must have a valid ID")
-    if not isinstance(sent.get("ID"), str):
+    if not isinstance(submitted.get("ID"), str):
         raise ApiError(400, "Job ID hasn't been provided")
-    if sent["ID"] != request.path.get("id", sent["ID"]):
+    if submitted["ID"] != request.path.get("id", submitted["ID"]):
         raise ApiError(400, "Job ID does not match" if for_plan else "Job ID does not match name")
-    namespace = request.query.get("namespace") or request.body.get("Namespace") or sent.get("Namespace") or "default"
-    return jobspec.canonical(sent, str(namespace), api.server.region)
+    namespace = (
+        request.query.get("namespace") or request.body.get("Namespace") or submitted.get("Namespace") or "default"
+    )
+    return jobspec.canonical(submitted, str(namespace), api.server.region)
 
 
 def _check_volumes(request: Request, job: Object) -> None:
@@ -171,7 +173,7 @@ def _index_of(job: Object | None, name: str = "ModifyIndex") -> int:
 
 
 def _enforce_index(old: Object | None, expected: int) -> None:
-    """Refuse a job if its current version is not the expected one. 0 means that there is none."""
+    """Reject a job unless its JobModifyIndex is the expected one. 0 means that the job must not exist."""
     current = _index_of(old, "JobModifyIndex")
     if expected == current:
         return
@@ -184,7 +186,7 @@ def _enforce_index(old: Object | None, expected: int) -> None:
 
 
 def _validate_job(api: Api, old: Object | None, job: Object) -> None:
-    """Raise the error with which a server refuses a job, if there is one."""
+    """Raise the error with which a server rejects a job, if there is one."""
     problems = _find_problems(api, job)
     if problems:
         raise ApiError(500, multierror(problems))
@@ -200,7 +202,7 @@ def _validate_job(api: Api, old: Object | None, job: Object) -> None:
 
 
 def _find_problems(api: Api, job: Object) -> list[str]:
-    """Return the errors for which a server refuses a new job, with Nomad's texts."""
+    """Return the errors for which a server rejects a new job, with Nomad's messages."""
     name, namespace, pool = job["ID"], job["Namespace"], job["NodePool"]
     problems = []
     if api.lookup("namespaces", namespace) is None and namespace != "default":  # before 1.0 there are no records
@@ -210,13 +212,13 @@ def _find_problems(api: Api, job: Object) -> list[str]:
     return [*problems, *jobspec.problems(job)]
 
 
-# -- changes of the state
+# -- state changes
 
 
 def put_job(api: Api, old: Object | None, job: Object, *, evaluated: bool, submission: Any = None) -> None:
     """Write a new version of a job, with its summary, scaling policies and periodic launch.
 
-    The steps don't see each other's records: what they read with `api` is the state before the request.
+    The steps don't see each other's records: `api` reads the state from before the request.
 
     Args:
         old: The current version; None for a new job.
@@ -225,7 +227,7 @@ def put_job(api: Api, old: Object | None, job: Object, *, evaluated: bool, submi
         submission: The source that the user wrote, such as `{"Source": "job …", "Format": "hcl2"}`; None if unknown.
     """
     if old is not None and int(job["Version"]) <= int(old["Version"]):
-        if submission is None:  # an old version that is registered again has its number, and keeps its source
+        if submission is None:  # an old version that is registered again keeps its source
             submission = api.lookup("job_submissions", job["Namespace"], job["ID"], int(job["Version"]))
         job["Version"] = int(old["Version"]) + 1
     job |= {"CreateIndex": _index_of(old, "CreateIndex"), "JobModifyIndex": api.next_index, "SubmitTime": api.now}
@@ -273,7 +275,7 @@ def _put_submission(api: Api, job: Object, submission: Object) -> None:
 def job_status(api: Api, job: Object, *, evaluated: bool) -> str:
     """Return the status of a job, according to its deployments, allocations and evaluations.
 
-    `evaluated` tells whether the request also writes an evaluation of the job.
+    `evaluated` is whether the request also writes an evaluation of the job.
     """
     if job["Type"] == "system" or is_periodic_or_parameterized(job):
         if job["Stop"]:
@@ -341,14 +343,14 @@ def _put_periodic_launch(api: Api, job: Object) -> None:
     periodic = job.get("Periodic")
     if not periodic or not periodic.get("Enabled") or job["Stop"]:
         return
-    if job.get("ParameterizedJob") and not job.get("Dispatched"):  # Nomad launches only its runs
+    if job.get("ParameterizedJob") and not job.get("Dispatched"):  # only its dispatched children are launched
         return
     if api.lookup("periodic_launches", job["Namespace"], job["ID"]) is None:
         api.put("periodic_launches", {"ID": job["ID"], "Namespace": job["Namespace"], "Launch": api.time()})
 
 
 def put_evaluation(api: Api, job: Object, triggered_by: str, **fields: Any) -> Object:
-    """Write a complete evaluation that placed nothing, and return it. Some of its fields can be given."""
+    """Write a complete evaluation that placed nothing, and return it. `fields` override the defaults."""
     evaluation = {
         "ID": str(uuid.uuid4()),
         "Namespace": job["Namespace"],
@@ -365,7 +367,7 @@ def put_evaluation(api: Api, job: Object, triggered_by: str, **fields: Any) -> O
 
 
 def _unplaced_groups(api: Api, job: Object) -> Object:
-    """Return for each task group why nothing was placed. The nomad command prints it."""
+    """Return the placement failure of each task group, which the nomad command prints."""
     nodes = len(api.rows("nodes"))
     nothing_placed = {
         "NodesEvaluated": nodes,

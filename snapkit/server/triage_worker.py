@@ -1,7 +1,7 @@
-"""Judges each backup of a server by what `triage` reports between the one before it and this one.
+"""Runs `triage` on each pair of consecutive backups that a server offers.
 
-This happens in a process of its own, because the pages of the web UI come first. The process runs this module: it reads
-all pairs of backups, and writes a line with the findings of each pair.
+It runs in a low-priority subprocess, so that the web UI stays responsive. The subprocess executes this module: it reads
+the pairs from stdin, and writes one JSON line with the findings of each pair.
 """
 
 from __future__ import annotations
@@ -25,30 +25,30 @@ from snapkit.errors import SnapshotError
 from snapkit.snapshot import open_snapshot
 
 
-class Judged(Protocol):
-    """A backup, and the place for its findings."""
+class Backup(Protocol):
+    """A backup, with the attribute that receives its findings."""
 
     source: Source
     findings: list[dict[str, str]] | None
 
 
-class Judge:
-    """The process, and a thread that fills in the findings of each backup with what it writes."""
+class TriageWorker:
+    """The subprocess, and a thread that stores its output in the findings of each backup."""
 
-    def __init__(self, backups: Sequence[Judged], identity: age.Identity | None) -> None:
+    def __init__(self, backups: Sequence[Backup], identity: age.Identity | None) -> None:
         self._process = subprocess.Popen(
-            [sys.executable, "-P", "-m", "snapkit.server.judge"],  # -P: import nothing from the current folder
+            [sys.executable, "-P", "-m", "snapkit.server.triage_worker"],  # -P: no imports from the working directory
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.DEVNULL,
             start_new_session=True,  # Ctrl-C is for the server
         )
-        threading.Thread(target=self._fill_in, args=[backups, identity], daemon=True).start()
+        threading.Thread(target=self._collect_findings, args=[backups, identity], daemon=True).start()
 
     def close(self) -> None:
         self._process.kill()
 
-    def _fill_in(self, backups: Sequence[Judged], identity: age.Identity | None) -> None:
+    def _collect_findings(self, backups: Sequence[Backup], identity: age.Identity | None) -> None:
         first, *others = backups
         first.findings = []
         with self._process as process, suppress(BrokenPipeError):
@@ -60,25 +60,25 @@ class Judge:
                 day.findings = json.loads(line)
         for day in others:
             if day.findings is None:
-                day.findings = _unclear("The process was killed, probably for lack of memory.")
+                day.findings = _failure("The process was killed, probably because it ran out of memory.")
 
 
 def _write_findings() -> None:
     os.nice(10)
-    # What the earlier backup already shows belongs to its own day.
+    # Report only new findings: those already in the earlier backup belong to that day.
     rules = [replace(rule, needs_baseline=True) for rule in load_rules()]
     for earlier, later, identity in pickle.load(sys.stdin.buffer):
         try:
             with open_snapshot(earlier, identity=identity) as before, open_snapshot(later, identity=identity) as after:
-                leads = triage(before, after, rules=rules).finding_list
-                found = [{"Severity": e.severity, "Title": e.title, "What": e.message} for e in leads]
+                findings = triage(before, after, rules=rules).finding_list
+                rows = [{"Severity": e.severity, "Title": e.title, "What": e.message} for e in findings]
         except SnapshotError as error:
-            found = _unclear(str(error))
-        print(json.dumps(found), flush=True)
+            rows = _failure(str(error))
+        print(json.dumps(rows), flush=True)
 
 
-def _unclear(reason: str) -> list[dict[str, str]]:
-    return [{"Severity": "unclear", "Title": "This could not be judged", "What": reason}]
+def _failure(reason: str) -> list[dict[str, str]]:
+    return [{"Severity": "unclear", "Title": "Triage failed", "What": reason}]
 
 
 if __name__ == "__main__":
