@@ -1,1 +1,1 @@
-"""Restores into a live cluster: preflight checks, plan, apply, journal, single objects."""
+"""Restores a live cluster (preflight checks, plan, apply, journal), and recovers individual objects."""

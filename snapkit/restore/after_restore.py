@@ -1,7 +1,7 @@
-"""Checks after a restore whether the cluster has the state that it should have, and works.
+"""Checks after a restore whether the cluster has the expected state, and is healthy.
 
-`wanted` is this state: that of the backup, or after a rollback the one from before. `live` is what the cluster has
-now, and `before` the state that was replaced.
+`expected` is the backup's state, or the pre-restore state after a rollback. `live` is the current state, and `before`
+is the state that was replaced.
 """
 
 from __future__ import annotations
@@ -29,12 +29,12 @@ from snapkit.report.findings import JOB_FAILED, JOB_IDLE, JOB_LOST, SEVERITIES, 
 from snapkit.report.text import counted, format_time
 from snapkit.restore.impact import MANAGED
 from snapkit.restore.options import TIMEOUT
-from snapkit.restore.preflight import tables_that_go_back
+from snapkit.restore.preflight import decreased_indexes
 from snapkit.restore.preflight_inputs import AUTOPILOT, autopilot_settings, settings_text
 from snapkit.restore.wording import CHECKS, nomad_command
 from snapkit.restore.workloads import (
-    LASTING_TYPES,
-    REQUESTS,
+    LONG_RUNNING_TYPES,
+    MAX_CONCURRENT,
     Allocation,
     ClientWork,
     Workloads,
@@ -44,10 +44,10 @@ from snapkit.restore.workloads import (
 from snapkit.snapshot import Snapshot
 
 PAUSE = 0.5  # seconds between two requests
-MAX_VARIABLES = 50  # that are read after a restore; at least one for each root key
+MAX_VARIABLES = 50  # variables read after a restore; at least one for each root key
 
-#: The index of the objects that each server makes when it starts: the default namespace, and the built-in node pools.
-OWN_INDEX = 1
+#: The index of the objects that each server creates at startup: the default namespace, and the built-in node pools.
+BUILT_IN_INDEX = 1
 #: The tables that a server drops or converts during a restore.
 _CONVERTED = {"vault_accessors", "si_token_accessors", "root_key_meta", "time_table", "indexes"}
 
@@ -58,12 +58,12 @@ class Checked:
 
     report: Report  # the findings
     drift: Changes | None  # the differences from the backup; None if the live state can't be read
-    workloads: Workloads | None  # the jobs that really run; None if the live state can't be read
+    workloads: Workloads | None  # the actual state of each job; None if the live state can't be read
 
 
 def check_cluster(
     client: Client,
-    wanted: Snapshot,
+    expected: Snapshot,
     *,
     before: Snapshot | None = None,
     work: ClientWork | None = None,
@@ -71,10 +71,10 @@ def check_cluster(
     timeout: float = TIMEOUT,
     now: datetime | None = None,
 ) -> Checked:
-    """Wait until the cluster works again, and compare its state with the wanted one.
+    """Wait for the cluster to stabilize, and compare its state with the expected one.
 
-    If they are known, `work` is what the clients ran right before the restore, and `autopilot` has Autopilot's settings
-    of then. These are set again, because a restore removes them.
+    `work` has each client's running allocations from just before the restore, if known. `autopilot` has the Autopilot
+    settings from that time. They are reapplied, because a restore resets them.
     """
     deadline, now = time.monotonic() + timeout, now or datetime.now(UTC)
     findings: list[Finding] = []
@@ -84,30 +84,30 @@ def check_cluster(
     if autopilot:
         findings += _set_autopilot(client, autopilot)
     _wait_for_clients(client, before, deadline)
-    if before is not None and before.meta.cluster_id != wanted.meta.cluster_id:
+    if before is not None and before.meta.cluster_id != expected.meta.cluster_id:
         # New servers have not seen the clients of the backup. Nomad lists them as ready before they connect.
-        wait_for_connections(client, _ready(wanted), deadline)
+        wait_for_connections(client, _ready(expected), deadline)
     drift = workloads = None
     try:
         live = client.snapshot()
     except SnapshotError as error:
         advice = ""
         if isinstance(error, PermissionDeniedError):
-            advice = "Set NOMAD_TOKEN to a management token that the restored state has, then check with --resume"
+            advice = "Set NOMAD_TOKEN to a management token from the restored state, then check with --resume"
         findings.append(CHECKS["check.unreadable"].finding(client.address, error.message, advice))
     else:
         with live:
-            drift = compare(wanted, live)
-            workloads = find_workloads(client, live, wanted, work)
-            findings += [*_indexes(live, wanted, before), *_objects(drift, live, wanted, now)]
-            findings += [*_counts(drift, live, wanted), *_variables(client, wanted, live)]
-            findings += [*_nodes(client, live, wanted, before), *_evaluations(live, wanted, now), *_jobs(workloads)]
+            drift = compare(expected, live)
+            workloads = find_workloads(client, live, expected, work)
+            findings += [*_indexes(live, expected, before), *_objects(drift, live, expected, now)]
+            findings += [*_counts(drift, live, expected), *_variables(client, expected, live)]
+            findings += [*_nodes(client, live, expected, before), *_evaluations(live, expected, now), *_jobs(workloads)]
     findings.sort(key=lambda finding: SEVERITIES.index(finding.severity))
     report = Report(
-        wanted.meta.source,
+        expected.meta.source,
         tuple(findings),
-        snapshot_id=wanted.meta.id,
-        version_range=wanted.meta.version_range,
+        snapshot_id=expected.meta.id,
+        version_range=expected.meta.version_range,
         levels=("check",),
         checks=tuple(name for name in CHECKS if name.startswith("check.")),
     )
@@ -115,23 +115,23 @@ def check_cluster(
 
 
 def _has_leader(client: Client, deadline: float) -> bool:
-    """Whether there is a leader that serves consistent reads, or that refuses the token."""
+    """Whether there is a leader that serves consistent reads, or that rejects the token."""
     while True:
-        refused = False
+        is_denied = False
         try:
             if client.leader() and client.get("/v1/jobs", namespace="*").known_leader is not False:
                 return True
         except PermissionDeniedError:
-            refused = True
+            is_denied = True
         except ClusterError:
             pass
         if time.monotonic() >= deadline:
-            return refused
+            return is_denied
         time.sleep(PAUSE)
 
 
 def _set_autopilot(client: Client, settings: Mapping[str, Any]) -> Iterator[Finding]:
-    """Set Autopilot's settings as before the restore. Yield a finding if this fails."""
+    """Reapply Autopilot's settings from before the restore. Yield a finding if this fails."""
     try:
         if autopilot_settings(client) != settings:
             client.put(AUTOPILOT, settings)
@@ -149,7 +149,7 @@ def _wait_for_clients(client: Client, before: Snapshot | None, deadline: float) 
         try:
             ready = {node["ID"] for node in client.nodes() if node["Status"] == "ready"}
             pending = client.get("/v1/evaluations", namespace="*", status="pending").value or []
-            # Some wait on purpose until a later time. Others have no time, or `0001-01-01T00:00:00Z`.
+            # Some are deliberately delayed. Others have no time, or `0001-01-01T00:00:00Z`.
             now = f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%S}Z"
             if expected <= ready and not [e for e in pending if str(e.get("WaitUntil") or "") < now]:
                 return
@@ -159,12 +159,12 @@ def _wait_for_clients(client: Client, before: Snapshot | None, deadline: float) 
 
 
 def wait_for_connections(client: Client, nodes: Collection[str], deadline: float) -> set[str]:
-    """Wait until these clients answer, or `time.monotonic()` reaches the deadline. Return those that don't."""
+    """Wait until these clients respond, or `time.monotonic()` reaches the deadline. Return those that don't."""
     missing = set(nodes)
     while True:
-        with ThreadPoolExecutor(REQUESTS) as pool:
-            answers = pool.map(partial(_is_connected, client), missing)
-            missing = {node for node, is_connected in zip(missing, answers, strict=True) if not is_connected}
+        with ThreadPoolExecutor(MAX_CONCURRENT) as pool:
+            connected = pool.map(partial(_is_connected, client), missing)
+            missing = {node for node, is_connected in zip(missing, connected, strict=True) if not is_connected}
         if not missing or time.monotonic() >= deadline:
             return missing
         time.sleep(min(2 * PAUSE, max(deadline - time.monotonic(), 0)))
@@ -175,23 +175,23 @@ def _ready(snapshot: Snapshot) -> set[str]:
     return set(map(str, status.index[status == "ready"]))
 
 
-def _indexes(live: Snapshot, wanted: Snapshot, before: Snapshot | None) -> Iterator[Finding]:
-    if before is not None and (lower := tables_that_go_back(before, live)):
-        examples = ", ".join(f"{name} from {was} to {is_now}" for name, was, is_now in lower[:3])
-        message = f"The indexes of {counted(len(lower), 'table')} went back: {examples}."
+def _indexes(live: Snapshot, expected: Snapshot, before: Snapshot | None) -> Iterator[Finding]:
+    if before is not None and (decreased := decreased_indexes(before, live)):
+        examples = ", ".join(f"{name} from {old} to {current}" for name, old, current in decreased[:3])
+        message = f"The indexes of {counted(len(decreased), 'table')} decreased: {examples}."
         yield CHECKS["check.index"].finding("table indexes", message)
-    for name, should_be, is_now in tables_that_go_back(wanted, live):
-        message = f"The last index is {is_now}, and {should_be} in the backup."
+    for name, in_backup, current in decreased_indexes(expected, live):
+        message = f"The last index is {current}, and {in_backup} in the backup."
         yield CHECKS["check.index-table"].finding(f"table {name}", message)
 
 
-def _objects(changes: Changes, live: Snapshot, wanted: Snapshot, now: datetime) -> Iterator[Finding]:
-    """Report the objects of people that differ. It is only drift if somebody wrote them since the restore."""
-    last = wanted.meta.index or 0  # each later write has a higher index
-    written = cache(partial(last_writes, live))
-    expires = wanted.table("acl_tokens", ["ExpirationTime"])["ExpirationTime"]
+def _objects(changes: Changes, live: Snapshot, expected: Snapshot, now: datetime) -> Iterator[Finding]:
+    """Report user-managed objects that differ. It is only drift if they were written after the restore."""
+    backup_index = expected.meta.index or 0  # each later write has a higher index
+    write_indexes = cache(partial(last_writes, live))
+    expires = expected.table("acl_tokens", ["ExpirationTime"])["ExpirationTime"]
     # Since Nomad 1.9, a server moves the root keys of an older backup to another table.
-    moved = {("root_keys", (key,)) for key in wanted.table("root_key_meta", ["State"]).index}
+    moved = {("root_keys", (key,)) for key in expected.table("root_key_meta", ["State"]).index}
     fields = changes.fields.groupby("Table", observed=True)
     objects = changes.objects[changes.objects["Table"].isin(MANAGED.keys() - _CONVERTED)]
     for table, key, change in zip(objects["Table"], objects["Key"], objects["Change"], strict=True):
@@ -202,19 +202,19 @@ def _objects(changes: Changes, live: Snapshot, wanted: Snapshot, now: datetime) 
             else:
                 yield CHECKS["check.missing"].finding(place, "The cluster does not have it.")
         elif change == "added":
-            created = written(table, "CreateIndex").get(key, inf)
-            if created != OWN_INDEX and (table, key) not in moved:
-                check = CHECKS["check.drift" if created > last else "check.extra"]
+            created = write_indexes(table, "CreateIndex").get(key, inf)
+            if created != BUILT_IN_INDEX and (table, key) not in moved:
+                check = CHECKS["check.drift" if created > backup_index else "check.extra"]
                 yield check.finding(place, "The cluster has it, and the backup does not.")
         else:
             rows = fields.get_group(table)
-            is_rewritten = written(table, "ModifyIndex").get(key, inf) > last
+            is_rewritten = write_indexes(table, "ModifyIndex").get(key, inf) > backup_index
             paths = [
                 path
                 for path, owner, value in zip(rows["Path"], rows["Key"], rows["Before"], strict=True)
                 if owner == key and path != "Hash" and (is_rewritten or not _is_unset(value))
             ]
-            if paths:  # a server computes the hashes of its own node pools again
+            if paths:  # a server computes the hashes of the built-in node pools again
                 check = CHECKS["check.drift" if is_rewritten else "check.changed"]
                 yield check.finding(place, f"These fields differ: {', '.join(paths[:8])}.")
 
@@ -224,27 +224,27 @@ def _is_unset(backup_value: Any) -> bool:
     return backup_value in (None, "", 0, [], {}) and not isinstance(backup_value, bool)
 
 
-def _counts(drift: Changes, live: Snapshot, wanted: Snapshot) -> Iterator[Finding]:
+def _counts(drift: Changes, live: Snapshot, expected: Snapshot) -> Iterator[Finding]:
     """Report how many records of servers and clients differ, and tables that have fewer of them."""
     objects = drift.objects[~drift.objects["Table"].isin((*MANAGED, *_CONVERTED))]
     for (table, change), count in Counter(zip(objects["Table"], objects["Change"], strict=True)).items():
         yield CHECKS["check.drift"].finding(f"table {table}", f"{count:,} records {change}.")
     counts = live.tables["Count"]
-    for table, count in wanted.tables["Count"].items():
-        less = int(counts.get(table, 0))
-        if table not in MANAGED and table not in _CONVERTED and less < count:
-            message = f"The table has {less:,} records, and {count:,} in the backup."
+    for table, count in expected.tables["Count"].items():
+        live_count = int(counts.get(table, 0))
+        if table not in MANAGED and table not in _CONVERTED and live_count < count:
+            message = f"The table has {live_count:,} records, and {count:,} in the backup."
             yield CHECKS["check.counts"].finding(f"table {table}", message)
 
 
-def _variables(client: Client, wanted: Snapshot, live: Snapshot) -> Iterator[Finding]:
+def _variables(client: Client, expected: Snapshot, live: Snapshot) -> Iterator[Finding]:
     """Read a variable for each root key, which the server has to decrypt."""
-    keys = wanted.table("variables", ["KeyID"])["KeyID"]
+    keys = expected.table("variables", ["KeyID"])["KeyID"]
     is_first = ~keys.duplicated()
-    chosen = [*keys.index[is_first], *keys.index[~is_first]][: max(MAX_VARIABLES, is_first.sum())]
-    there = live.table("variables", ["KeyID"]).index
-    for namespace, path in chosen:
-        if (namespace, path) not in there:
+    sample = [*keys.index[is_first], *keys.index[~is_first]][: max(MAX_VARIABLES, is_first.sum())]
+    live_variables = live.table("variables", ["KeyID"]).index
+    for namespace, path in sample:
+        if (namespace, path) not in live_variables:
             continue  # reported already
         place = f"variable {namespace}/{path}"
         try:
@@ -256,13 +256,13 @@ def _variables(client: Client, wanted: Snapshot, live: Snapshot) -> Iterator[Fin
             return  # without a connection, no other can be read either
 
 
-def _nodes(client: Client, live: Snapshot, wanted: Snapshot, before: Snapshot | None) -> Iterator[Finding]:
+def _nodes(client: Client, live: Snapshot, expected: Snapshot, before: Snapshot | None) -> Iterator[Finding]:
     """Report clients that are not connected as in the backup, if the restore can be the reason.
 
     A client has vanished if it was connected right before the restore, and Nomad does not list it any more. It is a
     ghost if Nomad lists it as ready like the backup, although it is not connected, and was not before the restore.
     """
-    nodes, should_be_ready = live.table("nodes", ["Name", "Status"]), _ready(wanted)
+    nodes, should_be_ready = live.table("nodes", ["Name", "Status"]), _ready(expected)
     if before is not None:
         earlier, was_ready = before.table("nodes", ["Name", "Status"]), _ready(before)
         for node in earlier.index[earlier["Status"] != "down"].difference(nodes.index, sort=False):
@@ -270,7 +270,7 @@ def _nodes(client: Client, live: Snapshot, wanted: Snapshot, before: Snapshot | 
             yield CHECKS["check.node-vanished"].finding(f"node {node}", message)
         for node in nodes.index[nodes["Status"] == "ready"]:
             if node in should_be_ready - was_ready and not _is_connected(client, node):
-                message = f"The client {nodes['Name'][node]} counts as ready."
+                message = f"The client {nodes['Name'][node]} is listed as ready."
                 yield CHECKS["check.node-ghost"].finding(f"node {node}", message)
         should_be_ready &= was_ready
     for node in sorted(should_be_ready & {*nodes.index}):
@@ -280,27 +280,27 @@ def _nodes(client: Client, live: Snapshot, wanted: Snapshot, before: Snapshot | 
 
 
 def _is_connected(client: Client, node: str) -> bool:
-    """Whether a client answers. Its status stays `ready` when it connects, so that does not tell."""
+    """Whether a client responds. Its status does not show this, because it is `ready` before it connects."""
     with suppress(ClusterError):
         client.get("/v1/client/stats", node_id=node)
         return True
     return False
 
 
-def _evaluations(live: Snapshot, wanted: Snapshot, now: datetime) -> Iterator[Finding]:
-    """Report evaluations that wait for something, and those that have failed since the restore."""
+def _evaluations(live: Snapshot, expected: Snapshot, now: datetime) -> Iterator[Finding]:
+    """Report pending and blocked evaluations, and those that have failed since the restore."""
     evals = live.table("evals", ["Namespace", "JobID", "Status", "StatusDescription", "WaitUntil"])
     pending = evals[evals["Status"] == "pending"]
     later = pending["WaitUntil"] > now
     if count := int((~later).sum()):
-        yield CHECKS["check.evals-pending"].finding("table evals", f"Evaluations that are pending: {count:,}.")
+        yield CHECKS["check.evals-pending"].finding("table evals", f"Pending evaluations: {count:,}.")
     if count := int(later.sum()):
         last = f"{format_time(pending['WaitUntil'].max(), seconds=False)} UTC"
-        message = f"Evaluations that wait on purpose: {count:,}, the last one until {last}."
+        message = f"Delayed evaluations: {count:,}, the last one until {last}."
         yield CHECKS["check.evals-pending"].finding("table evals", message, "Nothing to do", "note")
-    for namespace, job in _blocked(live) - _blocked(wanted):
+    for namespace, job in _blocked(live) - _blocked(expected):
         yield CHECKS["check.blocked"].finding(f"job {namespace}/{job}", "An evaluation of this job is blocked.")
-    known = wanted.table("evals", ["Status"]).index
+    known = expected.table("evals", ["Status"]).index
     for row in evals[(evals["Status"] == "failed") & ~evals.index.isin(known)].itertuples():
         yield CHECKS["check.evals-failed"].finding(f"job {row.Namespace}/{row.JobID}", str(row.StatusDescription))
 
@@ -312,7 +312,7 @@ def _blocked(snapshot: Snapshot) -> set[tuple[str, str]]:
 
 
 def _jobs(workloads: Workloads) -> Iterator[Finding]:
-    """Report the jobs that don't run, with the commands that restart them."""
+    """Report the jobs that are not running, with the commands that restart them."""
     for job, state in workloads.jobs.items():
         affected = [a for a in workloads.allocations if a.job == job and a.state == state]
         listed = counted(len(affected), "allocation")
@@ -324,7 +324,9 @@ def _jobs(workloads: Workloads) -> Iterator[Finding]:
             message = f"{listed} failed, and Nomad starts no replacement."
             yield CHECKS[JOB_FAILED].finding(place, message, _how_to_restart(affected))
         elif state == "unknown":
-            yield CHECKS["check.job-unknown"].finding(place, f"{listed} may run or not.", _how_to_find_out(affected))
+            yield CHECKS["check.job-unknown"].finding(
+                place, f"{listed} may or may not be running.", _how_to_probe(affected)
+            )
         elif state == "starting":
             message = "The job has no running allocation."
             if affected:
@@ -335,7 +337,7 @@ def _jobs(workloads: Workloads) -> Iterator[Finding]:
 def _how_to_restart(allocations: Sequence[Allocation]) -> str:
     """Return the advice for allocations of one job that Nomad lists as running although nothing runs."""
     first, command = allocations[0], restart_command(allocations)
-    if first.job_type in LASTING_TYPES:
+    if first.job_type in LONG_RUNNING_TYPES:
         return f"To restart it: `{command}`"
     advice = f"If it has not finished its work, restart it: `{command}`"
     namespace, job = first.job
@@ -345,11 +347,11 @@ def _how_to_restart(allocations: Sequence[Allocation]) -> str:
     return advice
 
 
-def _how_to_find_out(allocations: Sequence[Allocation]) -> str:
-    """Return the advice for allocations of one job whose clients could not tell whether they run."""
+def _how_to_probe(allocations: Sequence[Allocation]) -> str:
+    """Return the advice for allocations of one job whose clients gave no conclusive response."""
     first = allocations[0]
     command = nomad_command("alloc exec", first.id, "true", namespace=first.job[0])
     return (
-        f"Ask the tasks themselves: `{command}`. If Nomad reports that the task is not running, restart the job: add "
+        f"Probe the tasks: `{command}`. If Nomad reports that the task is not running, restart the job: add "
         f"`--restart-job {shlex.quote('/'.join(first.job))}` to `snapkit restore --resume JOURNAL`"
     )

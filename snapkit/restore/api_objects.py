@@ -29,13 +29,13 @@ Object: TypeAlias = dict[str, Any]
 
 #: Fields of a job that are not sent when it is registered again. The last four belong to one registration or run.
 _NOT_SENT = (*set_by_server("Job"), "VersionTag", "Payload", "VaultToken", "ConsulToken")
-#: What a server sets in place of an empty value. Older releases lack these fields.
+#: The defaults that a server sets for empty values. Older releases lack these fields.
 _DEFAULTS = {
     ("ACLAuthMethod", "TokenNameFormat"): "${auth_method_type}-${auth_method_name}",
     ("NodePool", "NodeIdentityTTL"): 24 * 3600 * 10**9,
     ("Vault", "Cluster"): "default",
 }
-#: A constraint that the server adds to a group with identities each time, so that it would be there twice.
+#: A constraint that the server adds to a group with identities on each registration, so it would be duplicated.
 _IMPLIED_CONSTRAINT = {"LTarget": "${attr.nomad.version}", "RTarget": ">= 1.7.0-a", "Operand": "semver"}
 
 _ONLY_JOB_FILE = "source of version "  # the origin of a job of which only the job file is left
@@ -52,19 +52,19 @@ class ApiObject:
     body: Object = field(repr=False)  # the JSON for the API. See `needs_parsing`
     origin: str = "record"  # `record`. For a deleted job, the record that still had it, such as `version 3`
     needs: tuple[tuple[str, ...], ...] = ()  # the tables and keys of objects that must exist before this one
-    notes: tuple[str, ...] = ()  # remarks for the user
+    notes: tuple[str, ...] = ()  # notes for the user
     submission: Object | None = field(default=None, repr=False)  # the job file, with its format and variables
     problem: str = ""  # the reason why it can't be recovered; empty if it can
-    by_pattern: bool = False  # only a pattern selected it, and nobody named it
+    by_pattern: bool = False  # selected by a pattern, and not by name
 
     @property
     def live_key(self) -> tuple[str, ...]:
-        """The table and the key in the cluster. Objects that need this one have it in `needs`."""
+        """The table and the key in the cluster. Dependent objects list it in `needs`."""
         return (self.table, *self.target)
 
     @property
     def needs_parsing(self) -> bool:
-        """Whether only the job file is left of a job. `parse_source()` then asks a server for the `body`."""
+        """Whether only the job file is left of a job. `parse_source()` then gets the `body` from a server."""
         return self.origin.startswith(_ONLY_JOB_FILE)
 
 
@@ -74,55 +74,55 @@ def api_objects(
 ) -> list[ApiObject]:
     """Convert objects for the API, in the order in which they must be written.
 
-    A missing object is an error. Of several, one that can't be converted for another reason gets a `problem`.
+    A missing object is an error. If there are several objects, any other failure is stored in `problem`.
     """
-    wanted = _select(snapshot, objects, is_moved=bool(options.get("namespace")))
+    selected = _select(snapshot, objects, is_moved=bool(options.get("namespace")))
     name = options.get("name")
-    if not wanted:
-        raise SnapshotError("No objects were given", "", "Name some, such as ('jobs', 'shop', 'web')")
-    if name is not None and len(wanted) > 1:
+    if not selected:
+        raise SnapshotError("No objects were given", "", "Specify some, such as ('jobs', 'shop', 'web')")
+    if name is not None and len(selected) > 1:
         message = f"The name {name!r:.60} is for one object, and several were given"
         raise SnapshotError(message, "", "Recover them one by one")
-    converted, errors = _convert(snapshot, wanted, options)
+    converted, errors = _convert(snapshot, selected, options)
     for path in older_copies(snapshot):
         missing = [key for key, error in errors.items() if isinstance(error, NotInSnapshotError)]
         if not missing:
             break
-        with open_snapshot(path) as copy:
+        with open_snapshot(path) as older_state:
             note = "from an older state"
-            if copy.meta.taken:
-                note += f", of {copy.meta.taken:%Y-%m-%d %H:%M} UTC"
-            found, still = _convert(copy, missing, options)
-        converted += [replace(obj, notes=(note, *obj.notes)) for obj in found]
-        errors = {key: error for key, error in errors.items() if key not in missing} | still
+            if older_state.meta.taken:
+                note += f", of {older_state.meta.taken:%Y-%m-%d %H:%M} UTC"
+            older_objects, remaining_errors = _convert(older_state, missing, options)
+        converted += [replace(obj, notes=(note, *obj.notes)) for obj in older_objects]
+        errors = {key: error for key, error in errors.items() if key not in missing} | remaining_errors
     for (table, *names), error in errors.items():
-        if isinstance(error, NotInSnapshotError) or len(wanted) == 1:
+        if isinstance(error, NotInSnapshotError) or len(selected) == 1:
             raise error
         converted.append(ApiObject(table, tuple(names), tuple(names), {}, problem=str(error)))
-    converted = [replace(obj, by_pattern=wanted[obj.table, *obj.key]) for obj in converted]
+    converted = [replace(obj, by_pattern=selected[obj.table, *obj.key]) for obj in converted]
     return sorted(converted, key=lambda obj: TABLES.index(obj.table))
 
 
 def _select(snapshot: Snapshot, objects: Iterable[TableAndKey], is_moved: bool) -> dict[tuple[str, ...], bool]:
     """Return the table and the key of each object, and whether only a pattern selected it."""
     selected: dict[tuple[str, ...], bool] = {}
-    for wanted in map(parse, [objects] if isinstance(objects, str) else objects):
-        if not is_pattern(snapshot, wanted):
-            selected[_complete(snapshot, wanted)] = False
+    for selector in map(parse, [objects] if isinstance(objects, str) else objects):
+        if not is_pattern(snapshot, selector):
+            selected[_resolve_key(snapshot, selector)] = False
             continue
-        for key in matching(snapshot, wanted):
-            is_left_behind = is_moved and (wanted[0], key[0]) == ("*", "namespaces")
-            if not is_left_behind:
+        for key in matching(snapshot, selector):
+            is_old_namespace = is_moved and (selector[0], key[0]) == ("*", "namespaces")
+            if not is_old_namespace:
                 selected.setdefault(key, True)
     return selected
 
 
 def _convert(
-    snapshot: Snapshot, wanted: Iterable[tuple[str, ...]], options: ObjectOptions
+    snapshot: Snapshot, keys: Iterable[tuple[str, ...]], options: ObjectOptions
 ) -> tuple[list[ApiObject], dict[tuple[str, ...], SnapshotError]]:
     """Return the objects that can be converted, and an error for each other one, by its table and key."""
     converted, errors, keyring = [], {}, None
-    for table, *names in wanted:
+    for table, *names in keys:
         key = tuple(names)
         try:
             if table == "jobs":
@@ -131,34 +131,34 @@ def _convert(
                 keyring = keyring or keyring_of(snapshot, options.get("keystore"))
                 converted.append(_variable(snapshot, key, keyring, options))
             else:
-                converted.append(_other(snapshot, table, key, options))
+                converted.append(_other_object(snapshot, table, key, options))
         except SnapshotError as error:
             errors[table, *key] = error
     return converted, errors
 
 
-def _complete(snapshot: Snapshot, wanted: tuple[str, ...]) -> tuple[str, ...]:
+def _resolve_key(snapshot: Snapshot, selector: tuple[str, ...]) -> tuple[str, ...]:
     """Return the table and the complete key of an object that the API can write."""
-    table, *key = wanted
+    table, *key = selector
     if table == "scaling_policies":
         target = snapshot.get("scaling_policies", *key)["Target"]
         return ("jobs", str(target.get("Namespace", "default")), str(target["Job"]))
     if table not in TABLES:
-        advice = f"These can: {', '.join((*TABLES, 'scaling_policies'))}"
+        advice = f"Supported tables: {', '.join((*TABLES, 'scaling_policies'))}"
         raise SnapshotError(f"Objects of the table {table!r:.60} can't be recovered", "", advice)
     if len(key) != len(BY_TABLE[table].key):
-        takes = ", ".join(BY_TABLE[table].key)
-        raise NotInSnapshotError(f"A key of {table} has the fields {takes}, and {len(key)} were given")
+        key_fields = ", ".join(BY_TABLE[table].key)
+        raise NotInSnapshotError(f"A key of {table} has the fields {key_fields}, and {len(key)} were given")
     if table == "acl_roles":
-        roles = (_checked("acl_roles", role) for role in snapshot.objects("acl_roles", {"Name": None, "ID": None}))
+        roles = (_validated("acl_roles", role) for role in snapshot.objects("acl_roles", {"Name": None, "ID": None}))
         names = {role["Name"]: role["ID"] for role in roles}
         key = [str(names.get(key[0], key[0]))]
     return (table, *key)
 
 
-def _other(snapshot: Snapshot, table: str, key: tuple[str, ...], options: ObjectOptions) -> ApiObject:
+def _other_object(snapshot: Snapshot, table: str, key: tuple[str, ...], options: ObjectOptions) -> ApiObject:
     """Convert an object that is neither a job nor a variable."""
-    record = _checked(table, snapshot.get(table, *key, reveal=True))
+    record = _validated(table, snapshot.get(table, *key, reveal=True))
     body = {name: value for name, value in record.items() if name not in set_by_server(BY_TABLE[table].struct)}
     needs: list[tuple[str, ...]] = []
     notes: list[str] = []
@@ -168,7 +168,7 @@ def _other(snapshot: Snapshot, table: str, key: tuple[str, ...], options: Object
     if table == "acl_roles":
         needs = [("acl_policies", str(link.get("Name"))) for link in _not_none(body["Policies"])]
     elif table == "node_pools" and not body.get("NodeIdentityTTL"):
-        body.pop("NodeIdentityTTL", None)  # a pool from before an upgrade has 0, which the server refuses
+        body.pop("NodeIdentityTTL", None)  # a pool from before an upgrade has 0, which the server rejects
     elif table == "acl_binding_rules":
         needs = [("acl_auth_methods", str(body["AuthMethod"]))]
         notes = ["gets a new ID unless it is live"]
@@ -176,13 +176,13 @@ def _other(snapshot: Snapshot, table: str, key: tuple[str, ...], options: Object
         body["Roles"] = [{"Name": _role_name(snapshot, link)} for link in _not_none(body.get("Roles"))]
         needs = [("acl_policies", str(policy)) for policy in _not_none(body["Policies"])]
         needs += [("acl_roles", str(link["Name"])) for link in body["Roles"]]
-        notes = ["the new token gets another accessor and secret"]
+        notes = ["the new token gets a new accessor and secret"]
         expires = body.get("ExpirationTime")
         if expires and datetime.fromisoformat(expires) <= datetime.now(UTC):
             problem = f"the token expired at {expires}"
         if options.get("same_secrets"):
             if body["Type"] != "client":
-                advice = "Leave --same-secrets (same_secrets) out to create a new one"
+                advice = "Omit --same-secrets (same_secrets) to create a new one"
                 raise SnapshotError(f"The management token {key[0]} can't keep its secret", "", advice)
             body |= {"AccessorID": record["AccessorID"], "SecretID": record["SecretID"]}
             notes = ["keeps its accessor and secret"]
@@ -194,7 +194,7 @@ def _other(snapshot: Snapshot, table: str, key: tuple[str, ...], options: Object
     return ApiObject(table, key, target, body, needs=tuple(needs), notes=tuple(notes), problem=problem)
 
 
-def _checked(table: str, record: Mapping[str, Any]) -> Object:
+def _validated(table: str, record: Mapping[str, Any]) -> Object:
     """Return a record as it was saved. Raise RecordError if a value has the wrong type."""
     kind = BY_TABLE[table]
     as_record(record, kind.type)
@@ -203,7 +203,7 @@ def _checked(table: str, record: Mapping[str, Any]) -> Object:
 
 
 def as_record(value: Any, type_: Type) -> Any:
-    """Convert a value from Nomad's JSON into a form that is the same for all releases, and that `pack()` takes.
+    """Convert a value from Nomad's JSON into a form that is the same for all releases, and that `pack()` accepts.
 
     Unlike `from_json()`, this keeps removed and unknown fields. Empty lists and maps become None.
     """
@@ -246,25 +246,25 @@ def _target(key: tuple[str, ...], options: ObjectOptions) -> tuple[str, str]:
 
 
 def _variable(snapshot: Snapshot, key: tuple[str, ...], keyring: Keyring, options: ObjectOptions) -> ApiObject:
-    record = _checked("variables", snapshot.get("variables", *key, reveal=True))
+    record = _validated("variables", snapshot.get("variables", *key, reveal=True))
     data = base64.b64decode(record["Data"] or "")
     items = keyring.open_variable(key[0], key[1], str(record["KeyID"]), data)
     target = _target(key, options)
     body = {"Namespace": target[0], "Path": target[1], "Items": items}
     obj = ApiObject("variables", key, target, body, needs=(("namespaces", target[0]),))
     if not items:
-        return replace(obj, problem="it is only a lock, and Nomad refuses to write a variable without items")
+        return replace(obj, problem="it is only a lock, and Nomad rejects a variable without items")
     if (record.get("Lock") or {}).get("ID"):
-        return replace(obj, notes=("it was locked, and comes back without its lock",))
+        return replace(obj, notes=("it was locked, and is recovered without its lock",))
     return obj
 
 
 def _job(snapshot: Snapshot, key: tuple[str, ...], options: ObjectOptions) -> ApiObject:
     job, origin = _find_job(snapshot, key)
-    record = _checked("jobs", job)
+    record = _validated("jobs", job)
     if record.get("ParentID") or record.get("Dispatched"):
         parent = record.get("ParentID") or key[1].partition("/")[0]
-        message = "This is one run of a periodic or parameterized job, which can't be recovered"
+        message = "This is a child of a periodic or parameterized job, which can't be recovered"
         raise SnapshotError(message, f"job {'/'.join(key)}", f"Recover {parent}, and dispatch it again")
     target = _target(key, options)
     notes = []
@@ -277,7 +277,7 @@ def _job(snapshot: Snapshot, key: tuple[str, ...], options: ObjectOptions) -> Ap
         notes.append("the snapshot does not have its job file")
     elif target != key:
         submission = None
-        notes.append("its job file is left out, because that has the old name")
+        notes.append("its job file is omitted, because it contains the old name")
     if record.get("Status") == "dead" and not body.get("Stop") and record.get("Type") in ("batch", "sysbatch"):
         notes.append("it was finished, and will run again")
     if body.get("Stop"):
@@ -299,7 +299,7 @@ def _renamed(body: Object, key: tuple[str, ...], target: tuple[str, ...], stoppe
 
 
 def parse_source(client: Client, obj: ApiObject, stopped: bool | None) -> ApiObject:
-    """Return a job after the server has parsed its job file. Only jobs without any other trace need this."""
+    """Return a job after the server has parsed its job file. Needed only if nothing but the job file is left."""
     assert obj.submission is not None
     source, variables = str(obj.submission["Source"]), str(obj.submission.get("Variables") or "")
     if obj.submission["Format"] == "json":
@@ -333,7 +333,7 @@ def _find_job(snapshot: Snapshot, key: tuple[str, ...]) -> tuple[Object, str]:
     if sources:
         return {"Version": max(sources)}, f"{_ONLY_JOB_FILE}{max(sources)}"
     message = "The snapshot has no trace of this job: no version, no allocation and no job file"
-    raise NotInSnapshotError(message, f"job {'/'.join(key)}", "Look for its name with `snapkit search`")
+    raise NotInSnapshotError(message, f"job {'/'.join(key)}", "Search for its name with `snapkit search`")
 
 
 def job_body(record: Mapping[str, Any]) -> Object:

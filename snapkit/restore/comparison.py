@@ -1,4 +1,4 @@
-"""Compares an object of a snapshot with a live one, with the fields of all releases, also unknown ones."""
+"""Compares an object of a snapshot with a live one, including the fields of all releases and unknown fields."""
 
 from __future__ import annotations
 
@@ -21,29 +21,29 @@ def differences(obj: ApiObject, live: Object | None, mask: Mask) -> Iterator[tup
         return
     kind = BY_TABLE[obj.table]
     if live is None:
-        shown = to_json(as_record(obj.body, kind.type), kind.type, mask)
-        yield from ((name, None, value) for name, value in shown.items() if value and obj.body.get(name))
+        values = to_json(as_record(obj.body, kind.type), kind.type, mask)
+        yield from ((name, None, value) for name, value in values.items() if value and obj.body.get(name))
         return
     bodies = [{name: live.get(name) for name in (*kind.settable, *obj.body)}, obj.body]
     if obj.table == "jobs":
         bodies = [_complete_job(obj, body) for body in (job_body(live), obj.body)]
     before, after = (pack(as_record(body, kind.type)) for body in bodies)
     for change in field_differences(before, after, kind.type):
-        if change.values(None)[0] != REDACTED:  # nobody can compare a secret that the server does not show
+        if change.values(None)[0] != REDACTED:  # the server redacts this secret, so it can't be compared
             yield change.path, *change.values(mask)
 
 
-def _different_items(live: Mapping[str, str], wanted: Mapping[str, str], mask: Mask) -> Iterator[tuple[str, Any, Any]]:
+def _different_items(live: Mapping[str, str], saved: Mapping[str, str], mask: Mask) -> Iterator[tuple[str, Any, Any]]:
     """Yield the differences between the items of two variables."""
-    for name in sorted({*live, *wanted}):
-        values = live.get(name), wanted.get(name)
+    for name in sorted({*live, *saved}):
+        values = live.get(name), saved.get(name)
         if values[0] != values[1]:
             before, after = (text if text is None or mask is None else mask(text.encode()) for text in values)
             yield f"Items[{json.dumps(name)}]", before, after
 
 
 def _complete_job(obj: ApiObject, body: Object) -> Object:
-    """Return a job with the defaults that today's servers fill in, and without its region, which a server sets."""
+    """Return a job with the defaults that current servers fill in, and without its region, which a server sets."""
     job = BY_TABLE["jobs"].type
     try:
         return with_defaults(to_json(as_record(body, job), job), obj.target[0], region="")
@@ -55,20 +55,20 @@ def unsupported_fields(obj: ApiObject, release: tuple[int, ...]) -> list[str]:
     """Return the paths of the values that a release has no field for, and would drop. Default values don't count."""
     if obj.table == "variables":
         return []
-    kept = _kept_by(release, obj.body, BY_TABLE[obj.table].type)
+    kept = _supported_by(release, obj.body, BY_TABLE[obj.table].type)
     return [path for path, _, _ in differences(obj, kept, None)]
 
 
-def _kept_by(release: tuple[int, ...], value: Any, type_: Type) -> Any:
+def _supported_by(release: tuple[int, ...], value: Any, type_: Type) -> Any:
     """Return a value in Nomad's JSON without the fields that a release lacks."""
     element = type_.element or ANY
     if isinstance(value, list):
-        return [_kept_by(release, item, element) for item in value]
+        return [_supported_by(release, item, element) for item in value]
     if not isinstance(value, dict):
         return value
     known = {field.json: field for field in fields(type_.struct).values()}
     return {
-        name: _kept_by(release, item, known[name].type if name in known else element)
+        name: _supported_by(release, item, known[name].type if name in known else element)
         for name, item in value.items()
         if name not in known or known[name].exists_in(release)
     }

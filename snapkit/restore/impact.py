@@ -1,7 +1,7 @@
-"""Finds the objects of people that a restore brings back, removes or changes.
+"""Finds the user-managed objects that a restore recreates, deletes or changes.
 
-`effects()` compares the live state with the backup. It leaves out what changes without people: fields that servers and
-clients set, and jobs that other jobs started.
+`effects()` compares the live state with the backup. It ignores system writes: fields that servers and clients set,
+and child jobs of periodic and parameterized jobs.
 """
 
 from __future__ import annotations
@@ -22,24 +22,24 @@ from snapkit.snapshot import Snapshot
 ChangeKind: TypeAlias = Literal["comes back", "goes away", "changes"]
 CHANGE_KINDS: Mapping[str, ChangeKind] = {"added": "comes back", "removed": "goes away", "changed": "changes"}
 
-#: The tables that people manage -> the check that reports what happens to them.
+#: User-managed table -> the check that reports its changes.
 MANAGED: Mapping[str, str] = {kind.table: kind.preflight for kind in TYPES if kind.preflight}
-#: The field with the index of the last write by a person, if it is not ModifyIndex. Empty: no field has it, because
+#: The field with the index of the last user write, if it is not ModifyIndex. Empty: no field has it, because
 #: heartbeats also change ModifyIndex.
 LAST_WRITE = {"jobs": "JobModifyIndex", "nodes": "", "csi_volumes": "", "host_volumes": "", "cluster_metadata": ""}
 
 
 @dataclass(frozen=True, slots=True)
 class Effect:
-    """The effect of a restore on one object that people write."""
+    """The effect of a restore on one user-managed object."""
 
     table: str
     key: tuple[str, ...]
     happens: ChangeKind  # `comes back`: only the backup has it. `goes away`: only the cluster has it
     name: str  # if the key is an ID
     live: int | None  # the index of the last write to the live object, if it is known
-    what: str  # the fields that change, as the ID of a plan has them
-    #: The same for people, with short values: `TaskGroups["web"].Count 2 → 4`. Plans of earlier versions lack it.
+    what: str  # the fields that change, in the form that the plan ID hashes
+    #: The same for display, with short values: `TaskGroups["web"].Count 2 → 4`. Plans of earlier versions lack it.
     values: str = field(default="", compare=False)
 
     @property
@@ -49,7 +49,7 @@ class Effect:
 
     @property
     def label(self) -> str:
-        """The name in brackets, if the key is an ID."""
+        """The name in parentheses, if the key is an ID."""
         if self.name:
             return f" ({self.name})"
         return ""
@@ -65,21 +65,21 @@ class Effect:
 def effects(live: Snapshot, backup: Snapshot) -> list[Effect]:
     """Return the effects of restoring a backup into a cluster with the state `live`."""
     changes = compare(live, backup, tables=MANAGED)
-    fields: defaultdict[tuple[str, Any], list[tuple[str, str]]] = defaultdict(list)  # the `_texts()` for each object
+    fields: defaultdict[tuple[str, Any], list[tuple[str, str]]] = defaultdict(list)  # `_describe_change()`, by object
     row: Any
     for row in changes.fields.itertuples():
         if row.Path == "Hash" or (row.Table in _RUNTIME and _RUNTIME[row.Table].match(row.Path)):
             continue  # servers compute hashes from the other fields
-        fields[row.Table, row.Key].append(_texts(row.Path, row.Before, row.After))
+        fields[row.Table, row.Key].append(_describe_change(row.Path, row.Before, row.After))
     jobs = live.records("jobs"), backup.records("jobs")
-    written = cache(lambda table: last_writes(live, table, LAST_WRITE.get(table, "ModifyIndex")))
+    write_indexes = cache(lambda table: last_writes(live, table, LAST_WRITE.get(table, "ModifyIndex")))
     result = []
     for row in changes.objects.itertuples():
         changed = fields[row.Table, row.Key]
         is_child = row.Table == "jobs" and any(_has_parent(side[row.Key]) for side in jobs if row.Key in side)
         if is_child or (row.Change == "changed" and not changed):
             continue
-        happens, index = CHANGE_KINDS[row.Change], written(row.Table).get(row.Key)
+        happens, index = CHANGE_KINDS[row.Change], write_indexes(row.Table).get(row.Key)
         what, values = "; ".join(what for what, _ in changed), "; ".join(values for _, values in changed)
         result.append(Effect(row.Table, tuple(map(str, row.Key)), happens, row.Name, index, what, values))
     return result
@@ -98,17 +98,27 @@ _RUNTIME = {
     ),
 }
 #: Fields whose values are in `Effect.what`, which the ID of a plan depends on.
-_SHOWN = ("Version", "Stop", "SchedulingEligibility", "Type", "Priority", "NodePool", "State", "ClusterID", "Enabled")
-_WORD = re.compile(r"(?!masked:)[^\s{\[]{1,40}")  # a value that people see: one short word, and no secret or list
+_FIELDS_IN_PLAN_ID = (
+    "Version",
+    "Stop",
+    "SchedulingEligibility",
+    "Type",
+    "Priority",
+    "NodePool",
+    "State",
+    "ClusterID",
+    "Enabled",
+)
+_SHORT_VALUE = re.compile(r"(?!masked:)[^\s{\[]{1,40}")  # one short word, and not a secret or a list
 
 
-def _texts(path: str, before: Any, after: Any) -> tuple[str, str]:
+def _describe_change(path: str, before: Any, after: Any) -> tuple[str, str]:
     """Return a changed field for `Effect.what` and `.values`: `Priority 50 becomes 60` and `Priority 50 → 60`."""
     what = values = path
-    if path in _SHOWN and all(value is None or isinstance(value, str | int) for value in (before, after)):
+    if path in _FIELDS_IN_PLAN_ID and all(value is None or isinstance(value, str | int) for value in (before, after)):
         what = f"{path} {before} becomes {after}"
     old, new = ("none" if value is None else str(value) for value in (before, after))
-    if not path.endswith(("Index", "Time")) and _WORD.fullmatch(old) and _WORD.fullmatch(new):
+    if not path.endswith(("Index", "Time")) and _SHORT_VALUE.fullmatch(old) and _SHORT_VALUE.fullmatch(new):
         values = f"{path} {old} → {new}"
     return what, values
 

@@ -1,4 +1,4 @@
-"""Reads the job file that somebody submitted, with the values of its variables."""
+"""Reads a submitted job file, with the values of its variables."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from snapkit.snapshot import Snapshot
 
 
 def submission_of(snapshot: Snapshot, key: tuple[str, ...], job: Mapping[str, Any]) -> dict[str, Any] | None:
-    """Return the job file of a job's version, with its format and variables, as the API takes it."""
+    """Return the job file of a job's version, with its format and variables, in the API's format."""
     try:
         saved = snapshot.get("job_submissions", *key, int(job.get("Version") or 0), reveal=True)
     except NotInSnapshotError:
@@ -30,8 +30,8 @@ def submission_of(snapshot: Snapshot, key: tuple[str, ...], job: Mapping[str, An
 def _are_url_encoded(values: list[str], job: Mapping[str, Any], snapshot: Snapshot) -> bool:
     """Whether the server encoded the values of `-var`, as Nomad does since 1.9.4.
 
-    No snapshot says its patch release, and a server decodes the values in its own state when somebody reads them. So
-    the values decide, then the form in which the job uses them, then whether the snapshot is from 1.9 or later.
+    A snapshot does not record its patch release, and a server decodes the values in its own state on a read. So this
+    checks the values first, then the form in which the job uses them, then whether the snapshot is from 1.9 or later.
     """
     if any(quote_plus(unquote_plus(value)) != value for value in values):
         return False
@@ -50,7 +50,7 @@ def flags_as_hcl(submission: Mapping[str, Any]) -> str:
         if not re.fullmatch(r"[\w-]+", name) or not re.search(rf"\b{name}\b", source):
             continue  # the nomad command also submits each NOMAD_VAR_ of its environment
         if not (value.lstrip().startswith(("[", "{")) and _is_collection(source, name)):
-            # In HCL, `$${` and `%%{` stand for the text `${` and `%{`, which would begin an expression.
+            # In HCL, `$${` and `%%{` are escapes for the literal `${` and `%{`, which would begin an expression.
             value = re.sub(r"([$%])\{", r"\1\1{", json.dumps(value, ensure_ascii=False))
         lines.append(f"{name} = {value}\n")
     return "".join(lines)

@@ -2,10 +2,10 @@
 
 A restore has the steps begin, preflight, safety-save, upload, check and end. The line `end` has the result. After it,
 there can be another check, or a rollback with the steps rollback, rollback-save, rollback-upload, rollback-check and
-end. If Nomad's answer to an upload was unclear, the state of the cluster is read in the step read-back. If a restore
+end. If the response to an upload was ambiguous, the state of the cluster is read in the step read-back. If a restore
 changed nothing, the next one can continue in the same file, with another line `begin`.
 
-Each line is on the disk before the restore continues. If the process is killed, the next one sees how far it came. If
+Each line is synced to disk before the restore continues. If the process is killed, the next one can resume. If
 nothing was interrupted, the last line is `end`.
 """
 
@@ -29,10 +29,11 @@ from snapkit.report.html import page, plain, render
 from snapkit.version import __version__
 
 Event: TypeAlias = Literal["begun", "done", "failed"]
-#: The result of a restore. `unclear`: the cluster may have the restored state or the one from before.
+#: The result of a restore. `unclear`: the cluster may have the restored state or the previous one.
 Status: TypeAlias = Literal["restored", "unchanged", "rolled back", "unclear"]
-#: How far a restore came. `preparing`: nothing was sent. `uploading`: the cluster may have the backup, or still get it.
-#: `uploaded`: it has the backup, and was not checked. `rolling back`: the state from before was sent, or a part of it.
+#: The progress of a restore. `preparing`: nothing was sent. `uploading`: the cluster may have the backup, or still
+#: apply it. `uploaded`: it has the backup, and was not checked. `rolling back`: the pre-restore state was fully or
+#: partly sent.
 State: TypeAlias = Literal["preparing", "uploading", "uploaded", "rolling back"] | Status
 CHANGED_NOTHING: Collection[State] = ("preparing", "unchanged")  # then another restore can use the same journal
 
@@ -45,7 +46,7 @@ class JournalEntry:
     who: str  # the user who ran the restore, as `user@host`
     step: str  # the step of the restore
     event: Event  # `begun`, `done` or `failed`
-    about: Mapping[str, Any]  # details, such as hashes, answers of the server, and seconds
+    about: Mapping[str, Any]  # details, such as hashes, server responses and durations
 
     def __str__(self) -> str:
         text = f"{self.number}: {self.time} {self.who}: {self.step} {self.event}"
@@ -56,7 +57,7 @@ class JournalEntry:
 
 
 class Details(TypedDict, total=False):
-    """The details of lines that later steps read, so a file must not have others in their place."""
+    """The details that later steps read. Their types are validated when a journal is loaded."""
 
     clients: dict[str, list[str]] | None
     unsaved: int | None
@@ -66,12 +67,12 @@ class Details(TypedDict, total=False):
     path: str
     sha256: str
     index: int | None
-    status: Status | int  # of an upload, it is the HTTP status
+    status: Status | int  # for an upload, the HTTP status
     message: str
     words: str
 
 
-#: The details that the lines of some steps and events always have.
+#: The required details, by step and event.
 _REQUIRED = {
     ("safety-save", "begun"): {"path"},
     ("safety-save", "done"): {"sha256", "index"},
@@ -84,17 +85,17 @@ _REQUIRED = {
 
 
 class Journal:
-    """A journal that is open for writing. One process at a time can have it."""
+    """A journal that is open for writing. It is locked against other processes."""
 
     def __init__(self, path: str | os.PathLike[str], *, new: bool, who: str | None = None) -> None:
-        """Create a journal, or open one to continue with it."""
+        """Create a journal, or open one for appending."""
         self.path = Path(path)
         self.who = who or whoami()
         try:
             self._log = ChainWriter(self.path, JOURNAL, new=new)
         except TargetExistsError as error:
-            advice = "To continue an interrupted restore, type `snapkit restore --resume`. Or name another file."
-            raise TargetExistsError("The journal exists already.", str(path), advice) from error
+            advice = "To continue an interrupted restore, run `snapkit restore --resume`. Or specify another file."
+            raise TargetExistsError("The journal already exists.", str(path), advice) from error
         try:
             self.entries = [] if new else read(path)
         except BaseException:
@@ -103,20 +104,20 @@ class Journal:
 
     @property
     def head(self) -> str:
-        """The SHA-256 of the newest line in hex. Keep it somewhere else, to notice later if lines were removed."""
+        """The SHA-256 of the newest line in hex. Store it separately to detect later truncation."""
         return self._log.head
 
     def find(self, path: str) -> str:
-        """Return where a file of the restore is now. People move it together with the journal."""
+        """Return the current path of a file of the restore. Users may move it together with the journal."""
         if not path or Path(path).exists():
             return path
-        beside = self.path.with_name(Path(path).name)
-        if beside.exists():
-            return str(beside)
+        sibling = self.path.with_name(Path(path).name)
+        if sibling.exists():
+            return str(sibling)
         return path
 
     def write(self, step: str, event: Event, **about: Any) -> JournalEntry:
-        """Add a line. It is on the disk when this returns."""
+        """Append a line. It is synced to disk when this returns."""
         stamp = datetime.now(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
         line: dict[str, Any] = {"time": stamp, "who": self.who, "step": step, "event": event, "about": about}
         entry = JournalEntry(len(self.entries) + 1, self.head, **line)
@@ -145,7 +146,7 @@ class Journal:
 
     @property
     def state(self) -> State:
-        """How far the newest restore came, by its last upload or result."""
+        """The progress of the newest restore, from its last upload or result."""
         return state_of(self.entries)
 
     def end(self, status: Status, message: str, *, ok: bool = False, state_ok: bool = False) -> None:
@@ -165,7 +166,7 @@ class Journal:
         self.close()
 
     def close(self) -> None:
-        """Let other processes write. Calling this twice does no harm."""
+        """Release the lock. Calling this twice is safe."""
         self._log.close()
 
     def __enter__(self) -> Self:
@@ -179,7 +180,7 @@ class Journal:
 
 
 def read(path: str | os.PathLike[str], *, anchor: str | None = None) -> list[JournalEntry]:
-    """Return the lines of a journal. An unfinished last line is left out."""
+    """Return the lines of a journal. An incomplete last line is ignored."""
     chain = read_chain(Path(path), JOURNAL)
     if chain.error is not None:
         raise chain.error
@@ -192,27 +193,27 @@ def read(path: str | os.PathLike[str], *, anchor: str | None = None) -> list[Jou
     for number, line in enumerate(chain.lines, 1):
         try:
             entry = msgspec.convert(line, JournalEntry)
-            about = msgspec.convert(entry.about, Details)
+            details = msgspec.convert(entry.about, Details)
             required = _REQUIRED.get((entry.step, entry.event), set())
             if (entry.step, entry.event) == ("safety-save", "done") and "refused" in entry.about:
-                required = set()  # people can refuse the safety save
+                required = set()  # users can skip the safety save
             is_valid = (
                 entry.number == number
                 and datetime.fromisoformat(entry.time).tzinfo is not None
-                and required <= about.keys()
-                and isinstance(about.get("status"), str) == (entry.step == "end")
+                and required <= details.keys()
+                and isinstance(details.get("status"), str) == (entry.step == "end")
             )
         except ValueError:
             is_valid = False
         if not is_valid:
-            advice = "Name another file, or make a new plan."
+            advice = "Specify another file, or create a new plan."
             raise ChainError("The line was altered, or the file is not a journal.", f"{path}, line {number}", advice)
         entries.append(entry)
     return entries
 
 
 def newest_restore(entries: Sequence[JournalEntry]) -> Sequence[JournalEntry]:
-    """Return the lines of the newest restore in a journal; none if it is the journal of something else."""
+    """Return the lines of the newest restore in a journal; none if the journal records no restore."""
     begins = [number for number, entry in enumerate(entries) if (entry.step, entry.event) == ("begin", "done")]
     if begins:
         return entries[begins[-1] :]
@@ -220,7 +221,7 @@ def newest_restore(entries: Sequence[JournalEntry]) -> Sequence[JournalEntry]:
 
 
 def state_of(entries: Sequence[JournalEntry]) -> State:
-    """Return how far the newest restore in a journal came, by its last upload or result."""
+    """Return the progress of the newest restore in a journal, from its last upload or result."""
     for entry in reversed(newest_restore(entries)):
         if entry.step == "end":
             status: Status = entry.about["status"]
@@ -233,10 +234,10 @@ def state_of(entries: Sequence[JournalEntry]) -> State:
 
 
 def changed_nothing(path: Path) -> bool:
-    """Whether a file is a journal whose newest restore sent nothing, or was refused by the cluster."""
+    """Whether a file is a journal whose newest restore sent nothing, or was rejected by the cluster."""
     try:
         entries = read(path)
-    except (SourceError, ChainError):  # it is another file
+    except (SourceError, ChainError):  # not a journal
         return False
     return bool(newest_restore(entries)) and state_of(entries) in CHANGED_NOTHING
 
@@ -244,20 +245,20 @@ def changed_nothing(path: Path) -> bool:
 def not_seen_running(journal: Path) -> dict[str, int]:
     """Return the allocations that the last check of a restore did not see running, by their IDs.
 
-    The values are the times of these checks, in Unix nanoseconds. All journals in the folder of this one count, because
-    each of the earlier restores may have its own. If several name an allocation, the newest check counts.
+    The values are the times of these checks, in Unix nanoseconds. All journals in the same directory are read, because
+    each earlier restore may have its own. If several list an allocation, the newest check wins.
     """
-    found: dict[str, int] = {}
+    check_times: dict[str, int] = {}
     for path in {journal, *journal.parent.glob("*.jsonl")}:
         with suppress(SnapshotError):
             # A finished check has the IDs of allocations as `lost` and `unknown`. Earlier versions wrote only `lost`.
             checks = [entry for entry in read(path) if "lost" in entry.about]
             if checks:
-                seen = int(datetime.fromisoformat(checks[-1].time).timestamp() * 1e9)
-                about = checks[-1].about
-                for allocation in (*about["lost"], *about.get("unknown", ())):
-                    found[allocation] = max(seen, found.get(allocation, 0))
-    return found
+                checked_at = int(datetime.fromisoformat(checks[-1].time).timestamp() * 1e9)
+                details = checks[-1].about
+                for allocation in (*details["lost"], *details.get("unknown", ())):
+                    check_times[allocation] = max(checked_at, check_times.get(allocation, 0))
+    return check_times
 
 
 # -- for the incident review
@@ -271,15 +272,15 @@ def journal_html(path: str | os.PathLike[str]) -> str:
         ChainError: The journal was altered.
     """
     entries = read(path)
-    details = [{name: _shown(value) for name, value in entry.about.items()}.items() for entry in entries]
+    details = [{name: _format_detail(value) for name, value in entry.about.items()}.items() for entry in entries]
     first, last = (datetime.fromisoformat(entry.time) for entry in (entries[0], entries[-1]))
     steps = render("journal.html", entries=entries, details=details, seconds=(last - first).total_seconds())
-    return page(f"A restore, step by step: {os.fspath(path)}", [steps])
+    return page(f"Restore journal: {os.fspath(path)}", [steps])
 
 
-def _shown(value: Any) -> str:
+def _format_detail(value: Any) -> str:
     if isinstance(value, dict):
-        return f"{len(value):,} fields, in the journal itself"
+        return f"{len(value):,} fields, see the journal file"
     if isinstance(value, list):
         return "; ".join(map(str, value))
     return str(value)

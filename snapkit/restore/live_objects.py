@@ -1,4 +1,4 @@
-"""Reads single objects of a live cluster, and writes them."""
+"""Reads and writes individual objects in a live cluster."""
 
 from __future__ import annotations
 
@@ -19,26 +19,26 @@ def find_live(client: Client, obj: ApiObject) -> Object | None:
     namespace = {}
     if obj.table in ("jobs", "variables"):
         namespace = {"namespace": obj.target[0]}
-    answer = client.find(_path(obj.table, obj.target[-1]), **namespace)
-    if answer is None or not isinstance(answer.value, dict):
+    response = client.find(_path(obj.table, obj.target[-1]), **namespace)
+    if response is None or not isinstance(response.value, dict):
         return None
     if obj.table == "acl_tokens":  # its roles may have other IDs than in the snapshot
-        return answer.value | {"Roles": [{"Name": link["Name"]} for link in answer.value.get("Roles") or ()]}
-    return answer.value
+        return response.value | {"Roles": [{"Name": link["Name"]} for link in response.value.get("Roles") or ()]}
+    return response.value
 
 
 def _find_last_version(client: Client, namespace: str, job: str) -> Object | None:
-    """Return a live job by its versions. Nomad takes the path of a job such as `shop/services` for another endpoint."""
-    answer = client.find(f"{_path('jobs', job)}/versions", namespace=namespace)
-    versions: list[Object] = (answer and answer.value.get("Versions")) or []
+    """Return a live job by its versions. Nomad routes the path of a job such as `shop/services` to another endpoint."""
+    response = client.find(f"{_path('jobs', job)}/versions", namespace=namespace)
+    versions: list[Object] = (response and response.value.get("Versions")) or []
     return max(versions, key=lambda version: version["Version"], default=None)
 
 
 def _find_binding_rule(client: Client, obj: ApiObject) -> Object | None:
     """Return the live binding rule with the same ID, or else one with the same content. Recovery gives a new ID."""
-    answer = client.find(_path(obj.table, obj.key[0]))
-    if answer is not None:
-        return dict(answer.value)
+    response = client.find(_path(obj.table, obj.key[0]))
+    if response is not None:
+        return dict(response.value)
     for stub in client.get("/v1/acl/binding-rules").value or ():
         rule = client.find(_path(obj.table, stub["ID"]))
         names = BY_TABLE[obj.table].settable
@@ -62,7 +62,7 @@ def _path(table: str, name: str) -> str:
 def write(client: Client, obj: ApiObject, live: Object | None, live_index: int) -> ApiResponse:
     """Write an object. `live` is the one that it replaces, and `live_index` the index of its last write; 0 without one.
 
-    The server refuses a job or a variable if that is not the index any more.
+    The server rejects a job or a variable if its index has changed (check-and-set).
     """
     body = obj.body
     path = BY_TABLE[obj.table].api_path.replace("/role/name/", "/role/")  # a role is found by its name, but has an ID
@@ -74,16 +74,16 @@ def write(client: Client, obj: ApiObject, live: Object | None, live_index: int) 
             return client.put("/v1/jobs", request, namespace=obj.target[0])
         case "variables":
             query = {"namespace": obj.target[0], "cas": str(live_index)}
-            answer = client.put(_path("variables", obj.target[1]), body, accept=(409,), **query)
-            if answer.status == 409:
-                message = "Somebody else has written or locked the variable"
-                raise ServerError(message, client.address, "Run this again", answer.status)
-            return answer
+            response = client.put(_path("variables", obj.target[1]), body, accept=(409,), **query)
+            if response.status == 409:
+                message = "Someone else has written or locked the variable"
+                raise ServerError(message, client.address, "Run this again", response.status)
+            return response
         case "acl_roles" | "acl_binding_rules" if live is not None:
             return client.put(path.format(quote(live["ID"], safe="")), body | {"ID": live["ID"]})
-        case "acl_tokens" if live is not None:  # the server refuses a change of the other fields
+        case "acl_tokens" if live is not None:  # the server rejects changes to the other fields
             return client.put(_path("acl_tokens", live["AccessorID"]), live | body)
         case "acl_roles" | "acl_binding_rules" | "acl_auth_methods" | "acl_tokens" if live is None:
-            return client.put(path.removesuffix("/{}"), body)  # the server gives most of them an ID
+            return client.put(path.removesuffix("/{}"), body)  # the server assigns most of them an ID
         case _:
             return client.put(path.format(quote(obj.target[-1], safe="")), body)

@@ -1,7 +1,7 @@
 """Finds the Nomad release that has to replay a Raft log. Another one gives a wrong state without an error.
 
-No file names the release. So it follows from the fields of the requests in the log and from the release of the newest
-client, or the user names it.
+No file records the release, so it is inferred from the fields of the requests in the log and from the release of the
+newest client, unless the user specifies it.
 """
 
 from __future__ import annotations
@@ -20,33 +20,33 @@ from snapkit.snapshot import Snapshot
 from snapkit.snapshot.release import allows, parse, version_range
 
 
-def check_release(nomad: str, possible: str, named: str, client: str) -> tuple[str, str]:
+def check_release(nomad: str, possible: str, requested: str, client: str) -> tuple[str, str]:
     """Return the release of the binary, and a note if it may not be that of the servers.
 
     `possible` has the releases that can have written the log, such as `>=1.8.0,<1.9.0`.
 
-    - If the user named a release, the binary must be of that release, whatever the log shows.
+    - If the user specified a release, the binary must be of that release, whatever the log shows.
     - Otherwise, if the newest client has a possible release, the binary must be of that release.
-    - Otherwise, the servers were upgraded before the clients, or there are none. Any possible release is right.
+    - Otherwise, the servers were upgraded before the clients, or there are none. Any possible release is accepted.
     """
-    if named and not re.fullmatch(r"\d+\.\d+\.\d+", named):
-        raise SnapshotError(f"{named!r:.40} is not a Nomad release.", "", "Name one such as 2.0.5.")
+    if requested and not re.fullmatch(r"\d+\.\d+\.\d+", requested):
+        raise SnapshotError(f"{requested!r:.40} is not a Nomad release.", "", "Specify one such as 2.0.5.")
     version, note = _release_of(nomad), ""
     expected = f"a Nomad release {format_version_range(possible)}"
-    if named:
-        if version != named:
-            advice = f"Set NOMAD_BIN to the path of Nomad {named}"
-            raise SnapshotError(f"This is Nomad {version}, but --release names {named}", nomad, advice)
-        if not allows(possible, named):
-            note = f"The log looks as if {expected} wrote it. If so, the result of Nomad {named} may be wrong."
+    if requested:
+        if version != requested:
+            advice = f"Set NOMAD_BIN to the path of Nomad {requested}"
+            raise SnapshotError(f"This is Nomad {version}, but --release is {requested}", nomad, advice)
+        if not allows(possible, requested):
+            note = f"The log appears to be from {expected}. If so, the result of Nomad {requested} may be wrong."
         return version, note
     if client and allows(possible, client):
-        expected, is_right = f"Nomad {client}", version == client
+        expected, is_match = f"Nomad {client}", version == client
     else:
-        is_right = allows(possible, version)
+        is_match = allows(possible, version)
         note = f"Nomad {version} rebuilt this state. If the servers ran another release, it may be wrong."
-    if not is_right:
-        advice = f"Use {expected}. If the servers last ran {version}, name it with snapkit rebuild --release"
+    if not is_match:
+        advice = f"Use {expected}. If the servers last ran {version}, specify it with snapkit rebuild --release"
         message = f"This is Nomad {version}, and the log was written by {expected}. The result would be wrong"
         raise SnapshotError(message, nomad, advice)
     return version, note
@@ -74,7 +74,7 @@ SAMPLED, SAMPLES = ("JobRegister", "NodeRegister", "ACLTokenUpsert", "EvalUpdate
 SETTING, SETTING_SINCE = b"NodeLimitForFeasibilityChecks", "2.0.1"
 
 
-def possible_releases(written: Sequence[Entry], state: Snapshot | None) -> str:
+def possible_releases(entries: Sequence[Entry], state: Snapshot | None) -> str:
     """Return the releases that can have written the end of the log, as a version specifier such as `>=1.8.0,<1.9.0`.
 
     Requests show them by their fields. An upgrade begins a new term, so only the requests of the newest term show the
@@ -82,39 +82,39 @@ def possible_releases(written: Sequence[Entry], state: Snapshot | None) -> str:
     oldest one. For example, the requests show `>1.8.4,<1.10.5`. With `>=1.9.0` from the state, the result is
     `>=1.9.0,<1.10.5`. With `>=2.0.1` it is only that: the servers were upgraded after they had written the requests.
     """
-    sampled = list(islice(_requests(written, *SAMPLED), SAMPLES))
-    limits = _limits([entry for entry in sampled if entry.term == sampled[0].term])
-    limits += [limit for limit in _limits(sampled) if limit.startswith(">")]
-    limits += [f">={release}" for release in set(map(first_release, written)) if release]
-    settings = [entry.data for entry in _requests(written, "SchedulerConfig")]
+    sampled = list(islice(_requests(entries, *SAMPLED), SAMPLES))
+    bounds = _bounds([entry for entry in sampled if entry.term == sampled[0].term])
+    bounds += [bound for bound in _bounds(sampled) if bound.startswith(">")]
+    bounds += [f">={release}" for release in set(map(first_release, entries)) if release]
+    settings = [entry.data for entry in _requests(entries, "SchedulerConfig")]
     if state is not None:
-        limits += [limit for limit in state.meta.version_range.split(",") if limit.startswith(">")]
+        bounds += [bound for bound in state.meta.version_range.split(",") if bound.startswith(">")]
         if "scheduler_config" in state.tables.index:
             settings += map(bytes, state.records("scheduler_config").values())
     if any(SETTING in record for record in settings):
-        limits.append(f">={SETTING_SINCE}")
-    lower = sorted((limit for limit in limits if limit.startswith(">")), key=_strictness)
-    upper = [limit for limit in limits if limit.startswith("<")]  # only the requests can have one
+        bounds.append(f">={SETTING_SINCE}")
+    lower = sorted((bound for bound in bounds if bound.startswith(">")), key=_strictness)
+    upper = [bound for bound in bounds if bound.startswith("<")]  # only the requests can have one
     if lower and upper and not allows(upper[0], lower[-1].strip(">=")):
         upper = []  # the servers were upgraded after these requests
     return ",".join([*lower[-1:], *upper])
 
 
-def _strictness(limit: str) -> tuple[tuple[int, ...], bool]:
-    return parse(limit.strip(">=")), "=" not in limit
+def _strictness(bound: str) -> tuple[tuple[int, ...], bool]:
+    return parse(bound.strip(">=")), "=" not in bound
 
 
-def _limits(entries: Sequence[Entry]) -> list[str]:
+def _bounds(entries: Sequence[Entry]) -> list[str]:
     return version_range((), ((unpack(memoryview(entry.data)[1:]), REQUEST) for entry in entries)).split(",")
 
 
-def newest_client(written: Sequence[Entry], state: Snapshot | None) -> str:
+def newest_client(entries: Sequence[Entry], state: Snapshot | None) -> str:
     """Return the newest release of the clients, which is most likely that of the servers. Empty without clients."""
-    # There may be many requests, so they are searched without unpacking them. In msgpack, the length of a short text is
-    # in the byte before it: ad is 13, and a0 to bf are 0 to 31.
-    registrations = b"".join(entry.data for entry in _requests(written, "NodeRegister"))
-    found = re.findall(rb"\xadnomad\.version[\xa0-\xbf](\d+\.\d+\.\d+)", registrations)
-    releases = {text(version) for version in found}
+    # There may be many requests, so they are searched without unpacking them. In msgpack, the length of a short string
+    # is in the byte before it: ad is 13, and a0 to bf are 0 to 31.
+    registrations = b"".join(entry.data for entry in _requests(entries, "NodeRegister"))
+    versions = re.findall(rb"\xadnomad\.version[\xa0-\xbf](\d+\.\d+\.\d+)", registrations)
+    releases = {text(version) for version in versions}
     if state is not None:
         for node in state.objects("nodes", {"Attributes": ["nomad.version"]}):
             releases.add(str((node.get("Attributes") or {}).get("nomad.version", "")).partition("+")[0])
@@ -122,9 +122,9 @@ def newest_client(written: Sequence[Entry], state: Snapshot | None) -> str:
     return max(known, key=parse, default="")
 
 
-def _requests(written: Sequence[Entry], *names: str) -> Iterator[Entry]:
+def _requests(entries: Sequence[Entry], *names: str) -> Iterator[Entry]:
     """Yield the entries with requests of some types, the newest first."""
-    for entry in reversed(written):
+    for entry in reversed(entries):
         request = request_type_of(entry)
         if request is not None and request.name in names:
             yield entry

@@ -1,4 +1,4 @@
-"""Writes single objects of a snapshot to files for the `nomad` command."""
+"""Writes individual objects of a snapshot to files for the `nomad` command."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class LeftOutError(SnapshotError):
 
 @dataclass(frozen=True, slots=True)
 class ObjectFile:
-    """A file with an object, to recover by hand."""
+    """A file with an object, for manual recovery."""
 
     path: Path  #: The path of the file
     table: str  #: The table of the object
@@ -57,7 +57,7 @@ def write_files(
     Args:
         src: The snapshot, or a server's data directory. See `recover()`.
         objects: Tables and keys, such as `"jobs/shop/web"`, or patterns. See `recover()`.
-        folder: The folder of the files. It is created if necessary.
+        folder: The directory of the files. It is created if necessary.
         overwrite: Replace existing files.
         identity: The age identity that decrypts the snapshot.
         options: See `ObjectOptions`.
@@ -67,7 +67,7 @@ def write_files(
         KeyringError: The only object is a variable that can't be decrypted.
         LeftOutError: Some objects can't be recovered. The files of the others were written.
         TargetExistsError: A file exists, and `overwrite` is false. Nothing was written.
-        SourceError: The folder can't be written to.
+        SourceError: The directory is not writable.
     """
     folder = Path(folder)
     with ExitStack() as stack:
@@ -77,14 +77,14 @@ def write_files(
     with translate_write_errors(str(folder)):
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     for file, _ in files:
-        refuse_existing(file.path, overwrite, "Name another folder, or add --overwrite.")
+        refuse_existing(file.path, overwrite, "Specify another directory, or add --overwrite.")
     for file, content in files:
         with atomic(file.path, overwrite) as stream:
             stream.write(content)
     written = [file for file, _ in files]
-    left_out = [f"{obj.table} {'/'.join(obj.key)}: {as_sentence(obj.problem)}" for obj in converted if obj.problem]
-    if left_out:
-        error = LeftOutError(" ".join(left_out), "", f"Files of the other objects: {len(written):,}")
+    skipped = [f"{obj.table} {'/'.join(obj.key)}: {as_sentence(obj.problem)}" for obj in converted if obj.problem]
+    if skipped:
+        error = LeftOutError(" ".join(skipped), "", f"Files of the other objects: {len(written):,}")
         error.files = written
         raise error
     return written
@@ -119,7 +119,7 @@ def _submitted_files(obj: ApiObject, stem: Path) -> Iterator[tuple[ObjectFile, b
 
 
 def _files_of(obj: ApiObject, folder: Path) -> Iterator[tuple[ObjectFile, bytes]]:
-    """Yield the files of an object with their contents. Names may be hostile."""
+    """Yield the files of an object with their contents. Names are untrusted."""
     stem = _stem(obj)
     body = json.dumps(obj.body, indent=2, ensure_ascii=False)
 
@@ -139,7 +139,7 @@ def _files_of(obj: ApiObject, folder: Path) -> Iterator[tuple[ObjectFile, bytes]
             yield new_file("job.json", json.dumps({"Job": job_to_send(obj)}, indent=2), "job run", json=True)
             if obj.submission is not None and obj.submission["Format"] == "hcl2":
                 *variables, (file, content) = _submitted_files(obj, folder / f"{stem}.submitted")
-                comment = "# The job file as somebody submitted it; its counts may differ"
+                comment = "# The job file as submitted; its counts may differ"
                 yield from (*variables, (replace(file, command=f"{comment}: {file.command}"), content))
         case "variables":
             file, content = new_file("var.json", body, "var put")

@@ -1,4 +1,4 @@
-"""Finds earlier states that `recover()` takes objects from: a server's older copies, and the entries of a Raft log."""
+"""Finds earlier states for `recover()`: a server's older Raft snapshots, and the entries of a Raft log."""
 
 from __future__ import annotations
 
@@ -13,24 +13,24 @@ from snapkit.schema.codec import unpack
 from snapkit.snapshot import Snapshot, open_snapshot
 from snapkit.snapshot.edit import Edits, edited
 
-EMPTY_STATE = b"\x80"  # a state.bin without records: its header is an empty map of msgpack
-#: Tables whose records of that time other objects need: the keys of variables, the roles of tokens.
-NEEDED = ("root_keys", "acl_roles")
+EMPTY_STATE = b"\x80"  # a state.bin without records: its header is an empty msgpack map
+#: Tables that other objects depend on: root keys for variables, and roles for tokens.
+DEPENDENCIES = ("root_keys", "acl_roles")
 
 
 def older_copies(snapshot: Snapshot) -> list[Path]:
-    """Return the older copies in the same server's directory, the newest first. Other snapshots have none."""
-    place = Path(snapshot.meta.source)
-    found = copies(place.parent) if snapshot.archive.kind == "raft directory" else {}
-    if place not in found.values():
+    """Return the older Raft snapshots in the same data directory, newest first. Other snapshots have none."""
+    source = Path(snapshot.meta.source)
+    by_index = copies(source.parent) if snapshot.archive.kind == "raft directory" else {}
+    if source not in by_index.values():
         return []
-    return [path for index, path in sorted(found.items(), reverse=True) if index < (snapshot.meta.index or 0)]
+    return [path for index, path in sorted(by_index.items(), reverse=True) if index < (snapshot.meta.index or 0)]
 
 
 def open_from_log(log: Log, objects: Sequence[tuple[str, ...]], index: int) -> Snapshot:
-    """Open the newest state beside a log, with some objects as they were right after an entry."""
+    """Open the newest state next to a log, with some objects as they were right after an entry."""
     edits = Edits()
-    for table in NEEDED:
+    for table in DEPENDENCIES:
         records = log.records(table, index)
         edits.records[table] = {tuple(map(str, key)): unpack(record) for key, record in records.items()}
     for table, *key in objects:

@@ -1,4 +1,4 @@
-"""The options that the functions of a restore share. Each takes them by name."""
+"""The keyword options that the restore functions share."""
 
 from __future__ import annotations
 
@@ -10,20 +10,20 @@ from typing import TypeAlias, TypedDict, TypeVar, cast
 from snapkit.archive import Progress
 from snapkit.archive.age import Identity
 
-TIMEOUT = 30.0  # seconds that a cluster has to work again
+TIMEOUT = 30.0  # seconds to wait for the cluster to stabilize
 
-#: Receives sentences about the progress, such as "Stopped allocation 1f0c55d2 of shop/web."
+#: Receives progress messages, such as "Stopped allocation 1f0c55d2 of shop/web."
 Tell: TypeAlias = Callable[[str], object]
 
 
 class ObjectOptions(TypedDict, total=False):
-    """Options for the recovery of single objects."""
+    """Options for the recovery of individual objects."""
 
-    #: A copy of a server's keystore folder. Up to Nomad 1.8, only that has the keys of variables
+    #: A copy of a server's keystore directory. Up to Nomad 1.8, the root keys for variables are only there
     keystore: str | os.PathLike[str] | None
     name: str | None  #: A new name for the object, if you recover only one. For a variable, this is the path
     namespace: str | None  #: Another namespace for jobs and variables
-    stopped: bool | None  #: Whether jobs come back as stopped jobs. Default: as they were
+    stopped: bool | None  #: Whether jobs are recovered as stopped jobs. Default: as in the snapshot
     #: Give client tokens their old AccessorID and secret again. Nomad 2.0 accepts this, Nomad 1.8 does not. No release
     #: accepts it for management tokens
     same_secrets: bool
@@ -34,27 +34,27 @@ class PreflightOptions(TypedDict, total=False):
 
     #: The age identity that decrypts the backup: the path of an identity file, or its text. Default: SNAPKIT_IDENTITY
     identity: Identity | None
-    #: A copy of a server's keystore folder, with root keys that the backup lacks.
+    #: A copy of a server's keystore directory, with root keys that the backup lacks.
     keystore: str | os.PathLike[str] | None
     #: The SecretID of a token in the backup, to use after the restore. You need it if the backup lacks your own token.
     #: Default: SNAPKIT_TOKEN_AFTER
     token_after: str | None
-    folder: str | os.PathLike[str]  #: where the current state will be saved. Default: the current folder
-    now: datetime | None  #: the time to judge by. Default: the current time
+    folder: str | os.PathLike[str]  #: Where the current state will be saved. Default: the working directory
+    now: datetime | None  #: The reference time for ages and expiry. Default: the current time
 
 
 class RestoreOptions(PreflightOptions, total=False):
     """Options of `apply()`, `resume()` and `rollback()`."""
 
     who: str | None  #: The name in the journal, as `user@host`. Default: the user that runs the process
-    timeout: float  #: The seconds that the cluster has to work again after the restore. Default: 30
-    #: Whether to restore even if the cluster has changed since the plan, because something keeps writing. The saved
-    #: state has these writes, and `check.lost-write` lists them
+    timeout: float  #: Seconds to wait for the cluster to stabilize after the restore. Default: 30
+    #: Whether to restore even if the cluster has changed since the plan, because something keeps writing. The safety
+    #: save contains these writes, and `check.lost-write` lists them
     allow_changes: bool
     #: Whether to restart service and system jobs that Nomad lists as running although nothing runs, or that have failed
     #: since the backup. Names of jobs (`web`, `shop/web`) restart these too, whatever their type
     restart_lost: bool | Collection[str]
-    tell: Tell  #: Called with a sentence for each job that is restarted
+    tell: Tell  #: Called with a message for each job that is restarted
     progress: Progress | None  #: Called with the bytes that were sent, and the total
     servers: Collection[str]  #: The HTTP addresses of servers to compare after the restore: `http://10.0.0.5:4646`
 

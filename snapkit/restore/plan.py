@@ -26,22 +26,22 @@ from snapkit.report.html import page, plain, render
 from snapkit.report.text import format_time, listed
 from snapkit.restore.impact import MANAGED, Effect, effects
 from snapkit.restore.options import PreflightOptions, RestoreOptions
-from snapkit.restore.preflight import judge
+from snapkit.restore.preflight import run_checks
 from snapkit.restore.preflight_inputs import PreflightInputs, collect_inputs
 from snapkit.snapshot import Snapshot
 
 if TYPE_CHECKING:
     import pandas as pd
 
-CONFIRMED = 8  # characters of the live ClusterID that somebody types to confirm a restore
-SHOWN = 30  # rows of a plan that a notebook's cell shows
-NAMED = 5  # objects or places that one line of text names
-NEW_PLAN = "Make a new plan with `snapkit restore FILE --plan -o plan.json --overwrite`."
+CONFIRMED = 8  # characters of the live ClusterID that the user types to confirm a restore
+MAX_ROWS = 30  # rows of a plan shown in a notebook cell
+MAX_LISTED = 5  # objects or locations listed in one line of text
+NEW_PLAN = "Create a new plan with `snapkit restore FILE --plan -o plan.json --overwrite`."
 _PLURALS = {"comes back": "come back", "goes away": "go away", "changes": "change"}
 
 
 class RestoreError(SnapshotError):
-    """A restore did not begin, or is not finished."""
+    """A restore did not start, or did not finish."""
 
 
 class PlanChangedError(RestoreError):
@@ -60,8 +60,8 @@ class Plan:
     archive: Mapping[str, Any]
     #: The cluster: `address`, `region`, `cluster_id`, `index`, `taken`, `servers` (names with releases), `autopilot`
     live: Mapping[str, Any]
-    effects: tuple[Effect, ...]  #: The objects of people that come back, go away or change
-    #: For each table that servers and clients write: its name, the live records, and those in the backup
+    effects: tuple[Effect, ...]  #: The user-managed objects that are restored, deleted or changed
+    #: For each table that servers and clients write: its name, and its record counts live and in the backup
     counts: tuple[tuple[str, int, int], ...]
     report: Report  #: The report of the preflight checks
 
@@ -69,8 +69,8 @@ class Plan:
     def id(self) -> str:
         """The SHA-256 of the backup's hash, the cluster's ID and the effects; 64 hex digits."""
         rows = [[e.table, list(e.key), e.happens, e.live, e.what] for e in self.effects]
-        about = {"archive": self.archive["sha256"], "cluster": self.live["cluster_id"], "effects": rows}
-        return digest(canonical(about))
+        content = {"archive": self.archive["sha256"], "cluster": self.live["cluster_id"], "effects": rows}
+        return digest(canonical(content))
 
     @property
     def confirmation(self) -> str:
@@ -83,11 +83,11 @@ class Plan:
 
     @property
     def table(self) -> pd.DataFrame:
-        """Return the objects that people write and the restore changes, one per row.
+        """Return the user-managed objects that the restore changes, one per row.
 
         Returns:
             Table (str), Key (object; tuples), Happens (str; comes back, goes away or changes), Name (str), Live (Int64;
-            the index at which the live object was written last, if known), What (str; the fields that change).
+            the index at which the live object was last written, if known), What (str; the fields that change).
         """
         dtypes = {"Table": "str", "Key": "object", "Happens": "str", "Name": "str", "Live": "Int64", "What": "str"}
         return typed_frame(dtypes, [(e.table, e.key, e.happens, e.name, e.live, e.text) for e in self.effects])
@@ -97,29 +97,29 @@ class Plan:
         """Such as `3 come back, 1 goes away, 2 change`."""
         counts = Counter(str(effect.happens) for effect in self.effects)
         parts = [_counted(counts[happens], happens) for happens in _PLURALS if counts[happens]]
-        return ", ".join(parts) or "nothing that people write changes"
+        return ", ".join(parts) or "no user-managed object changes"
 
     def __repr__(self) -> str:
         return plain(f"<Plan {self.id[:12]}: {self.archive['source']} into {self.live['address']}: {self.summary}>")
 
     def to_text(self, *, details: bool = False) -> str:
-        """Return the plan as text: what prevents the restore, what to do, then what changes.
+        """Return the plan as text: blocking errors, warnings, then the changes.
 
         Args:
-            details: Add every object, finding and fact, as a change ticket needs them.
+            details: Add every object, finding and fact, for example for a change ticket.
         """
         return "".join(f"{plain(line)}\n" for line in self._lines(details))
 
     def _lines(self, details: bool) -> Iterator[str]:
         yield f"Plan: restore {self.archive['source']} into {self.live['address']}"
         if errors := self.errors():
-            yield "This prevents the restore:"
+            yield "Errors that block the restore:"
             yield from _grouped(errors)
         warnings = [finding for finding in self.report.finding_list if finding.severity == "warning"]
-        # Those about the cluster come before those of `verify` about the file.
+        # Warnings about the cluster come before those from `verify` about the file.
         warnings.sort(key=lambda finding: not finding.check.startswith("preflight."))
         if warnings:
-            yield "Look at this first:"
+            yield "Warnings:"
             yield from _grouped(warnings)
         yield f"What changes: {self.summary}"
         groups: dict[tuple[str, str], list[Effect]] = {}
@@ -129,7 +129,7 @@ class Plan:
             keys = ["/".join(effect.key) + effect.label for effect in group]
             line = f"  {name}: {_counted(len(keys), happens)}"
             if any(keys):  # the single record of cluster_metadata has none
-                line += f" ({listed(keys, NAMED)})"
+                line += f" ({listed(keys, MAX_LISTED)})"
             yield line
         if details:
             yield from self._details()
@@ -139,16 +139,16 @@ class Plan:
         yield f"Plan ID: {self.id}"
         for name, value in self._facts():
             yield f"{name}: {value}"
-        yield "Every object that changes:"
+        yield "All changed objects:"
         for effect in self.effects:
             line = f"  {effect.happens}: {effect.place}{effect.label}"
             if effect.text:
                 line += f": {effect.text}"
             yield line
         yield "Records that servers and clients write:"
-        for name, live, wanted in self.counts:
-            yield f"  {name}: {live:,} now, {wanted:,} after the restore"
-        yield f"Every finding: {self.report.summary}"
+        for name, live, restored in self.counts:
+            yield f"  {name}: {live:,} now, {restored:,} after the restore"
+        yield f"All findings: {self.report.summary}"
         for finding in self.report.finding_list:
             yield f"  {finding}"
 
@@ -159,25 +159,27 @@ class Plan:
             taken = _utc(backup["created"])
         yield "archive", f"{backup['source']}, taken {taken}, index {backup['index']}, id {backup['id']}"
         yield "SHA-256", str(backup["sha256"])
-        place = f"{live['address']}, region {live['region'] or 'unknown'}"
-        yield "cluster", f"{place}, index {live['index']} at {_utc(live['taken'])}"
+        location = f"{live['address']}, region {live['region'] or 'unknown'}"
+        yield "cluster", f"{location}, index {live['index']} at {_utc(live['taken'])}"
         yield "ClusterID", f"{live['cluster_id'] or 'none'}; to confirm, type {self.confirmation}"
         if live["servers"]:
             yield "servers", ", ".join(live["servers"])
 
     def to_html(self) -> str:
         """Return the plan as an HTML page."""
-        return page("A restore, as planned", [self._fragment(None)])
+        return page("Restore plan", [self._fragment(None)])
 
     def _repr_html_(self) -> str:
-        return self._fragment(SHOWN)
+        return self._fragment(MAX_ROWS)
 
-    def _fragment(self, most: int | None) -> str:
-        """Return the plan as a part of a page, with at most this many objects. None: all."""
-        return render("plan.html", plan=self, known=list(self._facts()), most=most, report=fragment(self.report, most))
+    def _fragment(self, limit: int | None) -> str:
+        """Return the plan as an HTML fragment, with at most `limit` objects, or all for None."""
+        return render(
+            "plan.html", plan=self, known=list(self._facts()), most=limit, report=fragment(self.report, limit)
+        )
 
     def to_json(self) -> dict[str, Any]:
-        """Return plain data for json. `schema` is `snapkit.plan/1`."""
+        """Return JSON-serializable data. `schema` is `snapkit.plan/1`."""
         return {
             "schema": PLAN.schema,
             "id": self.id,
@@ -205,7 +207,7 @@ class Plan:
 
         Raises:
             SourceError: The file can't be read.
-            RestoreError: The file is no plan, or was altered.
+            RestoreError: The file is not a plan, or was altered.
         """
         try:
             document = json.loads(Path(path).read_bytes())
@@ -213,15 +215,15 @@ class Plan:
             message = f"The plan can't be read ({error.strerror})"
             raise SourceError(message, os.fspath(path), "Check the path") from error
         except (ValueError, RecursionError) as error:
-            raise _no_plan(os.fspath(path)) from error
+            raise _not_a_plan(os.fspath(path)) from error
         return cls.from_json(document, os.fspath(path))
 
     @classmethod
     def from_json(cls, document: Any, place: str = "the plan") -> Plan:
-        """Return the plan that `to_json()` gave.
+        """Load a plan from the output of `to_json()`.
 
         Raises:
-            RestoreError: This is no plan, or it was altered.
+            RestoreError: The document is not a plan, or it was altered.
         """
         try:
             number = PLAN.number_of(document["schema"])
@@ -235,9 +237,9 @@ class Plan:
         except SnapshotError as error:  # a later version wrote it
             raise RestoreError(error.message, error.place, error.advice) from error
         except (KeyError, TypeError, ValueError, AttributeError) as error:
-            raise _no_plan(place) from error
+            raise _not_a_plan(place) from error
         if is_altered:
-            raise RestoreError("The plan was altered.", place, "Make a new one.")
+            raise RestoreError("The plan was altered.", place, "Create a new one.")
         return plan
 
     def to_frame(self) -> pd.DataFrame:
@@ -253,26 +255,26 @@ def _counted(count: int, happens: str) -> str:
 
 
 def _grouped(findings: Iterable[Finding]) -> Iterator[str]:
-    """Return one line for each check, with the first places that it names."""
+    """Return one line for each check, with its first locations."""
     groups: dict[tuple[str, str], list[Finding]] = {}
     for finding in findings:
         groups.setdefault((finding.check, finding.advice), []).append(finding)
     for (check, advice), group in groups.items():
-        places = [finding.located.removesuffix(".") for finding in group[:NAMED]]
-        if len(group) > NAMED:
-            places.append(f"and {len(group) - NAMED:,} more")
-        yield f"  {check}: {as_sentence('; '.join(places))} {as_sentence(advice)}"
+        locations = [finding.located.removesuffix(".") for finding in group[:MAX_LISTED]]
+        if len(group) > MAX_LISTED:
+            locations.append(f"and {len(group) - MAX_LISTED:,} more")
+        yield f"  {check}: {as_sentence('; '.join(locations))} {as_sentence(advice)}"
 
 
-def _utc(moment: Any) -> str:
+def _utc(timestamp: Any) -> str:
     try:
-        return f"{format_time(datetime.fromisoformat(moment).astimezone(UTC))} UTC"
+        return f"{format_time(datetime.fromisoformat(timestamp).astimezone(UTC))} UTC"
     except (TypeError, ValueError, OverflowError):
-        return str(moment)
+        return str(timestamp)
 
 
-def _no_plan(place: str) -> RestoreError:
-    advice = "Make one with `snapkit restore FILE --plan -o plan.json`"
+def _not_a_plan(place: str) -> RestoreError:
+    advice = "Create one with `snapkit restore FILE --plan -o plan.json`"
     return RestoreError("The file is not a restore plan", place, advice)
 
 
@@ -294,15 +296,15 @@ def plan(client: Client, src: Source, **options: Unpack[PreflightOptions]) -> Pl
 
 
 def plan_from(inputs: PreflightInputs) -> Plan:
-    """Return the plan for inputs that are collected already."""
+    """Return the plan for inputs that have already been collected."""
     live, backup, source = inputs.live, inputs.backup, inputs.source
     if live is None or backup is None:
-        first = next((finding for finding in judge(inputs).finding_list if finding.severity == "error"), None)
+        first = next((finding for finding in run_checks(inputs).finding_list if finding.severity == "error"), None)
         if first is None:
             message = "The restore can't be planned, because the backup can't be read."
-            raise RestoreError(message, "", f"Type `snapkit verify {source.name}` to see why.")
+            raise RestoreError(message, "", f"Run `snapkit verify {source.name}` to see why.")
         raise RestoreError(first.message, first.place, first.advice)
-    about_backup = {
+    archive_facts = {
         "source": source.path or source.name,
         "sha256": source.sha256,
         "id": backup.meta.id,
@@ -311,8 +313,8 @@ def plan_from(inputs: PreflightInputs) -> Plan:
         "cluster_id": backup.meta.cluster_id,
     }
     if keystore := inputs.options.get("keystore"):
-        about_backup["keystore"] = str(Path(keystore).absolute())
-    about_live = {
+        archive_facts["keystore"] = str(Path(keystore).absolute())
+    live_facts = {
         "address": inputs.client.address,
         "region": inputs.region,
         "cluster_id": live.meta.cluster_id,
@@ -322,10 +324,12 @@ def plan_from(inputs: PreflightInputs) -> Plan:
         "autopilot": inputs.autopilot,
     }
     changes = tuple(effects(live, backup))
-    return Plan(about_backup, about_live, changes, _counts(live, backup), judge(inputs, changes))
+    return Plan(archive_facts, live_facts, changes, _counts(live, backup), run_checks(inputs, changes))
 
 
-def _counts(live: Snapshot, wanted: Snapshot) -> tuple[tuple[str, int, int], ...]:
-    now, then = (dict(zip(side.tables.index, map(int, side.tables["Count"]), strict=True)) for side in (live, wanted))
-    names = [name for name in {**now, **then} if name not in MANAGED]
-    return tuple((name, now.get(name, 0), then.get(name, 0)) for name in sorted(names))
+def _counts(live: Snapshot, backup: Snapshot) -> tuple[tuple[str, int, int], ...]:
+    live_counts, backup_counts = (
+        dict(zip(side.tables.index, map(int, side.tables["Count"]), strict=True)) for side in (live, backup)
+    )
+    names = [name for name in {**live_counts, **backup_counts} if name not in MANAGED]
+    return tuple((name, live_counts.get(name, 0), backup_counts.get(name, 0)) for name in sorted(names))

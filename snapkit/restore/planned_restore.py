@@ -1,4 +1,4 @@
-"""Restores a backup as planned: checks that nothing has changed, saves the current state, sends the backup, checks.
+"""Restores a backup as planned: confirms that nothing has changed, saves the current state, uploads, and checks.
 
 An interrupted restore continues from the state in its journal.
 """
@@ -27,95 +27,95 @@ from snapkit.snapshot import Snapshot, open_snapshot
 
 
 class PreflightError(RestoreError):
-    """The preflight checks have errors that nobody accepted."""
+    """The preflight checks have errors that were not accepted."""
 
     report: Report  #: The report of the checks
     errors: tuple[Finding, ...]  #: The errors that were not accepted
 
 
 def restore_as_planned(run: RestoreRun, backup: RereadableSource) -> Outcome:
-    """Restore the backup, or continue with that, and check the cluster."""
+    """Start or resume the restore, and check the cluster."""
     if backup.sha256 != run.begun.archive:
         message = "This is not the file that was planned."
-        raise PlanChangedError(message, backup.name, "Name the backup that the plan was made for.")
-    sending = Replacement(run, backup)
+        raise PlanChangedError(message, backup.name, "Use the backup that the plan was created for.")
+    replacement = Replacement(run, backup)
     match run.journal.state:
         case "preparing":
-            sending.send(_prepare(run, sending))
-        case "uploading":  # a process was killed, or did not learn what became of its upload
-            if not sending.has_arrived():
+            replacement.send(_prepare(run, replacement))
+        case "uploading":  # a process was killed, or the outcome of its upload is unknown
+            if not replacement.was_applied():
                 with run.find_client().snapshot() as state:
                     live = _require_planned_effects(run, state, backup)
-                sending.send(live)
-        case "unchanged":  # Nomad refused the backup, but somebody else may have restored it since
-            found, error = sending.identify_state()
-            if found == "unreadable":
-                advice = f"Type `snapkit restore --resume {run.journal.path}` again when the cluster responds."
+                replacement.send(live)
+        case "unchanged":  # Nomad rejected the backup, but someone else may have restored it since
+            cluster_state, error = replacement.identify_state()
+            if cluster_state == "unreadable":
+                advice = f"Run `snapkit restore --resume {run.journal.path}` again when the cluster responds."
                 raise RestoreError(f"The state of the cluster can't be read. {error}", run.clients[0].address, advice)
-            if found != "sent":
+            if cluster_state != "sent":
                 return run.outcome()
         case _:  # the cluster has the backup, so it is only checked
             pass
-    checked = check_replacement(sending)
-    done = "Restored"
+    checked = check_replacement(replacement)
+    action = "Restored"
     if checked.drift is not None:
-        done = "Restored and checked"
+        action = "Restored and checked"
     name = backup.name.rpartition("/")[2]
-    return run.end("restored", f"{done} {name}. {_verdict(run, checked.report)}", checked)
+    return run.end("restored", f"{action} {name}. {_verdict(run, checked.report)}", checked)
 
 
-def _prepare(run: RestoreRun, sending: Replacement) -> dict[str, Any]:
+def _prepare(run: RestoreRun, replacement: Replacement) -> dict[str, Any]:
     """Repeat the preflight checks, and save the current state. Return its details for the journal."""
-    live = _repeat_preflight(run, sending.target)
+    live = _repeat_preflight(run, replacement.target)
     if not run.safety:
         run.journal.write("safety-save", "done", refused=run.begun.refused_safety)
         return live
     if run.journal.last("safety-save", "done") is None:
-        sending.saved.save(run.find_client(), run.safety)
-    with open_snapshot(run.safety) as state:  # somebody may have written since the preflight checks
-        return _require_planned_effects(run, state, sending.target)
+        replacement.saved.save(run.find_client(), run.safety)
+    with open_snapshot(run.safety) as state:  # there may have been writes since the preflight checks
+        return _require_planned_effects(run, state, replacement.target)
 
 
 def _repeat_preflight(run: RestoreRun, backup: RereadableSource) -> dict[str, Any]:
-    """Raise an error if the plan is another one today, or has errors. Return the details of the current state."""
+    """Raise an error if the plan has changed or has errors. Return the details of the current state."""
     with run.journal.step("preflight") as details:
         options: RestoreOptions = {**run.options, "folder": Path(run.safety or run.journal.path).parent}
         with collect_inputs(run.clients[0], backup, options) as inputs:
-            now = plan_from(inputs)
+            current_plan = plan_from(inputs)
             assert inputs.live is not None  # otherwise there is no plan
             live = details_of(inputs.live, run.journal)
-        details["summary"] = now.report.summary
-        details["plan_id"] = now.id
-        details["autopilot"] = now.live["autopilot"]
-        details["errors"] = [str(finding) for finding in now.errors()]
-        is_same_cluster = now.live["cluster_id"] == run.plan.live["cluster_id"]
-        if now.id != run.plan.id and not (is_same_cluster and run.options.get("allow_changes")):
-            raise _plan_changed(run, now)
-        if errors := now.errors(run.begun.accepted):
-            raise _preflight_error(now.report, errors)
+        details["summary"] = current_plan.report.summary
+        details["plan_id"] = current_plan.id
+        details["autopilot"] = current_plan.live["autopilot"]
+        details["errors"] = [str(finding) for finding in current_plan.errors()]
+        is_same_cluster = current_plan.live["cluster_id"] == run.plan.live["cluster_id"]
+        if current_plan.id != run.plan.id and not (is_same_cluster and run.options.get("allow_changes")):
+            raise _plan_changed(run, current_plan)
+        if errors := current_plan.errors(run.begun.accepted):
+            raise _preflight_error(current_plan.report, errors)
     return live
 
 
 def _require_planned_effects(run: RestoreRun, live: Snapshot, backup: RereadableSource) -> dict[str, Any]:
-    """Raise PlanChangedError if a restore has other effects on a live state than planned. Return its details."""
+    """Raise PlanChangedError if a restore would have other effects than planned. Return the live state's details."""
     if run.options.get("allow_changes") and live.meta.cluster_id == run.plan.live["cluster_id"]:
         return details_of(live, run.journal)
-    with open_snapshot(backup.source, identity=run.options.get("identity")) as wanted:
-        now = replace(run.plan, effects=tuple(effects(live, wanted)))
-    if now.id != run.plan.id:  # it is a hash of the effects
-        error = _plan_changed(run, now)
-        run.journal.write("preflight", "failed", plan_id=now.id, words=plain(str(error)))
+    with open_snapshot(backup.source, identity=run.options.get("identity")) as restored:
+        current_plan = replace(run.plan, effects=tuple(effects(live, restored)))
+    if current_plan.id != run.plan.id:  # it is a hash of the effects
+        error = _plan_changed(run, current_plan)
+        run.journal.write("preflight", "failed", plan_id=current_plan.id, words=plain(str(error)))
         raise error
     return details_of(live, run.journal)
 
 
 def _verdict(run: RestoreRun, report: Report) -> str:
-    """Return the verdict of the check. If Nomad's answer to the upload was unclear, say what came in its place."""
+    """Return the verdict of the check. If the response to the upload was ambiguous, describe it too."""
     upload = run.journal.last("upload")
-    if upload is None or "answer" not in upload.about or not report.state_ok:  # a clear answer is not kept
+    if upload is None or "answer" not in upload.about or not report.state_ok:  # only recorded if ambiguous
         return report.verdict
-    event = "The server reported an error on the way"
-    if upload.about["answer"].startswith("<"):  # a page of HTML
+    event = "The server returned an error during the restore"
+    if upload.about["answer"].startswith("<"):  # an HTML page
         event = "A proxy responded instead of the server"
     elif not upload.about["status"]:
         event = "The server did not respond"
@@ -134,13 +134,13 @@ def _preflight_error(report: Report, errors: Sequence[Finding]) -> PreflightErro
     return error
 
 
-def _plan_changed(run: RestoreRun, now: Plan) -> PlanChangedError:
-    differing = set(run.plan.effects) ^ set(now.effects)
-    all_effects = (*run.plan.effects, *now.effects)
+def _plan_changed(run: RestoreRun, current_plan: Plan) -> PlanChangedError:
+    differing = set(run.plan.effects) ^ set(current_plan.effects)
+    all_effects = (*run.plan.effects, *current_plan.effects)
     names = [f"{effect.table} {'/'.join(effect.key)}" for effect in all_effects if effect in differing]
     message = f"The cluster changed since the plan: {listed(list(dict.fromkeys(names)), most=5)}."
     advice = f"{NEW_PLAN} If something keeps writing, stop it, or add --allow-changes."
-    if now.live["cluster_id"] != run.plan.live["cluster_id"]:
+    if current_plan.live["cluster_id"] != run.plan.live["cluster_id"]:
         message = f"The plan is for another cluster: {run.plan.live['address']}."
         advice = f"Check NOMAD_ADDR. {NEW_PLAN}"
     sent = "Nothing was sent."

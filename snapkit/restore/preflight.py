@@ -29,20 +29,20 @@ if TYPE_CHECKING:
 
     import pandas as pd
 
-MAX_FINDINGS = 20  # of one check
+MAX_FINDINGS = 20  # per check
 
 
 @check_arguments(RestoreOptions)
 def preflight(client: Client, src: Source, **options: Unpack[PreflightOptions]) -> Report:
-    """Find what will prevent a restore or surprise somebody. Nothing is changed."""
+    """Find the errors that block a restore, and its side effects. Nothing is changed."""
     with RereadableSource(src) as source, collect_inputs(client, source, options) as inputs:
-        return judge(inputs)
+        return run_checks(inputs)
 
 
-def judge(inputs: PreflightInputs, changes: Iterable[Effect] | None = None) -> Report:
-    """Return the report for collected inputs. `changes`: the effects of the restore, if they are known already.
+def run_checks(inputs: PreflightInputs, changes: Iterable[Effect] | None = None) -> Report:
+    """Return the report for collected inputs. `changes`: the effects of the restore, if already known.
 
-    What could not be read gives fewer findings here, because the inputs have a finding about that.
+    Checks whose input is unreadable are skipped, because the inputs already have a finding for that.
     """
     assert inputs.verified is not None
     live, backup, options = inputs.live, inputs.backup, inputs.options
@@ -62,32 +62,32 @@ def judge(inputs: PreflightInputs, changes: Iterable[Effect] | None = None) -> R
             if changes is None:
                 changes = effects(live, backup)
             findings += _effects(changes)
-    # The findings about keys here also consider the keys of the live servers.
-    kept = [finding for finding in verified if finding.check not in ("refs.variable-key", "refs.identity-key")]
-    kept += limited(findings, "The table of the plan lists all.")
-    kept.sort(key=lambda finding: SEVERITIES.index(finding.severity))
+    # The preflight key checks replace these, because they also consider the keys of the live servers.
+    merged = [finding for finding in verified if finding.check not in ("refs.variable-key", "refs.identity-key")]
+    merged += limit_findings(findings, "The plan's table lists all of them.")
+    merged.sort(key=lambda finding: SEVERITIES.index(finding.severity))
     return replace(
         inputs.verified,
         source=inputs.source.name,
-        finding_list=tuple(kept),
+        finding_list=tuple(merged),
         levels=(*inputs.verified.levels, "preflight"),
         checks=(*inputs.verified.checks, *(check for check in CHECKS if check.startswith("preflight."))),
     )
 
 
 def _tolerate_wrapping(finding: Finding) -> Finding:
-    """Return a warning for the error that the archive is wrapped, because a restore does not send that."""
+    """Downgrade the error about a wrapped archive to a warning, because the upload omits the wrapper."""
     if finding.check != "archive.wrapped":
         return finding
     return CHECKS["preflight.wrapped"].finding(finding.place, finding.message)
 
 
-def limited(findings: Iterable[Finding], where: str = "") -> Iterator[Finding]:
-    """Yield the first findings of each check and severity, and how many more there are."""
+def limit_findings(findings: Iterable[Finding], hint: str = "") -> Iterator[Finding]:
+    """Yield the first findings of each check and severity, and the total count."""
     for group in by_kind(findings):
         yield from group[:MAX_FINDINGS]
         if len(group) > MAX_FINDINGS:
-            message = f"found {len(group):,} times; the first {MAX_FINDINGS} are listed. {where}"
+            message = f"found {len(group):,} times; the first {MAX_FINDINGS} are listed. {hint}"
             yield replace(group[-1], place=MORE_FINDINGS, message=message.rstrip())
 
 
@@ -96,9 +96,9 @@ def _servers(inputs: PreflightInputs) -> Iterator[Finding]:
     for server in inputs.servers:
         if server not in alive:
             yield CHECKS["preflight.servers"].finding(f"server {server.name}", f"The server is {server.status}.")
-    known = inputs.peers or len(inputs.servers)
-    if inputs.servers and known and len(alive) < known // 2 + 1:
-        message = f"{len(alive)} of {known} servers are alive, and a quorum needs {known // 2 + 1}."
+    total = inputs.peers or len(inputs.servers)
+    if inputs.servers and total and len(alive) < total // 2 + 1:
+        message = f"{len(alive)} of {total} servers are alive, and a quorum needs {total // 2 + 1}."
         yield CHECKS["preflight.quorum"].finding("the servers", message)
     builds = sorted({server.build for server in alive if server.build}, key=lambda build: (release(build), build))
     if len(builds) > 1:
@@ -117,29 +117,31 @@ def _token(inputs: PreflightInputs) -> Iterator[Finding]:
 
 
 def _token_after(inputs: PreflightInputs, backup: Snapshot) -> Finding:
-    """Return which token works after the restore."""
-    token, given = inputs.token, (inputs.options.get("token_after") or "").strip()
+    """Return the finding on which token works after the restore."""
+    token, token_after = inputs.token, (inputs.options.get("token_after") or "").strip()
     tokens = backup.table("acl_tokens", ["SecretID", "Type", "ExpirationTime"], reveal=True)
     valid = tokens[(tokens["Type"] == "management") & ~(tokens["ExpirationTime"] <= inputs.now)]
     accessor = str(token.get("AccessorID") or "")
     is_in_state = inputs.live is None or accessor in inputs.live.table("acl_tokens", ["Type"]).index
-    works, lost = CHECKS["preflight.token-stays"], CHECKS["preflight.token-lost"]
+    token_stays, token_lost = CHECKS["preflight.token-stays"], CHECKS["preflight.token-lost"]
     # Nomad finds a token by its secret. `nomad acl bootstrap FILE` gives an old secret a new accessor.
     if (valid["SecretID"] == token.get("SecretID")).any():
-        return works.finding("the token", "Your token is a management token in the backup, too.")
-    if given:
-        successors = valid.index[valid["SecretID"] == given]
+        return token_stays.finding("the token", "Your token is a management token in the backup, too.")
+    if token_after:
+        successors = valid.index[valid["SecretID"] == token_after]
         if successors.empty:
-            message = "The token for the time after the restore is not a management token in the backup."
-            return lost.finding("the token", message)
-        message = f"Your token is not in the backup. Token {successors[0]} of the backup takes over."
-        return works.finding("the token", message)
+            message = "The token to use after the restore is not a management token in the backup."
+            return token_lost.finding("the token", message)
+        message = f"Your token is not in the backup. Token {successors[0]} from the backup will be used."
+        return token_stays.finding("the token", message)
     if not accessor or not is_in_state:  # such as the token of a cluster without ACLs
-        return works.finding("the token", "Your token is not part of the state, so the restore does not change it.")
+        return token_stays.finding(
+            "the token", "Your token is not part of the state, so the restore does not change it."
+        )
     message = "The backup does not have this token."
     if accessor in tokens.index:
         message = "In the backup, this token has a different secret or different permissions, or it has expired."
-    return lost.finding(f"token {accessor}", message)
+    return token_lost.finding(f"token {accessor}", message)
 
 
 def _disk(live: Snapshot | None, folder: Path) -> Iterator[Finding]:
@@ -147,20 +149,20 @@ def _disk(live: Snapshot | None, folder: Path) -> Iterator[Finding]:
     try:
         free = shutil.disk_usage(folder).free
     except OSError as error:
-        yield check.finding(str(folder), f"The folder can't be written to ({error.strerror}).")
+        yield check.finding(str(folder), f"The directory is not writable ({error.strerror}).")
         return
-    if live is not None and free < live.meta.size:  # compressed, it is smaller
+    if live is not None and free < live.meta.size:  # an upper bound: the file is compressed
         message = f"{free:,} bytes are free, and the current state has up to {live.meta.size:,}."
         yield check.finding(str(folder), message)
 
 
 def _keys(backup: Snapshot, live: Snapshot | None, keystore: str | os.PathLike[str] | None) -> Iterator[Finding]:
-    """Yield the root keys that the backup needs and can't provide itself. See `Snapshot.keyring()` for the columns."""
-    known: set[Any] = set()
+    """Yield the root keys that the backup needs but does not contain. See `Snapshot.keyring()` for the columns."""
+    live_keys: set[Any] = set()
     if live is not None:
-        known = {*live.table("root_key_meta", ["State"]).index, *live.table("root_keys", ["State"]).index}
-    ring = backup.keyring(keystore)
-    for key_id, row in ring[ring["Orphaned"] != "unused"].iterrows():
+        live_keys = {*live.table("root_key_meta", ["State"]).index, *live.table("root_keys", ["State"]).index}
+    keyring = backup.keyring(keystore)
+    for key_id, row in keyring[keyring["Orphaned"] != "unused"].iterrows():
         counts = {name[:-1].lower(): int(row[name]) for name in ("Variables", "Allocs", "Nodes") if row[name]}
         uses = " and ".join(counted(count, noun) for noun, count in counts.items()) or "New variables"
         need = f"{uses} {'needs' if sum(counts.values()) == 1 else 'need'} this key"
@@ -168,7 +170,7 @@ def _keys(backup: Snapshot, live: Snapshot | None, keystore: str | os.PathLike[s
             check, message = "key-external", f"{need}, and {row['Providers']} has to unwrap it."
         elif row["Material"] == "here" and "state" in str(row["Places"]):
             continue
-        elif key_id in known:
+        elif key_id in live_keys:
             check, message = "key-on-disk", f"{need}, and the live servers have it."
         elif row["Material"] == "here":
             check, message = "key-in-keystore", f"{need}, and the live servers do not have it."
@@ -181,22 +183,22 @@ def _keys(backup: Snapshot, live: Snapshot | None, keystore: str | os.PathLike[s
 
 def _region(inputs: PreflightInputs, jobs: pd.DataFrame) -> Iterator[Finding]:
     if inputs.region:
-        others = Counter(str(region) for region in jobs["Region"][~jobs["Stop"]] if region)
-        others.pop(inputs.region, None)
-        for region, count in others.items():
+        other_regions = Counter(str(region) for region in jobs["Region"][~jobs["Stop"]] if region)
+        other_regions.pop(inputs.region, None)
+        for region, count in other_regions.items():
             message = f"{counted(count, 'job')} of region {region} will start in region {inputs.region}."
             yield CHECKS["preflight.region"].finding("table jobs", message)
     if len(inputs.regions) > 1:
-        which = "The agent does not say which one is"
+        subject = "The agent does not report which one is"
         if inputs.authoritative:
-            which = f"{inputs.authoritative} is"
-        here = inputs.region or "one of them"
-        message = f"The regions are {', '.join(inputs.regions)}. {which} authoritative. This is {here}."
+            subject = f"{inputs.authoritative} is"
+        current = inputs.region or "one of them"
+        message = f"The regions are {', '.join(inputs.regions)}. {subject} authoritative. This is {current}."
         yield CHECKS["preflight.federation"].finding("the regions", message)
 
 
 def _periodic(backup: Snapshot, jobs: pd.DataFrame, now: datetime) -> Iterator[Finding]:
-    """Yield the jobs that a leader starts when it gets the state (restorePeriodicDispatcher in nomad/leader.go)."""
+    """Yield the jobs that a leader starts when it loads the state (restorePeriodicDispatcher in nomad/leader.go)."""
     launches = backup.table("periodic_launches", ["Launch"])["Launch"]
     last_launch = dict(zip(launches.index, launches, strict=True))
     fields = dict.fromkeys(("Namespace", "ID", "Stop", "Periodic", "ParameterizedJob", "Dispatched"))
@@ -212,9 +214,9 @@ def _periodic(backup: Snapshot, jobs: pd.DataFrame, now: datetime) -> Iterator[F
         due = next_run(Periodic(Enabled=True, **times), last.value)
         last_run = format_time(last, seconds=False)
         if due == 0:
-            message = f"It last ran at {last_run} UTC. snapkit can't tell when its next run is due."
+            message = f"It last ran at {last_run} UTC. Its next run time can't be calculated."
         elif due < now.timestamp() * 10**9:
-            message = f"It last ran at {last_run} UTC, and will start at once."
+            message = f"It last ran at {last_run} UTC, and will start immediately."
         else:
             continue
         yield CHECKS["preflight.periodic"].finding(f"job {'/'.join(key)}", message)
@@ -225,40 +227,46 @@ def _recovery_point(inputs: PreflightInputs, live: Snapshot, backup: Snapshot) -
     clusters = backup.meta.cluster_id, live.meta.cluster_id
     is_same = not all(clusters) or clusters[0] == clusters[1]  # an unknown ID proves nothing
     taken = backup.meta.taken
-    message = "The backup is of unknown age."
+    message = "The backup's age is unknown."
     if taken is not None:
         message = f"The backup is {duration_text(inputs.now - taken)} old."
     if is_same:
         written = sum(last > index for table in live.tables.index for last in last_writes(live, table).values())
         message += f" {written:,} live objects were written since ({max(live_index - index, 0):,} indexes)."
     else:
-        of_other = f"The backup is from cluster {clusters[0]}, but this is {clusters[1]}."
-        yield CHECKS["preflight.other-cluster"].finding(name, of_other)
+        mismatch = f"The backup is from cluster {clusters[0]}, but this is {clusters[1]}."
+        yield CHECKS["preflight.other-cluster"].finding(name, mismatch)
     yield CHECKS["preflight.recovery-point"].finding(name, message)
     if is_same and index > live_index:
-        message = f"The index of the backup is {index}, and that of the cluster only {live_index}."
+        message = f"The backup's index is {index}, but the cluster's is only {live_index}."
         yield CHECKS["preflight.ahead"].finding(name, message)
-    message = f"Raft continues at index {max(index, live_index) + 1}. Term {live.meta.term} and the servers stay."
+    message = (
+        f"Raft continues at index {max(index, live_index) + 1}. Term {live.meta.term} and the servers are unchanged."
+    )
     yield CHECKS["preflight.raft"].finding("Raft", message)
 
 
-def tables_that_go_back(before: Snapshot, after: Snapshot) -> list[tuple[str, int, int]]:
+def decreased_indexes(before: Snapshot, after: Snapshot) -> list[tuple[str, int, int]]:
     """Return the tables whose index is lower after a restore, with both indexes: `("jobs", 205, 150)`."""
-    was, is_now = (last_writes(side, "indexes", "Value") for side in (before, after))
-    return [(name, index, is_now.get((name,), 0)) for (name,), index in was.items() if is_now.get((name,), 0) < index]
+    old_indexes, new_indexes = (last_writes(side, "indexes", "Value") for side in (before, after))
+    return [
+        (name, index, new_indexes.get((name,), 0))
+        for (name,), index in old_indexes.items()
+        if new_indexes.get((name,), 0) < index
+    ]
 
 
 def _watchers(live: Snapshot, backup: Snapshot) -> Iterator[Finding]:
-    """Warn if indexes go back: programs with blocking queries wait for a higher index than the last that they saw."""
-    if lower := tables_that_go_back(live, backup):
-        name, was, becomes = max(lower, key=lambda row: row[1] - row[2])
-        tables = counted(len(lower), "table")
-        message = f"The indexes of {tables} go back, such as that of {name} from {was} to {becomes}."
+    """Warn if indexes decrease: programs with blocking queries wait for a higher index than the last that they saw."""
+    if decreased := decreased_indexes(live, backup):
+        name, old, new = max(decreased, key=lambda row: row[1] - row[2])
+        tables = counted(len(decreased), "table")
+        message = f"The indexes of {tables} will decrease, such as {name} from {old} to {new}."
         yield CHECKS["preflight.watchers"].finding("table indexes", message)
 
 
 def _unsaved(inputs: PreflightInputs) -> Iterator[Finding]:
-    """Yield what a restore removes and no snapshot has."""
+    """Report the state that a restore discards and that snapshots do not contain."""
     if inputs.autopilot:
         message = f"The settings are: {settings_text(inputs.autopilot)}."
         yield CHECKS["preflight.autopilot"].finding("Autopilot", message)
@@ -275,7 +283,7 @@ def _clients(live: Snapshot, backup: Snapshot) -> Iterator[Finding]:
                 message = f"The client {node.Name} is {node.Status}, and not in the backup."
                 yield CHECKS["preflight.node-vanishes"].finding(f"node {node_id}", message)
         elif node.SecretID != backup_nodes[node_id].SecretID:
-            message = f"The client {node.Name} has another secret than in the backup."
+            message = f"The client {node.Name} has a different secret than in the backup."
             yield CHECKS["preflight.node-secret"].finding(f"node {node_id}", message)
     for node_id, node in backup_nodes.items():
         live_status = live_nodes[node_id].Status if node_id in live_nodes else "gone"
@@ -291,18 +299,18 @@ def _nodes_by_id(snapshot: Snapshot) -> dict[Any, Any]:
 
 def _allocations(live: Snapshot, backup: Snapshot) -> Iterator[Finding]:
     columns = ["Namespace", "JobID", "ClientStatus", "DesiredStatus", "NodeID"]
-    now, then = (side.table("allocs", columns) for side in (live, backup))
-    running, listed = (side[side["ClientStatus"].isin(("running", "pending"))] for side in (now, then))
+    live_allocs, backup_allocs = (side.table("allocs", columns) for side in (live, backup))
+    running, listed = (side[side["ClientStatus"].isin(("running", "pending"))] for side in (live_allocs, backup_allocs))
     clients = live.table("nodes", ["Status"])["Status"]
-    connected = clients.index[clients.isin(("ready", "initializing"))]  # what other clients run is not known
-    unknown = running[~_is_in(running.index, then.index)]
-    gone = listed[~_is_in(listed.index, running.index) & _is_in(listed["NodeID"], connected)]
+    connected = clients.index[clients.isin(("ready", "initializing"))]  # the other clients can't report
+    unknown = running[~_is_in(running.index, backup_allocs.index)]
+    stopped = listed[~_is_in(listed.index, running.index) & _is_in(listed["NodeID"], connected)]
     for check, allocations, message in (
         ("preflight.allocs-stop", unknown, "will be stopped."),
-        ("preflight.allocs-ghost", gone, "will not run, but Nomad will list them as running."),
+        ("preflight.allocs-ghost", stopped, "will not run, but Nomad will list them as running."),
     ):
-        lasting = allocations[allocations["DesiredStatus"] == "run"]
-        for (namespace, job), count in Counter(zip(lasting["Namespace"], lasting["JobID"], strict=True)).items():
+        desired = allocations[allocations["DesiredStatus"] == "run"]
+        for (namespace, job), count in Counter(zip(desired["Namespace"], desired["JobID"], strict=True)).items():
             yield CHECKS[check].finding(f"job {namespace}/{job}", f"{counted(count, 'allocation')} {message}")
 
 
@@ -312,14 +320,14 @@ def _is_in(ids: pd.Index[str] | pd.Series[str], others: pd.Index[str]) -> Any:
 
 
 _MESSAGES: Mapping[ChangeKind, str] = {
-    "comes back": "Only the backup has it, so it comes back.",
-    "goes away": "The backup does not have it, so it goes away.",
-    "changes": "The restore changes it back.",
+    "comes back": "It is only in the backup, so it will be restored.",
+    "goes away": "It is not in the backup, so it will be deleted.",
+    "changes": "The restore reverts it.",
 }
 
 
 def _effects(changes: Iterable[Effect]) -> Iterator[Finding]:
-    """Yield a finding for each object that changes. What goes away is a warning, because only the cluster has it."""
+    """Yield a finding for each object that changes. A deletion is a warning, because only the cluster has it."""
     for effect in changes:
         if effect.table == "cluster_metadata" or (effect.table == "nodes" and effect.happens != "changes"):
             continue  # other checks report these

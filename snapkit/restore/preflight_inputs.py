@@ -1,4 +1,4 @@
-"""Collects the inputs of the preflight checks: the backup, answers of the API, and the live state."""
+"""Collects the inputs of the preflight checks: the backup, API responses, and the live state."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ from snapkit.snapshot import Snapshot, open_snapshot
 from snapkit.snapshot.release import parse
 
 AUTOPILOT = "/v1/operator/autopilot/configuration"
-#: Stands for the token of a cluster without ACLs, where everybody may do everything.
+#: Stands for the token of a cluster without ACLs, where every request is allowed.
 NO_ACLS = {"Type": "management", "AccessorID": ""}
 
 
 class RegionServer(NamedTuple):
-    """A server of the region, as the others know it."""
+    """A server of the region, as gossip reports it."""
 
     name: str
     build: str  # its version, such as `2.0.5` or `1.10.5+ent`; empty if unknown
@@ -42,7 +42,7 @@ class PreflightInputs:
     client: Client  # the client of the live cluster
     source: RereadableSource  # the file with the backup
     options: PreflightOptions  # the options of the preflight checks
-    now: datetime  # the time to judge by
+    now: datetime  # the reference time for ages and expiry
     verified: Report | None = None  # the report of `verify` for the oldest live server
     backup: Snapshot | None = None  # the backup; None if it can't be read
     live: Snapshot | None = None  # the live state; None if it can't be read
@@ -59,7 +59,7 @@ class PreflightInputs:
 
     @property
     def target(self) -> str:
-        """The release of the oldest live server, as `verify` takes it; empty if it is unknown."""
+        """The release of the oldest live server, as a `verify` target; empty if it is unknown."""
         return oldest_release(self.servers)
 
     def add(self, check: str, message: str, advice: str = "", severity: Severity | None = None) -> None:
@@ -67,7 +67,7 @@ class PreflightInputs:
 
 
 def oldest_release(servers: Iterable[RegionServer]) -> str:
-    """Return the release of the oldest live server, as `verify` takes it; empty if it is unknown."""
+    """Return the release of the oldest live server, as a `verify` target; empty if it is unknown."""
     alive = [server.build for server in servers if server.status == "alive" and release(server.build)]
     oldest = min(alive, key=release, default="")
     target = ".".join(map(str, release(oldest)))
@@ -86,12 +86,12 @@ def release(build: str) -> tuple[int, ...]:
 
 @contextmanager
 def collect_inputs(client: Client, source: RereadableSource, options: PreflightOptions) -> Iterator[PreflightInputs]:
-    """Query the cluster and open the backup. A finding says what the cluster does not return."""
+    """Query the cluster and open the backup. Each failed request becomes a finding."""
     options = with_environment(options)
     identity, keystore = options.get("identity"), options.get("keystore")
     with ExitStack() as stack:
         inputs = PreflightInputs(client, source, options, options.get("now") or datetime.now(UTC))
-        _ask_cluster(inputs, stack)
+        _query_cluster(inputs, stack)
         target = inputs.target or None
 
         def set_backup(snapshot: Snapshot) -> None:
@@ -116,8 +116,8 @@ def collect_inputs(client: Client, source: RereadableSource, options: PreflightO
         yield inputs
 
 
-def _ask_cluster(inputs: PreflightInputs, stack: ExitStack) -> None:
-    """Fill in what the cluster returns. The live state stays open until the stack ends."""
+def _query_cluster(inputs: PreflightInputs, stack: ExitStack) -> None:
+    """Store the cluster's responses in `inputs`. The live state stays open until the stack closes."""
     client = inputs.client
     try:
         # The stale read comes first: without a leader, each consistent read would wait for seconds.
@@ -131,9 +131,9 @@ def _ask_cluster(inputs: PreflightInputs, stack: ExitStack) -> None:
         return
     if not inputs.leader and not inputs.findings:
         inputs.add("preflight.leader", "The cluster has no leader.")
-    _ask_servers(inputs)
-    _ask_token(inputs)
-    _ask_unsaved(inputs)
+    _query_servers(inputs)
+    _query_token(inputs)
+    _query_unsaved(inputs)
     try:
         inputs.live = stack.enter_context(client.snapshot(stale=not inputs.leader))
     except PermissionDeniedError as error:
@@ -146,10 +146,10 @@ def _ask_cluster(inputs: PreflightInputs, stack: ExitStack) -> None:
 
 def region_servers(client: Client) -> tuple[str, list[RegionServer]]:
     """Return the region that the client's requests go to, and its servers. If the region is unknown, it is empty."""
-    answer = client.get("/v1/agent/members").value
-    region = client.region or str(answer.get("ServerRegion") or "")  # an agent never forwards this request
+    members = client.get("/v1/agent/members").value
+    region = client.region or str(members.get("ServerRegion") or "")  # an agent never forwards this request
     servers = []
-    for member in answer.get("Members") or ():
+    for member in members.get("Members") or ():
         tags = member.get("Tags") or {}  # gossip also lists the servers of other regions
         if tags.get("region") in (None, "", region) or not region:
             build, address = str(tags.get("build") or ""), f"{tags.get('rpc_addr')}:{tags.get('port')}"
@@ -157,7 +157,7 @@ def region_servers(client: Client) -> tuple[str, list[RegionServer]]:
     return region, servers
 
 
-def _ask_servers(inputs: PreflightInputs) -> None:
+def _query_servers(inputs: PreflightInputs) -> None:
     client, stale = inputs.client, not inputs.leader
     try:
         inputs.region, inputs.servers = region_servers(client)
@@ -173,22 +173,22 @@ def _ask_servers(inputs: PreflightInputs) -> None:
             config = client.get("/v1/agent/self").value.get("config") or {}
             inputs.authoritative = str((config.get("Server") or {}).get("AuthoritativeRegion") or "")
     except (ClusterError, AttributeError, TypeError):
-        pass  # the checks of the quorum and of other regions then say less
+        pass  # the quorum and federation checks then report less
 
 
 def autopilot_settings(client: Client, *, stale: bool = False) -> dict[str, Any]:
-    """Return Autopilot's settings, as the API takes them. No snapshot has them."""
+    """Return Autopilot's settings, in the API's format. Snapshots do not contain them."""
     settings = client.get(AUTOPILOT, stale=stale).value
     return {name: value for name, value in settings.items() if name not in ("CreateIndex", "ModifyIndex")}
 
 
 def settings_text(autopilot: Mapping[str, Any]) -> str:
-    """Return Autopilot's settings for people."""
+    """Return Autopilot's settings for display."""
     return ", ".join(f"{name} {json.dumps(value)}" for name, value in autopilot.items())
 
 
-def _ask_unsaved(inputs: PreflightInputs) -> None:
-    """Ask for what a restore removes and no snapshot has: Autopilot's settings, and claims of sticky host volumes."""
+def _query_unsaved(inputs: PreflightInputs) -> None:
+    """Read what a restore discards and snapshots lack: Autopilot's settings, and sticky host volume claims."""
     stale = not inputs.leader
     try:
         inputs.autopilot = autopilot_settings(inputs.client, stale=stale)
@@ -196,13 +196,13 @@ def _ask_unsaved(inputs: PreflightInputs) -> None:
         if claims is not None:  # Nomad has them since 1.10
             inputs.claims = list(claims.value or ())
     except PermissionDeniedError:
-        pass  # the finding about the token says so
+        pass  # the token check reports it
     except (ClusterError, AttributeError) as error:
         message = f"Autopilot's settings and the claims of sticky volumes are unknown ({error})"
         inputs.add("preflight.untold", message)
 
 
-def _ask_token(inputs: PreflightInputs) -> None:
+def _query_token(inputs: PreflightInputs) -> None:
     unknown = "It is unknown whether the token has permission to restore"
     try:
         inputs.token = inputs.client.self_token(reveal=True, stale=not inputs.leader)

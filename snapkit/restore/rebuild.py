@@ -1,10 +1,10 @@
-"""Rebuild the state of a cluster at any moment that a server's Raft log covers, as a snapshot that can be restored.
+"""Rebuilds a cluster's state at any point in time that a server's Raft log covers, as a snapshot that can be restored.
 
-`rebuild()` finds the newest state before that moment, and lets the user's own Nomad binary apply the log to it, in a
-private server. The result differs from the real state in what servers take from their own clock while they apply an
-entry: see `docs/raft-log.md`.
+`rebuild()` finds the newest state before that point, and lets the user's own Nomad binary apply the log to it, in an
+isolated server. The result differs from the real state only in timestamps that servers set from their clock while
+applying an entry: see `docs/raft-log.md`.
 
-Of a damaged directory, the result is the newest state that needs no lost entry.
+For a damaged directory, the result is the newest state that needs no lost entry.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ from snapkit.restore.log_release import check_release, newest_client, possible_r
 from snapkit.restore.server_files import save_state
 from snapkit.snapshot import Snapshot, open_snapshot
 
-MAX_NOTES = 3  # damaged places that the result names
+MAX_NOTES = 3  # damaged locations listed in the result
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,9 +48,9 @@ class RebuiltState:
     index: int  #: The last Raft entry in it
     time: pd.Timestamp | None  #: When that was written; None if unknown
     release: str  #: The release of the Nomad binary; empty if the state was on disk, and nothing was replayed
-    #: Says what is damaged, and whether another release may give another result; empty if there is nothing to say
+    #: Notes on damage, and on whether another release could give a different result; may be empty
     note: str = field(default="", repr=False)
-    #: Says which entries are lost, so that the state is older than the requested one; empty if none is
+    #: Describes the lost entries if the state is older than the requested one; otherwise empty
     loss: str = field(default="", repr=False)
     #: The first and the last index of each range of entries that is known to be lost
     lost: tuple[tuple[int, int], ...] = field(default=(), repr=False)
@@ -68,21 +68,21 @@ def rebuild(
     overwrite: bool = False,
     progress: Any = None,
 ) -> RebuiltState:
-    """Write the state at one moment as a snapshot that can be restored. The source is only read.
+    """Write the state at a point in time as a snapshot that can be restored. The source is only read.
 
     Args:
-        source: The server's data directory, its raft folder, a raft.db, or a wal folder.
+        source: The server's data directory, its raft directory, a raft.db, or a wal directory.
         target: The file to write.
         index: The last Raft entry to apply; by default the newest one before which none is lost. Check the result's
             `loss`.
-        until: The moment (UTC), in place of an index.
-        base: A snapshot of the cluster to begin with, if the log does not go back far enough.
-        release: The release that the servers last ran. It overrules what the log and the clients suggest.
+        until: The time (UTC), instead of an index.
+        base: A snapshot of the cluster to start from, if the log does not go back far enough.
+        release: The release that the servers last ran. It overrides the release inferred from the log and the clients.
         overwrite: Whether an existing target may be replaced.
-        progress: Called with the bytes read so far and in all, of snapshots.
+        progress: Called with the snapshot bytes read so far, and the total.
 
     Raises:
-        SnapshotError: The log does not cover that moment, or there is no Nomad binary of the right release.
+        SnapshotError: The log does not cover that point, or there is no Nomad binary of the required release.
     """
     refuse_existing(target, overwrite)
     log, notes = _read_log(Path(source))
@@ -95,20 +95,20 @@ def rebuild(
         else:
             state = stack.enter_context(open_snapshot(base, progress=progress))
             if log.entries:
-                stack.enter_context(open_log(log.source, state))  # refuses a state of another cluster
+                stack.enter_context(open_log(log.source, state))  # rejects another cluster's state
         start = (state.meta.index or 0) if state else 0
         if index is None:  # with an index, the user can still have Nomad try them
             log = _without_malformed(log, start, notes)
         runs = runs_of(entry.index for entry in log.entries)
-        found = continuity(runs, start, log.lost_end, max(_saved_states(log), default=0))
-        last = found.reached if index is None else index
-        _require_reachable(log, start, found, last, index is not None)
-        written = [entry for entry in log.entries if entry.index <= last]
+        coverage = continuity(runs, start, log.lost_end, max(_saved_states(log), default=0))
+        last = coverage.reached if index is None else index
+        _require_reachable(log, start, coverage, last, index is not None)
+        entries = [entry for entry in log.entries if entry.index <= last]
         version = ""
         if state is None or start != last:
-            client, needed = newest_client(written, state), [entry for entry in written if entry.index > start]
+            client, needed = newest_client(entries, state), [entry for entry in entries if entry.index > start]
             nomad = _find_binary(log, client)
-            version, note = check_release(nomad, possible_releases(written, state), release or "", client)
+            version, note = check_release(nomad, possible_releases(entries, state), release or "", client)
             require_applicable(nomad, version, needed)
             if any(entry.recovered for entry in needed):
                 notes.append("Some entries are from pages that may be obsolete, because the freelist is lost too.")
@@ -116,14 +116,14 @@ def rebuild(
             replayed = _replay(nomad, folder, log.source, needed, state)
             state = stack.enter_context(open_snapshot(replayed, progress=progress))
         meta, time = dict(state.archive.meta), state.meta.created
-        if written and (entry := written[-1]).index == last:
+        if entries and (entry := entries[-1]).index == last:
             meta["ID"] = f"{entry.term}-{entry.index}-{(entry.time or 0) // 1_000_000}"
             time = None if entry.time is None else pd.Timestamp(entry.time, tz="UTC")
         archive.write(target, meta, state.chunks(), state.meta.size, overwrite=overwrite)
     result = RebuiltState(os.fspath(target), last, time, version, " ".join(filter(None, notes)))
-    # The entries of a requested moment may be among the lost ones.
-    if last == found.reached and (index is None or until is not None):
-        return replace(result, loss=found.loss(), lost=found.lost)
+    # The entries of a requested time may be among the lost ones.
+    if last == coverage.reached and (index is None or until is not None):
+        return replace(result, loss=coverage.loss(), lost=coverage.lost)
     return result
 
 
@@ -140,7 +140,7 @@ def _read_log(source: Path) -> tuple[Entries, list[str]]:
         return Entries(directory.raft / RAFT_DB, (), lost_end=0), [error.message]
     notes = list(log.damage[:MAX_NOTES])
     if len(log.damage) > MAX_NOTES:
-        notes.append(f"The log is damaged in {len(log.damage) - MAX_NOTES:,} more places.")
+        notes.append(f"The log is damaged in {len(log.damage) - MAX_NOTES:,} more locations.")
     return log, notes
 
 
@@ -161,20 +161,20 @@ def _saved_states(log: Entries) -> dict[int, Path]:
 
 
 def _entry_at(log: Entries, until: str | datetime) -> int:
-    """Return the index of the last entry up to a moment."""
-    moment = pd.Timestamp(until)
-    if moment.tz is None:
-        moment = moment.tz_localize("UTC")
+    """Return the index of the last entry up to a point in time."""
+    timestamp = pd.Timestamp(until)
+    if timestamp.tz is None:
+        timestamp = timestamp.tz_localize("UTC")
     dated = [(entry.time, entry.index) for entry in log.entries if entry.time is not None]
-    limit = min(max(moment, pd.Timestamp("1970", tz="UTC")), pd.Timestamp("2262", tz="UTC")).value  # in nanoseconds
+    limit = min(max(timestamp, pd.Timestamp("1970", tz="UTC")), pd.Timestamp("2262", tz="UTC")).value  # in nanoseconds
     before = [index for time, index in dated if time <= limit]
     if before:
         return before[-1]
-    advice = "Give an --index."
+    advice = "Specify --index."
     if dated:
         covered = (format_time(pd.Timestamp(time)) for time, _ in (dated[0], dated[-1]))
         advice = f"It covers {' to '.join(covered)}."
-    message = f"The Raft log does not reach back to {format_time(moment)} UTC."
+    message = f"The Raft log does not reach back to {format_time(timestamp)} UTC."
     raise OutsideLogError(message, str(log.source), advice)
 
 
@@ -188,59 +188,59 @@ def _newest_intact_state(
                 state = stack.enter_context(open_snapshot(path, progress=progress))
                 if state.meta.index == index:
                     return state
-                reason = "Its meta.json has another index."
+                reason = "Its meta.json has a different index."
             except (ArchiveError, RecordError) as error:
                 reason = as_sentence(error.message, capital=False)
             notes.append(f"The saved state {path.name} is damaged and was skipped: {reason}")
     return None
 
 
-def _require_reachable(log: Entries, start: int, found: Continuity, last: int, is_requested: bool) -> None:
+def _require_reachable(log: Entries, start: int, coverage: Continuity, last: int, is_requested: bool) -> None:
     """Raise an error unless the log leads from the state at `start` to the entry `last` without a gap."""
     place = str(log.source)
     if start > last:
         message = f"The base is at index {start:,}, which is after entry {last:,}."
-        raise SnapshotError(message, place, "Give an older snapshot as --base.")
-    if 0 < last <= found.reached:
+        raise SnapshotError(message, place, "Pass an older snapshot as --base.")
+    if 0 < last <= coverage.reached:
         return
     if not log.entries:
-        message = "The Raft log has no intact entries, and no intact saved state fits."
+        message = "The Raft log has no intact entries, and no intact saved state matches."
         raise SnapshotError(message, place, "Use the directory of another server, or a backup.")
     if is_requested and all(entry.index != last for entry in log.entries):
         advice = f"It has the entries {log.entries[0].index:,} to {log.entries[-1].index:,}."
         raise OutsideLogError(f"The Raft log has no entry {last:,}.", place, advice)
-    wanted = last or log.entries[-1].index
-    message = f"The state at entry {wanted:,} can't be rebuilt: entry {found.reached + 1:,} is missing."
-    raise SnapshotError(message, place, _reachable(log))
+    requested = last or log.entries[-1].index
+    message = f"The state at entry {requested:,} can't be rebuilt: entry {coverage.reached + 1:,} is missing."
+    raise SnapshotError(message, place, _describe_range(log))
 
 
-def _reachable(log: Entries) -> str:
-    """Say which moments can be rebuilt."""
+def _describe_range(log: Entries) -> str:
+    """Describe the range of indexes that can be rebuilt."""
     before, last = log.entries[0].index - 1, log.entries[-1].index
     if log.gaps:  # a state has to contain the last entry that is missing
         before = log.gaps[-1][1]
     advice = f"For others add --base with a snapshot of index {before:,} or later."
     if starts := [index for index in _saved_states(log) if before <= index <= last]:
-        return f"It reaches index {min(starts):,} to {last:,}. {advice}"
+        return f"It covers index {min(starts):,} to {last:,}. {advice}"
     return advice
 
 
 def _find_binary(log: Entries, client: str) -> str:
-    """Return the path of the Nomad binary. Without one, the error says which release to install."""
+    """Return the path of the Nomad binary. Without one, the error names the release to install."""
     try:
         return find_nomad()
     except SnapshotError as error:
         newest, last = max(_saved_states(log), default=0), log.entries[-1].index
-        where = "there is no state on disk"
+        consequence = "there is no state on disk"
         if newest:
-            where = f"the newest state on disk lacks {last - newest:,} entries"
+            consequence = f"the newest state on disk lacks {last - newest:,} entries"
         release = client or "of the release that the servers ran"
         advice = f"Install Nomad {release}, and set NOMAD_BIN to its path"
-        raise SnapshotError(f"{error.message}. Without it, {where}", "", advice) from error
+        raise SnapshotError(f"{error.message}. Without it, {consequence}", "", advice) from error
 
 
-def _replay(nomad: str, folder: Path, source: Path, written: Sequence[Entry], state: Snapshot | None) -> Path:
-    """Let the binary apply the entries; return the folder of the state that it writes then.
+def _replay(nomad: str, folder: Path, source: Path, entries: Sequence[Entry], state: Snapshot | None) -> Path:
+    """Let the binary apply the entries; return the directory of the resulting state.
 
     A server that finds `peers.json` recovers from an outage (hashicorp/raft, `RecoverCluster()`): it loads the newest
     state on its disk, applies its whole log, and saves the result under the index of the last entry. It needs no leader
@@ -251,12 +251,12 @@ def _replay(nomad: str, folder: Path, source: Path, written: Sequence[Entry], st
     states = raft / "snapshots"
     if state is not None:
         save_state(state, states, state.archive.meta)
-    write_entries(raft / "raft.db", written)
+    write_entries(raft / "raft.db", entries)
     (raft / "version").write_text("3")  # of the Raft protocol
     (raft / "peers.info").write_text("Without this file, a server ignores peers.json.\n")
-    nobody = {"id": "00000000-0000-0000-0000-000000000000", "address": "127.0.0.1:1"}
-    (raft / "peers.json").write_text(json.dumps([nobody]))
-    last = written[-1].index
+    absent_peer = {"id": "00000000-0000-0000-0000-000000000000", "address": "127.0.0.1:1"}
+    (raft / "peers.json").write_text(json.dumps([absent_peer]))
+    last = entries[-1].index
     with IsolatedServer(nomad, data_dir=folder) as server:
         if not server.wait_for(lambda: last in copies(states), timeout=3600):  # a large log takes minutes
             lines = server.log.strip().splitlines() or ["it logged nothing"]

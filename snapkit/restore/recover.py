@@ -1,7 +1,7 @@
-"""Brings single objects of a snapshot back into a live cluster, without a restore.
+"""Recovers individual objects from a snapshot into a live cluster, without a restore.
 
 `recover()` first compares each object with the live one. It replaces a live object only with `overwrite=True`, and only
-if nobody has changed that object in the meantime. Each object has a `Step`, where recovery_result.py lists the possible
+if that object has not changed in the meantime. Each object has a `Step`, where recovery_result.py lists the possible
 actions and results.
 """
 
@@ -53,24 +53,23 @@ def recover(
     identity: Identity | None = None,
     **options: Unpack[ObjectOptions],
 ) -> Recovery:
-    """Bring single objects of a snapshot back into a live cluster.
+    """Recover individual objects from a snapshot into a live cluster.
 
-    It compares all objects with the live ones first, and writes nothing if one of them needs `overwrite`. An object
-    that others need is written before them. After each write, the object is read again: if it is absent or has lost a
-    value, the write has failed. Objects that can't be recovered are left out, and the error at the end names them:
-    expired tokens, objects with fields that the servers' release lacks, and writes that Nomad would forward to another
-    region.
+    It compares all objects with the live ones first, and writes nothing if one of them needs `overwrite`. Dependencies
+    are written first. After each write, the object is read again: if it is absent or has lost a value, the write has
+    failed. Objects that can't be recovered are skipped, and the error at the end names them: expired tokens, objects
+    with fields that the servers' release lacks, and writes that Nomad would forward to another region.
 
-    If somebody changes a job or a variable in the meantime, the server refuses the write. Nomad has no such protection
+    If a job or a variable changes in the meantime, the server rejects the write. Nomad has no such protection
     for other objects.
 
     Args:
         client: The cluster. Its token needs permission to write the objects. ACL objects need a management token.
         src: The snapshot, or a server's data directory. If its newest state lacks an object, older ones are searched.
-        objects: Tables and keys, such as `("jobs", "shop", "web")` or `"jobs/shop/web"`. A role can also be named by
-            its name. A scaling policy comes back with its job. A token is replaced by a new one: see
-            `Recovery.tokens()`. A pattern, such as `"jobs/billing/*"` or `"*/billing/*"`, recovers the matching objects
-            that are missing, and skips live ones unless `overwrite` is set: see `matching()`.
+        objects: Tables and keys, such as `("jobs", "shop", "web")` or `"jobs/shop/web"`. A role can also be given by
+            name. A scaling policy is recovered with its job. A token is replaced by a new one: see `Recovery.tokens()`.
+            A pattern, such as `"jobs/billing/*"` or `"*/billing/*"`, recovers the matching objects that are missing,
+            and skips live ones unless `overwrite` is set: see `matching()`.
         dry_run: Write nothing. The server plans the jobs.
         overwrite: Replace live objects that differ.
         identity: The age identity that decrypts the snapshot.
@@ -89,10 +88,10 @@ def recover(
         target = Target(client)
         for obj in converted:
             try:
-                obj = replace(obj, problem=obj.problem or target.lacks_table(obj.table))
+                obj = replace(obj, problem=obj.problem or target.unsupported_table(obj.table))
                 steps.append(_check_target(_compare(client, obj, snapshot, overwrite, options), target))
             except SnapshotError as error:
-                if len(converted) == 1 or not _is_about_one_object(error):
+                if len(converted) == 1 or not _is_object_error(error):
                     raise
                 steps.append(Step(obj, "blocked", note=str(error)))
         _block_incomplete(client, steps)
@@ -116,11 +115,11 @@ def changed_objects(client: Client, snapshot: Snapshot, tables: Sequence[str]) -
     return [key for key in ((table, *map(str, key)) for table, key in keys) if key not in finished]
 
 
-def _is_about_one_object(error: SnapshotError) -> bool:
-    """Whether an error says nothing about other objects. Others are about the token, the cluster or the way to it."""
+def _is_object_error(error: SnapshotError) -> bool:
+    """Whether an error affects only one object, and not the token, the cluster or the network."""
     if isinstance(error, ServerError):
-        is_answered = 400 <= error.status <= 501  # Nomad also answers 500 to an object that it refuses
-        return is_answered and not isinstance(error, PermissionDeniedError | NoLeaderError)
+        is_from_nomad = 400 <= error.status <= 501  # Nomad also returns 500 for an invalid object
+        return is_from_nomad and not isinstance(error, PermissionDeniedError | NoLeaderError)
     return isinstance(error, RecordError)
 
 
@@ -128,7 +127,7 @@ def _is_about_one_object(error: SnapshotError) -> bool:
 
 
 def _compare(client: Client, obj: ApiObject, snapshot: Snapshot, overwrite: bool, options: ObjectOptions) -> Step:
-    """Return the step that recovers an object, or that says why it can't be recovered."""
+    """Return the step that recovers an object, or a blocked step with the reason."""
     if obj.table == "acl_tokens" and obj.body and find_live(client, obj):  # even if it has expired
         obj = replace(obj, notes=("the token is live and has the same secret",), problem="")
     if obj.table == "variables" and obj.problem and obj.body and (lock := find_live(client, obj)) is not None:
@@ -154,16 +153,16 @@ def _compare(client: Client, obj: ApiObject, snapshot: Snapshot, overwrite: bool
 
 
 def _check_target(step: Step, target: Target) -> Step:
-    """Return the step, blocked if the target would not store the object as it is."""
+    """Return the step, blocked if the target would not store the object unchanged."""
     if step.action not in ("create", "update", "keep"):
         return step
-    if refusal := target.refusal(step.obj):
-        return replace(step, action="blocked", note=refusal)
+    if reason := target.blocking_reason(step.obj):
+        return replace(step, action="blocked", note=reason)
     return replace(step, note=joined(step.note, *target.notes(step.obj)))
 
 
 def _tokens_with(snapshot: Snapshot, role: str) -> list[str]:
-    """Return the tokens that have a role. Live ones have lost it for good if somebody deleted the role."""
+    """Return the tokens that have a role. Live ones have lost it permanently if the role was deleted."""
     tokens = snapshot.objects("acl_tokens", {"AccessorID": None, "Roles": None})
     has_role = ((token, (link["ID"] for link in token.get("Roles") or ())) for token in tokens)
     return [f"acl_tokens/{token['AccessorID']}" for token, roles in has_role if role in roles]
@@ -173,7 +172,7 @@ def _block_incomplete(client: Client, steps: Sequence[Step]) -> None:
     """Block objects that need another object, if that is neither live nor recovered with them."""
     recovered = {step.obj.live_key for step in steps if step.action != "blocked"}
     is_needed_live = cache(partial(is_live, client))
-    for step in steps:  # each comes after those that it needs
+    for step in steps:  # in dependency order
         if step.action in ("same", "skip", "blocked"):
             continue
         missing = next((need for need in step.obj.needs if need not in recovered and not is_needed_live(*need)), None)
@@ -184,7 +183,7 @@ def _block_incomplete(client: Client, steps: Sequence[Step]) -> None:
 
 
 def _plan_jobs(client: Client, steps: Sequence[Step]) -> None:
-    """Ask the server what registering the jobs would change. Block those that it refuses."""
+    """Run a job plan for each job, and block those that the server rejects."""
     created = {step.obj.live_key for step in steps if step.action == "create"}
     for step in steps:
         if step.obj.table != "jobs" or step.action not in ("create", "update"):
@@ -192,15 +191,15 @@ def _plan_jobs(client: Client, steps: Sequence[Step]) -> None:
         try:
             _plan_job(client, step, [need for need in step.obj.needs if need in created])
         except ServerError as error:
-            if len(steps) == 1 or not _is_about_one_object(error):
+            if len(steps) == 1 or not _is_object_error(error):
                 raise
             step.action, step.note = "blocked", joined(step.note, str(error))
 
 
 def _plan_job(client: Client, step: Step, waits_for: Sequence[tuple[str, ...]]) -> None:
-    """Ask the server what registering a job would change.
+    """Run a job plan, and add its warnings to the step.
 
-    It also refuses to plan a job that needs an object which this recovery would bring back first. That is no problem.
+    The server also rejects a job whose dependency this recovery would create first. That is not an error.
     """
     obj = step.obj
     path = f"/v1/job/{quote(obj.target[1], safe='')}/plan"
@@ -214,7 +213,7 @@ def _plan_job(client: Client, step: Step, waits_for: Sequence[tuple[str, ...]]) 
         return
     notes = []
     if failed := sorted(plan.get("FailedTGAllocs") or ()):
-        notes.append(f"now, no client can run {', '.join(failed)}")
+        notes.append(f"no client can currently run {', '.join(failed)}")
     # Nomad sends a heading such as `1 warning:`, then a line with a star for each warning.
     warnings = re.split(r"(?:^|\s)\* ", re.sub(r"^\s*\d+ warnings?:", "", str(plan.get("Warnings") or "")))
     notes += [f"the server warns: {' '.join(warning.split())}" for warning in warnings if warning.strip()]
@@ -225,73 +224,73 @@ def _plan_job(client: Client, step: Step, waits_for: Sequence[tuple[str, ...]]) 
 
 
 def _write_all(client: Client, steps: Sequence[Step], snapshot: Snapshot, recovery: Recovery) -> None:
-    """Write objects. Leave out those that the cluster refuses, and those that need them."""
+    """Write objects. Skip those that the cluster rejects, and their dependents."""
     for step in steps:
         step.result = "not tried"
-    refused = set[tuple[str, ...]]()
+    rejected = set[tuple[str, ...]]()
     for step in steps:
-        missing = next((need for need in step.obj.needs if need in refused), None)
+        missing = next((need for need in step.obj.needs if need in rejected), None)
         if missing is None:
             _write(client, step, snapshot, recovery)
         else:
             step.result, step.note = "failed", joined(f"needs {' '.join(missing)}, which was not written", step.note)
         if step.result == "failed":
-            refused.add(step.obj.live_key)
+            rejected.add(step.obj.live_key)
 
 
 def _write(client: Client, step: Step, snapshot: Snapshot, recovery: Recovery) -> None:
-    """Write an object, and note the result. If an error is not only about this object, raise it: no more is tried."""
+    """Write an object, and record the result. An error that is not specific to it stops the recovery."""
     try:
-        answer = write(client, step.obj, step.live, step.live_index)
+        response = write(client, step.obj, step.live, step.live_index)
     except SnapshotError as error:
-        if _is_about_one_object(error):
+        if _is_object_error(error):
             message = f"The cluster did not accept it ({error.message})"
             step.result, step.note = "failed", joined(message, error.advice, step.note)
-        elif _is_unanswered(error) and _is_written(client, step.obj, snapshot):
+        elif _is_response_lost(error) and _is_written(client, step.obj, snapshot):
             note = "the server's response was lost, but the object is live"
             step.result, step.note = "written", joined(step.note, note)
         else:
             step.result, message = "failed", f"The cluster did not accept it ({error.message})"
-            if _is_unanswered(error):
+            if _is_response_lost(error):
                 message = f"The cluster did not respond ({error.message}), so it may have been written"
                 step.result = "unclear"
             step.note = joined(step.note, str(error))
             raise recovery.error(message, step, joined(error.advice, recovery.progress)) from error
         return
-    step.result, step.index = "written", answer.index
-    if isinstance(answer.value, dict):
-        step.answer = answer.value
-    _read_again(client, step)
+    step.result, step.index = "written", response.index
+    if isinstance(response.value, dict):
+        step.answer = response.value
+    _read_back(client, step)
 
 
-def _is_unanswered(error: SnapshotError) -> bool:
+def _is_response_lost(error: SnapshotError) -> bool:
     """Whether the server may have written the object, although there was an error."""
-    by_proxy = getattr(error, "status", 0) in (502, 503, 504)  # it got no answer of the server
+    by_proxy = getattr(error, "status", 0) in (502, 503, 504)  # the proxy got no response from the server
     return by_proxy or isinstance(error, InterruptedStreamError | ClusterTimeoutError)
 
 
 def _is_written(client: Client, obj: ApiObject, snapshot: Snapshot) -> bool:
-    """Whether the cluster has the object. False for a new token, because nobody knows its AccessorID."""
+    """Whether the cluster has the object. False for a new token, because its AccessorID is unknown."""
     with suppress(SnapshotError):
         if obj.table != "acl_tokens" and (live := find_live(client, obj)) is not None:
             return not any(differences(obj, live, snapshot.mask))
     return False
 
 
-def _read_again(client: Client, step: Step) -> None:
+def _read_back(client: Client, step: Step) -> None:
     """Compare an object that was written with the live one. The step fails if that is absent, or has lost a value."""
-    obj, answer = step.obj, step.answer or {}
-    if obj.table == "acl_binding_rules" and answer:  # these have a new ID
-        obj = replace(obj, key=(str(answer["ID"]),))
-    elif obj.table == "acl_tokens" and answer:
-        obj = replace(obj, target=(str(answer["AccessorID"]),))
+    obj, response = step.obj, step.answer or {}
+    if obj.table == "acl_binding_rules" and response:  # these have a new ID
+        obj = replace(obj, key=(str(response["ID"]),))
+    elif obj.table == "acl_tokens" and response:
+        obj = replace(obj, target=(str(response["AccessorID"]),))
     try:
         live = find_live(client, obj)
         changes = list(differences(obj, live, None))
     except SnapshotError as error:
         step.note = joined(step.note, f"it can't be read after the write ({error.message})")
         return
-    # A server adds defaults and constraints that the release or the configuration of the saved one did not.
+    # A server adds defaults and constraints that the original server's release or configuration did not.
     added = [path for path, _, saved in changes if obj.table == "jobs" and saved in (None, "")]
     lost = [path for path, _, _ in changes if path not in added]
     if live is None:
@@ -300,5 +299,5 @@ def _read_again(client: Client, step: Step) -> None:
         message = f"It was written, but the live object differs in {listed(lost, most=5)}"
         step.result, step.note = "failed", joined(message, step.note)
     elif added:
-        places = dict.fromkeys(re.sub(r"\[\d+\]$", "", path) for path in added)
-        step.note = joined(step.note, f"the server added to {listed(list(places), most=3)}")
+        paths = dict.fromkeys(re.sub(r"\[\d+\]$", "", path) for path in added)
+        step.note = joined(step.note, f"the server added to {listed(list(paths), most=3)}")

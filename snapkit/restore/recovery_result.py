@@ -1,4 +1,4 @@
-"""The result of `recover()`: a step for each object, and sentences about them."""
+"""The result of `recover()`: a step for each object, and their summaries."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ from snapkit.report.text import counted, listed
 from snapkit.restore.api_objects import ApiObject, Object
 from snapkit.schema.codec import Mask
 
-SHOWN = 30  # objects, and fields of each, that a notebook shows
-#: The action of a step -> the sentence about such objects after a dry run.
+MAX_ROWS = 30  # objects, and fields of each, shown in a notebook
+#: The action of a step -> its summary after a dry run.
 _DRY_RUN = {
     "create": "Would create {}.",
     "update": "Would replace {}.",
@@ -34,7 +34,7 @@ _DRY_RUN = {
 class RecoverError(SnapshotError):
     """An object can't be recovered."""
 
-    recovery: Recovery | None = None  #: The steps, with the results of those that were carried out
+    recovery: Recovery | None = None  #: The steps, with the results of those that ran
 
 
 @with_old_attributes
@@ -47,13 +47,13 @@ class Step:
     #: `skip` (the same, for an object that a pattern selected: no error) or `blocked` (`note` has the reason)
     action: str
     live: Object | None = field(default=None, repr=False)  #: The live object, if there is one
-    live_index: int = 0  #: Its ModifyIndex. The server refuses the write if this has changed
+    live_index: int = 0  #: Its ModifyIndex. The server rejects the write if this has changed
     #: The differences: path, live value, and value in the snapshot. Secrets are masked
     fields: list[tuple[str, Any, Any]] = field(default_factory=list)
-    note: str = ""  #: Remarks for the user
+    note: str = ""  #: Notes for the user
     result: str = ""  #: `written`, `failed`, `unclear` (no response) or `not tried`. Empty before the write
     index: int | None = None  #: The Raft index of the write
-    answer: Object | None = field(default=None, repr=False)  #: The answer of the server
+    answer: Object | None = field(default=None, repr=False)  #: The server's response
 
 
 class Recovery:
@@ -68,7 +68,7 @@ class Recovery:
 
     @property
     def steps(self) -> pd.DataFrame:
-        """The steps, in the order in which they are carried out. See `Step`.
+        """The steps, in the order in which they run. See `Step`.
 
         Returns:
             Table (str); Key and Target (object; tuples: the keys in the snapshot and in the cluster); Action and
@@ -107,9 +107,9 @@ class Recovery:
             Index AccessorID (str; the old one); NewAccessorID, SecretID, Name, Type (str).
         """
         rows = [
-            (step.obj.key[0], answer["AccessorID"], answer["SecretID"], answer["Name"], answer["Type"])
+            (step.obj.key[0], token["AccessorID"], token["SecretID"], token["Name"], token["Type"])
             for step in self._steps
-            if step.obj.table == "acl_tokens" and step.action == "create" and (answer := step.answer) is not None
+            if step.obj.table == "acl_tokens" and step.action == "create" and (token := step.answer) is not None
         ]
         names = ("AccessorID", "NewAccessorID", "SecretID", "Name", "Type")
         frame = typed_frame(names, rows).set_index("AccessorID")
@@ -150,18 +150,18 @@ class Recovery:
                 raise self.error(f"{message}. Nothing was written", step, advice)
 
     def require_complete(self) -> None:
-        """Raise RecoverError if objects were left out. It names them, and what was written."""
-        left_out = [step for step in self._steps if step.action == "blocked" or step.result == "failed"]
-        if not left_out:
+        """Raise RecoverError if objects were skipped. It lists them, and the written ones."""
+        skipped = [step for step in self._steps if step.action == "blocked" or step.result == "failed"]
+        if not skipped:
             return
-        first, *others = left_out
+        first, *others = skipped
         message = first.note
         if others:
-            message = f"{as_sentence(message)} Also left out: {_names(others)}"
+            message = f"{as_sentence(message)} Also skipped: {_names(others)}"
         raise self.error(message, first, self.progress)
 
     def error(self, message: str, step: Step, advice: str) -> RecoverError:
-        """Return an error about an object, which has this recovery."""
+        """Return an error about an object, with this recovery attached."""
         error = RecoverError(message, _name(step), advice)
         error.recovery = self
         return error
@@ -170,7 +170,7 @@ class Recovery:
     def progress(self) -> str:
         """The objects that were written before a failure, and those that were not tried."""
         steps = {result: [s for s in self._steps if s.result == result] for result in ("written", "not tried")}
-        notes = [f"{result}: {_names(found)}" for result, found in steps.items() if found]
+        notes = [f"{result}: {_names(group)}" for result, group in steps.items() if group]
         if not steps["written"]:
             notes.insert(0, "nothing else was written")
         if any(step.obj.table == "acl_tokens" for step in steps["written"]):
@@ -178,7 +178,7 @@ class Recovery:
         return joined(*notes)
 
     def _repr_html_(self) -> str:
-        return render("recovery.html", recovery=self, steps=self._steps, difference=_difference, most=SHOWN)
+        return render("recovery.html", recovery=self, steps=self._steps, difference=_difference, most=MAX_ROWS)
 
 
 def _name(step: Step) -> str:

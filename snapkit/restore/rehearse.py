@@ -1,4 +1,4 @@
-"""Rehearse a restore: restore a snapshot into a private real server, and compare the server's state with it.
+"""Rehearses a restore: restores a snapshot into an isolated Nomad server, and compares the result with it.
 
 Only this proves that a snapshot restores. It needs a Nomad binary.
 """
@@ -26,27 +26,27 @@ from snapkit.errors import SourceError
 from snapkit.files import memory_folder
 from snapkit.report.findings import Finding, findings_frame
 from snapkit.report.text import counted, size_text
-from snapkit.restore.preflight import limited
+from snapkit.restore.preflight import limit_findings
 from snapkit.schema.types import BY_TABLE
 from snapkit.snapshot import Snapshot, enter_snapshot, open_snapshot
 from snapkit.snapshot.keyring import Keyring, keyring_of
 from snapkit.snapshot.root_keys import IN_STATE
 
-MOVED = {"root_key_meta": "root_keys"}  # servers from 1.9 on convert these records, and keep them there
+MOVED = {"root_key_meta": "root_keys"}  # servers from 1.9 on convert these records, and store them in this table
 COMPUTED = frozenset({"Hash", "SigningKeyID"})  # fields of a record that each server computes itself
 NOT_COMPARED = ("time_table", "indexes")  # each server writes its own
-COPIES = 5  # of the state in the server's folder: our two archives, the server's spool files, and its Raft snapshot
-SERVER_BYTES = 32 << 20  # room for the server's other files
+COPIES = 5  # copies of the state on disk: our two archives, the server's spool files, and its Raft snapshot
+SERVER_BYTES = 32 << 20  # space for the server's other files
 KEY_TIMEOUT = 30.0  # seconds; a server decrypts its root keys in the background after a restore
 
 
 @dataclass(frozen=True, slots=True)
 class Rehearsal:
-    """What a temporary server did with a snapshot. It contains no secret."""
+    """The result of restoring a snapshot into a temporary server. It contains no secrets."""
 
     findings: tuple[Finding, ...]  # like those of `verify()`
     release: str  # of the server, such as `1.11.3`
-    restore_seconds: float | None = None  # from the upload until the server answered reads; None if it failed
+    restore_seconds: float | None = None  # from the upload until the server served reads; None if it failed
     records: int = 0  # records that were compared with those of the server
     tables: int = 0  # the tables that these records are in
     keys: int = 0  # root keys that encrypt variables
@@ -82,8 +82,8 @@ def rehearse(
     allow_plaintext: bool = False,
 ) -> list[Finding]:
     """Return the findings of `run_rehearsal()`: none if the server has every record and can read the variables."""
-    done = run_rehearsal(src, binary=binary, keystore=keystore, identity=identity, allow_plaintext=allow_plaintext)
-    return list(done.findings)
+    rehearsal = run_rehearsal(src, binary=binary, keystore=keystore, identity=identity, allow_plaintext=allow_plaintext)
+    return list(rehearsal.findings)
 
 
 def run_rehearsal(
@@ -94,26 +94,28 @@ def run_rehearsal(
     identity: Identity | None = None,
     allow_plaintext: bool = False,
 ) -> Rehearsal:
-    """Restore a snapshot into a private server, compare the server's state with it, and read a variable per root key.
+    """Restore a snapshot into an isolated server, compare the server's state with it, and read a variable per root key.
 
     Args:
         src: Anything that `open()` takes, or an open snapshot.
         binary: The Nomad binary; by default the one that NOMAD_BIN or PATH names.
-        keystore: A copy of a server's keystore folder, for root keys that are not in the snapshot.
+        keystore: A copy of a server's keystore directory, for root keys that are not in the snapshot.
         identity: The identity that decrypts the snapshot (age): the path of an identity file, or its text.
-        allow_plaintext: Let the server write an encrypted snapshot to TMPDIR in plain text, if no file system in memory
-            (tmpfs) has room for it. The files are deleted afterwards.
+        allow_plaintext: Let the server write an encrypted snapshot to TMPDIR in plaintext, if no in-memory file system
+            (tmpfs) has enough space. The files are deleted afterwards.
 
     Raises:
         SnapshotError: The snapshot or the keystore can't be read, there is no such binary, or it does not start.
     """
     with ExitStack() as stack:
-        wanted = enter_snapshot(stack, src, identity=identity)
-        keyring = keyring_of(wanted, keystore)
-        server = IsolatedServer(binary, parent=_parent_folder(wanted, allow_plaintext), key_files=_key_files(keyring))
+        snapshot = enter_snapshot(stack, src, identity=identity)
+        keyring = keyring_of(snapshot, keystore)
+        server = IsolatedServer(
+            binary, parent=_parent_directory(snapshot, allow_plaintext), key_files=_key_files(keyring)
+        )
         stack.enter_context(server)
         file = server.folder / "archive.snap"
-        archive.write(file, wanted.archive.meta or archive.BARE_META, wanted.chunks(), wanted.meta.size)
+        archive.write(file, snapshot.archive.meta or archive.BARE_META, snapshot.chunks(), snapshot.meta.size)
         server.wait_for_leader()
         release = str(server.client.members()[0]["Tags"]["build"])
         started = time.monotonic()
@@ -122,27 +124,27 @@ def run_rehearsal(
         seconds = time.monotonic() - started
         # Not `client.snapshot()`, which would write the state to TMPDIR.
         saved = server.client.save(server.folder / "restored.snap")
-        live = stack.enter_context(open_snapshot(saved.path, spill=not wanted.archive.encrypted))
-        counts = _compared_tables(wanted)
-        variables = _variable_per_key(wanted)
-        key_findings, read = _check_keys(server, wanted, keyring, variables)
-        findings = tuple(limited([*key_findings, *_compare(wanted, live)]))
+        live = stack.enter_context(open_snapshot(saved.path, spill=not snapshot.archive.encrypted))
+        counts = _compared_tables(snapshot)
+        variables = _variable_per_key(snapshot)
+        key_findings, read = _check_keys(server, snapshot, keyring, variables)
+        findings = tuple(limit_findings([*key_findings, *_compare(snapshot, live)]))
         return Rehearsal(findings, release, seconds, sum(counts.values()), len(counts), len(variables), read)
 
 
-def _parent_folder(wanted: Snapshot, allow_plaintext: bool) -> Path | None:
-    """Return the folder for the server's files; None for TMPDIR. The content of an encrypted file stays in memory."""
-    if not wanted.archive.encrypted:
+def _parent_directory(snapshot: Snapshot, allow_plaintext: bool) -> Path | None:
+    """Return the directory for the server's files; None for TMPDIR. Decrypted content stays in memory."""
+    if not snapshot.archive.encrypted:
         return None
-    needed = COPIES * wanted.meta.size + SERVER_BYTES
+    needed = COPIES * snapshot.meta.size + SERVER_BYTES
     folder = memory_folder(needed)
     if folder is None and not allow_plaintext:
-        message = f"The snapshot is encrypted, and no file system in memory (tmpfs) has {size_text(needed)} free."
+        message = f"The snapshot is encrypted, and no in-memory file system (tmpfs) has {size_text(needed)} free."
         advice = (
-            "Set TMPDIR to a tmpfs, or let the server write plain text to disk until it stops: "
+            "Set TMPDIR to a tmpfs, or let the server write plaintext to disk until it stops: "
             "--allow-plaintext (in Python: allow_plaintext=True)."
         )
-        raise SourceError(message, wanted.archive.source, advice)
+        raise SourceError(message, snapshot.archive.source, advice)
     return folder
 
 
@@ -156,10 +158,10 @@ def _key_files(keyring: Keyring) -> list[Path]:
 
 
 def _restore(server: IsolatedServer, file: Path, release: str) -> Finding | None:
-    """Restore the file. Return a finding if the server refuses it or dies of it."""
-    place = f"a server of {release}"  # another release may accept what this one refuses
+    """Restore the file. Return a finding if the server rejects it or crashes."""
+    place = f"a server of {release}"  # another release may accept what this one rejects
     try:
-        # verify reports the errors of the file; this is about what a server does. No proxy can lose the response.
+        # verify reports the errors of the file; this tests the server. No proxy can lose the response.
         server.client.restore(file, force=True, wait=0)
     except RestoreUnclearError as error:
         check = "rehearse.died"
@@ -173,18 +175,18 @@ def _restore(server: IsolatedServer, file: Path, release: str) -> Finding | None
     return None
 
 
-def _variable_per_key(wanted: Snapshot) -> dict[str, tuple[str, str]]:
+def _variable_per_key(snapshot: Snapshot) -> dict[str, tuple[str, str]]:
     """Return the namespace and path of one variable for each root key that encrypts any, by the ID of the key."""
-    variables = wanted.objects("variables", {"Namespace": None, "Path": None, "KeyID": None}, reveal=True)
+    variables = snapshot.objects("variables", {"Namespace": None, "Path": None, "KeyID": None}, reveal=True)
     return {str(each.get("KeyID")): (str(each.get("Namespace")), str(each.get("Path"))) for each in variables}
 
 
 def _check_keys(
-    server: IsolatedServer, wanted: Snapshot, keyring: Keyring, variables: dict[str, tuple[str, str]]
+    server: IsolatedServer, snapshot: Snapshot, keyring: Keyring, variables: dict[str, tuple[str, str]]
 ) -> tuple[list[Finding], tuple[str, ...]]:
     """Return the findings about the root keys that the snapshot needs, and the variables that the server decrypted."""
     findings, read = [], []
-    keys = wanted.keyring(keyring.keystore)
+    keys = snapshot.keyring(keyring.keystore)
     for key_id, row in keys[keys["Orphaned"] != "unused"].iterrows():
         place, material = f"root key {key_id}", row["Material"]
         if material == "external":
@@ -221,30 +223,30 @@ def _read_error(server: IsolatedServer, namespace: str, path: str, *, wait: bool
     return error
 
 
-def _compared_tables(wanted: Snapshot) -> dict[str, int]:
+def _compared_tables(snapshot: Snapshot) -> dict[str, int]:
     """Return the number of records in each table that has any, and that a restore must not change."""
-    counts = {str(table): int(count) for table, count in wanted.tables["Count"].items() if count}
+    counts = {str(table): int(count) for table, count in snapshot.tables["Count"].items() if count}
     keyed = {table for table, kind in BY_TABLE.items() if kind.key and table not in NOT_COMPARED}
     return {table: count for table, count in counts.items() if table in keyed}
 
 
-def _compare(wanted: Snapshot, live: Snapshot) -> Iterator[Finding]:
+def _compare(snapshot: Snapshot, live: Snapshot) -> Iterator[Finding]:
     """Report records that the server lacks or has changed. Records that it wrote since the restore don't count."""
-    index = wanted.meta.index or 0
-    for table in _compared_tables(wanted):
+    index = snapshot.meta.index or 0
+    for table in _compared_tables(snapshot):
         kind = BY_TABLE[table]
-        theirs = {_key(kind.key, item): item for item in live.objects(table, reveal=True)}
+        restored = {_key(kind.key, item): item for item in live.objects(table, reveal=True)}
         if table in MOVED:
-            theirs |= {_key(kind.key, item): item for item in live.objects(MOVED[table])}
-        for item in wanted.objects(table, reveal=True):
+            restored |= {_key(kind.key, item): item for item in live.objects(MOVED[table])}
+        for item in snapshot.objects(table, reveal=True):
             key = _key(kind.key, item)
             place = f"table {table}, {'/'.join(key)}"
-            if key not in theirs:
+            if key not in restored:
                 yield CHECKS["rehearse.missing"].finding(place, "The restored server does not have it")
-            elif int(theirs[key].get("ModifyIndex") or 0) <= index and table not in MOVED:
-                path = _difference(item, theirs[key])
+            elif int(restored[key].get("ModifyIndex") or 0) <= index and table not in MOVED:
+                path = _difference(item, restored[key])
                 if path is not None:
-                    message = f"The restored server has another {path or 'value'}"
+                    message = f"The restored server has a different {path or 'value'}"
                     yield CHECKS["rehearse.changed"].finding(place, message)
 
 
@@ -252,15 +254,15 @@ def _key(names: tuple[str, ...], item: dict[str, Any]) -> tuple[str, ...]:
     return tuple(str(item.get(name)) for name in names)
 
 
-def _difference(wanted: Any, live: Any, path: str = "") -> str | None:
+def _difference(expected: Any, live: Any, path: str = "") -> str | None:
     """Return the first path at which two objects differ. A newer server may fill in what is empty in the snapshot."""
-    if isinstance(wanted, dict) and isinstance(live, dict):
-        pairs = [(f"{path}.{name}".lstrip("."), value, live.get(name)) for name, value in wanted.items()]
-    elif isinstance(wanted, list) and isinstance(live, list) and len(wanted) == len(live):
-        pairs = [(f"{path}[{i}]", *pair) for i, pair in enumerate(zip(wanted, live, strict=True))]
+    if isinstance(expected, dict) and isinstance(live, dict):
+        pairs = [(f"{path}.{name}".lstrip("."), value, live.get(name)) for name, value in expected.items()]
+    elif isinstance(expected, list) and isinstance(live, list) and len(expected) == len(live):
+        pairs = [(f"{path}[{i}]", *pair) for i, pair in enumerate(zip(expected, live, strict=True))]
     else:
-        if wanted == live or wanted in (None, "", 0, False, [], {}):
+        if expected == live or expected in (None, "", 0, False, [], {}):
             return None
         return path
-    paths = (_difference(a, b, place) for place, a, b in pairs if place not in COMPUTED)
+    paths = (_difference(a, b, child_path) for child_path, a, b in pairs if child_path not in COMPUTED)
     return next((path for path in paths if path is not None), None)

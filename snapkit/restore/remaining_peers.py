@@ -15,19 +15,19 @@ def remaining_peers(reports: Sequence[Report], addresses: Mapping[str, str]) -> 
     """Return the RPC address of each server by its ID, and the addresses of the peers that have no report.
 
     Args:
-        reports: What `verify()` says about the data directory of each remaining server.
+        reports: The `verify()` report for the data directory of each remaining server.
         addresses: New RPC addresses by directory. The default is the newest address that the directories show.
     """
     servers = {report.source: report.server for report in reports if report.server is not None}
     for report in reports:
         if report.server is None or not report.server.node_id:
-            advice = "Name the complete data directory of each server."
+            advice = "Specify the complete data directory of each server."
             raise SnapshotError("There is no server/node-id, which peers.json needs.", report.source, advice)
         if report.server.starts == "no":
-            advice = "Leave this server out. It can join with an empty data directory later."
+            advice = "Omit this server. It can join with an empty data directory later."
             raise SnapshotError("Nomad will not start on this directory.", report.source, advice)
     if not most_advanced(servers):
-        raise SnapshotError("The directories have no state, or are of different clusters.", "", "Name one cluster's.")
+        raise SnapshotError("The directories have no state, or are from different clusters.", "", "Use one cluster's.")
     given = {Path(name): address for name, address in addresses.items()}
     if unknown := given.keys() - set(map(Path, servers)):
         raise SnapshotError(f"{min(unknown)} is not one of the directories.", "", f"Use one of: {', '.join(servers)}")
@@ -41,6 +41,6 @@ def remaining_peers(reports: Sequence[Report], addresses: Mapping[str, str]) -> 
         if not re.fullmatch(r"[\w.:\[\]-]+:\d{1,5}", address):
             raise SnapshotError("This server has no valid RPC address.", name, f"Add --address {name}=HOST:PORT")
         if status.node_id in peers:
-            raise SnapshotError("Another directory belongs to the same server.", name, "Name each server once.")
+            raise SnapshotError("Another directory belongs to the same server.", name, "Specify each server once.")
         peers[status.node_id] = address
     return peers, [address for id_, address in known.items() if id_ not in peers]

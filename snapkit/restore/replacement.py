@@ -1,7 +1,8 @@
-"""Replaces a cluster's state with a snapshot: the backup in a restore, the state from before in a rollback.
+"""Replaces a cluster's state with a snapshot: the backup in a restore, the pre-restore state in a rollback.
 
-The response to an upload can be lost, or report an error although the state was replaced. In both cases, the live state
-is compared with the snapshot that was `sent` and with the state from `before`. It can also be `other` or `unreadable`.
+The response to an upload can be lost, or report an error although the state was replaced. In both cases, the live
+state is read back and identified: as the snapshot that was `sent`, the state from `before` the upload, some `other`
+state, or `unreadable`.
 """
 
 from __future__ import annotations
@@ -27,33 +28,33 @@ REPLICATION_TIMEOUT = 5.0  # seconds for a follower to receive the restored stat
 
 
 class Replacement:
-    """The replacement of a cluster's state with that of one snapshot.
+    """The replacement of a cluster's state with one snapshot.
 
-    |            | sends `target`                    | and first saves the old state as `saved` |
-    | ---------- | --------------------------------- | ---------------------------------------- |
-    | a restore  | the backup                        | the state from before the restore        |
-    | a rollback | the state from before the restore | the state from before the rollback       |
+    |            | uploads `target`      | first saves as `saved` |
+    | ---------- | --------------------- | ---------------------- |
+    | a restore  | the backup            | the pre-restore state  |
+    | a rollback | the pre-restore state | the pre-rollback state |
     """
 
     def __init__(self, run: RestoreRun, target: RereadableSource, *, is_rollback: bool = False) -> None:
         self.run = run
         self.target = target
         self.is_rollback = is_rollback
-        self.prefix = "rollback-" if is_rollback else ""  # of the steps in the journal
+        self.prefix = "rollback-" if is_rollback else ""  # for step names in the journal
         self.saved = SafetySave(run.journal, is_rollback=is_rollback)
         self._identity = None if is_rollback else run.options.get("identity")  # only the backup can be encrypted
 
     def send(self, live: Mapping[str, Any]) -> None:
-        """Send the snapshot, and return when the cluster has its state.
+        """Upload the snapshot, and return once the cluster has applied it.
 
-        `live` is for the journal: the Raft index of the state that is replaced, and what the clients run.
+        `live` is recorded in the journal: the Raft index of the old state, and each client's running allocations.
         """
         journal = self.run.journal
         options = self.run.options
         client = self.run.find_client()
         step = f"{self.prefix}upload"
-        what = "the safety save" if self.is_rollback else "archive"
-        journal.write(step, "begun", what=what, **live)
+        description = "the safety save" if self.is_rollback else "archive"
+        journal.write(step, "begun", what=description, **live)
         started = time.monotonic()
         error = None
         try:
@@ -62,7 +63,7 @@ class Replacement:
                 force=not self.is_rollback,  # the preflight checks have verified the backup
                 progress=options.get("progress"),
                 identity=self._identity,
-                wait=0,  # `_resolve_unclear_upload()` does this
+                wait=0,  # `_resolve_ambiguous_upload()` does this
                 before_end=partial(self.saved.save_again, client),
             )
         except SnapshotError as caught:
@@ -75,30 +76,30 @@ class Replacement:
         elif isinstance(error, ServerError) and not is_refusal(error):
             response = {"status": error.status, "words": plain(error.message), "answer": plain(error.body)}
             journal.write(step, "failed", **response, seconds=seconds)
-            self._resolve_unclear_upload(error)
-        else:  # Nomad refused it, or did not get all of it. So the cluster has not changed
+            self._resolve_ambiguous_upload(error)
+        else:  # Nomad rejected the upload or received only part of it, so the cluster is unchanged
             status = getattr(error, "status", 0)
             journal.write(step, "failed", status=status, words=plain(str(error)), seconds=seconds)
-            self._record_refusal(error)
+            self._record_rejection(error)
             raise error
 
-    def has_arrived(self) -> bool:
-        """Whether the upload of an earlier process took effect. If it still may, wait for that."""
+    def was_applied(self) -> bool:
+        """Whether an earlier process's upload was applied. Waits while it could still be in flight."""
         upload = self.run.journal.last(f"{self.prefix}upload")
         if upload is not None and upload.event == "done":
             return True
         with self.run.journal.step(f"{self.prefix}read-back") as journal_entry:
             time_left = self.run.time_left(f"{self.prefix}upload")
-            found, reason = self.identify_state(time_left)
-            journal_entry.update(where=found, words=plain(reason))
-        if found == "unreadable":
-            raise self._state_error(found, reason)
-        return found == "sent"
+            state, reason = self.identify_state(time_left)
+            journal_entry.update(where=state, words=plain(reason))
+        if state == "unreadable":
+            raise self._state_error(state, reason)
+        return state == "sent"
 
     # -- after the upload
 
-    def _record_refusal(self, error: SnapshotError) -> None:
-        """Write the result into the journal: after a refused rollback, it is still that of the restore."""
+    def _record_rejection(self, error: SnapshotError) -> None:
+        """Record the result in the journal. After a rejected rollback, the restore's result still stands."""
         if self.is_rollback:
             self.run.journal.repeat_end()
             return
@@ -107,31 +108,31 @@ class Replacement:
             message = f"The cluster has not changed. {message}"
         self.run.journal.end("unchanged", message)
 
-    def _resolve_unclear_upload(self, error: ServerError) -> None:
-        """Return when the cluster has the state of the snapshot, although the upload ended with this error.
+    def _resolve_ambiguous_upload(self, error: ServerError) -> None:
+        """Return if the snapshot was applied although the upload failed with this error. Otherwise raise.
 
-        For example, a proxy stops waiting after a minute, and the server finishes the restore a moment later. After a
-        restore, a server makes a snapshot of its own, so wait for that. This wait can end too early, because a server
-        also makes a snapshot for each save. In that case, poll until the timeout.
+        For example, a proxy times out after a minute, and the server finishes the restore a moment later. After a
+        restore, a server takes a Raft snapshot, so wait for that. This wait can end too early, because a server
+        also takes one for each save. In that case, poll until the timeout.
         """
-        may_still_apply = isinstance(error, RestoreUnclearError)  # otherwise, a proxy did not pass the snapshot on
+        may_still_apply = isinstance(error, RestoreUnclearError)  # otherwise, a proxy did not forward the upload
         timeout = self.run.timeout if may_still_apply else 0
         deadline = time.monotonic() + timeout
         with self.run.journal.step(f"{self.prefix}read-back") as journal_entry:
             server_snapshot = wait_for_snapshot(self.run.find_client(), self._saved_index, timeout)
-            found, reason = self.identify_state()
-            if found == "sent":
+            state, reason = self.identify_state()
+            if state == "sent":
                 journal_entry["unsaved"] = self._count_unsaved(server_snapshot)
             elif may_still_apply:
                 time_left = max(deadline - time.monotonic(), PAUSE)
-                found, reason = self.identify_state(time_left)
-            journal_entry.update(where=found, words=plain(reason))
-        if found != "sent":
+                state, reason = self.identify_state(time_left)
+            journal_entry.update(where=state, words=plain(reason))
+        if state != "sent":
             advice = "" if may_still_apply else error.advice
-            raise self._state_error(found, reason or error.message, advice)
+            raise self._state_error(state, reason or error.message, advice)
 
     def _count_unsaved(self, restored_index: int | None) -> int | None:
-        """Return how many entries the Raft log got between the last save of the old state and the restore.
+        """Return the number of Raft log entries between the last save of the old state and the restore.
 
         For example, the save has index 100, and the restore 103: the final check reports 101 and 102 as lost. But a
         backup with index 500 is restored as 501, however many entries came before. Then the count is None: unknown.
@@ -143,17 +144,17 @@ class Replacement:
 
     @property
     def _saved_index(self) -> int:
-        """The newest Raft index of the old state in the journal: `send()` writes one, and a second save another."""
-        return self.saved.detail("index") or 0
+        """The old state's latest Raft index in the journal: `send()` records one, and a second save another."""
+        return self.saved.latest("index") or 0
 
-    def _state_error(self, found: Found, reason: str, advice: str = "") -> RestoreError:
-        """Return the error for a cluster that does not have the state of the snapshot, or can't be read."""
-        self.run.journal.write("unclear", "done", where=found, words=plain(reason))
-        if found == "unreadable":
+    def _state_error(self, state: Found, reason: str, advice: str = "") -> RestoreError:
+        """Return the error for a cluster that has not applied the snapshot, or is unreadable."""
+        self.run.journal.write("unclear", "done", where=state, words=plain(reason))
+        if state == "unreadable":
             message = f"The state of the cluster can't be read. {as_sentence(reason)}"
-            advice = "If this server does not come back, set NOMAD_ADDR to another one."
-        elif found == "other":
-            message = "The cluster does not have the state of the snapshot."
+            advice = "If this server stays down, set NOMAD_ADDR to another one."
+        elif state == "other":
+            message = "The cluster does not have the snapshot's state."
         else:
             message = f"{as_sentence(reason)} The cluster still has the old state."
             if not advice:
@@ -167,24 +168,24 @@ class Replacement:
     # -- comparing the cluster with the snapshot
 
     def identify_state(self, seconds: float = 0, until: tuple[Found, ...] = ("sent",)) -> tuple[Found, str]:
-        """Return whose state the cluster has, and why it can't be read.
+        """Return which state the cluster has, and the error message if it is unreadable.
 
-        Poll for up to `seconds`, until the cluster has one of the states `until`: by default that of the snapshot.
+        Poll for up to `seconds`, until the cluster has one of the states in `until`. The default is the snapshot's.
         """
         with self.states() as states:
             return look(self.run.clients, states, self.index_before, seconds, until=until)
 
     def is_already_applied(self, seconds: float = 0) -> bool:
-        """Whether the cluster has the state of the snapshot already, and does not lose it in the given time.
+        """Whether the cluster already has the snapshot's state, and still has it after `seconds`.
 
-        An earlier upload may still replace it. So poll until the state changes, or until the timeout.
+        An earlier upload could still replace it, so poll until the state changes, or until the timeout.
         """
-        found, _ = self.identify_state(seconds, until=("before", "other"))
-        return found == "sent"
+        state, _ = self.identify_state(seconds, until=("before", "other"))
+        return state == "sent"
 
     @contextmanager
     def states(self) -> Iterator[Mapping[Found, Snapshot]]:
-        """Open the snapshot to be `sent`, and the state that was saved `before` the upload, if it is there."""
+        """Open the snapshot to be `sent`, and the state that was saved `before` the upload, if that file exists."""
         with ExitStack() as stack:
             states: dict[Found, Snapshot] = {
                 "sent": stack.enter_context(open_snapshot(self.target.source, identity=self._identity))
@@ -195,7 +196,7 @@ class Replacement:
 
     @property
     def index_before(self) -> int:
-        """The newest Raft index that is known from before the upload. What has a higher one was written since."""
+        """The highest Raft index known before the upload. Anything with a higher index was written later."""
         plan = self.run.plan
-        known_states = (plan.live, plan.archive, self.saved.about)
+        known_states = (plan.live, plan.archive, self.saved.details)
         return max(int(state.get("index") or 0) for state in known_states)

@@ -1,8 +1,8 @@
 """Restores a snapshot into a live cluster: preflight checks, plan, upload, check, rollback.
 
-Nothing is sent before the snapshot is verified, the current state is saved (or the save refused), and somebody has
-typed the beginning of the live cluster's ID. If the upload fails, the live state is read back to find out what the
-cluster has. A journal records each step, so that an interrupted restore can continue.
+Nothing is sent before the snapshot is verified, the current state is saved (or the save is skipped), and the user
+has typed the start of the live cluster's ID. If the upload fails, the live state is read back to determine the outcome.
+A journal records each step, so that an interrupted restore can continue.
 """
 
 from __future__ import annotations
@@ -20,7 +20,15 @@ from snapkit.files import refuse_existing
 from snapkit.restore.impact import Effect
 from snapkit.restore.journal import CHANGED_NOTHING, Journal, changed_nothing, journal_html
 from snapkit.restore.options import PreflightOptions, RestoreOptions
-from snapkit.restore.plan import CONFIRMED, NEW_PLAN, ConfirmationError, Plan, PlanChangedError, RestoreError, plan
+from snapkit.restore.plan import (
+    CONFIRMED,
+    NEW_PLAN,
+    ConfirmationError,
+    Plan,
+    PlanChangedError,
+    RestoreError,
+    plan,
+)
 from snapkit.restore.planned_restore import PreflightError, restore_as_planned
 from snapkit.restore.preflight import preflight
 from snapkit.restore.rollback import finish_rollback, roll_back
@@ -67,23 +75,23 @@ def apply(
     Args:
         client: The live cluster.
         plan: The plan from `plan()`.
-        src: The backup that the plan was made for.
+        src: The backup that the plan was created for.
         journal: A new file, or the journal of a restore that changed nothing. If nothing is sent, a new one is deleted.
-        confirm: The plan's `confirmation`, as a person typed it.
-        safety: Where to save the current state. Default: beside the journal, as `<journal>-before.snap`. If nothing is
+        confirm: The plan's `confirmation`, as the user typed it.
+        safety: Where to save the current state. Default: next to the journal, as `<journal>-before.snap`. If nothing is
             sent, the file is deleted.
         skip_safety_save: Do not save the current state. The restore can't be undone then.
         accept: The IDs of checks whose errors are accepted.
         options: See `RestoreOptions`.
 
     Raises:
-        ConfirmationError: The confirmation is wrong. Nothing was restored. This also holds for the next four errors.
+        ConfirmationError: The confirmation is wrong. Nothing was restored. This also applies to the next four errors.
         PreflightError: There are errors that were not accepted.
         PlanChangedError: The backup or the live state changed since the plan. See the option `allow_changes`.
         SafetySaveError: The current state can't be saved.
-        TargetExistsError: The journal or the file for the save exists already.
-        ClusterError: Nomad refused the backup. Its state has not changed.
-        RestoreError: It is unclear what state the cluster has. `resume()` continues.
+        TargetExistsError: The journal or the file for the safety save already exists.
+        ClusterError: Nomad rejected the backup. Its state has not changed.
+        RestoreError: The cluster's state is unknown. `resume()` continues.
     """
     if confirm != plan.confirmation:
         message = f"The confirmation {confirm!r:.40} is not the beginning of the live cluster's ID. Nothing was sent."
@@ -96,7 +104,7 @@ def apply(
             before: Path | None = None
             try:
                 if not skip_safety_save:
-                    before = _place_of_safety_save(log, safety)
+                    before = _safety_save_path(log, safety)
                 log.write(
                     "begin",
                     "done",
@@ -115,7 +123,9 @@ def apply(
                 )
                 return restore_as_planned(RestoreRun(client, log, options), source)
             except SnapshotError:
-                if log.last("upload") is None:  # nothing was sent, so leave no files that the next attempt would find
+                if (
+                    log.last("upload") is None
+                ):  # nothing was sent, so remove the files that would block the next attempt
                     if before is not None and log.last("safety-save", "begun"):
                         before.unlink(missing_ok=True)
                     if is_new:
@@ -128,19 +138,19 @@ def _open_journal(path: Path, who: str | None) -> Journal:
     if not changed_nothing(path):
         return Journal(path, new=True, who=who)
     journal = Journal(path, new=False, who=who)
-    if journal.state not in CHANGED_NOTHING:  # another process has just gone on with it
+    if journal.state not in CHANGED_NOTHING:  # another process has just resumed it
         journal.close()
         return Journal(path, new=True, who=who)  # raises TargetExistsError
     return journal
 
 
-def _place_of_safety_save(journal: Journal, safety: str | os.PathLike[str] | None) -> Path:
-    """Return where to save the current state. It never replaces a file, such as the save of an earlier restore."""
-    place = Path(safety or journal.path.with_name(f"{journal.path.stem}-before.snap"))
+def _safety_save_path(journal: Journal, safety: str | os.PathLike[str] | None) -> Path:
+    """Return the path of the safety save. It never overwrites a file, such as the save of an earlier restore."""
+    path = Path(safety or journal.path.with_name(f"{journal.path.stem}-before.snap"))
     if journal.entries and safety is None:
-        place = unused_path(place)
-    refuse_existing(place, False)
-    return place
+        path = unused_path(path)
+    refuse_existing(path, False)
+    return path
 
 
 @check_arguments(RestoreOptions)
@@ -153,15 +163,15 @@ def resume(
     confirm: str | None = None,
     **options: Unpack[RestoreOptions],
 ) -> Outcome:
-    """Find out what the cluster has, and continue a restore from there. Or roll it back.
+    """Determine the cluster's state, and resume the restore from there, or roll it back.
 
-    A restore that is finished is checked again. One that Nomad refused is not sent again.
+    A finished restore is checked again. One that Nomad rejected is not sent again.
 
     Args:
         client: The live cluster.
         journal: The journal of the restore.
-        src: The backup, if it is no longer where the journal says.
-        rollback: Restore the state from before, unless the cluster has it.
+        src: The backup, if it has moved from the path in the journal.
+        rollback: Restore the pre-restore state, unless the cluster already has it.
         confirm: The plan's confirmation. Only a rollback of a finished restore needs it.
         options: See `RestoreOptions`.
 
@@ -187,13 +197,13 @@ def resume(
                 return restore_as_planned(run, backup)
         if log.last("end"):  # without the backup, the cluster can't be checked again
             return run.outcome()
-        message = "The journal does not have the path of the backup."
-        raise RestoreError(message, "", "Give it again, as FILE or `src=`.")
+        message = "The journal does not contain the path of the backup."
+        raise RestoreError(message, "", "Pass it again, as FILE or `src=`.")
 
 
 @check_arguments(RestoreOptions)
 def rollback(
     client: Client, journal: str | os.PathLike[str], *, confirm: str | None = None, **options: Unpack[RestoreOptions]
 ) -> Outcome:
-    """Restore the state from before a restore: `resume(…, rollback=True)`."""
+    """Roll back a restore. The same as `resume(…, rollback=True)`."""
     return resume(client, journal, rollback=True, confirm=confirm, **options)

@@ -1,4 +1,4 @@
-"""Undoes a restore: brings back the state that was saved before it."""
+"""Rolls back a restore by restoring the state that was saved before it."""
 
 from __future__ import annotations
 
@@ -17,40 +17,40 @@ from snapkit.restore.run import Outcome, RestoreRun
 from snapkit.restore.safety_save import details_of, unused_path
 from snapkit.snapshot import open_snapshot
 
-LISTED = 10  # objects that an error names
+MAX_LISTED = 10  # objects named in an error message
 HAS_OLD_STATE = "The cluster has the state from before the restore."
 
 
 def roll_back(run: RestoreRun, confirm: str | None) -> Outcome:
-    """Restore the state from before, or continue with that. This depends on the state in the journal.
+    """Start or resume the rollback to the pre-restore state, depending on the journal's state.
 
-    - `rolling back`: an earlier process has sent the old state. If it arrived, only check the cluster.
-    - `uploading`: the cluster may still get the backup. If it keeps the old state, there is nothing to undo.
+    - `rolling back`: an earlier process has sent the old state. If it was applied, only check the cluster.
+    - `uploading`: the cluster may still apply the backup. If it keeps the old state, there is nothing to undo.
     - `uploaded` or `restored`: the cluster has the backup, so send the old state.
-    - `unchanged` or `rolled back`: the cluster has the old state, and a rollback is an error. But if somebody has
+    - `unchanged` or `rolled back`: the cluster has the old state, and a rollback is an error. But if someone has
       restored another backup since, send the old state.
     """
     if run.journal.last("upload") is None:
         return run.end("unchanged", "Nothing was sent, so there is nothing to undo.")
     _require_old_state(run)
     with RereadableSource(run.safety) as before:
-        undoing = Replacement(run, before, is_rollback=True)
+        replacement = Replacement(run, before, is_rollback=True)
         match run.journal.state:
             case "rolling back":
-                if undoing.has_arrived():
+                if replacement.was_applied():
                     return finish_rollback(run, before)
             case "uploading":
-                # A server that can't be compared may have got the backup.
-                if _has_old_state(undoing, run.time_left("upload"), compare_all=True):
+                # A server that can't be compared may have received the backup.
+                if _has_old_state(replacement, run.time_left("upload"), compare_all=True):
                     return run.end("unchanged", f"{HAS_OLD_STATE} There is nothing to undo.")
             case "uploaded" | "restored":
                 pass
             case _:
-                if _has_old_state(undoing):
+                if _has_old_state(replacement):
                     raise RestoreError(HAS_OLD_STATE, str(run.journal.path), "There is nothing to undo.")
         saved = unused_path(Path(run.safety).with_name(f"{Path(run.safety).stem}-rolled-back.snap"))
         _begin(run, confirm, saved)
-        undoing.send(_save_first(run, undoing, saved))
+        replacement.send(_save_current_state(run, replacement, saved))
         return finish_rollback(run, before)
 
 
@@ -59,41 +59,41 @@ def finish_rollback(run: RestoreRun, before: RereadableSource) -> Outcome:
     checked = check_replacement(Replacement(run, before, is_rollback=True))
     message = f"Rolled back to the state from before the restore. {checked.report.verdict}"
     saved, newest = run.journal.last("rollback-save", "begun"), run.journal.last("rollback-save")
-    is_saved = newest is not None and newest.event == "done"  # a file that failed its check would not restore
+    is_saved = newest is not None and newest.event == "done"  # a file that failed verification would not restore
     if saved is not None and is_saved and Path(saved.about["path"]).exists():
-        message += f" What was written since the restore is saved in {saved.about['path']}."
+        message += f" Changes since the restore are saved in {saved.about['path']}."
     return run.end("rolled back", message, checked)
 
 
 def _require_old_state(run: RestoreRun) -> None:
-    """Raise an error if the state from before was not saved, or if the file was altered."""
-    # If somebody wrote during the upload, there are several saves. The file is the newest, or the one before it if the
-    # process was killed in between.
+    """Raise an error if the pre-restore state was not saved, or if its file was modified."""
+    # If there were writes during the upload, there are several saves. The file is the newest, or the one before it if
+    # the process was killed in between.
     steps = [line for line in newest_restore(run.journal.entries) if (line.step, line.event) == ("safety-save", "done")]
     if not run.safety or not steps:
-        raise RestoreError("The state from before was not saved, so there is nothing to roll back to.")
+        raise RestoreError("The pre-restore state was not saved, so there is nothing to roll back to.")
     hashes = [line.about["sha256"] for line in steps]
     if RereadableSource(run.safety).sha256 not in hashes:
         advice = f"Find the copy with the SHA-256 {hashes[-1]}."
         raise RestoreError("The file was altered after it was saved.", run.safety, advice)
 
 
-def _has_old_state(undoing: Replacement, seconds: float = 0, *, compare_all: bool = False) -> bool:
-    """Whether all servers have the state from before the restore, and keep it for the given time.
+def _has_old_state(replacement: Replacement, seconds: float = 0, *, compare_all: bool = False) -> bool:
+    """Whether all servers have the pre-restore state, and still have it after `seconds`.
 
-    With `compare_all`, this is also false if a server can't be compared. Otherwise, such a server does not matter.
+    With `compare_all`, this is also false if a server can't be compared. Otherwise, such a server is ignored.
     """
-    if not undoing.is_already_applied(seconds):
+    if not replacement.is_already_applied(seconds):
         return False
-    with undoing.states() as states:
-        findings = list(compare_servers(undoing, states))
+    with replacement.states() as states:
+        findings = list(compare_servers(replacement, states))
     return not any(compare_all or finding.severity == "error" for finding in findings)
 
 
 def _begin(run: RestoreRun, confirm: str | None, saved: Path) -> None:
-    """Write into the journal that a rollback begins. That of a finished restore has to be confirmed."""
+    """Record the start of a rollback in the journal. Rolling back a finished restore requires confirmation."""
     newest = [line.step for line in run.journal.entries if line.step in ("begin", "end", "rollback")][-1]
-    if newest == "rollback":  # an earlier process has begun it
+    if newest == "rollback":  # an earlier process has started it
         return
     is_finished = newest == "end"
     if is_finished and confirm != run.plan.confirmation:
@@ -101,15 +101,15 @@ def _begin(run: RestoreRun, confirm: str | None, saved: Path) -> None:
         if confirm is not None:
             message = f"The confirmation {confirm!r:.40} is wrong."
         if lost := _newer_objects(run):
-            message += f" It undoes what was written since the restore: {listed(lost, LISTED)}."
+            message += f" It reverts these changes since the restore: {listed(lost, MAX_LISTED)}."
         message += f" The current state will be saved to {saved} first."
         raise ConfirmationError(message, "", f"To continue, add --confirm {run.plan.confirmation}.")
     run.journal.write("rollback", "begun", confirmed=run.plan.confirmation)
 
 
 def _newer_objects(run: RestoreRun) -> list[str]:
-    """Return the live objects that people wrote after the restore. Empty if the cluster does not respond."""
-    # Raft goes on from the higher index.
+    """Return the live objects that users wrote after the restore. Empty if the cluster does not respond."""
+    # Raft continues from the higher index.
     restored = max(int(run.plan.archive["index"] or 0), int(run.plan.live["index"] or 0))
     try:
         with run.find_client().snapshot() as live, open_snapshot(run.safety) as before:
@@ -119,14 +119,14 @@ def _newer_objects(run: RestoreRun) -> list[str]:
     return [f"{effect.table} {'/'.join(effect.key)}" for effect in changes if (effect.live or 0) > restored]
 
 
-def _save_first(run: RestoreRun, undoing: Replacement, path: Path) -> dict[str, Any]:
+def _save_current_state(run: RestoreRun, replacement: Replacement, path: Path) -> dict[str, Any]:
     """Save the state that the rollback replaces, and return its details for the journal.
 
     If this fails after a finished restore, the rollback ends with an error. After an interrupted one, the cluster may
     be unable to save its state. So the rollback continues, and there are no details.
     """
     try:
-        undoing.saved.save(run.find_client(), str(path))
+        replacement.saved.save(run.find_client(), str(path))
         with open_snapshot(path) as live:
             return details_of(live, run.journal)
     except SnapshotError:

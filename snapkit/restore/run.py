@@ -1,4 +1,4 @@
-"""The journal, the plan and the options that all steps of a restore share, and the result that they lead to."""
+"""The journal, the plan and the options that all steps of a restore share, and its result."""
 
 from __future__ import annotations
 
@@ -28,16 +28,16 @@ class Outcome:
 
     status: Status  #: `restored`, `unchanged`, `rolled back` or `unclear`
     message: str  #: The result as a sentence
-    report: Report | None  #: The findings of the check after the restore; None if there was no check now
-    drift: Changes | None  #: The differences from the backup; None if there was no check now
+    report: Report | None  #: The findings of the check after the restore; None if there was no check in this call
+    drift: Changes | None  #: The differences from the backup; None if there was no check in this call
     journal: str  #: The path of the journal
-    head: str  #: The SHA-256 of the journal's newest line. Keep it somewhere else
-    safety: str  #: The path of the saved state from before; empty if it was not saved
-    workloads: Workloads | None = None  #: The jobs that really run; None if there was no check now
+    head: str  #: The SHA-256 of the journal's newest line. Store it separately
+    safety: str  #: The path of the saved pre-restore state; empty if it was not saved
+    workloads: Workloads | None = None  #: The actual state of each job; None if there was no check in this call
     confirmation: str = ""  #: The text that confirms a rollback
-    ok: bool = True  #: Whether the cluster has the wanted state, and the check found no error
-    state_ok: bool = True  #: Whether the cluster has the wanted state, even if jobs do not run
-    server_error: str = ""  #: The server's error, if it answered with one although it restored the backup
+    ok: bool = True  #: Whether the cluster has the expected state, and the check found no error
+    state_ok: bool = True  #: Whether the cluster has the expected state, even if jobs are not running
+    server_error: str = ""  #: The server's error, if it returned one although it restored the backup
 
     def __repr__(self) -> str:
         return plain(f"<Outcome {self.status}: {self.message}>")
@@ -46,52 +46,52 @@ class Outcome:
         return render("outcome.html", outcome=self)
 
     def to_frame(self) -> pd.DataFrame:
-        """Return the findings of the check after the restore. It has no rows if there was no check now."""
+        """Return the findings of the check after the restore. It has no rows if there was no check in this call."""
         return findings_frame(self.report.finding_list if self.report is not None else ())
 
 
 @dataclass(frozen=True, slots=True)
 class BegunRestore:
-    """The details that `apply()` writes into the line `begin` of a journal."""
+    """The details that `apply()` records in a journal's `begin` entry."""
 
     archive: str  # the SHA-256 of the backup
     source: str  # the path or URL of the backup; empty for bytes and streams
     accepted: tuple[str, ...]  # the IDs of the checks whose errors are accepted
-    safety: str  # where the current state is saved before; empty if it is not saved
-    refused_safety: str  # `yes` if somebody refused this save
-    plan: Any  # the plan, as `Plan.to_json()` gives it
+    safety: str  # the path of the safety save; empty if it is skipped
+    refused_safety: str  # `yes` if the user skipped the safety save
+    plan: Any  # the plan, from `Plan.to_json()`
     allow_changes: bool = False  # whether the cluster may have changed since the plan
 
 
 class RestoreRun:
-    """A restore that is open in its journal."""
+    """A restore in progress, with its open journal."""
 
     def __init__(self, client: Client, journal: Journal, options: RestoreOptions) -> None:
         line = journal.last("begin", "done")
         try:
-            self.begun = msgspec.convert(line and line.about, BegunRestore)  # without this line, None is refused
+            self.begun = msgspec.convert(line and line.about, BegunRestore)  # raises if there is no such entry
         except ValueError as error:
             message = "The file is not a restore journal."
-            raise ChainError(message, str(journal.path), "Name another file.") from error
+            raise ChainError(message, str(journal.path), "Specify another file.") from error
         self.journal = journal
         self.options = options = with_environment(options)
         self.plan = Plan.from_json(self.begun.plan, str(journal.path))
         options["keystore"] = options.get("keystore") or self.plan.archive.get("keystore")
         options["allow_changes"] = options.get("allow_changes") or self.begun.allow_changes
-        self.safety = journal.find(self.begun.safety)  # the present path of the saved state
+        self.safety = journal.find(self.begun.safety)  # the current path of the saved state
         self.timeout = options.get("timeout", TIMEOUT)
-        self.clients = [client]  # with the user's token, and with the one that the backup brings
+        self.clients = [client]  # with the user's token, and with the one from the backup
         if token_after := options.get("token_after"):
             self.clients.append(client.with_token(token_after))
 
     def find_client(self) -> Client:
-        """Ask the cluster which token it knows now, and return the client that has it."""
+        """Return the client whose token the cluster currently accepts."""
         for client in self.clients[:-1]:  # the last one needs no test
             try:
                 client.self_token()
             except PermissionDeniedError:
                 continue
-            except ClusterError:  # this says nothing about the token
+            except ClusterError:  # the token may still be valid
                 pass
             return client
         return self.clients[-1]
@@ -104,7 +104,7 @@ class RestoreRun:
         return min(max(self.timeout - age.total_seconds(), 0), self.timeout)
 
     def end(self, status: Status, message: str, checked: Checked | None = None) -> Outcome:
-        """Write the result into the journal, and return it. `checked`: None if nothing was sent or changed."""
+        """Record the result in the journal, and return it. `checked`: None if nothing was sent or changed."""
         if checked is None:
             self.journal.end(status, message)
             return self.outcome()
@@ -112,7 +112,7 @@ class RestoreRun:
         return replace(self.outcome(), report=checked.report, drift=checked.drift, workloads=checked.workloads)
 
     def outcome(self) -> Outcome:
-        """Return the result that the journal has."""
+        """Return the result recorded in the journal."""
         end, upload = self.journal.last("end"), self.journal.last("upload")
         assert end is not None
         status = end.about["status"]

@@ -1,7 +1,7 @@
 """Saves the state that a restore or its rollback replaces.
 
-What somebody writes between the save and the restore would be lost. So `save_again()` saves once more, just before the
-last bytes of the upload are sent.
+Writes between the save and the restore would be lost, so `save_again()` saves once more, just before the last bytes
+of the upload are sent.
 """
 
 from __future__ import annotations
@@ -29,12 +29,12 @@ class SafetySaveError(RestoreError):
 
 
 def details_of(live: Snapshot, journal: Journal) -> dict[str, Any]:
-    """Return the details of a live state that the journal must have, because nobody can find them out afterwards."""
+    """Return the facts about a live state that the journal must record, because a restore destroys them."""
     return {"index": live.meta.index or 0, "clients": client_work(live, not_seen_running(journal.path))}
 
 
 class SafetySave:
-    """The save of the state that an upload replaces, as the journal has it. Another process may have made it."""
+    """The saved copy of the state that an upload replaces, as recorded in the journal, possibly by another process."""
 
     def __init__(self, journal: Journal, *, is_rollback: bool) -> None:
         self._journal = journal
@@ -53,13 +53,13 @@ class SafetySave:
                 raise SafetySaveError(message, path, advice)
 
     def save_again(self, client: Client) -> None:
-        """Replace the save if somebody has written since."""
-        if not self.about:
+        """Replace the saved file if the cluster has been written to since."""
+        if not self.details:
             return
         path = Path(self.path)
-        stopped = "the upload was stopped before its end, and changed nothing"
+        stopped = "the upload was aborted, and changed nothing"
         with temporary_name(path) as newer:
-            if _save(client, str(newer), stopped)["index"] == self.about["index"]:
+            if _save(client, str(newer), stopped)["index"] == self.details["index"]:
                 return
             with open_snapshot(path) as before, open_snapshot(newer) as live:
                 if not grew_from(live, before, before.meta.index or 0):
@@ -67,32 +67,32 @@ class SafetySave:
                     advice = NEW_PLAN
                     if self._step == "rollback-save":
                         journal = shlex.quote(str(self._journal.path))
-                        advice = f"To roll back that state too, type `snapkit restore --rollback {journal}`."
+                        advice = f"To roll back that state too, run `snapkit restore --rollback {journal}`."
                     raise PlanChangedError(message, client.address, advice)
-            about = _save(client, str(newer), stopped)  # comparing took time, in which somebody may have written again
+            details = _save(client, str(newer), stopped)  # there may have been more writes during the comparison
             with open_snapshot(newer) as live:
-                about |= details_of(live, self._journal)
-            self._journal.write(self._step, "done", path=str(path), again=True, **about)
+                details |= details_of(live, self._journal)
+            self._journal.write(self._step, "done", path=str(path), again=True, **details)
             newer.replace(path)
 
     @property
     def path(self) -> str:
-        """The file; empty if the state was not saved."""
+        """The path of the saved file; empty if the state was not saved."""
         begun = self._journal.last(self._step, "begun")
         if begun is None:
             return ""
         return self._journal.find(begun.about["path"])
 
     @property
-    def about(self) -> Mapping[str, Any]:
-        """The details of the newest save, such as its `index`. Empty if the user refused to save the state."""
+    def details(self) -> Mapping[str, Any]:
+        """The details of the newest save, such as its `index`. Empty if the user skipped the save."""
         done = self._journal.last(self._step, "done")
         if done is None or "refused" in done.about:
             return {}
         return done.about
 
-    def detail(self, name: str) -> Any:
-        """Return the newest value of a detail that the journal got since the upload began; None without one."""
+    def latest(self, name: str) -> Any:
+        """Return the latest value of a detail in the journal since the upload began, or None."""
         for line in reversed(self._journal.entries):
             if line.about.get(name) is not None:
                 return line.about[name]
@@ -104,7 +104,7 @@ class SafetySave:
 def _save(client: Client, path: str, result: str = "nothing was sent") -> dict[str, Any]:
     """Save the current state, and return the details for the journal."""
     try:
-        saved = client.save(path, overwrite=True)  # a file that exists is from a save whose process was killed
+        saved = client.save(path, overwrite=True)  # an existing file is left over from a killed process
     except SnapshotError as error:
         message = f"The current state can't be saved, so {result}. {as_sentence(error.message)}"
         raise SafetySaveError(message, path, error.advice) from error
@@ -112,6 +112,6 @@ def _save(client: Client, path: str, result: str = "nothing was sent") -> dict[s
 
 
 def unused_path(path: Path) -> Path:
-    """Return a path, with a number in its name if there is a file already."""
+    """Return a path, with a numeric suffix if the file already exists."""
     numbered = (path.with_stem(f"{path.stem}-{number}") for number in itertools.count(2))
-    return next(place for place in itertools.chain([path], numbered) if not os.path.lexists(place))
+    return next(candidate for candidate in itertools.chain([path], numbered) if not os.path.lexists(candidate))

@@ -15,27 +15,27 @@ from snapkit.snapshot.ids import split_key
 #: A table and a key in it: `("jobs", "shop", "web")` or `"jobs/shop/web"`. With `*` in it, it is a pattern.
 TableAndKey: TypeAlias = Sequence[str]
 
-#: The tables whose objects can be recovered. An object may need others from the tables before its own.
+#: The tables whose objects can be recovered. They are in dependency order.
 TABLES = (
     "namespaces", "node_pools", "acl_policies", "acl_roles", "acl_auth_methods", "acl_binding_rules", "acl_tokens",
     "variables", "jobs",
 )  # fmt: skip
-#: Nomad creates these itself, and refuses to write them.
+#: Nomad creates these itself, and rejects writes to them.
 _BUILT_IN = {("node_pools", "all"), ("node_pools", "default")}
 
 
-def parse(wanted: TableAndKey) -> tuple[str, ...]:
+def parse(selector: TableAndKey) -> tuple[str, ...]:
     """Return the table and the parts of the key."""
-    if not isinstance(wanted, str):
-        return tuple(map(str, wanted)) or ("",)  # the error for an unknown table is also that for no table
-    name, _, key = wanted.partition("/")
+    if not isinstance(selector, str):
+        return tuple(map(str, selector)) or ("",)  # the error for an unknown table also covers an empty one
+    name, _, key = selector.partition("/")
     table = table_name(name)
     return (table, *split_key("jobs" if table == "*" else table, key)) if key else (table,)
 
 
-def is_pattern(snapshot: Snapshot, wanted: tuple[str, ...]) -> bool:
+def is_pattern(snapshot: Snapshot, selector: tuple[str, ...]) -> bool:
     """Whether a table and a key are a pattern. A job ID may contain `*`, so the key of an existing object is not."""
-    table, *key = wanted
+    table, *key = selector
     if table not in TABLES:
         return table == "*"
     return any("*" in part for part in key) and tuple(key) not in snapshot.records(table)
@@ -44,8 +44,9 @@ def is_pattern(snapshot: Snapshot, wanted: tuple[str, ...]) -> bool:
 def matching(snapshot: Snapshot, pattern: TableAndKey) -> list[tuple[str, ...]]:
     """Return the tables and keys of the recoverable objects that match a pattern, in the order of their recovery.
 
-    `*` matches any text, also with slashes. `*/billing/*` matches the namespace `billing`, its variables and its jobs.
-    Finished batch jobs and the runs of periodic and parameterized jobs never match, because they would run again.
+    `*` matches any string, including slashes. `*/billing/*` matches the namespace `billing`, its variables and its
+    jobs. Finished batch jobs and the children of periodic and parameterized jobs never match, because they would run
+    again.
 
     Args:
         snapshot: The snapshot to search.
@@ -64,9 +65,9 @@ def matching(snapshot: Snapshot, pattern: TableAndKey) -> list[tuple[str, ...]]:
     elif table in TABLES and len(key) < len(BY_TABLE[table].key):  # as `jobs/web`, which is in any namespace
         searches = {table: ["*", *key]}
     skipped = _BUILT_IN | (finished_jobs(snapshot) if "jobs" in searches else set())
-    found = [(name, *each) for name in TABLES if name in searches for each in _keys(snapshot, name, searches[name])]
-    if found := [each for each in found if each not in skipped]:
-        return found
+    matches = [(name, *each) for name in TABLES if name in searches for each in _keys(snapshot, name, searches[name])]
+    if matches := [each for each in matches if each not in skipped]:
+        return matches
     message = f"No recoverable object matches {'/'.join((table, *key))!r:.80}"
     raise NotInSnapshotError(message, "", "`snapkit show FILE TABLE` lists the objects of a table")
 
@@ -85,7 +86,7 @@ def _keys(snapshot: Snapshot, table: str, parts: Sequence[str]) -> list[tuple[st
 
 
 def finished_jobs(snapshot: Snapshot) -> set[tuple[str, ...]]:
-    """Return the jobs that have finished, and the runs of periodic and parameterized jobs."""
+    """Return the jobs that have finished, and the children of periodic and parameterized jobs."""
     return {
         ("jobs", str(job.get("Namespace")), str(job.get("ID")))
         for job in snapshot.objects("jobs", dict.fromkeys(("Namespace", "ID", "ParentID", "Status", "Stop")))

@@ -1,4 +1,4 @@
-"""Writes a snapshot as a server's own files, so that Nomad starts with this state."""
+"""Writes a snapshot as a server's data files, so that Nomad starts with this state."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from snapkit.snapshot.root_keys import SUFFIX
 
 
 def save_state(snapshot: Snapshot, folder: Path, meta: Mapping[str, Any]) -> None:
-    """Write a snapshot to a folder raft/snapshots as a server does: with a checksum in its metadata."""
+    """Write a snapshot to raft/snapshots as a server does, with a checksum in its metadata."""
     name = f"{meta.get('Term', 0)}-{meta.get('Index', 0)}-{created_milliseconds(str(meta.get('ID', '')))}"
     (folder / name).mkdir(parents=True)
     checksum = 0
@@ -35,9 +35,9 @@ def save_state(snapshot: Snapshot, folder: Path, meta: Mapping[str, Any]) -> Non
 
 
 def write_server_folder(snapshot: Snapshot, folder: Path, server: RaftPeer, old: DataDirectory) -> None:
-    """Write a new folder `server` of a data directory, for the only server of a cluster with this state.
+    """Write the `server` subdirectory of a data directory, for a single-server cluster with this state.
 
-    It gets the keystore of the old directory, and fits the log store that the old one used.
+    It gets the keystore of the old directory, and uses the same log store.
     """
     raft = folder / "raft"
     folder.mkdir(mode=0o700)

@@ -1,4 +1,4 @@
-"""Finds out, before a recovery writes, whether the target region would store an object as it is."""
+"""Checks, before a recovery writes, whether the target region would store an object unchanged."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _JOB_FILES_SINCE = (1, 6)
 
 
 class Target:
-    """The region that a client reads from. What the token may not read about it is empty."""
+    """The region that a client reads from. Attributes that the token may not read are empty."""
 
     def __init__(self, client: Client) -> None:
         self._client = client
@@ -33,8 +33,8 @@ class Target:
 
     @cached_property
     def _is_federated(self) -> bool:
-        answer = self._client.find("/v1/regions")  # needs no permission
-        return answer is not None and len(answer.value or ()) > 1
+        response = self._client.find("/v1/regions")  # needs no permission
+        return response is not None and len(response.value or ()) > 1
 
     @cached_property
     def _agent(self) -> dict[str, Any]:
@@ -51,7 +51,7 @@ class Target:
         return str(server.get("AuthoritativeRegion") or (self.region if is_own_server else ""))
 
     def _is_replicated(self, obj: ApiObject) -> bool:
-        """Whether the authoritative region of several writes this object for all of them."""
+        """Whether this object is written in the authoritative region, and replicated to the others."""
         is_global_token = obj.table == "acl_tokens" and obj.body.get("Global")
         is_forwarded = is_global_token if obj.table == "acl_tokens" else obj.table in REPLICATED
         if not is_forwarded or not self._is_federated:
@@ -59,41 +59,41 @@ class Target:
         has_no_acls = (self._agent.get("ACL") or {}).get("Enabled") is False
         return not (has_no_acls and min(self.releases, default=()) >= _LOCAL_WITHOUT_ACLS_SINCE)
 
-    def lacks_table(self, table: str) -> str:
+    def unsupported_table(self, table: str) -> str:
         """Return the reason if a server's release has no such objects; otherwise an empty string."""
         since = BY_TABLE[table].since
         if self.releases and self.releases[0] < parse(since):
-            return f"Nomad {_text(self.releases[0])} has no {table}, which need {since} or later"
+            return f"Nomad {_format_release(self.releases[0])} has no {table}, which need {since} or later"
         return ""
 
-    def refusal(self, obj: ApiObject) -> str:
+    def blocking_reason(self, obj: ApiObject) -> str:
         """Return the reason why a write would lose values or reach another region; empty if there is none."""
-        for each in self.releases:
-            if lost := unsupported_fields(obj, each):
+        for version in self.releases:
+            if lost := unsupported_fields(obj, version):
                 advice = "write it to a file with --to, and edit that"
-                return f"Nomad {_text(each)} does not support {listed(lost, most=5)}: {advice}"
+                return f"Nomad {_format_release(version)} does not support {listed(lost, most=5)}: {advice}"
         if obj.table == "jobs":
-            return self._job_refusal(obj)
+            return self._job_blocking_reason(obj)
         if self._is_replicated(obj):
             if not self._authoritative:
                 advice = "set NOMAD_ADDR to one of its servers, and use a token with agent:read"
                 return f"Nomad writes this to the authoritative region, which is unknown: {advice}"
             if self._authoritative != self.region:
-                where = f"the authoritative region {self._authoritative}, and from there to all regions"
-                return f"Nomad would write this to {where}: set NOMAD_REGION={self._authoritative} to do that"
+                destination = f"the authoritative region {self._authoritative}, and from there to all regions"
+                return f"Nomad would write this to {destination}: set NOMAD_REGION={self._authoritative} to do that"
         return ""
 
-    def _job_refusal(self, obj: ApiObject) -> str:
+    def _job_blocking_reason(self, obj: ApiObject) -> str:
         if (obj.body.get("Multiregion") or {}).get("Regions"):
             return "a multiregion job would also start in other regions: write it to a file with --to, and run that"
-        # For a job, Nomad takes `?region=global` to mean the agent's own region (regionForJob). Reads go to `global`.
+        # For a job, Nomad treats `?region=global` as the agent's own region (regionForJob). Reads go to `global`.
         if self._client.region == "global" and self._is_federated and self._agent.get("Region") != "global":
             advice = "set NOMAD_ADDR to an agent of region global, and unset NOMAD_REGION"
             return f"Nomad would register the job in the agent's own region: {advice}"
         return ""
 
     def notes(self, obj: ApiObject) -> list[str]:
-        """Return what a user should know before an object is written."""
+        """Return the notes to show before an object is written."""
         notes = []
         if self._is_replicated(obj):
             notes.append(f"regions that replicate from {self.region} get it, too")
@@ -101,9 +101,9 @@ class Target:
         if saved_in and self.region and saved_in != self.region:
             notes.append(f"it was in region {saved_in}, and goes to region {self.region}")
         if obj.submission is not None and self.releases and self.releases[0] < _JOB_FILES_SINCE:
-            notes.append(f"Nomad {_text(self.releases[0])} does not store its job file")
+            notes.append(f"Nomad {_format_release(self.releases[0])} does not store its job file")
         return notes
 
 
-def _text(release: tuple[int, ...]) -> str:
+def _format_release(release: tuple[int, ...]) -> str:
     return ".".join(map(str, release))

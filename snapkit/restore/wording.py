@@ -1,4 +1,4 @@
-"""Texts that several modules print: the findings of checks.toml, and `nomad` commands to paste."""
+"""Strings that several modules print: the findings of checks.toml, and `nomad` commands to paste."""
 
 from __future__ import annotations
 
@@ -7,7 +7,8 @@ from dataclasses import replace
 
 from snapkit.checks.registry import read_checks
 
-#: The checks before and after a restore, by ID. Their advice loses its full stop, because stored plans have none there.
+#: The checks before and after a restore, by ID. Their advice loses its final period, because stored plans have none
+#: there.
 CHECKS = {
     check_id: replace(check, advice=check.advice.removesuffix("."))
     for check_id, check in read_checks(__package__).items()
@@ -15,7 +16,7 @@ CHECKS = {
 
 
 def nomad_command(command: str, *arguments: str, **flags: str | bool) -> str:
-    """Return a command line that a shell splits into exactly these words. Names in it may be hostile."""
+    """Return a command line that a shell splits into exactly these words. Names in it are untrusted."""
     words = ["nomad", *command.split()]
     for name, value in flags.items():
         option = f"-{name.replace('_', '-')}"

@@ -1,7 +1,7 @@
-"""Finds out which jobs really run after a restore, and restarts those that don't.
+"""Determines which jobs are actually running after a restore, and restarts those that are not.
 
-After a restore, Nomad lists every allocation as the snapshot has it. So its status proves nothing: only its client
-knows whether it runs. `_state()` has a table of the cases.
+After a restore, Nomad reports each allocation's status from the snapshot. That status proves nothing: only the client
+knows whether the allocation is running. `_state()` has a table of the cases.
 """
 
 from __future__ import annotations
@@ -23,18 +23,18 @@ from snapkit.restore.options import Tell
 from snapkit.restore.wording import nomad_command
 from snapkit.snapshot import Snapshot
 
-POLL = 0.5  # seconds between two requests while a replacement starts
+POLL_INTERVAL = 0.5  # seconds between two requests while a replacement starts
 RESTART_TIMEOUT = 60.0  # seconds for replacements to run
-CLIENT_TIMEOUT = 10.0  # seconds for a client to answer
-REQUESTS = 8  # questions to clients at the same time
-#: Restarted without being named. A batch job that has finished since would run a second time.
-LASTING_TYPES = ("service", "system")
+CLIENT_TIMEOUT = 10.0  # seconds for a client to respond
+MAX_CONCURRENT = 8  # concurrent requests to clients
+#: The job types that are restarted by default. A batch job that has finished since would run a second time.
+LONG_RUNNING_TYPES = ("service", "system")
 #: The fields of an allocation, and of a job, that this module reads.
 _ALLOCATION = dict.fromkeys(("ID", "Namespace", "JobID", "NodeID", "ClientStatus", "DesiredStatus", "TaskStates"))
 _ALLOCATION |= dict.fromkeys(("Name", "CreateIndex", "NextAllocation", "FollowupEvalID"))
 _JOB = dict.fromkeys(("ID", "Namespace", "Type", "Stop", "Periodic", "ParameterizedJob"))
 
-#: `lost`: Nomad lists it as running, and nothing runs. `unknown`: no answer of its client proves anything.
+#: `lost`: Nomad lists it as running, and nothing runs. `unknown`: its client gave no conclusive response.
 #: `failed`: it has failed since the backup, and Nomad does not replace it.
 State: TypeAlias = Literal["running", "starting", "unknown", "failed", "lost"]
 _WORST_LAST: Sequence[State] = ("running", "starting", "unknown", "failed", "lost")
@@ -54,13 +54,13 @@ class Allocation:
 
     @property
     def job_names(self) -> tuple[str, str]:
-        """The names by which people can mean its job: `web` and `shop/web`."""
+        """The names that users may give for its job: `web` and `shop/web`."""
         return self.job[1], "/".join(self.job)
 
 
 @dataclass(frozen=True, slots=True)
 class Workloads:
-    """The workloads that a cluster really runs after a restore."""
+    """The workloads that a cluster is actually running after a restore."""
 
     allocations: tuple[Allocation, ...]  # all that Nomad lists as running, and those in the state `failed`
     #: Each job that should run, with the worst state of its allocations; `starting` if it has none.
@@ -82,28 +82,32 @@ class Workloads:
                 advice = f"Jobs with lost or unknown allocations: {others}"
                 raise SnapshotError(f"The job {name} has no lost or unknown allocation", "", advice)
         return [
-            a for a in broken if set(jobs) & set(a.job_names) or (a.state != "unknown" and a.job_type in LASTING_TYPES)
+            a
+            for a in broken
+            if set(jobs) & set(a.job_names) or (a.state != "unknown" and a.job_type in LONG_RUNNING_TYPES)
         ]
 
 
 def find_workloads(client: Client, live: Snapshot, restored: Snapshot, work: ClientWork | None = None) -> Workloads:
-    """Ask the clients about each allocation that Nomad lists as running after a restore.
+    """Query the clients for each allocation that Nomad lists as running after a restore.
 
-    `work` is what the clients ran right before the restore, if that is known.
+    `work` has each client's running allocations from just before the restore, if known.
     """
-    asking = copy.copy(client)
-    asking.timeout = client.timeout or CLIENT_TIMEOUT
+    probing_client = copy.copy(client)
+    probing_client.timeout = client.timeout or CLIENT_TIMEOUT
     ran_before = {allocation for ids in (work or {}).values() for allocation in ids}
-    restored_starts = {record["ID"]: _last(record, "Started") for record in restored.objects("allocs", _ALLOCATION)}
+    restored_starts = {
+        record["ID"]: _last_event_time(record, "Started") for record in restored.objects("allocs", _ALLOCATION)
+    }
 
     def state_of(allocation: Mapping[str, Any]) -> State:
         ran_right_before = allocation["ID"] in ran_before
-        has_started_since = _last(allocation, "Started") > restored_starts.get(allocation["ID"], 0)
-        return _state(asking, allocation, is_reported=ran_right_before or has_started_since)
+        has_started_since = _last_event_time(allocation, "Started") > restored_starts.get(allocation["ID"], 0)
+        return _state(probing_client, allocation, is_reported=ran_right_before or has_started_since)
 
     records = list(live.objects("allocs", _ALLOCATION))
     listed = [allocation for allocation in records if _should_run(allocation)]
-    with ThreadPoolExecutor(REQUESTS) as pool:
+    with ThreadPoolExecutor(MAX_CONCURRENT) as pool:
         states = list(pool.map(state_of, listed))
     jobs = {(job["Namespace"], job["ID"]): job for job in live.objects("jobs", _JOB)}
     allocations = []
@@ -121,9 +125,11 @@ def find_workloads(client: Client, live: Snapshot, restored: Snapshot, work: Cli
 
 def running_jobs(snapshot: Snapshot) -> set[JobKey]:
     """Return the service and system jobs that a snapshot lists with a running allocation."""
-    lasting = {(job["Namespace"], job["ID"]) for job in snapshot.objects("jobs", _JOB) if _needs_allocation(job)}
+    long_running = {(job["Namespace"], job["ID"]) for job in snapshot.objects("jobs", _JOB) if _needs_allocation(job)}
     allocations = filter(_should_run, snapshot.objects("allocs", _ALLOCATION))
-    return lasting & {(each["Namespace"], each["JobID"]) for each in allocations if each["ClientStatus"] == "running"}
+    return long_running & {
+        (each["Namespace"], each["JobID"]) for each in allocations if each["ClientStatus"] == "running"
+    }
 
 
 def _not_replaced(
@@ -147,7 +153,9 @@ def _not_replaced(
 
 def _needs_allocation(job: Mapping[str, Any]) -> bool:
     """Whether a job should run all the time. A periodic or parameterized job only starts others."""
-    return job["Type"] in LASTING_TYPES and not (job.get("Stop") or job.get("Periodic") or job.get("ParameterizedJob"))
+    return job["Type"] in LONG_RUNNING_TYPES and not (
+        job.get("Stop") or job.get("Periodic") or job.get("ParameterizedJob")
+    )
 
 
 def _should_run(allocation: Mapping[str, Any]) -> bool:
@@ -155,55 +163,55 @@ def _should_run(allocation: Mapping[str, Any]) -> bool:
 
 
 def _state(client: Client, allocation: Mapping[str, Any], *, is_reported: bool) -> State:
-    """Return the state of an allocation. The first line that fits counts:
+    """Return the state of an allocation. The first matching row applies:
 
-    | what its client answers, or what Nomad says about it          | state    |
+    | the client's response, or the status in Nomad                 | state    |
     | ------------------------------------------------------------- | -------- |
     | Nomad lists it as pending                                     | starting |
     | the client does not know it                                   | lost     |
-    | the client measures now what it uses                          | running  |
-    | the client has old figures for each task, so all have ended   | lost     |
+    | the client reports current resource usage                     | running  |
+    | the client has stale stats for each task, so all have ended   | lost     |
     | Nomad lists it as unknown: the client is disconnected         | unknown  |
     | the client received it again, and then never starts it        | lost     |
-    | the client answers without figures, and reported that it runs | running  |
-    | the client answers a probe: one of the tasks is running       | running  |
-    | the client answers a probe: none of the tasks is running      | lost     |
+    | the client responds without stats, and reported it as running | running  |
+    | an exec probe shows that one of the tasks is running          | running  |
+    | an exec probe shows that none of the tasks is running         | lost     |
     | anything else                                                 | unknown  |
 
-    Since 1.10.2, a client has figures only with the setting `publish_allocation_metrics`. `is_reported`: the client
+    Since 1.10.2, a client has stats only with the setting `publish_allocation_metrics`. `is_reported`: the client
     reported that the allocation runs, right before the restore or since.
     """
     if allocation["ClientStatus"] == "pending":
         return "starting"
-    has_answered, figures = False, dict[str, Any]()  # such as `{"Timestamp": 1797490449, "Tasks": {"web": {…}}}`
+    has_responded, stats = False, dict[str, Any]()  # such as `{"Timestamp": 1797490449, "Tasks": {"web": {…}}}`
     try:
-        figures = client.get(f"/v1/client/allocation/{quote(allocation['ID'], safe='')}/stats").value or {}
-        has_answered = True
+        stats = client.get(f"/v1/client/allocation/{quote(allocation['ID'], safe='')}/stats").value or {}
+        has_responded = True
     except ServerError as error:
         if error.status == 404 and "Unknown allocation" in error.body:
             return "lost"
     except ClusterError:
         pass
-    if figures.get("Timestamp"):
+    if stats.get("Timestamp"):
         return "running"
     tasks = {name for name, task in (allocation["TaskStates"] or {}).items() if task["State"] == "running"}
-    if tasks and tasks <= set(figures.get("Tasks") or ()):
+    if tasks and tasks <= set(stats.get("Tasks") or ()):
         return "lost"
     if allocation["ClientStatus"] == "unknown":
         return "unknown"
-    if _last(allocation, "Received") > _last(allocation, "Started"):
+    if _last_event_time(allocation, "Received") > _last_event_time(allocation, "Started"):
         return "lost"
-    if has_answered and is_reported:
+    if has_responded and is_reported:
         return "running"
-    answers = set()
-    for task in sorted(tasks) if has_answered else ():
-        answers.add(is_task_running(client, allocation["Namespace"], allocation["ID"], task))
-        if True in answers:
+    probe_results = set()
+    for task in sorted(tasks) if has_responded else ():
+        probe_results.add(is_task_running(client, allocation["Namespace"], allocation["ID"], task))
+        if True in probe_results:
             return "running"
-    return "lost" if answers == {False} else "unknown"
+    return "lost" if probe_results == {False} else "unknown"
 
 
-def _last(allocation: Mapping[str, Any], event: str) -> int:
+def _last_event_time(allocation: Mapping[str, Any], event: str) -> int:
     """Return when an event last happened to a task of the allocation, in Unix nanoseconds; 0 for never."""
     tasks = (allocation.get("TaskStates") or {}).values()
     return max((e["Time"] for task in tasks for e in task.get("Events") or () if e["Type"] == event), default=0)
@@ -213,11 +221,11 @@ def _last(allocation: Mapping[str, Any], event: str) -> int:
 
 
 def client_work(snapshot: Snapshot, seen_idle: Mapping[str, int]) -> ClientWork:
-    """Return what the clients ran when a snapshot was taken.
+    """Return each client's running allocations at the time of a snapshot.
 
     After an earlier restore, Nomad may list an allocation as running that never started again. So one counts only if it
-    started after its client received it, and after a check last did not see it running. `seen_idle` has the times of
-    these checks.
+    started after its client received it, and after the last check that did not find it running. `seen_idle` has the
+    times of these checks.
     """
     status = snapshot.table("nodes", ["Status"])["Status"]
     work: dict[str, list[str]] = {str(node): [] for node in status.index[status.isin(("ready", "initializing"))]}
@@ -225,8 +233,8 @@ def client_work(snapshot: Snapshot, seen_idle: Mapping[str, int]) -> ClientWork:
         is_listed = _should_run(allocation) and allocation["ClientStatus"] == "running"
         if not is_listed or allocation["NodeID"] not in work:
             continue
-        last_idle = max(seen_idle.get(allocation["ID"], 0), _last(allocation, "Received"))
-        started = _last(allocation, "Started")
+        last_idle = max(seen_idle.get(allocation["ID"], 0), _last_event_time(allocation, "Received"))
+        started = _last_event_time(allocation, "Started")
         if started >= last_idle or started == 0:  # 0: clients keep only the last 10 events, so it started long ago
             work[allocation["NodeID"]].append(allocation["ID"])
     return work
@@ -257,25 +265,25 @@ def restart(client: Client, allocations: Sequence[Allocation], tell: Tell = lamb
     system = {a.job for a in allocations if a.job_type.startswith("sys")}
     for job in {a.job for a in allocations if a.state == "failed"} - system:
         _evaluate(client, job, force_reschedule=True)
-    ends = time.monotonic() + RESTART_TIMEOUT
-    while waiting and time.monotonic() < ends:
-        time.sleep(POLL)
+    deadline = time.monotonic() + RESTART_TIMEOUT
+    while waiting and time.monotonic() < deadline:
+        time.sleep(POLL_INTERVAL)
         for job, stopped in list(waiting.items()):
             namespace, name = job
             path = f"/v1/job/{quote(name, safe='')}"
-            found = client.get(f"{path}/allocations", namespace=namespace).value
-            newest = max((a["CreateIndex"] for a in found if a["ID"] in stopped), default=0)
-            running = [a for a in found if a["CreateIndex"] > newest and a["ClientStatus"] == "running"]
+            job_allocations = client.get(f"{path}/allocations", namespace=namespace).value
+            newest = max((a["CreateIndex"] for a in job_allocations if a["ID"] in stopped), default=0)
+            running = [a for a in job_allocations if a["CreateIndex"] > newest and a["ClientStatus"] == "running"]
             if len(running) >= len(stopped):
-                tell(f"{'/'.join(job)} runs again.")
+                tell(f"{'/'.join(job)} is running again.")
                 del waiting[job]
             # As in restart_command(), once and after the last one has stopped.
-            elif job in system and not any(_should_run(a) for a in found if a["ID"] in stopped):
+            elif job in system and not any(_should_run(a) for a in job_allocations if a["ID"] in stopped):
                 _evaluate(client, job)
                 system.remove(job)
     for job in waiting:
         status = nomad_command("job status", job[1], namespace=job[0])
-        tell(f"{'/'.join(job)} does not run yet. Type `{status}` to see why.")
+        tell(f"{'/'.join(job)} is not running yet. Run `{status}` to see why.")
 
 
 def _evaluate(client: Client, job: JobKey, *, force_reschedule: bool = False) -> None:

@@ -1,1 +1,1 @@
-"""The steps of the notebooks in `notebooks/runbooks/`. `runbook.py` has the contract that all of them follow."""
+"""The steps of the notebooks in `notebooks/runbooks/`. `runbook.py` defines the contract that all of them follow."""

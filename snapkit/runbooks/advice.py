@@ -1,4 +1,4 @@
-"""Rewrites the library's advice, which names command line options, in terms of a runbook's parameters."""
+"""Rewrites the library's advice, which refers to command-line options, in terms of a runbook's parameters."""
 
 from __future__ import annotations
 
@@ -11,20 +11,20 @@ _IN_RUNBOOK = {
     r"Restart them with --restart-lost, now or after the restore": "A later step restarts them",
     r"(?:type )?`snapkit restore --resume [^`]*`(?: again)?": _AGAIN,
     r"With --rollback in place of --resume, it": "The runbook undo-restore",
-    r"type `snapkit restore --rollback [^`]*`": "use the runbook undo-restore",
+    r"run `snapkit restore --rollback [^`]*`": "use the runbook undo-restore",
     r"(?:check again|check) with --resume": _AGAIN,
     r"with --rollback": "with the runbook undo-restore",
-    r"Make a new plan with `snapkit restore FILE --plan [^`]*`": "Run all cells again",
-    r"make a new plan with `--keystore FOLDER`, which names": "set the parameter `keystore` to",
-    r"and make a new plan": "and run all cells again",
+    r"Create a new plan with `snapkit restore FILE --plan [^`]*`": "Run all cells again",
+    r"create a new plan with `--keystore DIR`, which points to": "set the parameter `keystore` to",
+    r"and create a new plan": "and run all cells again",
     r"with --server\b": "in the parameter `servers`",
-    r"Name a file on another disk with --safety": "Set `work` to a folder on another disk",
+    r"Name a file on another disk with --safety": "Set `work` to a directory on another disk",
     r"To restore without a save, add --skip-safety-save": "Only `snapkit restore --skip-safety-save` omits the save",
     r"See the fields with --dry-run, and replace it with --overwrite": "To replace it, set `overwrite = True`",
     r"add --allow-changes": "set `allow_changes = True`",
     r"with --overwrite(?![^`]*`(?:[^`]*`[^`]*`)*[^`]*$)": "with `overwrite = True`",
-    r"add `--keystore FOLDER`": "set `keystore` to the copy",
-    r"(?<=with )(?:--keystore(?: FOLDER)?|`--keystore FOLDER`)": "the parameter `keystore`",
+    r"add `--keystore [A-Z]+`": "set `keystore` to the copy",
+    r"(?<=with )(?:--keystore(?: [A-Z]+)?|`--keystore [A-Z]+`)": "the parameter `keystore`",
     r"`--identity FILE`, SNAPKIT_IDENTITY, or identity= in Python": "set SNAPKIT_IDENTITY to its file",
     r"(?<= )NOMAD_ADDR\b(?!=)": "the parameter `address`",
     r"(?<= )NOMAD_(CACERT|CLIENT_CERT|CLIENT_KEY|TLS_SERVER_NAME)\b": r"NOMAD_\1 (or the parameter `tls`)",
@@ -32,7 +32,7 @@ _IN_RUNBOOK = {
 
 
 def for_runbook(text: str) -> str:
-    """Return a string whose advice works in a runbook."""
+    """Rewrite the advice in a string for use in a runbook."""
     for pattern, replacement in _IN_RUNBOOK.items():
         text = re.sub(pattern, replacement, text)
     return text

@@ -1,4 +1,4 @@
-"""Lists the backups in a file, folder or URL by the time at which they were taken, and tells their clusters apart."""
+"""Lists the backups in a file, directory or URL by creation time, and groups them by cluster."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from snapkit.archive.locations import BackupAccess, Location, list_backups
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.snapshot import open_snapshot
 
-MAX_REMOTE = 50  # of the newest objects in a bucket whose header is read; each takes a request
+MAX_REMOTE = 50  # headers are read for this many of a bucket's newest objects; each takes a request
 
 
 @dataclass(frozen=True, slots=True)
 class Backup:
-    """A backup file, with what its header says."""
+    """A backup file, with the metadata from its header."""
 
     location: Location
     time: datetime  # when it was taken; if its header is damaged, when the file was modified
@@ -63,18 +63,21 @@ def _read_header(location: Location, identity: Identity | None) -> Backup:
     try:
         with open_decrypted(location.address, identity, on_encrypted=lambda: layers.append(True)) as stream:
             meta = read_meta(stream)
-    except (IdentityMissingError, IdentityError):  # Otherwise an older plain backup would silently count as the newest.
+    except (
+        IdentityMissingError,
+        IdentityError,
+    ):  # Otherwise an older unencrypted backup would silently count as the newest.
         raise
-    except (OSError, SnapshotError):  # `verify` says why
+    except (OSError, SnapshotError):  # `verify` reports the reason
         return Backup(location, modified, encrypted=bool(layers))
     servers = frozenset(str(server.get("ID")) for server in (meta.get("Configuration") or {}).get("Servers") or ())
     return Backup(location, created_time(str(meta.get("ID", ""))) or modified, servers, bool(layers))
 
 
-def of_one_cluster(backups: list[Backup], identity: Identity | None, live_id: str) -> list[Backup]:
-    """Return the backups of the live cluster, or all if they are of one cluster. Otherwise raise an error.
+def filter_by_cluster(backups: list[Backup], identity: Identity | None, live_id: str) -> list[Backup]:
+    """Return the backups of the live cluster, or all if they are from one cluster. Otherwise raise an error.
 
-    Backups with the same servers are of the same cluster, so only one of them is opened.
+    Backups with the same servers are from the same cluster, so only one of them is opened.
     """
     if len({backup.servers for backup in backups if backup.servers}) < 2:
         return backups
@@ -94,7 +97,7 @@ def of_one_cluster(backups: list[Backup], identity: Identity | None, live_id: st
         candidates = {live_id}
     if len(candidates) > 1:
         files = "; ".join(f"{newest[cluster].name} of cluster {cluster[:8]}" for cluster in sorted(candidates))
-        message = f"The backups are of several clusters. The newest are: {files}."
+        message = f"The backups are from several clusters. The newest are: {files}."
         raise SnapshotError(message, "", "Set `backup` to one file, or to a pattern such as `/backups/prod-*`.")
     others = {servers for servers, cluster in cluster_of.items() if cluster not in candidates}
     return [backup for backup in backups if backup.servers not in others]

@@ -1,4 +1,4 @@
-"""Reads a runbook's inputs: parameters as papermill passes them, and answers to prompts."""
+"""Reads a runbook's inputs: parameters as papermill passes them, and input from prompts."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from functools import partial
 from snapkit.errors import SnapshotError
 from snapkit.restore.plan import CONFIRMED
 
-_TYPED: dict[str, str] = {}
+_ENTERED_SECRETS: dict[str, str] = {}
 
 
 def as_list(value: str | Iterable[str] | None) -> list[str]:
@@ -65,20 +65,20 @@ def in_notebook() -> bool:
 
 def remembered(purpose: str) -> str:
     """Return the secret that was last typed for a purpose in this process, so that Run All need not ask again."""
-    return _TYPED.get(purpose, "")
+    return _ENTERED_SECRETS.get(purpose, "")
 
 
 def ask_secret(question: str, purpose: str) -> str:
     """Return a secret from a prompt, or "", and remember it."""
-    _TYPED[purpose] = ask(question, secret=True) or ""
-    return _TYPED[purpose]
+    _ENTERED_SECRETS[purpose] = ask(question, secret=True) or ""
+    return _ENTERED_SECRETS[purpose]
 
 
 def ask(question: str, *, secret: bool = False) -> str | None:
-    """Return the answer to a prompt. None if nobody can answer, as under papermill, nbval or cron."""
+    """Return the input from a prompt. None in a non-interactive session, as under papermill, nbval or cron."""
     if not in_notebook() and not sys.stdin.isatty():
         return None
     try:
         return (getpass.getpass(question) if secret else input(question)).strip()
-    except (NotImplementedError, EOFError):  # the kernel's client has no keyboard
+    except (NotImplementedError, EOFError):  # the kernel's client does not support stdin
         return None

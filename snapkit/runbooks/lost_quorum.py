@@ -21,12 +21,12 @@ from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.verdict import Code, Table, Verdict
 from snapkit.snapshot import open_snapshot
 
-GOSSIP = 90.0  # seconds in which the servers notice that others have failed
+GOSSIP_TIMEOUT = 90.0  # seconds in which the servers notice that others have failed
 
 
 @dataclass(frozen=True, slots=True)
 class Survivor:
-    """A server that answers."""
+    """A server that responds."""
 
     client: Client
     name: str
@@ -39,7 +39,7 @@ class Survivor:
 class LostQuorum(Runbook):
     """Let the remaining servers form a cluster again, with `peers.json`. See `Runbook` for the parameters."""
 
-    survivors: Sequence[Survivor] = ()  #: The servers that answer, the most recent log first
+    survivors: Sequence[Survivor] = ()  #: The servers that respond, the most recent log first
     _lost: Sequence[str] = ()
     _has_leader = False
 
@@ -49,10 +49,10 @@ class LostQuorum(Runbook):
 
     @step("Find the surviving servers")
     def find_survivors(self, servers: str | Sequence[str] = ()) -> Verdict:
-        """Ask each server for its Raft state, and fail if a server runs that was not named.
+        """Query each server's Raft state, and fail if a running server is not in `servers`.
 
         Args:
-            servers: The HTTP addresses of the other servers. Those that don't answer count as lost.
+            servers: The HTTP addresses of the other servers. Those that don't respond count as lost.
         """
         if self.practice:
             from snapkit.server.cluster import Faults  # needs the extra `serve`
@@ -60,51 +60,51 @@ class LostQuorum(Runbook):
             self.served.faults = Faults(no_leader=True)
         self.client = self.log_in()
         peers = self.client.get("/v1/operator/raft/configuration", stale=True).value["Servers"]
-        found = [self._ask(self.client, peers)]
+        responding = [self._query_server(self.client, peers)]
         for address in [] if self.practice else as_list(servers):
             client = self.client.at(address)
             try:
-                found.append(self._ask(client, peers))
+                responding.append(self._query_server(client, peers))
             except ClusterError as error:
-                if isinstance(error, ServerError | TLSError):  # Something runs there.
+                if isinstance(error, ServerError | TLSError):  # a server is listening there
                     raise
         self.survivors = sorted(
-            {each.id: each for each in found}.values(), key=lambda each: each.position, reverse=True
+            {each.id: each for each in responding}.values(), key=lambda each: each.position, reverse=True
         )
         alive = {survivor.id for survivor in self.survivors}
         self._lost = [f"{peer['Node']} ({peer['Address']})" for peer in peers if peer["ID"] not in alive]
-        rows: list[Sequence[object]] = [(f"{s.name} ({s.rpc})", "answers", s.position[1]) for s in self.survivors]
+        rows: list[Sequence[object]] = [(f"{s.name} ({s.rpc})", "responding", s.position[1]) for s in self.survivors]
         table = Table(
-            "Servers", ("Server", "State", "Last Raft index"), rows + [(n, "no answer", "") for n in self._lost]
+            "Servers", ("Server", "State", "Last Raft index"), rows + [(n, "no response", "") for n in self._lost]
         )
         self._has_leader = bool(self._leader())
         if self._has_leader:
             return self.ok("The cluster has a leader, so it needs no peers.json. The next steps only check it.")
-        if unnamed := self.wait_until_empty(self._unnamed, GOSSIP):
+        if unlisted := self.wait_until_empty(self._unlisted_servers, GOSSIP_TIMEOUT):
             advice = "Add their HTTP addresses to `servers`. If they have only just failed, run this cell again."
-            self.fail(f"Nomad lists more servers as alive: {', '.join(unnamed)}.", advice, table)
+            self.fail(f"Nomad lists more servers as alive: {', '.join(unlisted)}.", advice, table)
         voters = {peer["ID"] for peer in peers if peer["Voter"]}
-        text = f"There is no leader. {len(alive & voters)} of {counted(len(voters), 'voter')} answered"
+        text = f"There is no leader. {len(alive & voters)} of {counted(len(voters), 'voter')} responded"
         if len(alive & voters) > len(voters) // 2 and not self.practice:
             advice = "Check the network between them, and their logs. peers.json would not help."
             self.fail(f"{text}, which is a quorum.", advice, table)
         return self.ok(f"{text}.", table)
 
-    def _ask(self, client: Client, peers: Sequence[dict[str, Any]]) -> Survivor:
-        about = client.get("/v1/agent/self").value
-        raft, tags = about["stats"].get("raft"), about["member"].get("Tags") or {}
+    def _query_server(self, client: Client, peers: Sequence[dict[str, Any]]) -> Survivor:
+        agent = client.get("/v1/agent/self").value
+        raft, tags = agent["stats"].get("raft"), agent["member"].get("Tags") or {}
         rpc = f"{tags.get('rpc_addr')}:{tags.get('port')}"
         peer = next((peer for peer in peers if peer["ID"] in (tags.get("id"), rpc)), None)
         if raft is None or peer is None:
-            advice = "Name only servers that were in the cluster, by their own addresses. Keep new servers stopped."
+            advice = "List only servers that were in the cluster, by their direct addresses. Keep new servers stopped."
             self.fail(f"{client.address} is not a server in the Raft configuration.", advice)
         position = int(raft["last_log_term"]), int(raft["last_log_index"])
-        config = about["config"]
+        config = agent["config"]
         data_dir = (config.get("Server") or {}).get("DataDir") or f"{config.get('DataDir') or 'DATA_DIR'}/server"
-        return Survivor(client, about["member"]["Name"], peer["ID"], peer["Address"], position, data_dir)
+        return Survivor(client, agent["member"]["Name"], peer["ID"], peer["Address"], position, data_dir)
 
-    def _unnamed(self) -> list[str]:
-        """Return the servers that gossip lists as alive, and that have not answered."""
+    def _unlisted_servers(self) -> list[str]:
+        """Return the servers that gossip lists as alive, and that have not responded."""
         known = {survivor.name for survivor in self.survivors}
         return [s.name for s in region_servers(self.client)[1] if s.status == "alive" and s.name not in known]
 
@@ -135,7 +135,7 @@ class LostQuorum(Runbook):
 
     @step("Generate peers.json", after="Save the state")
     def write_peers(self) -> Verdict:
-        """Write `peers.json` to the work folder, and show the commands for each survivor."""
+        """Write `peers.json` to the work directory, and show the commands for each survivor."""
         if self._has_leader:
             return self.ok("No peers.json was written, because the cluster has a leader.")
         names = ", ".join(survivor.name for survivor in self.survivors)
@@ -147,10 +147,10 @@ class LostQuorum(Runbook):
             f"1. Stop Nomad on all of these: {names}. Keep the lost servers off.",
         ]
         for survivor in self.survivors:
-            folder = survivor.data_dir
-            backup, raft = shlex.quote(f"{folder}.before-peers"), shlex.quote(f"{folder}/raft")
+            directory = survivor.data_dir
+            backup, raft = shlex.quote(f"{directory}.before-peers"), shlex.quote(f"{directory}/raft")
             commands = [
-                f"cp -a {shlex.quote(folder)} {backup}",
+                f"cp -a {shlex.quote(directory)} {backup}",
                 f"cp peers.json {raft}/",
                 f"chown --reference={raft} {raft}/peers.json",
             ]
@@ -164,14 +164,14 @@ class LostQuorum(Runbook):
         if self.practice:
             return self.not_tried("A served snapshot can't be restarted with a peers.json.")
         if self.wait_until_empty(lambda: [] if self._leader() else ["no leader"]):
-            advice = f"Install {self.work / 'peers.json'} as the previous step says. Then run this cell again."
+            advice = f"Install {self.work / 'peers.json'} as described in the previous step. Then run this cell again."
             self.fail(f"There is no leader after {self.timeout:g} seconds.", advice)
         peers = self.client.get("/v1/operator/raft/configuration").value["Servers"]
         table = Table(
             "Servers", ("Server", "Address", "Leader"), [(p["Node"], p["Address"], p["Leader"]) for p in peers]
         )
         if missing := [s.name for s in self.survivors if s.id not in {peer["ID"] for peer in peers}]:
-            self.fail(f"These survivors are not in the cluster: {', '.join(missing)}.", "See their logs.", table)
+            self.fail(f"These survivors are not in the cluster: {', '.join(missing)}.", "Check their logs.", table)
         text = f"The cluster has a leader and {counted(len(peers), 'server')}."
         if self._saved.exists():
             with open_snapshot(self._saved) as saved, self.client.snapshot() as live:
@@ -180,5 +180,5 @@ class LostQuorum(Runbook):
                     advice = f"Restore {self._saved} with the runbook restore-cluster."
                     self.fail(f"{text} But it has lost the saved state.", advice, table)
             text += " It has the saved state."
-        more = "Add servers with empty data directories, one at a time, until there are three or five."
-        return self.ok(text, table, more if len(peers) < 3 else "", warn=len(peers) < 3)
+        growth_advice = "Add servers with empty data directories, one at a time, until there are three or five."
+        return self.ok(text, table, growth_advice if len(peers) < 3 else "", warn=len(peers) < 3)

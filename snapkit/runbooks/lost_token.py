@@ -19,9 +19,9 @@ from snapkit.runbooks.verdict import Code, Table, Verdict
 from snapkit.snapshot import Snapshot
 
 ANY_MANAGEMENT = "management"  # the value of `leaked` for an unknown management token, or for a stolen backup
-MAX_BACKUPS = 5  # whose tokens are tried, the newest first
+MAX_BACKUPS = 5  # tokens are tried from this many of the newest backups
 _RESET = (
-    "Without a token from a backup, reset the ACL bootstrap. This needs a login on the leader:",
+    "Without a token from a backup, reset the ACL bootstrap. This needs shell access to the leader:",
     Code(
         "nomad acl bootstrap   # fails, and prints a reset index\n"
         "echo INDEX > DATA_DIR/server/acl-bootstrap-reset   # on the leader\n"
@@ -52,10 +52,10 @@ class LostToken(Runbook):
     @step("Regain access")
     def regain_access(self) -> Verdict:
         """Find a management token that the cluster accepts: your own, or one from a backup."""
-        own = [] if self.practice else list(self.known_tokens())
+        own_secrets = [] if self.practice else list(self.known_tokens())
         if self._token_file.exists():
-            own.insert(0, self._token_file.read_text(encoding="utf-8"))
-        client, self._borrowed, tried = self.management_client(own), "", set()
+            own_secrets.insert(0, self._token_file.read_text(encoding="utf-8"))
+        client, self._borrowed, tried = self.management_client(own_secrets), "", set()
         for name, snapshot in self._backups() if client is None else ():
             for token in management_tokens(snapshot, self.now):
                 if client is None and token not in tried:
@@ -93,15 +93,15 @@ class LostToken(Runbook):
 
     @step("Create your own token", after="Regain access")
     def create_token(self, name: str = "on-call") -> Verdict:
-        """Create a management token if access came from a backup, and save its secret in the work folder.
+        """Create a management token if access came from a backup, and save its secret in the work directory.
 
         Args:
             name: The name of the new token.
         """
-        use = Code(f"export NOMAD_TOKEN=$(cat {shlex.quote(str(self._token_file))})")
+        export_command = Code(f"export NOMAD_TOKEN=$(cat {shlex.quote(str(self._token_file))})")
         if not self._borrowed:
             return self.ok(
-                "You have a management token, so none was created.", use if self._token_file.exists() else ""
+                "You have a management token, so none was created.", export_command if self._token_file.exists() else ""
             )
         self.require_confirmation(f'This creates the management token "{name}".')
         with atomic(self._token_file, overwrite=True) as file:  # first, so that no token is created that can't be saved
@@ -112,7 +112,10 @@ class LostToken(Runbook):
             self._replacements[token["AccessorID"]] = "NEW-ACCESSOR"
         text = f'Created the token "{self.client.self_token()["Name"]}" ({token["AccessorID"]}), and logged in with it.'
         return self.ok(
-            text, "To use it in a shell:", use, "Move the secret to your password manager, and delete the file."
+            text,
+            "To use it in a shell:",
+            export_command,
+            "Move the secret to your password manager, and delete the file.",
         )
 
     @step("List what to rotate", after="Regain access")
@@ -125,12 +128,14 @@ class LostToken(Runbook):
         leaked = str(leaked or (ANY_MANAGEMENT if self.practice else ""))
         if not leaked:
             return self.ok(
-                "Nothing was listed, because `leaked` is empty.", "If somebody else may have the token, set it."
+                "Nothing was listed, because `leaked` is empty.", "If someone else may have the token, set it."
             )
         with ExitStack() as stack:
             live = stack.enter_context(self.client.snapshot())
-            accessor, rights = (None, live) if leaked == ANY_MANAGEMENT else self._accessor(leaked, stack, live)
-            secrets = secrets_to_rotate(live, accessor, rights_from=rights, now=self.now)
+            accessor, permissions_source = (
+                (None, live) if leaked == ANY_MANAGEMENT else self._accessor(leaked, stack, live)
+            )
+            secrets = secrets_to_rotate(live, accessor, rights_from=permissions_source, now=self.now)
             is_valid = (accessor,) in live.records("acl_tokens")
         details: list[str | Table | Code] = []
         if accessor and is_valid:
@@ -146,7 +151,7 @@ class LostToken(Runbook):
             rows = list(group[["Name", "What", "Why"]].itertuples(index=False, name=None))
             details += [
                 f"{number}. {group['How'].iloc[0]}",
-                Table(f"{kind}s".capitalize(), ("Name", "What", "Why"), rows),
+                Table(f"{kind}s".capitalize(), ("Name", "Description", "Reason"), rows),
             ]
         counts = ", ".join(
             counted(count, str(kind)) for kind, count in secrets.groupby("Kind", sort=False).size().items()

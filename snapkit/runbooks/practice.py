@@ -19,20 +19,20 @@ _PATHS = {"jobs": "/v1/job/", "variables": "/v1/var/"}
 
 
 def sample() -> Path:
-    """Return the backup that a runbook practises on by default."""
+    """Return the backup that a runbook uses for practice by default."""
     return shared("data") / "v2.0.5" / "thursday.snap"
 
 
-def victims(snapshot: Snapshot, keystore: Path | None) -> list[tuple[str, ...]]:
-    """Choose a service job and a decryptable variable to delete, if possible of one namespace."""
+def objects_to_delete(snapshot: Snapshot, keystore: Path | None) -> list[tuple[str, ...]]:
+    """Choose a service job and a decryptable variable to delete, from one namespace if possible."""
     jobs = snapshot.objects("jobs", dict.fromkeys(("Namespace", "ID", "Type", "Status")))
     running = [job for job in jobs if job["Type"] == "service" and job["Status"] == "running"]
     chosen = sorted(("jobs", str(job["Namespace"]), str(job["ID"])) for job in running)[-1:]
     variables: list[tuple[str, ...]] = []
     with suppress(SnapshotError):  # no key
         variables = sorted(("variables", *key) for key in snapshot.unlock(keystore)["Items"].dropna().index)
-    nearby = [variable for variable in variables if chosen and variable[1] == chosen[0][1]]
-    return [*chosen, *(nearby or variables)[:1]]
+    same_namespace = [variable for variable in variables if chosen and variable[1] == chosen[0][1]]
+    return [*chosen, *(same_namespace or variables)[:1]]
 
 
 def delete(cluster: ServedCluster, objects: Iterable[tuple[str, ...]]) -> list[tuple[str, ...]]:

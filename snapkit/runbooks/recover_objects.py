@@ -17,7 +17,7 @@ from snapkit.restore.recover import RecoverError, Recovery, recover
 from snapkit.restore.selection import TABLES, TableAndKey, finished_jobs, is_pattern, matching, parse
 from snapkit.restore.workloads import running_jobs
 from snapkit.runbooks.inputs import as_flag, as_list
-from snapkit.runbooks.practice import delete, victims
+from snapkit.runbooks.practice import delete, objects_to_delete
 from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.verdict import Table, Verdict
 from snapkit.snapshot import Snapshot
@@ -27,50 +27,50 @@ _ACTIONS = {
     "create": "comes back",
     "update": "changes",
     "same": "unchanged",
-    "skip": "differs, and is left alone",
+    "skip": "differs, skipped",
     "keep": "conflict",
     "blocked": "error",
 }
 
 
 class RecoverObjects(Runbook):
-    """Bring back single objects from a backup, and change nothing else. See `Runbook` for the parameters."""
+    """Recover individual objects from a backup, and change nothing else. See `Runbook` for the parameters."""
 
     recovery: Recovery  #: The dry run of the plan
     keeps_files = False
     _objects: Sequence[str] = ()
     _overwrite = False
     _renamed: Collection[tuple[str, ...]] = ()  # written objects that got new IDs, so they still look missing
-    _staged: Sequence[tuple[str, ...]] | None = None  # what a practice run has deleted
+    _staged: Sequence[tuple[str, ...]] | None = None  # the objects that a practice run has deleted
 
     @step("What is missing?", after="Choose the backup")
     def list_missing(self, objects: str | Sequence[str] = ()) -> Verdict:
         """List the objects of the backup that were deleted or changed since.
 
         Args:
-            objects: What a practice run deletes first. Default: a job and a variable.
+            objects: The objects that a practice run deletes first. Default: a job and a variable.
         """
         with self.open_backup() as backup:
             if self.practice and self._staged is None:
                 self._staged = delete(
-                    self.served, _selected(backup, as_list(objects)) or victims(backup, self.keystore)
+                    self.served, _selected(backup, as_list(objects)) or objects_to_delete(backup, self.keystore)
                 )
             finished = finished_jobs(backup)
             with self.client.snapshot() as live:
-                found = [e for e in effects(live, backup) if e.table in TABLES and (e.table, *e.key) not in finished]
-                is_other = live.meta.cluster_id != backup.meta.cluster_id
-        words = {"comes back": "deleted", "changes": "changed"}
+                changes = [e for e in effects(live, backup) if e.table in TABLES and (e.table, *e.key) not in finished]
+                is_other_cluster = live.meta.cluster_id != backup.meta.cluster_id
+        labels = {"comes back": "deleted", "changes": "changed"}
         rows = sorted(
-            (words[e.happens], key_text((e.table, *e.key)), e.name, e.text) for e in found if e.happens in words
+            (labels[e.happens], key_text((e.table, *e.key)), e.name, e.text) for e in changes if e.happens in labels
         )
         rows.sort(key=lambda row: row[0] != "deleted")
         counts = Counter(row[0] for row in rows)
         text = f"Since the backup: {counted(counts['deleted'], 'object')} deleted and {counts['changed']:,} changed."
-        notes = ["The backup is from another cluster." if is_other else ""]
+        notes = ["The backup is from another cluster." if is_other_cluster else ""]
         if not counts["deleted"]:
             notes.append("If something is missing, it was deleted before this backup. Set `backup` to an older file.")
         table = Table("Objects", ("Since the backup", "Object", "Name", "Fields"), rows)
-        return self.ok(text, *notes, table, warn=is_other)
+        return self.ok(text, *notes, table, warn=is_other_cluster)
 
     def _recover(self, objects: Sequence[TableAndKey], *, dry_run: bool) -> Recovery:
         with self.open_backup() as backup:
@@ -84,7 +84,7 @@ class RecoverObjects(Runbook):
 
     @step("Plan", after="What is missing?")
     def plan(self, objects: str | Sequence[str] = (), overwrite: bool = False) -> Verdict:
-        """Show what will be written, and write nothing.
+        """Show the planned writes in a dry run.
 
         Args:
             objects: Names and patterns, such as `jobs/billing/api` or `*/billing/*`.
@@ -101,7 +101,9 @@ class RecoverObjects(Runbook):
         if (steps["Action"] == "keep").any():
             self.fail(self.recovery.summary, "To replace the live objects, set `overwrite = True`.", *details)
         if (steps["Action"] == "blocked").any():
-            self.fail(self.recovery.summary, "See the notes. Add what is needed to `objects`, or narrow it.", *details)
+            self.fail(
+                self.recovery.summary, "See the notes. Add the dependencies to `objects`, or narrow it.", *details
+            )
         return self.ok(self.recovery.summary, *details, warn=(steps["Action"] == "skip").any())
 
     @step("Recover", after="Plan")
@@ -116,23 +118,23 @@ class RecoverObjects(Runbook):
             f"This writes {counted(len(writes), 'object')}: {listed(list(map(key_text, writes)), 10)}."
         )
         try:
-            done = self._recover(writes, dry_run=False)
+            result = self._recover(writes, dry_run=False)
         except RecoverError as error:
-            details = [self._note_writes(error.recovery)] if error.recovery else []
+            details = [self._record_writes(error.recovery)] if error.recovery else []
             self.fail(f"{error.place}: {error.message}", error.advice, *details)
-        tokens = done.tokens()
+        tokens = result.tokens()
         rows = list(zip(tokens["Name"], tokens["NewAccessorID"], strict=True))
         new_tokens = Table("New tokens. `nomad acl token info ACCESSOR` shows a secret", ("Name", "Accessor"), rows)
         if self.practice:  # the IDs are random
             new_tokens = Table(new_tokens.title, ("Name",), [row[:1] for row in rows])
-        return self.ok(f"{done.summary}.", self._note_writes(done), new_tokens)
+        return self.ok(f"{result.summary}.", self._record_writes(result), new_tokens)
 
-    def _note_writes(self, done: Recovery) -> Table:
-        """Remember what must not be created again, and return the table of results."""
-        steps = done.steps
+    def _record_writes(self, result: Recovery) -> Table:
+        """Remember the objects that must not be created again, and return the table of results."""
+        steps = result.steps
         renamed = steps[steps["Table"].isin(_NEW_IDS) & (steps["Result"] == "written") & (steps["Action"] == "create")]
         self._renamed = {*self._renamed, *_keys(renamed)}
-        return _steps_table(done)
+        return _steps_table(result)
 
     def _writes(self, dry_run: Recovery) -> list[tuple[str, ...]]:
         keys = _keys(dry_run.steps[dry_run.steps["Action"].isin(("create", "update"))])
@@ -141,15 +143,15 @@ class RecoverObjects(Runbook):
     @step("Check", after="Recover")
     def check(self) -> Verdict:
         """Read the selected objects again, and compare them with the backup."""
-        again = self._recover(self._objects, dry_run=True)
-        if missing := list(map(key_text, self._writes(again))):
+        dry_run = self._recover(self._objects, dry_run=True)
+        if missing := list(map(key_text, self._writes(dry_run))):
             self.fail(
-                f"These are missing or differ: {listed(missing, 10)}.", "Run all cells again.", _steps_table(again)
+                f"These are missing or differ: {listed(missing, 10)}.", "Run all cells again.", _steps_table(dry_run)
             )
-        actions = Counter(again.steps["Action"])
+        actions = Counter(dry_run.steps["Action"])
         text = f"Selected objects that match the backup: {actions.total() - actions['skip']:,} of {actions.total():,}."
         if actions["skip"]:
-            text += f" {actions['skip']:,} changed since, and stayed as they are."
+            text += f" {actions['skip']:,} changed since, and were skipped."
         return self.ok(text)
 
     @step("Wait for the jobs", after="Check")
@@ -176,11 +178,13 @@ class RecoverObjects(Runbook):
 
 def _selected(backup: Snapshot, objects: Sequence[str]) -> list[tuple[str, ...]]:
     """Return the objects of a backup that some names and patterns select."""
-    found: list[tuple[str, ...]] = []
-    for wanted in map(parse, objects):
+    selected: list[tuple[str, ...]] = []
+    for selector in map(parse, objects):
         with suppress(SnapshotError):  # the plan reports it
-            found += matching(backup, wanted) if is_pattern(backup, wanted) else [(wanted[0], *backup.find(*wanted))]
-    return list(dict.fromkeys(found))
+            selected += (
+                matching(backup, selector) if is_pattern(backup, selector) else [(selector[0], *backup.find(*selector))]
+            )
+    return list(dict.fromkeys(selected))
 
 
 def _keys(steps: pd.DataFrame) -> list[tuple[str, ...]]:
@@ -191,7 +195,7 @@ def _steps_table(recovery: Recovery) -> Table:
     columns = recovery.steps[["Result", "Action", "Table", "Target", "Note"]].itertuples(index=False)
     rows = [(result or _ACTIONS[action], key_text((table, *key)), note) for result, action, table, key, note in columns]
     rows.sort(key=lambda row: row[0] == "unchanged")
-    return Table("Objects", ("What", "Object", "Note"), rows)
+    return Table("Objects", ("Action", "Object", "Note"), rows)
 
 
 def _fields_table(recovery: Recovery) -> Table:

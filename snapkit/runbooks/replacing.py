@@ -1,4 +1,4 @@
-"""What restore-cluster and undo-restore share: the journal, the tokens, and the steps after the state was replaced."""
+"""The shared parts of restore-cluster and undo-restore: the journal, the tokens, and the steps after the upload."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from snapkit.restore.journal import JournalEntry, newest_restore, read
 from snapkit.restore.options import TIMEOUT
 from snapkit.restore.plan import CONFIRMED
 from snapkit.restore.restore import Outcome, resume
-from snapkit.restore.workloads import LASTING_TYPES, JobKey, Workloads, running_jobs
+from snapkit.restore.workloads import LONG_RUNNING_TYPES, JobKey, Workloads, running_jobs
 from snapkit.runbooks.inputs import as_list
 from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.tokens import Token, management_tokens
@@ -34,16 +34,16 @@ _LATER_CHECKS = ("check.job-", "check.node-", "check.server-", "check.evals-pend
 
 
 def newest_journal(folders: Iterable[Path]) -> Path | None:
-    """Return the journal that was written last in these folders."""
+    """Return the journal that was written last in these directories."""
     journals = [path for folder in folders for path in folder.glob("restore*.jsonl")]
     return max(journals, key=lambda path: path.stat().st_mtime_ns, default=None)
 
 
-def beginning(journal: Path) -> JournalEntry:
+def begin_entry(journal: Path) -> JournalEntry:
     """Return the first line of the newest restore in a journal."""
     entries = newest_restore(read(journal))
     if not entries or not {"address", "archive", "source", "safety", "plan"} <= entries[0].about.keys():
-        raise SnapshotError("The file is not the journal of a restore.", str(journal), "Name another file.")
+        raise SnapshotError("The file is not the journal of a restore.", str(journal), "Specify another file.")
     return entries[0]
 
 
@@ -66,42 +66,42 @@ class Replacing(Runbook):
         raise NotImplementedError
 
     def find_journal(self) -> Path | None:
-        """Return the journal of an earlier restore that this run is about."""
+        """Return the journal of an earlier restore that this run continues."""
         raise NotImplementedError
 
     def known_tokens(self) -> Iterator[str]:
-        """Yield the secrets to try. After a restore into this address, only those of its two states can work."""
+        """Yield the secrets to try. After a restore into this address, only tokens from its two states work."""
         yield from super().known_tokens()
         if (journal := self.find_journal()) is None:
             return
-        begun = beginning(journal).about
-        if begun["address"] == self.client_with("").address:
-            for source in filter(None, (begun["source"], begun["safety"])):
+        details = begin_entry(journal).about
+        if details["address"] == self.client_with("").address:
+            for source in filter(None, (details["source"], details["safety"])):
                 tokens = []
                 with suppress(SnapshotError), open_snapshot(source, identity=self.identity) as snapshot:
                     tokens = management_tokens(snapshot, self.now)
                 yield from (token.secret for token in tokens)
 
     def require_same_cluster(self, journal: Path) -> None:
-        """Fail unless the journal is about these servers. A copy of a cluster has the same cluster ID."""
-        begun = beginning(journal).about
-        if begun["address"] == self.client.address:
+        """Fail unless the journal belongs to these servers. A copy of a cluster has the same cluster ID."""
+        details = begin_entry(journal).about
+        if details["address"] == self.client.address:
             return
-        saved = journal.with_name(Path(begun["safety"]).name)
+        saved = journal.with_name(Path(details["safety"]).name)
         with suppress(SnapshotError), open_snapshot(saved) as before, self.client.snapshot() as live:
             if {server["ID"] for server in before.meta.servers} & {server["ID"] for server in live.meta.servers}:
                 return
-        message = f"The journal {journal} is about other servers, at {begun['address']}."
+        message = f"The journal {journal} belongs to other servers, at {details['address']}."
         self.fail(message, "Check the parameters `address` and `work`.")
 
     def choose_successor(self) -> str:
-        """Choose a token of the wanted state if it lacks the operator's. Return a paragraph about that, or ""."""
-        self._successor, own = None, ""
+        """Choose a token from the restored state if it lacks the operator's. Return a paragraph about that, or ""."""
+        self._successor, own_secret = None, ""
         with suppress(ServerError):  # without ACLs
-            own = self.client.self_token(reveal=True).get("SecretID") or ""
-        with self.open_wanted() as wanted:
-            tokens = {token.secret: token for token in management_tokens(wanted, self.now)}
-        if self.practice or not own or not tokens or own in tokens:
+            own_secret = self.client.self_token(reveal=True).get("SecretID") or ""
+        with self.open_wanted() as expected:
+            tokens = {token.secret: token for token in management_tokens(expected, self.now)}
+        if self.practice or not own_secret or not tokens or own_secret in tokens:
             return ""
         given = [tokens[secret] for secret in super().known_tokens() if secret in tokens]
         self._successor = given[0] if given else next(iter(tokens.values()))
@@ -120,7 +120,7 @@ class Replacing(Runbook):
         return options
 
     def check_again(self, **more: Any) -> Outcome:
-        """Compare the cluster with the wanted state again."""
+        """Compare the cluster with the expected state again."""
         assert self.journal is not None
         self.outcome = resume(self.client, self.journal, **(self.options(0) | more))
         return self.outcome
@@ -134,9 +134,9 @@ class Replacing(Runbook):
         """Return the verdict on the state after an upload."""
         outcome = self.outcome
         self.switch_token()
-        with self.open_wanted() as wanted:
-            if wanted.meta.cluster_id not in (None, self.cluster_id) and outcome.state_ok:
-                self.cluster_id = wanted.meta.cluster_id or ""
+        with self.open_wanted() as expected:
+            if expected.meta.cluster_id not in (None, self.cluster_id) and outcome.state_ok:
+                self.cluster_id = expected.meta.cluster_id or ""
                 text += f" Its ID is now {self.cluster_id[:CONFIRMED]}."
         findings = outcome.report.finding_list if outcome.report else ()
         table = self.findings("Findings", (f for f in findings if not f.check.startswith(_LATER_CHECKS)))
@@ -146,65 +146,66 @@ class Replacing(Runbook):
         if self._only_lacks_keystore():
             return self.not_tried(f"{text} But its variables were not read: set `keystore` to decrypt them.", files)
         if not outcome.state_ok or outcome.report is None:
-            advice = "See the findings. To restore once more, set `work` to a new folder."
+            advice = "See the findings. To restore once more, set `work` to a new directory."
             self.fail(outcome.message, advice, table, files)
         return self.ok(text, *details, table, files, warn=warn or any(row[1] != "check.index" for row in table.rows))
 
     def _only_lacks_keystore(self) -> bool:
-        """Whether the state is right, except that a practice cluster has none of the keys that real servers have."""
+        """Whether the state is correct, except that a practice cluster has none of the keys that real servers have."""
         findings = self.outcome.report.finding_list if self.outcome.report else ()
         errors = {f.check for f in findings if f.severity == "error" and not f.check.startswith("check.job-")}
         return self.practice and self.keystore is None and errors == {"check.variable"}
 
     def _require_confirmation_again(self, change: str) -> None:
-        """Ask for a confirmation. The cluster's ID from before the restore is as good as its present one."""
+        """Require a confirmation. The cluster IDs from before and after the restore are both accepted."""
         assert self.journal is not None
-        plan = beginning(self.journal).about["plan"]
-        present = self.cluster_id
-        self.require_confirmation(change, present, plan["confirmation"], plan["archive"]["cluster_id"] or present)
+        plan = begin_entry(self.journal).about["plan"]
+        current_id = self.cluster_id
+        self.require_confirmation(change, current_id, plan["confirmation"], plan["archive"]["cluster_id"] or current_id)
 
     @step("Wait for the clients", after=REPLACE)
     def wait_for_clients(self) -> Verdict:
-        """Wait until each client that was ready in the restored state answers, or Nomad has marked it as down."""
+        """Wait until each client that was ready in the restored state responds, or Nomad has marked it as down."""
         if self.practice:
             return self.not_tried("A served snapshot has no clients that could connect.")
-        with self.open_wanted() as wanted:
-            nodes = wanted.table("nodes", ["Name", "Status"])
+        with self.open_wanted() as expected:
+            nodes = expected.table("nodes", ["Name", "Status"])
         names = {str(node): str(name) for node, name in nodes["Name"][nodes["Status"] == "ready"].items()}
         deadline, missing = time.monotonic() + self.timeout, set(names)
         while True:
             missing = wait_for_connections(self.client, missing, min(deadline, time.monotonic() + 5))
             status = {node["ID"]: node["Status"] for node in self.client.nodes()}
-            silent = [node for node in missing if status.get(node) in ("ready", "initializing")]
-            if not silent or time.monotonic() >= deadline:
+            unresponsive = [node for node in missing if status.get(node) in ("ready", "initializing")]
+            if not unresponsive or time.monotonic() >= deadline:
                 break
         rows = sorted((names[node], node, status.get(node, "gone")) for node in missing)
-        table = Table("Clients that do not answer", ("Client", "ID", "Status in Nomad"), rows)
-        text = f"{len(names) - len(missing):,} of {counted(len(names), 'client')} answered."
-        if silent:
+        table = Table("Unresponsive clients", ("Client", "ID", "Status in Nomad"), rows)
+        text = f"{len(names) - len(missing):,} of {counted(len(names), 'client')} responded."
+        if unresponsive:
             advice = (
-                "Check that the others run, and know the addresses of these servers. If they are gone, Nomad moves "
-                "their jobs 5 minutes after the restore. Then run this cell again. The next cells work meanwhile."
+                "Check that the others are running and configured with these servers. If they are lost, Nomad moves "
+                "their jobs 5 minutes after the restore. Then run this cell again. "
+                "You can run the next cells in the meantime."
             )
             self.fail(text, advice, table)
         return self.ok(text if names else "The restored state has no clients.", table, warn=missing)
 
     @step("Restart jobs", after=REPLACE)
     def restart_jobs(self, restart: str | Sequence[str] = ()) -> Verdict:
-        """Restart the service and system jobs whose processes are gone, and wait until they run.
+        """Restart service and system jobs whose processes no longer exist, and wait for them to run.
 
         Args:
             restart: More jobs to restart if they may not be running, such as batch jobs: `NAMESPACE/JOB`.
         """
-        with self.open_wanted() as wanted:
-            expected = running_jobs(wanted)
+        with self.open_wanted() as snapshot:
+            expected = running_jobs(snapshot)
         deadline, restarted = time.monotonic() + self.timeout, set[JobKey]()
         workloads = self._workloads()
         while True:
-            doubtful = {
+            uncertain = {
                 name for a in workloads.allocations if a.state not in ("running", "starting") for name in a.job_names
             }
-            named = [name for name in as_list(restart) if name in doubtful]
+            named = [name for name in as_list(restart) if name in uncertain]
             if jobs := {allocation.job for allocation in workloads.to_restart(named)} - restarted:
                 self._require_confirmation_again(f"This restarts {listed(sorted(map(key_text, jobs)), 20)}.")
                 workloads = self._workloads(restart_lost=named or True)
@@ -213,7 +214,7 @@ class Replacing(Runbook):
             unsettled = [job for job in expected if workloads.jobs.get(job) in ("starting", "unknown")]
             unsettled += {allocation.job for allocation in workloads.to_restart()} - restarted
             if not unsettled or time.monotonic() >= deadline:
-                return self._judge_jobs(workloads, expected, restarted)
+                return self._jobs_verdict(workloads, expected, restarted)
             time.sleep(min(5, max(deadline - time.monotonic(), 0)))
             workloads = self._workloads()
 
@@ -225,55 +226,57 @@ class Replacing(Runbook):
             )
         return outcome.workloads
 
-    def _judge_jobs(self, workloads: Workloads, expected: set[JobKey], restarted: set[JobKey]) -> Verdict:
+    def _jobs_verdict(self, workloads: Workloads, expected: set[JobKey], restarted: set[JobKey]) -> Verdict:
         assert self.outcome.report is not None
-        batch = {allocation.job for allocation in workloads.allocations if allocation.job_type not in LASTING_TYPES}
-        rows, down, doubtful = [], [], []
+        batch = {
+            allocation.job for allocation in workloads.allocations if allocation.job_type not in LONG_RUNNING_TYPES
+        }
+        rows, down, uncertain = [], [], []
         for job, state in sorted(workloads.jobs.items()):
             note = "restarted" if job in restarted else ""
             if state == "starting" and job not in expected:
                 note = "it did not run in the restored state either"
             elif state != "running" and job in batch:
-                doubtful.append(job)
+                uncertain.append(job)
             elif state != "running":
                 down.append(key_text(job))
             rows.append((key_text(job), "not running" if state == "starting" else state, note))
         table = Table("Jobs", ("Job", "State", "Note"), rows)
         findings = self.findings("Findings", (f for f in self.outcome.report.finding_list if ".job-" in f.check))
         if down:
-            advice = "See the findings. Then run this cell again. The next cells work meanwhile."
+            advice = "See the findings. Then run this cell again. You can run the next cells in the meantime."
             self.fail(
-                f"{workloads.summary} These should run, and do not or may not: {listed(down, 10)}.",
+                f"{workloads.summary} These jobs are not confirmed as running: {listed(down, 10)}.",
                 advice,
                 table,
                 findings,
             )
-        return self.ok(f"{workloads.summary} Restarted: {len(restarted)}.", table, findings, warn=doubtful)
+        return self.ok(f"{workloads.summary} Restarted: {len(restarted)}.", table, findings, warn=uncertain)
 
     @step("Compare the servers", after=REPLACE)
     def compare_servers(self, servers: str | Sequence[str] = ()) -> Verdict:
         """Check that every server has the restored state, and not only the leader.
 
         Args:
-            servers: The HTTP addresses of the servers. Of other followers, only the Raft index is compared.
+            servers: The HTTP addresses of the servers. For other followers, only the Raft index is compared.
         """
         if self.practice:
             return self.not_tried("A served snapshot is a single server.")
         index, rows = self._wait_for_followers()
         table = Table("Servers", ("Server", "Raft index", "Healthy"), rows)
         if behind := [name for name, last, healthy in rows if last < index or not healthy]:
-            advice = "See their logs, and run this cell again."
+            advice = "Check their logs, and run this cell again."
             self.fail(
                 f"These servers are unhealthy, or have not reached index {index}: {', '.join(behind)}.", advice, table
             )
         report = self.check_again(servers=as_list(servers), timeout=min(self.timeout, TIMEOUT)).report
         findings = report.finding_list if report else ()
-        if wrong := [finding for finding in findings if finding.check in _SERVER_CHECKS]:
-            self.fail(wrong[0].located, wrong[0].advice, self.findings("Findings", wrong))
-        if others := [finding.message for finding in findings if finding.check == "check.server-not-compared"]:
+        if failures := [finding for finding in findings if finding.check in _SERVER_CHECKS]:
+            self.fail(failures[0].located, failures[0].advice, self.findings("Findings", failures))
+        if not_compared := [finding.message for finding in findings if finding.check == "check.server-not-compared"]:
             text = f"The leader has the restored state, and all {len(rows)} servers have reached its Raft index."
             advice = "To compare their states too, set `servers` to their HTTP addresses, which Nomad does not report."
-            return self.ok(text, f"{others[0]} {advice}", table, warn=True)
+            return self.ok(text, f"{not_compared[0]} {advice}", table, warn=True)
         return self.ok(f"{len(rows)} of {counted(len(rows), 'server')} compared: each has the restored state.", table)
 
     def _wait_for_followers(self) -> tuple[int, list[tuple[str, int, bool]]]:
@@ -283,7 +286,7 @@ class Replacing(Runbook):
         deadline = time.monotonic() + self.timeout
         while True:
             rows = []
-            with suppress(ClusterError):  # Nomad answers 429 while a server is unhealthy
+            with suppress(ClusterError):  # Nomad returns 429 while a server is unhealthy
                 health = self.client._request("GET", "/v1/operator/autopilot/health", {}, accept=(429,)).value
                 rows = sorted((str(s["Name"]), int(s["LastIndex"]), bool(s["Healthy"])) for s in health["Servers"])
             if rows and all(last >= index and healthy for _, last, healthy in rows):
@@ -293,7 +296,7 @@ class Replacing(Runbook):
             time.sleep(PAUSE)
 
     def save_new_backup(self, save_to: str, encrypt_to: Sequence[str]) -> Verdict:
-        """Save the present state, and verify the file."""
+        """Save the current state, and verify the file."""
         target = os.path.expanduser(save_to)  # noqa: PTH111 - it can be a URL
         if self.practice or not target:
             target = str(self.new_file("after-restore.snap" + (age.SUFFIX if encrypt_to else "")))
@@ -304,13 +307,16 @@ class Replacing(Runbook):
             report = verify(saved.path, None if self.practice else self.release or None, identity=self.identity)
         except (age.IdentityMissingError, age.WrongIdentityError):
             return self.ok(
-                f"Saved `{saved.path}`. Only its checksums were verified, for lack of its identity.", warn=True
+                f"Saved `{saved.path}`. Only its checksums were verified, because its age identity is missing.",
+                warn=True,
             )
         relevant = (f for f in report.finding_list if f.severity == "error" or f.check == "refs.variable-key")
         table = self.findings("Findings", relevant)
         if not report.ok:
             self.fail(f"The new backup {saved.path} does not pass verification.", "Run this cell again.", table)
         lacks_keys = any(finding.check == "refs.variable-key" for finding in report.finding_list)
-        keep = "It lacks root keys. Keep your copy of the keystore until a new backup no longer has this warning."
+        keystore_advice = (
+            "It lacks root keys. Keep your copy of the keystore until a new backup no longer has this warning."
+        )
         text = f"Saved {'and encrypted ' if encrypt_to else ''}`{saved.path}`. It passes verification."
-        return self.ok(text, keep if lacks_keys else "", table, warn=lacks_keys)
+        return self.ok(text, keystore_advice if lacks_keys else "", table, warn=lacks_keys)

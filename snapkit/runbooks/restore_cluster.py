@@ -12,20 +12,20 @@ from snapkit.restore.journal import CHANGED_NOTHING, read, state_of
 from snapkit.restore.restore import Plan, apply, plan
 from snapkit.runbooks.backups import Backup
 from snapkit.runbooks.inputs import as_flag, as_list
-from snapkit.runbooks.practice import delete, victims
-from snapkit.runbooks.replacing import REPLACE, Replacing, beginning, effects_table, newest_journal
+from snapkit.runbooks.practice import delete, objects_to_delete
+from snapkit.runbooks.replacing import REPLACE, Replacing, begin_entry, effects_table, newest_journal
 from snapkit.runbooks.runbook import step
 from snapkit.runbooks.verdict import Verdict
 from snapkit.snapshot import Snapshot
 
-#: The table of objects already lists what these checks find.
+#: The table of objects already covers these checks.
 _SAME_AS_EFFECTS = ("preflight.jobs", "preflight.variables", "preflight.namespaces", "preflight.others")
 #: These checks always have findings on new servers.
 _EXPECTED_IF_EMPTY = ("preflight.other-cluster", "preflight.node-ghost", "preflight.watchers", "preflight.root-keys")
 
 
 class RestoreCluster(Replacing):
-    """Restore a whole cluster from its newest good backup. See `Runbook` for the parameters."""
+    """Restore a whole cluster from its newest valid backup. See `Runbook` for the parameters."""
 
     planned: Plan  #: The plan, after `plan()`
     _accept: Sequence[str] = ()
@@ -35,7 +35,7 @@ class RestoreCluster(Replacing):
         return self.open_backup()
 
     def find_journal(self) -> Path | None:
-        """Return the journal of a restore in the work folder that has begun, and was not rolled back."""
+        """Return the journal of a restore in the work directory that has begun, and was not rolled back."""
         journal = newest_journal([self.work])
         if journal is None or state_of(read(journal)) in (*CHANGED_NOTHING, "rolled back"):
             return None
@@ -46,13 +46,13 @@ class RestoreCluster(Replacing):
         journal = self.find_journal()
         if journal is None or state_of(read(journal)) != "restored":
             return journal
-        restored_id = beginning(journal).about["plan"]["archive"]["cluster_id"]
+        restored_id = begin_entry(journal).about["plan"]["archive"]["cluster_id"]
         return journal if restored_id in (None, self.cluster_id) else None
 
     def candidates(self) -> list[Backup]:
         """Return the backups to choose from. A run that continues a restore keeps its backup."""
         if (journal := self._current_journal()) is not None:
-            source = beginning(journal).about["source"]
+            source = begin_entry(journal).about["source"]
             if same := [backup for backup in self.list_backups() if source in (backup.source, backup.location.path)]:
                 return same
         return super().candidates()
@@ -62,13 +62,13 @@ class RestoreCluster(Replacing):
         with self.client.snapshot() as live:
             return not live.records("jobs") and not live.records("variables")
 
-    def _begun(self) -> Path | None:
-        """Return the journal if this backup has already been sent, or a part of it."""
+    def _started_journal(self) -> Path | None:
+        """Return the journal if this backup has already been fully or partly sent."""
         if (journal := self._current_journal()) is None:
             return None
         self.require_same_cluster(journal)
         with RereadableSource(self.chosen.source) as source:
-            if source.sha256 == beginning(journal).about["archive"]:
+            if source.sha256 == begin_entry(journal).about["archive"]:
                 return journal
         if state_of(read(journal)) != "restored":
             message = f"The restore of another backup is unfinished: {journal}."
@@ -77,56 +77,55 @@ class RestoreCluster(Replacing):
 
     @step("Plan", after="Choose the backup")
     def plan(self, accept: str | Sequence[str] = ()) -> Verdict:
-        """List what the restore will change, and fail if something prevents it.
+        """List the changes of the restore, and fail if an error blocks it.
 
         Args:
             accept: The IDs of checks whose errors don't stop the restore.
         """
         self._accept = as_list(accept)
         token_note = self.choose_successor()
-        if (journal := self._begun()) is not None:
-            self.planned = Plan.from_json(beginning(journal).about["plan"])
-            again = "To restore it once more, set `work` to a new folder."
+        if (journal := self._started_journal()) is not None:
+            self.planned = Plan.from_json(begin_entry(journal).about["plan"])
+            advice = "To restore it once more, set `work` to a new directory."
             return self.ok(
-                f"The restore of this backup has already begun: `{journal}`. The next step continues it.", again
+                f"The restore of this backup has already begun: `{journal}`. The next step continues it.", advice
             )
         note = ""
         if self.practice:
             with self.client.snapshot() as live, self.open_backup() as backup:
-                present = [each for each in victims(backup, self.keystore) if each[1:] in live.records(each[0])]
-                note = (
-                    f"For practice, the cluster has lost {' and '.join(map(key_text, victims(backup, self.keystore)))}."
-                )
+                lost = objects_to_delete(backup, self.keystore)
+                present = [each for each in lost if each[1:] in live.records(each[0])]
+                note = f"For practice, the cluster has lost {' and '.join(map(key_text, lost))}."
             delete(self.served, present)
         self.planned = plan(self.client, self.chosen.source, **self.options())
         hidden = set(_SAME_AS_EFFECTS)
         if self._is_empty and self.planned.archive["cluster_id"] != self.cluster_id:
-            note = "The cluster has no jobs and no variables, like new servers. It takes over the ID of the backup."
+            note = "The cluster has no jobs and no variables, like new servers. It will get the backup's cluster ID."
             hidden.update(_EXPECTED_IF_EMPTY)
         findings = [f for f in self.planned.report.finding_list if f.check not in hidden]
-        own = self.findings(
+        table = self.findings(
             "Findings", (f for f in findings if f.check.startswith("preflight.") or f.severity == "error")
         )
         objects = effects_table(self.planned.effects)
         if errors := self.planned.errors(self._accept):
-            self.fail(f"{errors[0].check}: {errors[0].located}", errors[0].advice, own, objects)
+            self.fail(f"{errors[0].check}: {errors[0].located}", errors[0].advice, table, objects)
         text = f"Nothing prevents the restore. Objects: {self.planned.summary}."
-        return self.ok(text, note, token_note, objects, own, warn=own.rows)
+        return self.ok(text, note, token_note, objects, table, warn=table.rows)
 
     @step(REPLACE, after="Plan")
     def restore(self, allow_changes: bool = False) -> Verdict:
-        """Save the present state, upload the backup, and compare the cluster with it. A second call only compares.
+        """Save the current state, upload the backup, and compare the cluster with it. A second call only compares.
 
         Args:
             allow_changes: Restore even if the cluster has changed since the plan.
         """
         options = self.options()
         options["allow_changes"] = as_flag("allow_changes", allow_changes)
-        gone = [f"{e.table} {key_text(e.key)}" for e in self.planned.effects if e.happens == "goes away"]
+        deleted = [f"{e.table} {key_text(e.key)}" for e in self.planned.effects if e.happens == "goes away"]
         change = f"This replaces its whole state with {self.chosen.name}. Objects: {self.planned.summary}."
-        if gone:
-            change += f" It removes {listed(gone, 5)}."
-        if (journal := self._begun()) is not None:
+        if deleted:
+            change += f" It removes {listed(deleted, 5)}."
+        if (journal := self._started_journal()) is not None:
             self.journal = journal
             if state_of(read(journal)) == "rolling back":
                 self.fail("A rollback of this restore is unfinished.", "Finish it with the runbook undo-restore.")
@@ -135,10 +134,10 @@ class RestoreCluster(Replacing):
             self.check_again(**options)
             self.switch_token()
             with self.open_backup() as backup, self.client.snapshot() as live:
-                since = effects(live, backup)
-            again = "To restore it once more, set `work` to a new folder." if since else ""
-            text = f"This backup has already been restored. Objects that differ from it now: {len(since):,}."
-            return self.judge_state(text, again, effects_table(since, "What another restore would do"), warn=since)
+                changes = effects(live, backup)
+            advice = "To restore it once more, set `work` to a new directory." if changes else ""
+            text = f"This backup has already been restored. Objects that differ from it now: {len(changes):,}."
+            return self.judge_state(text, advice, effects_table(changes, "Changes from another restore"), warn=changes)
         self.require_confirmation(change, self.planned.confirmation)
         journal = self.journal = self.new_file("restore.jsonl")
         source, confirm = self.chosen.source, self.planned.confirmation
@@ -152,7 +151,7 @@ class RestoreCluster(Replacing):
         """Save the restored cluster, and verify the file.
 
         Args:
-            save_to: A folder, a file or a URL. Default: the work folder.
+            save_to: A folder, a file or a URL. Default: the work directory.
             encrypt_to: Recipients for age. Default: the identity's own if the restored backup was encrypted.
         """
         recipients = [encrypt_to] if isinstance(encrypt_to, str) and encrypt_to else list(encrypt_to)

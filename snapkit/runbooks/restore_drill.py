@@ -10,7 +10,7 @@ from snapkit.client.isolated_server import find_nomad, read_version
 from snapkit.report.text import counted, duration_text
 from snapkit.restore.preflight_inputs import RegionServer, oldest_release
 from snapkit.restore.rehearse import Rehearsal, run_rehearsal
-from snapkit.runbooks.backups import of_one_cluster
+from snapkit.runbooks.backups import filter_by_cluster
 from snapkit.runbooks.inputs import as_flag, as_number
 from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.verdict import Table, Verdict
@@ -19,7 +19,7 @@ DAILY = timedelta(hours=26)  # An older backup is not last night's.
 
 
 class RestoreDrill(Runbook):
-    """Prove that the newest backup restores, with a throwaway Nomad server. See `Runbook` for the parameters.
+    """Prove that the newest backup restores, with a temporary Nomad server. See `Runbook` for the parameters.
 
     The drill writes to no cluster. `backup` makes a run real, and `address` is optional.
     """
@@ -31,7 +31,7 @@ class RestoreDrill(Runbook):
 
     @step("Fetch the backup")
     def fetch(self, max_age_hours: float | None = None) -> Verdict:
-        """Take the newest backup, even if it is damaged, and report its age.
+        """Select the newest backup, even if it is damaged, and report its age.
 
         Args:
             max_age_hours: Fail if it is older. Without a limit, more than 26 hours is a warning.
@@ -39,7 +39,7 @@ class RestoreDrill(Runbook):
         backups = self.list_backups()
         if self.address and not self.practice:
             self.connect()
-            backups = of_one_cluster(backups, self.identity, self.cluster_id)
+            backups = filter_by_cluster(backups, self.identity, self.cluster_id)
         self.chosen = backups[0]
         age, text = self.now - self.chosen.time, self.about(self.chosen)
         if max_age_hours is not None and age > timedelta(hours=as_number("max_age_hours", max_age_hours)):
@@ -67,16 +67,16 @@ class RestoreDrill(Runbook):
         if self.address and not self.practice:
             with self.open_backup() as backup:
                 if backup.meta.cluster_id != self.cluster_id:
-                    self.fail(f"The backup is not of the cluster at {self.client.address}.", "Check `backup`.")
-            notes.append(f"It is of the cluster at {self.client.address}, which runs Nomad {self.release}.")
+                    self.fail(f"The backup is not from the cluster at {self.client.address}.", "Check `backup`.")
+            notes.append(f"It is from the cluster at {self.client.address}, which runs Nomad {self.release}.")
         return self.ok(f"{text} for Nomad {target}." if target else f"{text}.", *notes, table, warn=table.rows)
 
     @step("Restore and compare", after="Verify")
     def restore(self, allow_plaintext: bool = False) -> Verdict:
-        """Restore the backup into a throwaway server on loopback, and compare every record.
+        """Restore the backup into a temporary server on loopback, and compare every record.
 
         Args:
-            allow_plaintext: Let the server write an encrypted backup's content to disk, if no tmpfs has room for it.
+            allow_plaintext: Let the server write an encrypted backup's content to disk, if no tmpfs has enough space.
         """
         if self.practice:
             return self.not_tried("A practice run starts no Nomad server.")
@@ -109,6 +109,6 @@ class RestoreDrill(Runbook):
         text = f"The server decrypted a variable for {len(read):,} of {counted(keys, 'root key')}."
         if len(read) < keys:
             return self.not_tried(
-                f"{text} A throwaway server can't reach your KMS: remove this cell from your copy.", table
+                f"{text} A temporary server can't reach your KMS: remove this cell from your copy.", table
             )
         return self.ok(text, table)

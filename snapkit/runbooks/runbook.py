@@ -35,7 +35,7 @@ from snapkit.restore.plan import CONFIRMED, ConfirmationError
 from snapkit.restore.preflight_inputs import oldest_release, region_servers
 from snapkit.restore.safety_save import unused_path
 from snapkit.runbooks.advice import for_runbook
-from snapkit.runbooks.backups import Backup, newest_first, of_one_cluster
+from snapkit.runbooks.backups import Backup, filter_by_cluster, newest_first
 from snapkit.runbooks.inputs import as_flag, as_number, ask, ask_secret, confirms, in_notebook, remembered
 from snapkit.runbooks.practice import sample
 from snapkit.runbooks.verdict import Detail, StepFailedError, Table, Verdict, findings_table
@@ -44,7 +44,7 @@ from snapkit.snapshot import Snapshot, open_snapshot
 if TYPE_CHECKING:
     from snapkit.server.server import ServedCluster
 
-INCIDENTS = Path("~/snapkit-incidents")  # has the default work folders
+INCIDENTS = Path("~/snapkit-incidents")  # the parent of the default work directories
 #: The keys of the parameter `tls` -> the environment variables that they replace.
 TLS_VARIABLES = {
     "ca_cert": "NOMAD_CACERT",
@@ -79,9 +79,9 @@ def step(
                 verdict = method(self, *args, **kwargs)
             except SnapshotError as error:
                 failed = error.verdict if isinstance(error, StepFailedError) else None
-                self.verdicts[title] = self._shown(failed or Verdict("failed", str(error)))
+                self.verdicts[title] = self._for_display(failed or Verdict("failed", str(error)))
                 raise _failure(title, self.verdicts[title]) from error
-            self.verdicts[title] = self._shown(verdict)
+            self.verdicts[title] = self._for_display(verdict)
             return self.verdicts[title]
 
         return run
@@ -110,7 +110,7 @@ class Runbook:
 
     #: The parameter that makes a run real, unless `practice` is set
     target_parameter = "address"
-    keeps_files = True  #: Whether the runbook uses the work folder
+    keeps_files = True  #: Whether the runbook uses the work directory
     chosen: Backup  #: The backup that `choose_backup()` chose
     client: Client  #: The cluster, after `connect()`
     cluster_id: str  #: Its ID at that time
@@ -132,13 +132,13 @@ class Runbook:
 
         Args:
             address: The cluster's address. The token comes from NOMAD_TOKEN, or from a prompt.
-            backup: A file, a folder, a pattern or a URL. The age identity comes from SNAPKIT_IDENTITY, or a prompt.
-            confirm: The first 8 characters of the cluster ID. If it is empty, each write asks for them.
-            work: The folder for the journal and saved states. Default: `~/snapkit-incidents/DATE-HOST`.
-            practice: Whether to practise on a served snapshot. Default: only if `address` is empty.
+            backup: A file, a directory, a pattern or a URL. The age identity comes from SNAPKIT_IDENTITY, or a prompt.
+            confirm: The first 8 characters of the cluster ID. If it is empty, each write prompts for them.
+            work: The directory for the journal and saved states. Default: `~/snapkit-incidents/DATE-HOST`.
+            practice: Whether to practice on a served snapshot. Default: only if `address` is empty.
             tls: `ca_cert`, `client_cert`, `client_key` and `server_name`. Default: NOMAD_CACERT and so on.
-            keystore: A copy of a server's keystore folder, for backups from before Nomad 1.9.
-            timeout: The seconds that a step waits for the cluster.
+            keystore: A copy of a server's keystore directory, for backups from before Nomad 1.9.
+            timeout: How long a step waits for the cluster, in seconds.
 
         Raises:
             SnapshotError: The parameters are invalid, or leave it unclear whether the run is real.
@@ -150,9 +150,9 @@ class Runbook:
         self._confirm = "" if confirm is None else confirm
         self._given_work = Path(str(work)).expanduser().absolute() if work else None
         self._tls = _tls_variables(tls or {})
-        self._replacements: dict[str, str] = {}  # for texts that differ between two practice runs
+        self._replacements: dict[str, str] = {}  # for strings that differ between two practice runs
         self._stack = ExitStack()
-        self._confirmed = ""  # what the operator has confirmed in the current step
+        self._confirmed = ""  # the record of the operator's confirmation in the current step
         weakref.finalize(self, _close, self._stack)
         if practice is None:
             self.practice = not getattr(self, self.target_parameter)
@@ -174,7 +174,7 @@ class Runbook:
         return Verdict("warning" if warn else "ok", text, details)
 
     def not_tried(self, text: str, *details: Detail) -> Verdict:
-        """Return the verdict of a step that a practice run can't play. In a real run, this is a failure."""
+        """Return the verdict of a step that a practice run can't simulate. In a real run, this is a failure."""
         if not self.practice:
             self.fail(f"Not tried. {text}", "", *details)
         return Verdict("not tried", text, details)
@@ -190,7 +190,7 @@ class Runbook:
         kept = (finding for finding in findings if self.backup or finding.check != "archive.mode")
         return findings_table(title, kept, collapsed=collapsed)
 
-    def _shown(self, verdict: Verdict) -> Verdict:
+    def _for_display(self, verdict: Verdict) -> Verdict:
         def reword(text: str) -> str:
             for old, new in self._replacements.items():
                 text = text.replace(old, new)
@@ -200,37 +200,37 @@ class Runbook:
         return replace(verdict, details=details, practice=self.practice).reworded(reword)
 
     def require_confirmation(self, change: str, *cluster_ids: str) -> None:
-        """Raise an error unless the operator confirms a change. A practice run does not ask.
+        """Raise an error unless the operator confirms a change. A practice run does not prompt.
 
         Args:
-            change: What will change, such as `This replaces 3 jobs.`
+            change: A description of the change, such as `This replaces 3 jobs.`
             cluster_ids: The IDs that confirm it. The prompt names the first. Default: that of the connected cluster.
         """
         if self.practice:
             return
         cluster_ids = cluster_ids or (self.cluster_id,)
         expected = cluster_ids[0][:CONFIRMED]
-        where = f" at {parse_address(self.address).shown}" if self.address else ""
-        question = f"Cluster {expected}{where}: {change}"
+        location = f" at {parse_address(self.address).shown}" if self.address else ""
+        question = f"Cluster {expected}{location}: {change}"
         given = self._confirm
         if given == "":
             lines = textwrap.fill(question, 100, break_long_words=False, break_on_hyphens=False)
-            answer = ask(f"{lines}\nTo confirm, type {expected}. To stop, press Enter: ")
-            if answer is None:
+            entered = ask(f"{lines}\nTo confirm, type {expected}. To stop, press Enter: ")
+            if entered is None:
                 advice = f'To confirm, set the parameter `confirm` to "{expected}".'
-                raise ConfirmationError(f"{question} Nobody confirmed this, so nothing was written.", "", advice)
-            given = answer
+                raise ConfirmationError(f"{question} This was not confirmed, so nothing was written.", "", advice)
+            given = entered
         if not any(confirms(given, cluster_id) for cluster_id in cluster_ids):
             message = f"{question} The confirmation does not match, so nothing was written."
             raise ConfirmationError(message, "", f"If this is the right cluster, confirm with {expected}.")
-        how = "at the prompt" if self._confirm == "" else "by the parameter `confirm`"
-        self._confirmed = f"{whoami()} confirmed {how} at {format_time(self.now)} UTC: {question}"
+        method = "at the prompt" if self._confirm == "" else "by the parameter `confirm`"
+        self._confirmed = f"{whoami()} confirmed {method} at {format_time(self.now)} UTC: {question}"
 
-    # -- the work folder, the backups and the cluster
+    # -- the work directory, the backups and the cluster
 
     @cached_property
     def work(self) -> Path:
-        """The private folder for this run's files. In practice mode, it is temporary."""
+        """The private directory for this run's files. In practice mode, it is temporary."""
         if self.practice:
             folder = self._stack.enter_context(temporary_folder())
             self._replacements[str(folder)] = "WORK"
@@ -239,13 +239,13 @@ class Runbook:
         try:
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         except OSError as error:
-            advice = "Set `work` to another folder."
-            raise SourceError(f"The folder can't be created ({error.strerror}).", str(folder), advice) from error
+            advice = "Set `work` to another directory."
+            raise SourceError(f"The directory can't be created ({error.strerror}).", str(folder), advice) from error
         return folder
 
     @property
     def host(self) -> str:
-        """The cluster's address as a part of a folder name."""
+        """The cluster's address for use in a directory name."""
         shown = parse_address(self.address).shown.partition("://")[2] if self.address else "offline"
         return re.sub(r"[^\w.]+", "-", shown).strip("-")
 
@@ -255,11 +255,11 @@ class Runbook:
         return self.served_backup.time if self.practice else datetime.now(UTC)
 
     def list_backups(self) -> list[Backup]:
-        """Return the backups that the parameter `backup` names, the newest first."""
+        """Return the backups that match the parameter `backup`, newest first."""
         source = self.backup
         if not source:
             if not self.practice:
-                self.fail("A real run needs the parameter `backup`.", "Set it to a file, a folder or a URL.")
+                self.fail("A real run needs the parameter `backup`.", "Set it to a file, a directory or a URL.")
             source = str(sample())
             self._replacements[source] = "sample.snap"
         try:
@@ -267,7 +267,7 @@ class Runbook:
         except IdentityMissingError:
             identity = ask("The backups are encrypted. Path of the age identity, or its key: ", secret=True) or None
         backups = newest_first(source, identity)
-        self.identity = identity  # only now, so that the next attempt asks again after a typo
+        self.identity = identity  # only now, so that the next attempt prompts again after a typo
         return backups
 
     def newest_good(self, backups: Iterable[Backup], target: str = "") -> tuple[Backup, Report, Table]:
@@ -284,10 +284,10 @@ class Runbook:
             # A restore removes wrapping, such as a second compression.
             errors = [f for f in report.finding_list if f.severity == "error" and f.check != "archive.wrapped"]
             if not errors:
-                return backup, report, Table("Newer backups that were skipped", ("Backup", "Why"), rows)
+                return backup, report, Table("Newer backups that were skipped", ("Backup", "Reason"), rows)
             rows.append((backup.name, str(errors[0])))
-        skipped = Table("Backups that were tried", ("Backup", "Why"), rows)
-        self.fail(f"There is no good backup. {': '.join(rows[0])}", "Set `backup` to another copy.", skipped)
+        skipped = Table("Backups that were tried", ("Backup", "Reason"), rows)
+        self.fail(f"There is no valid backup. {': '.join(rows[0])}", "Set `backup` to another copy.", skipped)
 
     def open_backup(self, backup: Backup | None = None) -> Snapshot:
         """Open a backup, by default the chosen one. Masks are the same in each run for the sample only."""
@@ -297,7 +297,7 @@ class Runbook:
     @cached_property
     def served_backup(self) -> Backup:
         """The backup that a practice run serves."""
-        return self.newest_good(of_one_cluster(self.list_backups(), self.identity, ""))[0]
+        return self.newest_good(filter_by_cluster(self.list_backups(), self.identity, ""))[0]
 
     @cached_property
     def served(self) -> ServedCluster:
@@ -318,7 +318,7 @@ class Runbook:
         return Client.from_env({**os.environ, **self._tls, "NOMAD_ADDR": self.address, "NOMAD_TOKEN": token})
 
     def management_client(self, secrets: Iterable[str]) -> Client | None:
-        """Return a client with the first of these secrets that the cluster knows as a management token."""
+        """Return a client with the first of these secrets that the cluster accepts as a management token."""
         for secret in secrets:
             client = self.client_with(secret)
             try:
@@ -334,7 +334,7 @@ class Runbook:
         return None
 
     def known_tokens(self) -> Iterable[str]:
-        """Return the secrets to try before asking for one."""
+        """Return the secrets to try before prompting for one."""
         if self.practice:
             return [self.served.token]
         given = [os.environ.get(name, "") for name in ("NOMAD_TOKEN", "SNAPKIT_TOKEN_AFTER")]
@@ -356,7 +356,7 @@ class Runbook:
     # -- the steps that most runbooks share
 
     def start(self) -> Verdict:
-        """Say whether this is a practice run or a real one."""
+        """Report whether this is a practice run or a real one."""
         if self.practice:
             served = describe(self.backup) if self.backup else "a sample backup"
             text = f"PRACTICE RUN on {served}. No real cluster is contacted."
@@ -384,7 +384,7 @@ class Runbook:
 
     def candidates(self) -> list[Backup]:
         """Return the backups to choose from, the newest first."""
-        return of_one_cluster(self.list_backups(), self.identity, self.cluster_id)
+        return filter_by_cluster(self.list_backups(), self.identity, self.cluster_id)
 
     @step("Choose the backup", after="Connect")
     def choose_backup(self) -> Verdict:
@@ -402,19 +402,19 @@ class Runbook:
         return f"`{backup.name}` was taken at {format_time(backup.time)} UTC{age}."
 
     def wait_until_empty(self, pending: Callable[[], list[T]], seconds: float = inf) -> list[T]:
-        """Call a function until it returns an empty list or `timeout` is over, and return its last result."""
+        """Call a function until it returns an empty list or `timeout` expires, and return its last result."""
         deadline = time.monotonic() + min(seconds, self.timeout)
-        while (left := pending()) and time.monotonic() < deadline:
+        while (remaining := pending()) and time.monotonic() < deadline:
             time.sleep(1)
-        return left
+        return remaining
 
     def new_file(self, name: str) -> Path:
-        """Return an unused path in the work folder."""
+        """Return an unused path in the work directory."""
         return unused_path(self.work / name)
 
     def finish(self) -> Verdict:
         """List the verdicts of all steps, and raise StepFailedError if one failed."""
-        if "served" in vars(self) and self.served_backup.encrypted:  # The work folder has decrypted states.
+        if "served" in vars(self) and self.served_backup.encrypted:  # The work directory has decrypted states.
             self._stack.close()
         rows = [(title, verdict.status, verdict.text) for title, verdict in self.verdicts.items()]
         table = Table("Steps", ("Step", "Verdict", "Result"), rows)

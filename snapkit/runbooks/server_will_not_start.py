@@ -33,7 +33,7 @@ from snapkit.snapshot import open_snapshot
 from snapkit.snapshot.keyring import keyring_of
 from snapkit.snapshot.release import KNOWN, parse
 
-#: A pattern in Nomad's output -> what it means.
+#: A pattern in Nomad's output -> its cause.
 CAUSES = {
     "invalid freelist page": "The freelist of raft.db is damaged. That alone loses no data.",
     "Page expected to be|invalid page type|page \\d+ already freed": "A page of raft.db is damaged.",
@@ -44,16 +44,16 @@ CAUSES = {
     "failed to apply request": "The log has an entry that this release does not know. A newer release wrote it.",
     "could not load key file": "A file in the keystore is damaged.",
     "failed to parse peers.json|node ID failed|downgrading Raft": "peers.json, node-id or raft/version is invalid.",
-    "no space left on device": "The disk is full. `snapkit sizes DIR` shows what fills it.",
+    "no space left on device": "The disk is full. `snapkit sizes DIR` shows what uses the space.",
     "permission denied": "Nomad's user can't access a file. Check the owner of the data directory.",
-    "address already in use": "Another process has one of Nomad's ports.",
+    "address already in use": "Another process is using one of Nomad's ports.",
 }
 #: The checks whose errors a rebuild would not repair.
 NO_RESCUE = ("directory.release", "directory.keystore")
 
 
 class ServerWillNotStart(Runbook):
-    """Get from a data directory on which Nomad fails to a running server. See `Runbook` for the other parameters."""
+    """Recover a server that fails to start on its data directory. See `Runbook` for the other parameters."""
 
     target_parameter = "data_dir"
     status: ServerStatus  #: The verdict on the directory, after `check_directory()`
@@ -65,7 +65,7 @@ class ServerWillNotStart(Runbook):
         super().__init__(**parameters)
 
     def start(self) -> Verdict:
-        """Say whether this is a practice run or a real one."""
+        """Report whether this is a practice run or a real one."""
         if self.practice:
             text = "PRACTICE RUN on a damaged copy of a sample directory. No real cluster is contacted."
             return Verdict("ok", text, ("For a real run, set `data_dir` in the first cell.",), True)
@@ -81,12 +81,12 @@ class ServerWillNotStart(Runbook):
         directory = find_data_directory(path)
         if directory is None:
             self.fail(
-                f"{path} is not the data directory of a server.", "Set `data_dir` to the folder with server/raft."
+                f"{path} is not the data directory of a server.", "Set `data_dir` to the directory with server/raft."
             )
         return directory
 
     def _practice_directory(self) -> Path:
-        """Return a copy of the sample server whose freelist is zeroed, as after a power cut."""
+        """Return a copy of the sample server whose freelist is zeroed, as after a power failure."""
         server = self.work / "data" / "server"
         if not server.exists():
             shutil.copytree(shared("data") / "who-did-it" / "server", server, copy_function=shutil.copyfile)
@@ -99,8 +99,8 @@ class ServerWillNotStart(Runbook):
         return server.parent
 
     @property
-    def _server_folder(self) -> str:
-        """The folder to replace, for a shell. A copy of only the raft folder does not show where it is."""
+    def _server_directory(self) -> str:
+        """The directory to replace, for a shell. A copy of only the raft directory does not show where it is."""
         server = self._directory.server
         return shlex.quote(str(server)) if server.name == "server" else "DATA_DIR/server"
 
@@ -110,12 +110,12 @@ class ServerWillNotStart(Runbook):
 
     @step("Read the error")
     def read_error(self, message: str = "") -> Verdict:
-        """Explain what Nomad printed. The text is not shown again, because a panic can contain a request's secrets."""
+        """Explain Nomad's error message. It is not echoed, because a panic can contain a request's secrets."""
         if self.practice and not message:
             message = "panic: invalid freelist page: 0, page type is unknown<00>"
         if causes := [cause for pattern, cause in CAUSES.items() if re.search(pattern, str(message), re.IGNORECASE)]:
             return self.ok(" ".join(causes))
-        text = "snapkit does not know this message." if message else "No message was given."
+        text = "snapkit does not recognize this message." if message else "No message was given."
         return self.ok(f"{text} The next step checks the directory anyway.", warn=message)
 
     @step("Check the directory")
@@ -140,12 +140,12 @@ class ServerWillNotStart(Runbook):
     def _installed_release(self) -> str | None:
         """Return the release of the Nomad binary, if there is one that snapkit knows."""
         with suppress(SnapshotError):
-            found = None if self.practice else re.search(r"v(\d+\.\d+\.\d+)(\+ent)?", read_version(find_nomad()))
-            if found and parse(found[1])[:2] in KNOWN:
-                return found[0].removeprefix("v")
+            match = None if self.practice else re.search(r"v(\d+\.\d+\.\d+)(\+ent)?", read_version(find_nomad()))
+            if match and parse(match[1])[:2] in KNOWN:
+                return match[0].removeprefix("v")
         return None
 
-    @step("Look at the other servers", after="Check the directory")
+    @step("Check the other servers", after="Check the directory")
     def check_others(self, others: str | Sequence[str] = ()) -> Verdict:
         """Prefer the state of the other servers to a rescue.
 
@@ -162,8 +162,8 @@ class ServerWillNotStart(Runbook):
                 if self.cluster_id not in ("", live.meta.cluster_id):
                     self.fail("`address` belongs to another cluster.", "Set it to a server of this one.")
             self._skipped = "the other servers have a leader"
-            server = self._server_folder
-            text = "The other servers have a leader, so nothing is lost. Move this state away, and start Nomad."
+            server = self._server_directory
+            text = "The other servers have a leader, so nothing is lost. Move this directory aside, and start Nomad."
             return self.ok(text, Code(f"mv -T {server} {server}.damaged"), "It then joins, and gets their state.")
         rows = []
         for other in [] if self.practice else as_list(others):
@@ -171,12 +171,12 @@ class ServerWillNotStart(Runbook):
             if status is None or len({status.cluster_id, self.cluster_id} - {""}) > 1:
                 self.fail(f"{other} is not the data directory of a server of this cluster.", "Correct `others`.")
             rows.append((other, status.verdict, status.term, status.index))
-            ours, theirs = (self.status.term, self.status.index), (status.term, status.index)
-            if theirs > ours or (theirs == ours and status.starts == "yes"):
+            own_position, other_position = (self.status.term, self.status.index), (status.term, status.index)
+            if other_position > own_position or (other_position == own_position and status.starts == "yes"):
                 advice = "Start it and use the runbook lost-quorum." if status.starts == "yes" else "Rescue that one."
-                self.fail(f"{other} is at least as advanced, with entry {status.index:,}.", advice)
+                self.fail(f"{other} is at least as up to date, with entry {status.index:,}.", advice)
         text = f"No leader was found. The other servers are {', '.join(peers)}."
-        advice = "If one of them runs, set `address` to it. If one has its disk, add a copy to `others`."
+        advice = "If one of them is running, set `address` to it. If one has an intact disk, add a copy to `others`."
         table = Table("Other directories", ("Directory", "Verdict", "Term", "Entry"), rows)
         return self.ok(text, table, advice, warn=len(rows) < len(peers))
 
@@ -186,11 +186,11 @@ class ServerWillNotStart(Runbook):
         try:
             return client.leader() if client.get("/v1/status/leader", stale=True).value else ""
         except ClusterError as error:
-            if isinstance(error, TLSError):  # Something runs there.
+            if isinstance(error, TLSError):  # a server is listening there
                 raise
             return ""
 
-    @step("Rescue the state", after="Look at the other servers")
+    @step("Rescue the state", after="Check the other servers")
     def rescue(self, release: str = "") -> Verdict:
         """Rebuild the newest state that needs no lost entry, and verify it.
 
@@ -224,20 +224,22 @@ class ServerWillNotStart(Runbook):
 
     @step("Prepare a new directory", after="Rescue the state")
     def prepare_directory(self) -> Verdict:
-        """Write a new folder `server` to the work folder, and show the commands that install it."""
+        """Write a new `server` directory to the work directory, and show the commands that install it."""
         if self._skipped:
             return self.ok(f"No directory was written, because {self._skipped}.")
         own = self._own_peer()
         removed = [peer.address for peer in self.status.peers if peer.address != own.address]
         change = f"The new directory has the rescued state, and removes {', '.join(removed) or 'no other server'}."
         self.require_confirmation(change, self.cluster_id or own.id)
-        folder = self.new_file("server")
-        with open_snapshot(self._rescued) as state, read_errors(folder, "folder"):
-            write_server_folder(state, folder, replace(own, address=own.new_address or own.address), self._directory)
-        old, new = self._server_folder, shlex.quote(str(folder))
+        new_directory = self.new_file("server")
+        with open_snapshot(self._rescued) as state, read_errors(new_directory, "folder"):
+            write_server_folder(
+                state, new_directory, replace(own, address=own.new_address or own.address), self._directory
+            )
+        old, new = self._server_directory, shlex.quote(str(new_directory))
         commands = [f"mv -T {old} {old}.damaged", f"cp -aT {new} {old}", f"chown -R --reference={old}.damaged {old}"]
         details: list[str | Code] = [
-            "1. While Nomad is stopped, run this on the server (with its paths, if you named a copy):",
+            "1. While Nomad is stopped, run this on the server (with its paths, if you specified a copy):",
             Code(" &&\n".join(commands)),
         ]
         details.append("2. Start Nomad. The next cell waits for that.")
@@ -245,7 +247,7 @@ class ServerWillNotStart(Runbook):
             details.append("3. Start the other servers with empty data directories. Never start them on the old ones.")
         if self.status.loss:
             details.append("Then restart the clients, which may have seen writes that are lost.")
-        return self.ok(f"Wrote `{folder}`. Now install it:", *details)
+        return self.ok(f"Wrote `{new_directory}`. Now install it:", *details)
 
     def _own_peer(self) -> RaftPeer:
         """Return this server's member of the Raft configuration."""
@@ -264,7 +266,7 @@ class ServerWillNotStart(Runbook):
         if not self.address:
             self.fail("The result can't be checked without `address`.", "Set it to this server's HTTP address.")
         if self.wait_until_empty(lambda: [] if self._leader() else ["no leader"]):
-            advice = "Do what the previous steps say, and start Nomad. Then run this cell again."
+            advice = "Follow the previous steps, and start Nomad. Then run this cell again."
             self.fail(f"There is no leader after {self.timeout:g} seconds.", advice)
         self.client = self.log_in()
         if self._skipped and self.wait_until_empty(self._missing_servers):

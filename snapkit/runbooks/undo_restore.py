@@ -11,31 +11,32 @@ from snapkit.report.text import counted, key_text, listed
 from snapkit.restore.impact import effects
 from snapkit.restore.journal import CHANGED_NOTHING, read, state_of
 from snapkit.restore.restore import apply, plan, rollback
-from snapkit.runbooks.practice import delete, victims
-from snapkit.runbooks.replacing import REPLACE, Replacing, beginning, effects_table, newest_journal
+from snapkit.runbooks.practice import delete, objects_to_delete
+from snapkit.runbooks.replacing import REPLACE, Replacing, begin_entry, effects_table, newest_journal
 from snapkit.runbooks.runbook import INCIDENTS, Runbook, step
 from snapkit.runbooks.verdict import Verdict
 from snapkit.snapshot import Snapshot, open_snapshot
 
 
 class UndoRestore(Replacing):
-    """Bring back the state from before a restore, from its journal."""
+    """Roll back a restore, using its journal."""
 
-    _change = ""  # what the rollback does, for the confirmation
+    _change = ""  # the description of the rollback, for the confirmation
 
     @check_arguments(Runbook)
     def __init__(self, *, journal: str | os.PathLike[str] = "", **options: Any) -> None:
         """Take the parameters.
 
         Args:
-            journal: The journal of the restore. Default: the newest in `work`, or in this cluster's default folders.
+            journal: The journal of the restore. Default: the newest in `work`, or in this cluster's default
+                directories.
             options: See `Runbook`.
         """
         super().__init__(**options)
         self._given_journal = Path(journal).expanduser() if journal and not self.practice else None
 
     def find_journal(self) -> Path | None:
-        """Return the journal that the parameters lead to."""
+        """Return the journal that the parameters select."""
         if self._given_journal is not None:
             return self._given_journal
         if self.practice or self._given_work is not None:
@@ -43,15 +44,15 @@ class UndoRestore(Replacing):
         return newest_journal(INCIDENTS.expanduser().glob(f"????-??-??-{self.host}"))
 
     def open_wanted(self) -> Snapshot:
-        """Open the state that was saved before the restore. People move it together with the journal."""
+        """Open the state that was saved before the restore. Users may move it together with the journal."""
         assert self.journal is not None
-        saved = Path(beginning(self.journal).about["safety"])
+        saved = Path(begin_entry(self.journal).about["safety"])
         return open_snapshot(saved if saved.exists() else self.journal.with_name(saved.name))
 
     def _stage_restore(self) -> None:
         """Restore the backup into the practice cluster, so that there is something to undo."""
         with self.open_backup(self.served_backup) as backup:
-            delete(self.served, victims(backup, self.keystore))
+            delete(self.served, objects_to_delete(backup, self.keystore))
         source = self.served_backup.source
         planned = plan(self.client, source, **self.options())
         accept = [error.check for error in planned.errors()]
@@ -62,40 +63,42 @@ class UndoRestore(Replacing):
 
     @step("Plan", after="Connect")
     def plan(self) -> Verdict:
-        """Find the journal, and list what a rollback will change."""
+        """Find the journal, and list the changes of a rollback."""
         if self.practice and self.find_journal() is None:
             self._stage_restore()
         journal = self.journal = self.find_journal()
         if journal is None:
-            self.fail("There is no journal of a restore.", "Set `work` to the folder of that run, or set `journal`.")
-        begun, state = beginning(journal), state_of(read(journal))
+            self.fail("There is no journal of a restore.", "Set `work` to the directory of that run, or set `journal`.")
+        begun, state = begin_entry(journal), state_of(read(journal))
         self.require_same_cluster(journal)
         if state in CHANGED_NOTHING:
             self.fail(f"The restore in {journal} changed nothing, so there is nothing to undo.")
         if not begun.about["safety"]:
             self.fail("The state from before the restore was not saved.", "Use the runbook restore-cluster.")
-        who = "For practice, somebody" if self.practice else f"At {begun.time}, {begun.who}"
-        about = f"{who} restored `{begun.about['plan']['archive']['source'].rpartition('/')[2].partition('?')[0]}`."
+        actor = "For practice, someone" if self.practice else f"At {begun.time}, {begun.who}"
+        origin = f"{actor} restored `{begun.about['plan']['archive']['source'].rpartition('/')[2].partition('?')[0]}`."
         token_note = self.choose_successor()
         if state == "rolled back":
-            return self.ok(f"{about} It has already been rolled back. The next step only checks the cluster.")
+            return self.ok(f"{origin} It has already been rolled back. The next step only checks the cluster.")
         with self.client.snapshot() as live, self.open_wanted() as before:
             changes = effects(live, before)
-        gone = [f"{effect.table} {key_text(effect.key)}" for effect in changes if effect.happens == "goes away"]
-        text = f"A rollback changes {counted(len(changes), 'object')}, and removes {len(gone):,} of them."
+        deleted = [f"{effect.table} {key_text(effect.key)}" for effect in changes if effect.happens == "goes away"]
+        text = f"A rollback changes {counted(len(changes), 'object')}, and removes {len(deleted):,} of them."
         self._change = f"This replaces its whole state with the one from before the restore. {text}"
-        if gone:
-            self._change += f" It removes {listed(gone, 5)}."
-        return self.ok(f"{about} {text}", f"The journal is `{journal}`.", token_note, effects_table(changes), warn=gone)
+        if deleted:
+            self._change += f" It removes {listed(deleted, 5)}."
+        return self.ok(
+            f"{origin} {text}", f"The journal is `{journal}`.", token_note, effects_table(changes), warn=deleted
+        )
 
     @step(REPLACE, after="Plan")
     def roll_back(self) -> Verdict:
-        """Save the present state, and upload the one from before the restore. A second call only compares."""
+        """Save the current state, and upload the one from before the restore. A second call only compares."""
         assert self.journal is not None
         if state_of(read(self.journal)) == "rolled back":
             self.check_again()
             return self.judge_state("The cluster already has the state from before the restore.")
-        confirmation = beginning(self.journal).about["plan"]["confirmation"]
+        confirmation = begin_entry(self.journal).about["plan"]["confirmation"]
         self.require_confirmation(self._change, self.cluster_id, confirmation)
         self.outcome = rollback(self.client, self.journal, confirm=confirmation, **self.options())
         if self.outcome.status == "unchanged":

@@ -11,14 +11,14 @@ from snapkit.report.findings import SEVERITIES, Finding, by_kind
 from snapkit.report.html import AMBER, BLUE, GREEN, RED, plain, render
 
 Status: TypeAlias = Literal["ok", "warning", "not tried", "failed"]
-_COLOURS = {"ok": GREEN, "warning": AMBER, "not tried": BLUE, "failed": RED}
+_COLORS = {"ok": GREEN, "warning": AMBER, "not tried": BLUE, "failed": RED}
 OPEN_ROWS = 25  # A longer table starts collapsed.
-PLACES = 5  # that one row of findings names
+MAX_LOCATIONS = 5  # listed in one row of findings
 
 
 @dataclass(frozen=True, slots=True)
 class Table:
-    """A table below a verdict. It is left out if it has no rows."""
+    """A table below a verdict. It is omitted if it has no rows."""
 
     title: str
     columns: Sequence[str]
@@ -33,7 +33,7 @@ class Code:
     text: str
 
 
-#: What a verdict shows below its sentence. A string is a paragraph, in which backticks mark code.
+#: The details below a verdict's text. A string is a paragraph, in which backticks mark code.
 Detail: TypeAlias = str | Table | Code
 
 
@@ -47,7 +47,7 @@ class Verdict:
     practice: bool = False  #: Whether the step ran in practice mode
 
     def reworded(self, reword: Callable[[str], str]) -> Verdict:
-        """Return a copy in which the function has replaced every text."""
+        """Return a copy with the function applied to every string."""
         details: list[Detail] = []
         for detail in self.details:
             if isinstance(detail, Table):
@@ -79,7 +79,7 @@ class Verdict:
                 yield detail
 
     def _repr_html_(self) -> str:
-        return render("runbook_step.html", verdict=self, colour=_COLOURS[self.status], open_rows=OPEN_ROWS)
+        return render("runbook_step.html", verdict=self, colour=_COLORS[self.status], open_rows=OPEN_ROWS)
 
 
 class StepFailedError(SnapshotError):
@@ -89,14 +89,16 @@ class StepFailedError(SnapshotError):
 
 
 def findings_table(title: str, findings: Iterable[Finding], *, collapsed: bool = False) -> Table:
-    """Return errors and warnings as a table, with one row for those of a check that have the same advice."""
+    """Return errors and warnings as a table, with one row per check and advice."""
     rows = []
     ordered = sorted(findings, key=lambda finding: SEVERITIES.index(finding.severity))
     for kind in by_kind(finding for finding in ordered if finding.severity != "note"):
         by_advice: dict[str, list[str]] = {}
         for finding in kind:
             by_advice.setdefault(finding.advice, []).append(as_sentence(finding.located, capital=False))
-        for advice, texts in by_advice.items():
-            what = " ".join(texts[:PLACES]) + (f" And {len(texts) - PLACES:,} more." if texts[PLACES:] else "")
-            rows.append((kind[0].severity, kind[0].check, what, as_sentence(advice)))
-    return Table(title, ("Severity", "Check", "What", "What to do"), rows, collapsed)
+        for advice, messages in by_advice.items():
+            description = " ".join(messages[:MAX_LOCATIONS]) + (
+                f" And {len(messages) - MAX_LOCATIONS:,} more." if messages[MAX_LOCATIONS:] else ""
+            )
+            rows.append((kind[0].severity, kind[0].check, description, as_sentence(advice)))
+    return Table(title, ("Severity", "Check", "Finding", "Advice"), rows, collapsed)

@@ -113,7 +113,7 @@ def test_a_refused_attempt_can_be_repeated(
     assert files(tmp_path) == ["j-before.snap", "j.jsonl", "plan.json"], "it was sent to: that is on record"
     assert restore(*line).status == 1
     assert is_(friday, THURSDAY)
-    assert "The journal exists already. To continue an interrupted restore" in failed(restore(*line))
+    assert "The journal already exists. To continue an interrupted restore" in failed(restore(*line))
 
 
 def test_lost_jobs_can_be_restarted(friday: ServedCluster) -> None:
@@ -209,7 +209,7 @@ def test_preflight_errors_exit_with_1_unless_accepted(friday: ServedCluster, tmp
     for way in (["--plan"], ["--confirm", CONFIRM]):
         ran = run("restore", MONDAY_1_8, *way)
         assert ran.status == 1
-        assert "This prevents the restore:\n  preflight.key-missing: " in ran.out
+        assert "Errors that block the restore:\n  preflight.key-missing: " in ran.out
     assert ran.err.startswith("snapkit: nothing was sent: error: preflight.key-missing: root key ")
     assert "Traceback" not in ran.err
     assert is_(friday, FRIDAY)
@@ -233,7 +233,7 @@ def test_the_safety_backup_never_replaces_a_file(friday: ServedCluster, tmp_path
     (tmp_path / "mine.snap").write_bytes(b"mine")
     assert "exists" in failed(restore(THURSDAY, "--confirm", CONFIRM, "--safety", "mine.snap"))
     (tmp_path / "j.jsonl").write_bytes(b"mine")
-    assert "The journal exists already" in failed(restore(THURSDAY, "--confirm", CONFIRM, "--journal", "j.jsonl"))
+    assert "The journal already exists" in failed(restore(THURSDAY, "--confirm", CONFIRM, "--journal", "j.jsonl"))
     assert is_(friday, FRIDAY)
     assert restore(THURSDAY, "--confirm", CONFIRM, "--safety", "before.snap").status == 1
     assert (tmp_path / "before.snap").read_bytes() == FRIDAY.read_bytes()
@@ -353,7 +353,7 @@ def test_a_rollback_names_the_writes_that_it_undoes(friday: ServedCluster) -> No
     client = Client(friday.address, token=friday.token)
     client.put("/v1/acl/policy/newer", {"Name": "newer", "Rules": 'namespace "shop" { policy = "read" }'})
     line = failed(restore("--rollback", "j.jsonl"))
-    assert "It undoes what was written since the restore: acl_policies newer." in line
+    assert "It reverts these changes since the restore: acl_policies newer." in line
     assert "/j-before-rolled-back.snap first." in line
     back = restore("--rollback", "j.jsonl", "--confirm", CONFIRM)
     assert "/j-before-rolled-back.snap." in back.out
@@ -369,6 +369,6 @@ def test_a_plan_without_a_permanent_token_explains_how_to_continue(
     monkeypatch.setenv("NOMAD_TOKEN", answer.value["SecretID"])
     ran = restore(THURSDAY, "--plan", "-o", "plan.json")
     assert ran.status == 1
-    assert "This prevents the restore:\n  preflight.token-lost: " in ran.out
+    assert "Errors that block the restore:\n  preflight.token-lost: " in ran.out
     again = f"snapkit restore {THURSDAY} --plan -o plan.json --overwrite"
     assert ran.out.endswith(f"Set SNAPKIT_TOKEN_AFTER, then create a new plan: {again}\n")

@@ -217,7 +217,7 @@ def test_a_newer_release_than_that_of_the_base_is_accepted_after_an_upgrade(
 def test_a_name_that_is_no_release_is_refused(release: str, tmp_path: Path, nomad: Path) -> None:
     pretend(nomad, "v2.0.5-tuesday")
     said = failed(run("rebuild", data_directory("v2.0.5"), tmp_path / "x.snap", "--index", 155, "--release", release))
-    assert f"'{release}' is not a Nomad release. Name one such as 2.0.5." in said
+    assert f"'{release}' is not a Nomad release. Specify one such as 2.0.5." in said
 
 
 def test_without_clients_the_settings_of_the_scheduler_tell_the_release(tmp_path: Path, nomad: Path) -> None:
@@ -239,11 +239,8 @@ def test_times_outside_the_log_are_refused(tmp_path: Path) -> None:
     def said(*options: object) -> str:
         return failed(run("rebuild", data_directory("v2.0.5-wal-short"), tmp_path / "x.snap", *options))
 
-    assert (
-        "entry 1 is missing. It reaches index 167 to 192. For others add --base with a snapshot of index 102"
-        in said(
-            *("--index", 150),
-        )
+    assert "entry 1 is missing. It covers index 167 to 192. For others add --base with a snapshot of index 102" in said(
+        *("--index", 150),
     )
     assert "The Raft log has no entry 900. It has the entries 103 to 192." in said("--index", 900)
     assert "does not reach back to 2020-01-01 00:00:00 UTC. It covers 2026-12-17 06:56" in said("--until", "2020-01-01")
@@ -284,7 +281,7 @@ def test_the_release_is_that_of_the_newest_term_and_can_be_overruled(tmp_path: P
     pretend(nomad, "v2.0.5-tuesday", "1.4.9")
     assert "The result would be wrong" in failed(run("rebuild", disk, tmp_path / "x.snap"))
     assert "can't apply entry 24" in failed(run("rebuild", disk, tmp_path / "x.snap", "--release", "1.4.9"))
-    assert "but --release names 1.6.3" in failed(run("rebuild", disk, tmp_path / "x.snap", "--release", "1.6.3"))
+    assert "but --release is 1.6.3" in failed(run("rebuild", disk, tmp_path / "x.snap", "--release", "1.6.3"))
     pretend(nomad, "v2.0.5-tuesday", "1.11.3")
     said = run("rebuild", data_directory("v2.0.5"), tmp_path / "x.snap", "--index", 155, "--release", "1.11.3")
     assert (said.status, "the result of Nomad 1.11.3 may be wrong" in said.err) == (0, True)

@@ -135,7 +135,7 @@ def test_a_dry_run_shows_the_changes_and_writes_nothing(friday: ServedCluster) -
     assert shown.dry_run
     assert shown.steps["Result"].tolist() == ["", ""]
     warning = "the server warns: this is a backup, where nothing is scheduled"
-    assert shown.steps["Note"].tolist() == ["", f"now, no client can run api, ledger; {warning}"]
+    assert shown.steps["Note"].tolist() == ["", f"no client can currently run api, ledger; {warning}"]
     assert shown.summary == "Would create 1 variable and 1 job. Nothing was written."
     assert set(shown.fields["Path"][shown.fields["Table"] == "variables"]) == {'Items["key"]', 'Items["pem"]'}
     told = "".join(map(str, (shown, shown.steps.to_json(), shown.fields.to_json(), shown._repr_html_())))
@@ -276,7 +276,7 @@ def test_what_can_not_be_recovered_does_not_stop_the_rest(tmp_path: Path) -> Non
         assert caught.value.recovery is not None
         assert caught.value.recovery.steps["Result"].tolist() == ["", "", "written"]
         assert f"acl_tokens {intern}: The token expired at 2026-11-23T22:08:36" in str(caught.value)
-        assert "Also left out: variables payments/psp/credentials" in str(caught.value)
+        assert "Also skipped: variables payments/psp/credentials" in str(caught.value)
         assert "written: jobs payments/payments" in str(caught.value)
         (bootstrap_token,) = before.acl_tokens.index[before.acl_tokens["Name"] == "Bootstrap Token"]
         with pytest.raises(RecoverError, match="`nomad acl token info ID` shows the secret of a new token"):
@@ -311,7 +311,7 @@ def test_an_object_that_the_cluster_refuses_does_not_stop_the_rest(
     assert results == {
         ("payments",): "failed", ("shop",): "written", ("payments", "payments"): "failed", ("shop", "web"): "written",
     }  # fmt: skip
-    assert "Also left out: jobs payments/payments" in str(caught.value)
+    assert "Also skipped: jobs payments/payments" in str(caught.value)
     with snapkit.serve(FRIDAY) as cluster:
         shown = recover(client_of(cluster), THURSDAY, wanted[2:], dry_run=True, overwrite=True)
         assert shown.steps["Action"].tolist() == ["create", "blocked"]
@@ -523,7 +523,7 @@ def test_a_job_can_be_recovered_with_another_name_and_namespace(friday: ServedCl
     client = client_of(friday)
     done = recover(client, THURSDAY, LOST[:1], name="payments-2", namespace="shop", stopped=True)
     assert done.steps["Target"].tolist() == [("shop", "payments-2")]
-    assert "its job file is left out, because that has the old name" in done.steps["Note"].iloc[0]
+    assert "its job file is omitted, because it contains the old name" in done.steps["Note"].iloc[0]
     job = client.get("/v1/job/payments-2", namespace="shop").value
     assert (job["ID"], job["Name"], job["Namespace"], job["Stop"]) == ("payments-2", "payments-2", "shop", True)
     assert job["TaskGroups"][0]["Services"][0]["Namespace"] == "shop"

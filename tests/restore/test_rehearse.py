@@ -75,7 +75,7 @@ def test_a_raft_directory_can_be_rehearsed() -> None:
 def test_changes_by_a_newer_release_are_named(archive: str) -> None:
     found = [f for f in rehearse(path_of(archive), binary=binary()) if f.check != "rehearse.key-missing"]
     assert {f.check for f in found} == {"rehearse.changed"}
-    assert {f.message for f in found} == {"The restored server has another Reserved"}, (
+    assert {f.message for f in found} == {"The restored server has a different Reserved"}, (
         "a field of nodes that 1.10 gave up"
     )
 

@@ -25,7 +25,7 @@ from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError, R
 from snapkit.errors import NotInSnapshotError, SourceError, TargetExistsError
 from snapkit.report.findings import Report
 from snapkit.report.hash_chain import ChainError
-from snapkit.restore import preflight as looking
+from snapkit.restore import preflight as preflight_module
 from snapkit.restore.impact import MANAGED
 from snapkit.restore.journal import Journal, read
 from snapkit.restore.restore import (
@@ -116,19 +116,19 @@ def test_preflight_lists_what_a_restore_brings_back() -> None:
     assert report.ok
     assert report.target == "2.0.5"
     assert found(report, "preflight.jobs") == [
-        "table jobs, shop/web: The restore changes it back. Fields: "
+        "table jobs, shop/web: The restore reverts it. Fields: "
         'TaskGroups["front"].Count 2 → 4; TaskGroups["front"].Tasks["server"].Env.IMAGE; '
         'TaskGroups["cache"].Count 1 → 5; Version 3 → 2; SubmitTime.',
-        "table jobs, payments/payments: Only the backup has it, so it comes back.",
+        "table jobs, payments/payments: It is only in the backup, so it will be restored.",
     ]
     assert found(report, "preflight.variables") == [
-        "table variables, payments/psp/credentials: Only the backup has it, so it comes back."
+        "table variables, payments/psp/credentials: It is only in the backup, so it will be restored."
     ]
     severities = {finding.check: finding.severity for finding in report.finding_list}
     assert (severities["preflight.jobs"], severities["preflight.variables"]) == ("note", "note"), "the plan lists them"
     assert severities["preflight.nodes"] == "warning", "somebody has to set it again"
     assert found(report, "preflight.nodes") == [
-        "table nodes, 65e4f3e5-0bfa-d8bf-5aa5-5bc503b44072 (client0): The restore changes it back. "
+        "table nodes, 65e4f3e5-0bfa-d8bf-5aa5-5bc503b44072 (client0): The restore reverts it. "
         "Fields: SchedulingEligibility ineligible → eligible."
     ]
     assert found(report, "preflight.allocs-stop") == ["job shop/web: 2 allocations will be stopped."]
@@ -136,7 +136,9 @@ def test_preflight_lists_what_a_restore_brings_back() -> None:
     assert found(report, "preflight.recovery-point") == [
         f"{THURSDAY}: The backup is 51 min old. 29 live objects were written since (42 indexes)."
     ]
-    assert found(report, "preflight.raft") == ["Raft: Raft continues at index 201. Term 2 and the servers stay."]
+    assert found(report, "preflight.raft") == [
+        "Raft: Raft continues at index 201. Term 2 and the servers are unchanged."
+    ]
     assert set(report.checks) >= {c for c in CHECKS if c.startswith("preflight.")}
     assert report.levels[-1] == "preflight"
 
@@ -194,7 +196,7 @@ def test_new_and_missing_clients_are_named() -> None:
     assert found(preflight_of(down, without), "preflight.node-vanishes") == []
     anew = build_archive(damage.put("nodes", {"SecretID": b"00000000-0000-0000-0000-000000000000"}, ID=CLIENT1))
     assert found(preflight_of(anew, FRIDAY), "preflight.node-secret") == [
-        f"node {CLIENT1}: The client client1 has another secret than in the backup."
+        f"node {CLIENT1}: The client client1 has a different secret than in the backup."
     ]
 
 
@@ -235,7 +237,7 @@ def test_a_weak_or_lost_token_is_named(token: str) -> None:
     glass = secret_of(FRIDAY, "break glass")
     after = preflight_with_token(secret, gone, token_after=glass)
     assert after.ok
-    assert "takes over" in found(after, "preflight.token-stays")[0]
+    assert "will be used" in found(after, "preflight.token-stays")[0]
     assert errors(preflight_with_token(secret, gone, token_after="no such")) == ["preflight.token-lost"]
 
 
@@ -247,10 +249,10 @@ def preflight_with_token(token: str, wanted: bytes | Path, **options: Any) -> Re
 def test_returning_and_lost_tokens_are_listed() -> None:
     gone = build_archive(damage.without("acl_tokens", AccessorID=INTERN))
     assert found(preflight_of(gone, FRIDAY), "preflight.tokens") == [
-        f"table acl_tokens, {INTERN} (intern): Only the backup has it, so it comes back."
+        f"table acl_tokens, {INTERN} (intern): It is only in the backup, so it will be restored."
     ]
     assert found(preflight_of(FRIDAY, gone), "preflight.tokens") == [
-        f"table acl_tokens, {INTERN} (intern): The backup does not have it, so it goes away."
+        f"table acl_tokens, {INTERN} (intern): It is not in the backup, so it will be deleted."
     ]
 
 
@@ -275,7 +277,7 @@ def test_a_backup_of_another_cluster_or_region_is_named() -> None:
     (region,) = found(preflight_of(FRIDAY, FRIDAY, serve={"region": "mars"}), "preflight.region")
     assert region == "table jobs: 9 jobs of region global will start in region mars."
     assert found(preflight_of(THURSDAY, FRIDAY), "preflight.ahead") == [
-        f"{FRIDAY}: The index of the backup is 200, and that of the cluster only 158."
+        f"{FRIDAY}: The backup's index is 200, but the cluster's is only 158."
     ]
 
 
@@ -293,13 +295,13 @@ def test_changed_namespaces_pools_volumes_and_policies_are_named() -> None:
     assert severities["preflight.policies"] == "warning", "somebody may get back a right"
     assert severities["preflight.scheduler"] == "note"
     assert found(report, "preflight.node-pools") == [
-        "table node_pools, gpu: The backup does not have it, so it goes away."
+        "table node_pools, gpu: It is not in the backup, so it will be deleted."
     ]
     assert found(report, "preflight.policies") == [
-        "table acl_policies, anonymous: The restore changes it back. Fields: Rules."
+        "table acl_policies, anonymous: The restore reverts it. Fields: Rules."
     ]
     assert found(report, "preflight.scheduler") == [
-        "table scheduler_config: The restore changes it back. Fields: SchedulerAlgorithm binpack → spread."
+        "table scheduler_config: The restore reverts it. Fields: SchedulerAlgorithm binpack → spread."
     ]
 
 
@@ -380,10 +382,10 @@ def test_a_raft_directory_is_a_finding_and_a_missing_file_an_error(friday: Serve
 
 
 def test_long_lists_of_findings_are_shortened(friday: ServedCluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(looking, "MAX_FINDINGS", 1)
+    monkeypatch.setattr(preflight_module, "MAX_FINDINGS", 1)
     report = preflight(client_of(friday), THURSDAY)
     told = found(report, "preflight.allocs-ghost")
-    assert told[1:] == ["and so on: found 3 times; the first 1 are listed. The table of the plan lists all."]
+    assert told[1:] == ["and so on: found 3 times; the first 1 are listed. The plan's table lists all of them."]
     [line] = [line for line in report.to_text(details=False).splitlines() if "preflight.allocs-ghost" in line]
     assert "(found 3 times)" in line
 
@@ -420,7 +422,7 @@ def test_a_plan_is_a_table_a_text_and_a_file(friday: ServedCluster, tmp_path: Pa
     text = planned.to_text()
     assert "  jobs: 1 comes back (payments/payments)\n" in text
     assert planned.id not in text
-    assert text.index("Look at this first") < text.index("What changes"), "what to do comes before facts"
+    assert text.index("Warnings:") < text.index("What changes"), "what to do comes before facts"
     text = planned.to_text(details=True)
     assert planned.id in text
     assert planned.archive["sha256"] in text
@@ -652,7 +654,7 @@ def test_a_safety_backup_that_could_not_be_restored_is_refused(tmp_path: Path) -
 def test_after_an_unclear_answer_the_state_decides(status: int, runs: Runs) -> None:
     error = RestoreUnclearError("returned 500 for PUT: nonexistent namespace", "x", "", status, "nonexistent namespace")
     outcome = runs.apply(client=failing(runs, error, True))
-    event = "reported an error on the way" if status else "did not respond"
+    event = "returned an error during the restore" if status else "did not respond"
     result = f"Restored and checked thursday.snap. The server {event}, but the state is right. 3 jobs do not run."
     assert (outcome.status, outcome.message, outcome.state_ok, outcome.ok) == ("restored", result, True, False)
     assert "nonexistent namespace" in outcome.server_error
@@ -815,7 +817,7 @@ def test_a_rollback_restores_the_old_state_and_saves_the_new_one(runs: Runs) -> 
     assert (outcome.status, only_lost(outcome)) == ("rolled back", True)
     assert runs.is_friday()
     saved = runs.safety.with_name("j-before-rolled-back.snap")
-    assert outcome.message.endswith(f"What was written since the restore is saved in {saved}.")
+    assert outcome.message.endswith(f"Changes since the restore are saved in {saved}.")
     assert forge.state_of(saved.read_bytes()) == forge.state_of(THURSDAY.read_bytes())
     assert runs.steps == [
         *WHOLE,
@@ -840,7 +842,7 @@ def test_a_rollback_does_not_name_a_save_that_would_not_restore(runs: Runs) -> N
     assert "rollback-save failed" in runs.steps
     assert runs.safety.with_name("j-before-rolled-back.snap").exists()
     assert outcome.status == "rolled back"
-    assert "is saved in" not in outcome.message
+    assert "are saved in" not in outcome.message
 
 
 def test_an_altered_safety_backup_is_not_restored(runs: Runs) -> None:
@@ -1055,7 +1057,7 @@ def test_a_file_that_is_not_a_journal_is_never_changed(runs: Runs) -> None:
 
 def test_a_moved_archive_can_be_named_again(runs: Runs, killed: Callable[..., int], tmp_path: Path) -> None:
     assert killed(runs, 3, "after") == -9
-    with pytest.raises(PlanChangedError, match="Name the backup"):
+    with pytest.raises(PlanChangedError, match="Use the backup"):
         runs.resume(src=path_of("v2.0.5/wednesday"))
     (tmp_path / "moved.snap").write_bytes(THURSDAY.read_bytes())
     assert runs.resume(src=tmp_path / "moved.snap").status == "restored"
@@ -1112,7 +1114,7 @@ def test_check_finds_lost_and_missing_clients(monkeypatch: pytest.MonkeyPatch) -
         f"node {CLIENT1}: The client client1 was ready before."
     ]
     assert found(checked(FRIDAY, FRIDAY, before=without), "check.node-ghost") == [
-        f"node {CLIENT1}: The client client1 counts as ready."
+        f"node {CLIENT1}: The client client1 is listed as ready."
     ]
     get = Client.get
     answer = ApiResponse({}, None, None)
@@ -1126,7 +1128,7 @@ def test_check_names_a_token_that_the_restored_state_lacks() -> None:
     assert [(finding.check, finding.advice) for finding in report.finding_list] == [
         (
             "check.unreadable",
-            "Set NOMAD_TOKEN to a management token that the restored state has, then check with --resume",
+            "Set NOMAD_TOKEN to a management token from the restored state, then check with --resume",
         )
     ]
 
@@ -1159,7 +1161,7 @@ def test_a_restore_into_a_cluster_without_its_old_clients(tmp_path: Path) -> Non
         assert found(planned.report, "preflight.node-ghost")
         outcome = apply(client, planned, FRIDAY, journal=tmp_path / "j", confirm=CONFIRM, timeout=0)
         assert outcome.report is not None
-        assert found(outcome.report, "check.node-ghost") == [f"node {CLIENT1}: The client client1 counts as ready."]
+        assert found(outcome.report, "check.node-ghost") == [f"node {CLIENT1}: The client client1 is listed as ready."]
 
 
 # -- real servers
@@ -1385,9 +1387,9 @@ def test_a_500_answer_after_a_replaced_state_is_recognised(tmp_path: Path) -> No
         outcome = apply(first, planned, odd, journal=tmp_path / "j", **options)
         assert outcome.status == "restored"
         # This server keeps failing to establish its leadership, so it serves reads only now and then.
-        assert "reported an error on the way, but the state is right" in outcome.message or errors(outcome.report) == [
-            "check.unreadable"
-        ]
+        assert "returned an error during the restore, but the state is right" in outcome.message or errors(
+            outcome.report
+        ) == ["check.unreadable"]
         steps = [f"{e.step} {e.event}" for e in read(tmp_path / "j")]
         assert "upload failed" in steps
         assert "read-back done" in steps

@@ -44,7 +44,7 @@ def test_a_write_during_the_upload_is_listed_and_can_be_brought_back(runs: Runs)
     assert outcome.report is not None
     (finding,) = [f for f in outcome.report.finding_list if f.check == "check.lost-write"]
     assert finding.place == "table variables, default/late"
-    assert finding.advice == f"To bring it back: `snapkit recover {runs.safety} variables/default/late`"
+    assert finding.advice == f"To recover it: `snapkit recover {runs.safety} variables/default/late`"
     with snapkit.open(runs.safety) as saved:
         assert saved.get("variables", "default", "late")
     again = runs.resume()
@@ -76,8 +76,8 @@ def test_nothing_is_said_about_writes_if_there_were_none(runs: Runs) -> None:
 def test_another_restore_during_the_upload_stops_this_one(runs: Runs) -> None:
     with pytest.raises(PlanChangedError, match="Another restore has just replaced the state") as caught:
         runs.apply(client=late(runs.client, first=lambda: runs.client.restore(WEDNESDAY)))
-    assert "So the upload was stopped before its end, and changed nothing." in caught.value.message
-    assert "Make a new plan" in caught.value.advice
+    assert "So the upload was aborted, and changed nothing." in caught.value.message
+    assert "Create a new plan" in caught.value.advice
     assert forge.state_of(saved(runs)) == forge.state_of(WEDNESDAY.read_bytes())
     outcome = runs.resume()
     assert outcome.status == "unchanged"
@@ -106,7 +106,7 @@ def test_a_second_save_that_fails_stops_the_upload(runs: Runs, monkeypatch: pyte
 
     with monkeypatch.context() as patched:
         patched.setattr(Client, "save", save)
-        with pytest.raises(SafetySaveError, match="can't be saved, so the upload was stopped before its end, and"):
+        with pytest.raises(SafetySaveError, match="can't be saved, so the upload was aborted, and"):
             runs.apply()
     assert runs.is_friday()
 

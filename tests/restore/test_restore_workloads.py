@@ -139,7 +139,7 @@ def test_lost_jobs_are_reported_and_restarted(cluster: Cluster, tmp_path: Path) 
     outcome = resume(client, journal, restart_lost=["stopped", "web", "agent"], tell=sentences.append, timeout=5)
     assert cluster.processes() == set(TYPES) - {"report"}, "a batch job may have finished"
     assert states(outcome)["report"] in ("lost", "unknown")
-    assert "default/agent runs again." in sentences
+    assert "default/agent is running again." in sentences
 
     assert shlex.split(command)[:3] == ["nomad", "alloc", "stop"]
     line = command.replace("nomad ", f"{binary()} ", 1)

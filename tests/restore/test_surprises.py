@@ -142,7 +142,7 @@ def test_periodic_jobs_that_start_at_once_are_named(now: datetime, starts: bool)
     with snapkit.serve(FRIDAY) as cluster:
         report = preflight(Client(cluster.address, token=cluster.token), FRIDAY, now=now)
     jobs = [(finding.place, finding.message) for finding in found(report, "preflight.periodic")]
-    told = ("job batch/nightly-report", "It last ran at 2026-11-23 22:09 UTC, and will start at once.")
+    told = ("job batch/nightly-report", "It last ran at 2026-11-23 22:09 UTC, and will start immediately.")
     assert jobs == ([told] if starts else [])
 
 
@@ -205,7 +205,7 @@ def test_evaluations_that_wait_on_purpose_are_no_problem() -> None:
         (finding,) = found(report, "check.evals-pending")
         assert (finding.severity, finding.message) == (
             "note",
-            "Evaluations that wait on purpose: 1, the last one until 2026-11-24 00:00 UTC.",
+            "Delayed evaluations: 1, the last one until 2026-11-24 00:00 UTC.",
         )
 
 

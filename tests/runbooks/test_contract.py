@@ -17,7 +17,7 @@ from snapkit import Client, SnapshotError
 from snapkit.restore.journal import read
 from snapkit.restore.wording import CHECKS
 from snapkit.runbooks.advice import for_runbook
-from snapkit.runbooks.backups import newest_first, of_one_cluster
+from snapkit.runbooks.backups import filter_by_cluster, newest_first
 from snapkit.runbooks.inputs import confirms
 from snapkit.runbooks.verdict import Code, StepFailedError, Table, Verdict
 from snapkit.server.server import ServedCluster
@@ -168,10 +168,10 @@ def test_the_newest_backup_is_chosen_by_its_content_and_its_cluster(tmp_path: Pa
         shutil.copy(source, tmp_path / f"{name}.snap")
     backups = newest_first(str(tmp_path), None)
     with snapkit.open(FRIDAY) as friday:
-        ours = of_one_cluster(backups, None, friday.meta.cluster_id)
+        ours = filter_by_cluster(backups, None, friday.meta.cluster_id)
     assert [Path(backup.name).name for backup in ours] == ["b.snap", "c.snap"]
     with pytest.raises(SnapshotError, match="several clusters"):
-        of_one_cluster(backups, None, "new-servers")
+        filter_by_cluster(backups, None, "new-servers")
 
 
 def test_the_drill_does_not_skip_a_damaged_backup_or_accept_an_old_one(tmp_path: Path) -> None:

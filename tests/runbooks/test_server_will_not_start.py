@@ -59,7 +59,7 @@ def test_the_run_stops_where_a_rescue_is_the_wrong_remedy(tmp_path: Path) -> Non
         run_cells(NAME, data_dir=damaged_disk("1.4.9", "key-cut", tmp_path / "key"))
     three = unpacked("three-moved", tmp_path / "three")
     DAMAGES["freelist"](three / "data2")
-    with pytest.raises(StepFailedError, match="data0 is at least as advanced"):
+    with pytest.raises(StepFailedError, match="data0 is at least as up to date"):
         run_cells(NAME, data_dir=three / "data2", others=str(three / "data0"))
     with pytest.raises(StepFailedError, match="not the data directory of a server"):
         run_cells(NAME, data_dir=tmp_path)
@@ -106,7 +106,7 @@ def test_a_server_rejoins_if_the_others_have_a_leader(tmp_path: Path) -> None:
         run = snapkit.ServerWillNotStart(data_dir=broken.data, address=other.address, work=tmp_path / "work")
         run.check_directory()
         until(lambda: "have a leader" in run.check_others().text)
-        (command,) = (each.text for each in run.verdicts["Look at the other servers"].details if isinstance(each, Code))
+        (command,) = (each.text for each in run.verdicts["Check the other servers"].details if isinstance(each, Code))
         run.rescue(), run.prepare_directory()
         assert list((tmp_path / "work").glob("*")) == []
         subprocess.run(command, shell=True, check=True)
