@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import shlex
 import time
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -25,6 +25,7 @@ from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError, ServerError
 from snapkit.client.result import last_writes
 from snapkit.errors import SnapshotError, as_sentence
+from snapkit.progress import phase
 from snapkit.report.findings import JOB_FAILED, JOB_IDLE, JOB_LOST, SEVERITIES, Finding, Report
 from snapkit.report.text import counted, format_time
 from snapkit.restore.impact import MANAGED
@@ -114,6 +115,7 @@ def check_cluster(
     return Checked(report, drift, workloads)
 
 
+@phase("Waiting for a leader")
 def _has_leader(client: Client, deadline: float) -> bool:
     """Whether there is a leader that serves consistent reads, or that rejects the token."""
     while True:
@@ -140,6 +142,7 @@ def _set_autopilot(client: Client, settings: Mapping[str, Any]) -> Iterator[Find
         yield CHECKS["check.autopilot"].finding("Autopilot", message)
 
 
+@phase("Waiting for clients and evaluations")
 def _wait_for_clients(client: Client, before: Snapshot | None, deadline: float) -> None:
     """Wait until the clients are connected again, and no evaluation is pending."""
     expected = set()
@@ -158,6 +161,7 @@ def _wait_for_clients(client: Client, before: Snapshot | None, deadline: float) 
         time.sleep(min(PAUSE, max(deadline - time.monotonic(), 0)))
 
 
+@phase("Waiting for clients to connect")
 def wait_for_connections(client: Client, nodes: Collection[str], deadline: float) -> set[str]:
     """Wait until these clients respond, or `time.monotonic()` reaches the deadline. Return those that don't."""
     missing = set(nodes)
@@ -192,7 +196,9 @@ def _objects(changes: Changes, live: Snapshot, expected: Snapshot, now: datetime
     expires = expected.table("acl_tokens", ["ExpirationTime"])["ExpirationTime"]
     # Since Nomad 1.9, a server moves the root keys of an older backup to another table.
     moved = {("root_keys", (key,)) for key in expected.table("root_key_meta", ["State"]).index}
-    fields = changes.fields.groupby("Table", observed=True)
+    fields = defaultdict(list)  # the path and the backup's value of each changed field, by table and key
+    for table, key, path, value in changes.fields[["Table", "Key", "Path", "Before"]].itertuples(index=False):
+        fields[table, key].append((path, value))
     objects = changes.objects[changes.objects["Table"].isin(MANAGED.keys() - _CONVERTED)]
     for table, key, change in zip(objects["Table"], objects["Key"], objects["Change"], strict=True):
         place = f"table {table}, {'/'.join(map(str, key))}"
@@ -207,12 +213,9 @@ def _objects(changes: Changes, live: Snapshot, expected: Snapshot, now: datetime
                 check = CHECKS["check.drift" if created > backup_index else "check.extra"]
                 yield check.finding(place, "The cluster has it, and the backup does not.")
         else:
-            rows = fields.get_group(table)
             is_rewritten = write_indexes(table, "ModifyIndex").get(key, inf) > backup_index
             paths = [
-                path
-                for path, owner, value in zip(rows["Path"], rows["Key"], rows["Before"], strict=True)
-                if owner == key and path != "Hash" and (is_rewritten or not _is_unset(value))
+                path for path, value in fields[table, key] if path != "Hash" and (is_rewritten or not _is_unset(value))
             ]
             if paths:  # a server computes the hashes of the built-in node pools again
                 check = CHECKS["check.drift" if is_rewritten else "check.changed"]
@@ -268,8 +271,9 @@ def _nodes(client: Client, live: Snapshot, expected: Snapshot, before: Snapshot 
         for node in earlier.index[earlier["Status"] != "down"].difference(nodes.index, sort=False):
             message = f"The client {earlier['Name'][node]} was {earlier['Status'][node]} before."
             yield CHECKS["check.node-vanished"].finding(f"node {node}", message)
+        only_in_backup = should_be_ready - was_ready
         for node in nodes.index[nodes["Status"] == "ready"]:
-            if node in should_be_ready - was_ready and not _is_connected(client, node):
+            if node in only_in_backup and not _is_connected(client, node):
                 message = f"The client {nodes['Name'][node]} is listed as ready."
                 yield CHECKS["check.node-ghost"].finding(f"node {node}", message)
         should_be_ready &= was_ready
@@ -313,8 +317,11 @@ def _blocked(snapshot: Snapshot) -> set[tuple[str, str]]:
 
 def _jobs(workloads: Workloads) -> Iterator[Finding]:
     """Report the jobs that are not running, with the commands that restart them."""
+    by_job_and_state = defaultdict(list)
+    for allocation in workloads.allocations:
+        by_job_and_state[allocation.job, allocation.state].append(allocation)
     for job, state in workloads.jobs.items():
-        affected = [a for a in workloads.allocations if a.job == job and a.state == state]
+        affected = by_job_and_state[job, state]
         listed = counted(len(affected), "allocation")
         place = f"job {'/'.join(job)}"
         if state == "lost":

@@ -11,6 +11,7 @@ from typing import Any
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError
 from snapkit.client.result import Found, look
+from snapkit.progress import phase
 from snapkit.report.findings import SEVERITIES, Finding
 from snapkit.restore.after_restore import Checked, check_cluster
 from snapkit.restore.impact import Effect, effects
@@ -24,6 +25,7 @@ from snapkit.restore.workloads import restart
 from snapkit.snapshot import Snapshot
 
 
+@phase("Checking the cluster")
 def check_replacement(replacement: Replacement) -> Checked:
     """Check the cluster. If `restart_lost` is set, restart lost jobs, and check again."""
     run = replacement.run

@@ -15,6 +15,7 @@ from typing import Any, Literal, TypeAlias
 
 from snapkit.analysis.diff.compare import compare
 from snapkit.client.result import last_writes
+from snapkit.progress import phase
 from snapkit.schema.codec import Buffer, pick
 from snapkit.schema.types import TYPES
 from snapkit.snapshot import Snapshot
@@ -62,6 +63,7 @@ class Effect:
         return f"table {self.table}"
 
 
+@phase("Comparing the backup with the live state")
 def effects(live: Snapshot, backup: Snapshot) -> list[Effect]:
     """Return the effects of restoring a backup into a cluster with the state `live`."""
     changes = compare(live, backup, tables=MANAGED)

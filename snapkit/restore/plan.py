@@ -19,6 +19,7 @@ from snapkit.client.client import Client
 from snapkit.errors import SnapshotError, SourceError, as_sentence
 from snapkit.files import atomic
 from snapkit.formats import PLAN
+from snapkit.progress import phase
 from snapkit.report.findings import Finding, Report, fragment
 from snapkit.report.frames import typed_frame
 from snapkit.report.hash_chain import canonical, digest
@@ -295,6 +296,7 @@ def plan(client: Client, src: Source, **options: Unpack[PreflightOptions]) -> Pl
         return plan_from(inputs)
 
 
+@phase("Planning the restore")
 def plan_from(inputs: PreflightInputs) -> Plan:
     """Return the plan for inputs that have already been collected."""
     live, backup, source = inputs.live, inputs.backup, inputs.source

@@ -16,6 +16,7 @@ from snapkit.archive import RereadableSource, Source
 from snapkit.arguments import check_arguments
 from snapkit.client.client import Client
 from snapkit.client.result import last_writes
+from snapkit.progress import phase
 from snapkit.report.findings import MORE_FINDINGS, SEVERITIES, Finding, Report, Severity, by_kind
 from snapkit.report.text import counted, duration_text, format_time
 from snapkit.restore.impact import MANAGED, ChangeKind, Effect, effects
@@ -39,6 +40,7 @@ def preflight(client: Client, src: Source, **options: Unpack[PreflightOptions]) 
         return run_checks(inputs)
 
 
+@phase("Running the preflight checks")
 def run_checks(inputs: PreflightInputs, changes: Iterable[Effect] | None = None) -> Report:
     """Return the report for collected inputs. `changes`: the effects of the restore, if already known.
 

@@ -15,6 +15,7 @@ from snapkit.checks import verify
 from snapkit.client.client import ACLS_DISABLED, Client
 from snapkit.client.cluster_errors import ClusterError, NoLeaderError, PermissionDeniedError, ServerError
 from snapkit.errors import SnapshotError, SourceError, as_sentence
+from snapkit.progress import phase
 from snapkit.report.findings import Finding, Report, Severity
 from snapkit.restore.options import PreflightOptions, with_environment
 from snapkit.restore.wording import CHECKS
@@ -116,6 +117,7 @@ def collect_inputs(client: Client, source: RereadableSource, options: PreflightO
         yield inputs
 
 
+@phase("Querying the cluster")
 def _query_cluster(inputs: PreflightInputs, stack: ExitStack) -> None:
     """Store the cluster's responses in `inputs`. The live state stays open until the stack closes."""
     client = inputs.client

@@ -28,6 +28,7 @@ from snapkit.client.cluster_errors import (
     ServerError,
 )
 from snapkit.errors import RecordError, SnapshotError
+from snapkit.progress import phase
 from snapkit.report.text import listed
 from snapkit.restore.api_objects import ApiObject, api_objects, job_to_send, parse_source
 from snapkit.restore.comparison import differences
@@ -83,17 +84,9 @@ def recover(
     """
     with ExitStack() as stack:
         snapshot = enter_snapshot(stack, src, identity=identity)
-        steps = []
-        converted = api_objects(snapshot, objects, **options)
-        target = Target(client)
-        for obj in converted:
-            try:
-                obj = replace(obj, problem=obj.problem or target.unsupported_table(obj.table))
-                steps.append(_check_target(_compare(client, obj, snapshot, overwrite, options), target))
-            except SnapshotError as error:
-                if len(converted) == 1 or not _is_object_error(error):
-                    raise
-                steps.append(Step(obj, "blocked", note=str(error)))
+        with phase("Reading the objects"):
+            converted = api_objects(snapshot, objects, **options)
+        steps = _compare_all(client, converted, snapshot, overwrite, options)
         _block_incomplete(client, steps)
         recovery = Recovery(steps, client.address, snapshot.meta.source, snapshot.mask, dry_run)
         if dry_run:
@@ -105,6 +98,7 @@ def recover(
         return recovery
 
 
+@phase("Finding changed objects")
 def changed_objects(client: Client, snapshot: Snapshot, tables: Sequence[str]) -> list[TableAndKey]:
     """Return the objects of some tables that were deleted or changed in the cluster since a snapshot."""
     finished = finished_jobs(snapshot)
@@ -124,6 +118,25 @@ def _is_object_error(error: SnapshotError) -> bool:
 
 
 # -- before the first write
+
+
+def _compare_all(
+    client: Client, objects: Sequence[ApiObject], snapshot: Snapshot, overwrite: bool, options: ObjectOptions
+) -> list[Step]:
+    """Return a step for each object."""
+    steps: list[Step] = []
+    target = Target(client)
+    with phase("Comparing with the live objects") as progress:
+        for obj in objects:
+            progress(len(steps), len(objects))
+            try:
+                obj = replace(obj, problem=obj.problem or target.unsupported_table(obj.table))
+                steps.append(_check_target(_compare(client, obj, snapshot, overwrite, options), target))
+            except SnapshotError as error:
+                if len(objects) == 1 or not _is_object_error(error):
+                    raise
+                steps.append(Step(obj, "blocked", note=str(error)))
+    return steps
 
 
 def _compare(client: Client, obj: ApiObject, snapshot: Snapshot, overwrite: bool, options: ObjectOptions) -> Step:
@@ -185,15 +198,17 @@ def _block_incomplete(client: Client, steps: Sequence[Step]) -> None:
 def _plan_jobs(client: Client, steps: Sequence[Step]) -> None:
     """Run a job plan for each job, and block those that the server rejects."""
     created = {step.obj.live_key for step in steps if step.action == "create"}
-    for step in steps:
-        if step.obj.table != "jobs" or step.action not in ("create", "update"):
-            continue
-        try:
-            _plan_job(client, step, [need for need in step.obj.needs if need in created])
-        except ServerError as error:
-            if len(steps) == 1 or not _is_object_error(error):
-                raise
-            step.action, step.note = "blocked", joined(step.note, str(error))
+    with phase("Planning the jobs") as progress:
+        for done, step in enumerate(steps):
+            progress(done, len(steps))
+            if step.obj.table != "jobs" or step.action not in ("create", "update"):
+                continue
+            try:
+                _plan_job(client, step, [need for need in step.obj.needs if need in created])
+            except ServerError as error:
+                if len(steps) == 1 or not _is_object_error(error):
+                    raise
+                step.action, step.note = "blocked", joined(step.note, str(error))
 
 
 def _plan_job(client: Client, step: Step, waits_for: Sequence[tuple[str, ...]]) -> None:
@@ -228,14 +243,19 @@ def _write_all(client: Client, steps: Sequence[Step], snapshot: Snapshot, recove
     for step in steps:
         step.result = "not tried"
     rejected = set[tuple[str, ...]]()
-    for step in steps:
-        missing = next((need for need in step.obj.needs if need in rejected), None)
-        if missing is None:
-            _write(client, step, snapshot, recovery)
-        else:
-            step.result, step.note = "failed", joined(f"needs {' '.join(missing)}, which was not written", step.note)
-        if step.result == "failed":
-            rejected.add(step.obj.live_key)
+    with phase("Writing the objects") as progress:
+        for done, step in enumerate(steps):
+            progress(done, len(steps))
+            missing = next((need for need in step.obj.needs if need in rejected), None)
+            if missing is None:
+                _write(client, step, snapshot, recovery)
+            else:
+                step.result, step.note = (
+                    "failed",
+                    joined(f"needs {' '.join(missing)}, which was not written", step.note),
+                )
+            if step.result == "failed":
+                rejected.add(step.obj.live_key)
 
 
 def _write(client: Client, step: Step, snapshot: Snapshot, recovery: Recovery) -> None:

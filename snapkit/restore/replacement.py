@@ -18,6 +18,7 @@ from snapkit.archive import RereadableSource
 from snapkit.client.cluster_errors import RestoreUnclearError, ServerError
 from snapkit.client.result import PAUSE, Found, is_refusal, look, wait_for_snapshot
 from snapkit.errors import SnapshotError, as_sentence
+from snapkit.progress import phase
 from snapkit.report.html import plain
 from snapkit.restore.plan import RestoreError
 from snapkit.restore.run import RestoreRun
@@ -108,6 +109,7 @@ class Replacement:
             message = f"The cluster has not changed. {message}"
         self.run.journal.end("unchanged", message)
 
+    @phase("Waiting for the restore to finish")
     def _resolve_ambiguous_upload(self, error: ServerError) -> None:
         """Return if the snapshot was applied although the upload failed with this error. Otherwise raise.
 
@@ -167,6 +169,7 @@ class Replacement:
 
     # -- comparing the cluster with the snapshot
 
+    @phase("Reading back the cluster's state")
     def identify_state(self, seconds: float = 0, until: tuple[Found, ...] = ("sent",)) -> tuple[Found, str]:
         """Return which state the cluster has, and the error message if it is unreadable.
 

@@ -18,6 +18,7 @@ from snapkit.client.client import Client
 from snapkit.client.result import grew_from
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.files import temporary_name
+from snapkit.progress import phase
 from snapkit.restore.journal import Journal, not_seen_running
 from snapkit.restore.plan import NEW_PLAN, PlanChangedError, RestoreError
 from snapkit.restore.workloads import client_work
@@ -28,6 +29,7 @@ class SafetySaveError(RestoreError):
     """The current state could not be saved, or the saved file is damaged. Nothing was restored."""
 
 
+@phase("Recording the running allocations")
 def details_of(live: Snapshot, journal: Journal) -> dict[str, Any]:
     """Return the facts about a live state that the journal must record, because a restore destroys them."""
     return {"index": live.meta.index or 0, "clients": client_work(live, not_seen_running(journal.path))}

@@ -19,6 +19,7 @@ from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, ServerError
 from snapkit.client.task_probe import is_task_running
 from snapkit.errors import SnapshotError
+from snapkit.progress import phase
 from snapkit.restore.options import Tell
 from snapkit.restore.wording import nomad_command
 from snapkit.snapshot import Snapshot
@@ -30,8 +31,8 @@ MAX_CONCURRENT = 8  # concurrent requests to clients
 #: The job types that are restarted by default. A batch job that has finished since would run a second time.
 LONG_RUNNING_TYPES = ("service", "system")
 #: The fields of an allocation, and of a job, that this module reads.
-_ALLOCATION = dict.fromkeys(("ID", "Namespace", "JobID", "NodeID", "ClientStatus", "DesiredStatus", "TaskStates"))
-_ALLOCATION |= dict.fromkeys(("Name", "CreateIndex", "NextAllocation", "FollowupEvalID"))
+_STATUS = dict.fromkeys(("ID", "Namespace", "JobID", "NodeID", "ClientStatus", "DesiredStatus"))
+_ALLOCATION = _STATUS | dict.fromkeys(("TaskStates", "Name", "CreateIndex", "NextAllocation", "FollowupEvalID"))
 _JOB = dict.fromkeys(("ID", "Namespace", "Type", "Stop", "Periodic", "ParameterizedJob"))
 
 #: `lost`: Nomad lists it as running, and nothing runs. `unknown`: its client gave no conclusive response.
@@ -88,6 +89,7 @@ class Workloads:
         ]
 
 
+@phase("Reading the allocations")
 def find_workloads(client: Client, live: Snapshot, restored: Snapshot, work: ClientWork | None = None) -> Workloads:
     """Query the clients for each allocation that Nomad lists as running after a restore.
 
@@ -107,8 +109,11 @@ def find_workloads(client: Client, live: Snapshot, restored: Snapshot, work: Cli
 
     records = list(live.objects("allocs", _ALLOCATION))
     listed = [allocation for allocation in records if _should_run(allocation)]
-    with ThreadPoolExecutor(MAX_CONCURRENT) as pool:
-        states = list(pool.map(state_of, listed))
+    states: list[State] = []
+    with phase("Querying the clients") as progress, ThreadPoolExecutor(MAX_CONCURRENT) as pool:
+        for state in pool.map(state_of, listed):
+            states.append(state)
+            progress(len(states), len(listed))
     jobs = {(job["Namespace"], job["ID"]): job for job in live.objects("jobs", _JOB)}
     allocations = []
     for record, state in zip(listed, states, strict=True):
@@ -126,17 +131,16 @@ def find_workloads(client: Client, live: Snapshot, restored: Snapshot, work: Cli
 def running_jobs(snapshot: Snapshot) -> set[JobKey]:
     """Return the service and system jobs that a snapshot lists with a running allocation."""
     long_running = {(job["Namespace"], job["ID"]) for job in snapshot.objects("jobs", _JOB) if _needs_allocation(job)}
-    allocations = filter(_should_run, snapshot.objects("allocs", _ALLOCATION))
-    return long_running & {
-        (each["Namespace"], each["JobID"]) for each in allocations if each["ClientStatus"] == "running"
-    }
+    allocations = filter(_should_run, snapshot.objects("allocs", _STATUS))
+    running = {(each["Namespace"], each["JobID"]) for each in allocations if each["ClientStatus"] == "running"}
+    return long_running & running
 
 
 def _not_replaced(
     records: Sequence[Mapping[str, Any]], jobs: Mapping[JobKey, Mapping[str, Any]], restored: Snapshot
 ) -> Iterator[Mapping[str, Any]]:
     """Yield the allocations of service and system jobs that have failed since the backup, and have no successor."""
-    ended = {record["ID"] for record in restored.objects("allocs", _ALLOCATION) if not _should_run(record)}
+    ended = {record["ID"] for record in restored.objects("allocs", _STATUS) if not _should_run(record)}
     newest: dict[tuple[str, ...], Mapping[str, Any]] = {}
     for record in sorted(records, key=lambda record: record.get("CreateIndex") or 0):
         key = (record["Namespace"], record["JobID"])
@@ -153,9 +157,8 @@ def _not_replaced(
 
 def _needs_allocation(job: Mapping[str, Any]) -> bool:
     """Whether a job should run all the time. A periodic or parameterized job only starts others."""
-    return job["Type"] in LONG_RUNNING_TYPES and not (
-        job.get("Stop") or job.get("Periodic") or job.get("ParameterizedJob")
-    )
+    is_launcher = job.get("Periodic") or job.get("ParameterizedJob")
+    return job["Type"] in LONG_RUNNING_TYPES and not (job.get("Stop") or is_launcher)
 
 
 def _should_run(allocation: Mapping[str, Any]) -> bool:
@@ -254,6 +257,7 @@ def restart_command(allocations: Sequence[Allocation]) -> str:
     return " && ".join(commands)
 
 
+@phase("Restarting jobs")
 def restart(client: Client, allocations: Sequence[Allocation], tell: Tell = lambda _: None) -> None:
     """Stop or reschedule allocations through the API, and wait until Nomad has started their replacements."""
     waiting: dict[JobKey, set[str]] = {}

@@ -10,6 +10,7 @@ from contextlib import suppress
 from functools import partial
 
 from snapkit.errors import SnapshotError
+from snapkit.progress import paused
 from snapkit.restore.plan import CONFIRMED
 
 _ENTERED_SECRETS: dict[str, str] = {}
@@ -79,6 +80,7 @@ def ask(question: str, *, secret: bool = False) -> str | None:
     if not in_notebook() and not sys.stdin.isatty():
         return None
     try:
-        return (getpass.getpass(question) if secret else input(question)).strip()
+        with paused():
+            return (getpass.getpass(question) if secret else input(question)).strip()
     except (NotImplementedError, EOFError):  # the kernel's client does not support stdin
         return None

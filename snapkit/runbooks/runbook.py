@@ -28,6 +28,7 @@ from snapkit.client.cluster_errors import PermissionDeniedError, ServerError
 from snapkit.client.connection import parse_address
 from snapkit.errors import SnapshotError, SourceError, as_sentence, suggest
 from snapkit.files import temporary_folder
+from snapkit.progress import phase
 from snapkit.report.findings import Finding, Report
 from snapkit.report.hash_chain import whoami
 from snapkit.report.text import counted, duration_text, format_time
@@ -76,7 +77,8 @@ def step(
             try:
                 if after and (after not in self.verdicts or self.verdicts[after].status == "failed"):
                     self.fail(f'The step "{after}" has not passed.', "Run the cells in order.")
-                verdict = method(self, *args, **kwargs)
+                with phase(title):
+                    verdict = method(self, *args, **kwargs)
             except SnapshotError as error:
                 failed = error.verdict if isinstance(error, StepFailedError) else None
                 self.verdicts[title] = self._for_display(failed or Verdict("failed", str(error)))

@@ -1,0 +1,65 @@
+"""A restore reads each state only once, and names its phases for the progress indicator."""
+
+from __future__ import annotations
+
+import pytest
+
+import snapkit
+from snapkit import archive, progress
+from snapkit.restore.recover import recover
+from snapkit.restore.restore import plan
+from tests.restore.restoring import THURSDAY, client_of
+
+
+def test_a_plan_reads_the_backup_and_the_live_state_once(friday, monkeypatch):
+    sources = []
+    read = archive.read
+
+    def counting(source, *args, **options):
+        sources.append(archive.describe(source))
+        return read(source, *args, **options)
+
+    monkeypatch.setattr(archive, "read", counting)
+    plan(client_of(friday), THURSDAY)
+    assert sorted(sources) == sorted([str(THURSDAY), friday.address])
+
+
+def test_verify_passes_on_the_same_snapshot_as_open():
+    snapshots = []
+    snapkit.verify(THURSDAY, on_snapshot=snapshots.append)
+    [verified] = snapshots
+    with verified, snapkit.open(THURSDAY) as opened:
+        assert verified.meta == opened.meta
+        assert verified.table_sizes == opened.table_sizes
+        assert b"".join(verified.chunks()) == b"".join(opened.chunks())
+
+
+def test_verify_passes_on_no_damaged_snapshot():
+    snapshots = []
+    assert not snapkit.verify(THURSDAY.read_bytes()[:-4], on_snapshot=snapshots.append).ok
+    assert snapshots == []
+
+
+@pytest.fixture
+def phases(monkeypatch):
+    """Record the titles of all phases."""
+    titles = []
+    init = progress.Phase.__init__
+
+    def recording(self, title, *args, **options):
+        titles.append(title)
+        init(self, title, *args, **options)
+
+    monkeypatch.setattr(progress.Phase, "__init__", recording)
+    return titles
+
+
+def test_a_restore_names_its_phases(runs, phases):
+    runs.apply()
+    expected = ["Querying the cluster", "Running the preflight checks", "Checking the cluster", "Querying the clients"]
+    assert [title for title in dict.fromkeys(phases) if title in expected] == expected
+
+
+def test_a_recovery_names_its_phases(friday, phases):
+    recover(client_of(friday), THURSDAY, ["*/payments/*"])
+    assert phases[-2:] == ["Comparing with the live objects", "Writing the objects"]
