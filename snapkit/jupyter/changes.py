@@ -35,7 +35,7 @@ from snapkit.jupyter.widgets import button, choice, errors_in, field, ipywidgets
 from snapkit.overview.case import Examined, Mark
 from snapkit.report.html import COLOURS, brief, escaped, label, moment, plain
 from snapkit.report.text import counted
-from snapkit.restore.plan import CONFIRMED
+from snapkit.restore.plan import CONFIRMATION_LENGTH
 from snapkit.restore.recover import recover
 from snapkit.snapshot import Snapshot, open_snapshot
 
@@ -285,7 +285,7 @@ class ChangesBrowser(Browser):
         page = stack([result])
         if plan.steps["Action"].isin(["same", "blocked"]).all():
             return page
-        confirmation = (live.meta.cluster_id or "")[:CONFIRMED]  # the first eight characters
+        confirmation = (live.meta.cluster_id or "")[:CONFIRMATION_LENGTH]  # the first eight characters
         typed = field(f"To write this to {client.address}, type {confirmation}, the start of its ClusterID:")
 
         def write() -> None:

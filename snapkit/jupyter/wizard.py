@@ -29,7 +29,7 @@ from snapkit.report.html import AMBER, BLUE, GREEN, RED, brief, escaped
 from snapkit.report.text import counted, duration_text
 from snapkit.restore.journal import JournalEntry, read
 from snapkit.restore.options import TIMEOUT, PreflightOptions, with_environment
-from snapkit.restore.plan import CONFIRMED
+from snapkit.restore.plan import CONFIRMATION_LENGTH
 from snapkit.restore.restore import ConfirmationError, Outcome, Plan, apply, plan, resume
 from snapkit.runbooks.inputs import confirms
 from snapkit.snapshot import Snapshot
@@ -363,12 +363,12 @@ SAME_IN_WIZARD = {
     r"add `--restart-job (?:&#39;)?(.+?)(?:&#39;)?` to `snapkit restore --resume JOURNAL`": (
         "call the wizard's method restart() with the name \\1"
     ),
-    "Name each address with --server, and check again with --resume": "Create the wizard again with servers=[…]",
+    "Specify each address with --server, and check again with --resume": "Create the wizard again with servers=[…]",
     "add --allow-changes": "create the wizard with allow_changes=True",
     "Set SNAPKIT_TOKEN_AFTER to the secret": "Paste the secret",
-    "Name a file on another disk with --safety": "Put the journal on another disk",
-    r"type `snapkit restore --resume \S+`": f"click {RESUME_LABEL}",
-    "With --rollback in place of --resume, it": "“Roll back”",
+    "Specify a file on another disk with --safety": "Put the journal on another disk",
+    r"run `snapkit restore --resume \S+`": f"click {RESUME_LABEL}",
+    "use --rollback instead of --resume": "click “Roll back”",
     "--restart-lost, now or after the restore": "“Restart jobs that are not running” after the restore",
     r"`snapkit restore --resume \S+ --restart-lost`|--restart-lost": "“Restart jobs that are not running”",
     r"`snapkit restore --resume \S+`|--resume": RESUME_LABEL,
@@ -437,7 +437,7 @@ def _age(taken: datetime) -> str:
 def require_confirmation(action: str, live: Snapshot, confirm: str | float = "") -> None:
     """Ask for a confirmation before a write to a live cluster: the first eight characters of its ClusterID."""
     cluster_id = live.meta.cluster_id or ""
-    expected = cluster_id[:CONFIRMED]
+    expected = cluster_id[:CONFIRMATION_LENGTH]
     if confirm == "":
         print(f"{action} To confirm, type {expected}, the beginning of the ClusterID. To stop, press Enter.")
         try:

@@ -34,7 +34,7 @@ from snapkit.snapshot import Snapshot
 if TYPE_CHECKING:
     import pandas as pd
 
-CONFIRMED = 8  # characters of the live ClusterID that the user types to confirm a restore
+CONFIRMATION_LENGTH = 8  # characters of the live ClusterID that the user types to confirm a restore
 MAX_ROWS = 30  # rows of a plan shown in a notebook cell
 MAX_LISTED = 5  # objects or locations listed in one line of text
 NEW_PLAN = "Create a new plan with `snapkit restore FILE --plan -o plan.json --overwrite`."
@@ -76,7 +76,7 @@ class Plan:
     @property
     def confirmation(self) -> str:
         """The text to type: the first eight characters of the live cluster's ID, or of the plan's ID if it has none."""
-        return str(self.live["cluster_id"] or self.id)[:CONFIRMED]
+        return str(self.live["cluster_id"] or self.id)[:CONFIRMATION_LENGTH]
 
     def errors(self, accept: Collection[str] = ()) -> list[Finding]:
         """Return the errors that stop the restore: those of checks that are not accepted."""

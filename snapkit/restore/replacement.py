@@ -162,8 +162,8 @@ class Replacement:
             if not advice:
                 message += " The restore may still be running."
         next_step = (
-            f"To check again and continue, type `snapkit restore --resume {self.run.journal.path}`. "
-            "With --rollback in place of --resume, it brings back the state from before."
+            f"To check again and continue, run `snapkit restore --resume {self.run.journal.path}`. "
+            "To return to the previous state, use --rollback instead of --resume."
         )
         return RestoreError(message, self.run.clients[0].address, f"{as_sentence(advice)} {next_step}".strip())
 

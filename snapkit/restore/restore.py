@@ -21,7 +21,7 @@ from snapkit.restore.impact import Effect
 from snapkit.restore.journal import CHANGED_NOTHING, Journal, changed_nothing, journal_html
 from snapkit.restore.options import PreflightOptions, RestoreOptions
 from snapkit.restore.plan import (
-    CONFIRMED,
+    CONFIRMATION_LENGTH,
     NEW_PLAN,
     ConfirmationError,
     Plan,
@@ -95,7 +95,7 @@ def apply(
     """
     if confirm != plan.confirmation:
         message = f"The confirmation {confirm!r:.40} is not the beginning of the live cluster's ID. Nothing was sent."
-        raise ConfirmationError(message, "", f"Type the {CONFIRMED} characters that the plan shows.")
+        raise ConfirmationError(message, "", f"Type the {CONFIRMATION_LENGTH} characters that the plan shows.")
     with RereadableSource(src) as source:
         if source.sha256 != plan.archive["sha256"]:
             raise PlanChangedError("This is not the file that was planned. Nothing was sent.", source.name, NEW_PLAN)

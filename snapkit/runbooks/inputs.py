@@ -11,7 +11,7 @@ from functools import partial
 
 from snapkit.errors import SnapshotError
 from snapkit.progress import paused
-from snapkit.restore.plan import CONFIRMED
+from snapkit.restore.plan import CONFIRMATION_LENGTH
 
 _ENTERED_SECRETS: dict[str, str] = {}
 
@@ -44,10 +44,10 @@ def confirms(given: object, cluster_id: str) -> bool:
 
     papermill passes `01234567` as 1234567 (from YAML as an octal number), and `1234e012` as a float.
     """
-    expected = cluster_id[:CONFIRMED]
+    expected = cluster_id[:CONFIRMATION_LENGTH]
     if isinstance(given, str):
         typed = given.strip().lower()
-        return len(typed) >= CONFIRMED and cluster_id.lower().startswith(typed)
+        return len(typed) >= CONFIRMATION_LENGTH and cluster_id.lower().startswith(typed)
     if isinstance(given, bool) or not isinstance(given, int | float):
         return False
     conversions: list[Callable[[str], float]] = [float]

@@ -19,7 +19,7 @@ from snapkit.restore.after_restore import wait_for_connections
 from snapkit.restore.impact import Effect
 from snapkit.restore.journal import JournalEntry, newest_restore, read
 from snapkit.restore.options import TIMEOUT
-from snapkit.restore.plan import CONFIRMED
+from snapkit.restore.plan import CONFIRMATION_LENGTH
 from snapkit.restore.restore import Outcome, resume
 from snapkit.restore.workloads import LONG_RUNNING_TYPES, JobKey, Workloads, running_jobs
 from snapkit.runbooks.inputs import as_list
@@ -137,7 +137,7 @@ class Replacing(Runbook):
         with self.open_wanted() as expected:
             if expected.meta.cluster_id not in (None, self.cluster_id) and outcome.state_ok:
                 self.cluster_id = expected.meta.cluster_id or ""
-                text += f" Its ID is now {self.cluster_id[:CONFIRMED]}."
+                text += f" Its ID is now {self.cluster_id[:CONFIRMATION_LENGTH]}."
         findings = outcome.report.finding_list if outcome.report else ()
         table = self.findings("Findings", (f for f in findings if not f.check.startswith(_LATER_CHECKS)))
         files = f"The journal is `{outcome.journal}`. The state from before the restore is `{outcome.safety}`."

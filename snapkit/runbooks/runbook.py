@@ -32,7 +32,7 @@ from snapkit.progress import phase
 from snapkit.report.findings import Finding, Report
 from snapkit.report.hash_chain import whoami
 from snapkit.report.text import counted, duration_text, format_time
-from snapkit.restore.plan import CONFIRMED, ConfirmationError
+from snapkit.restore.plan import CONFIRMATION_LENGTH, ConfirmationError
 from snapkit.restore.preflight_inputs import oldest_release, region_servers
 from snapkit.restore.safety_save import unused_path
 from snapkit.runbooks.advice import for_runbook
@@ -211,7 +211,7 @@ class Runbook:
         if self.practice:
             return
         cluster_ids = cluster_ids or (self.cluster_id,)
-        expected = cluster_ids[0][:CONFIRMED]
+        expected = cluster_ids[0][:CONFIRMATION_LENGTH]
         location = f" at {parse_address(self.address).shown}" if self.address else ""
         question = f"Cluster {expected}{location}: {change}"
         given = self._confirm
@@ -379,7 +379,7 @@ class Runbook:
             self.fail("The cluster has no ID yet.", "A new leader creates it within seconds. Run this cell again.")
         self.cluster_id = cluster_id or ""
         rows = sorted((server.name, server.build, server.status) for server in servers)
-        text = f"Cluster {self.cluster_id[:CONFIRMED]} at {self.client.address} runs Nomad {self.release}"
+        text = f"Cluster {self.cluster_id[:CONFIRMATION_LENGTH]} at {self.client.address} runs Nomad {self.release}"
         is_degraded = any(server.status == "failed" for server in servers)
         table = Table("Servers", ("Server", "Release", "Status"), rows)
         return self.ok(f"{text}, and has {counted(jobs, 'job')}.", table, warn=is_degraded)

@@ -238,7 +238,7 @@ def test_an_unclear_result_can_be_continued_or_rolled_back(
     steps.confirm.value = steps.plan.confirmation
     steps.restore_button.click()
     assert "The cluster still has the old state." in steps.message.value
-    assert "click “Continue”. “Roll back” brings back the state from before." in steps.message.value
+    assert "click “Continue”. To return to the previous state, click “Roll back”." in steps.message.value
     assert controls(steps) == ["go_on_button", "confirm", "back_button"]
     steps.confirm.value = steps.plan.confirmation
     steps.back_button.click()
