@@ -177,8 +177,7 @@ def test_to_writes_files_for_the_nomad_command(tmp_path: Path) -> None:
     assert said.splitlines() == [
         f"nomad var put -in json @{folder}/payments_psp%2Fcredentials.var.json",
         f"nomad job run -json {folder}/payments_payments.job.json",
-        "# The job file as submitted; its counts may differ: "
-        f"nomad job run {folder}/payments_payments.submitted.hcl",
+        f"# The job file as submitted; its counts may differ: nomad job run {folder}/payments_payments.submitted.hcl",
     ]
     assert {stat.S_IMODE(path.stat().st_mode) for path in folder.iterdir()} == {0o600}
     assert "already exists" in failed(run("recover", "--to", folder, THURSDAY, *LOST))
