@@ -38,7 +38,7 @@ def _require_all_read(catalog: Catalog) -> None:
 @_app.subcommand()
 def extract(
     backups: Backups,
-    store: Annotated[Path, option("Store the records here, with masked secrets.", "FOLDER")],
+    store: Annotated[Path, option("Store the records here, with masked secrets.", "DIR")],
     table: Tables = None,
     workers: Workers = "1",
     identity: Identity = None,
