@@ -39,7 +39,7 @@ from snapkit.client.cluster_errors import (  # noqa: F401 - programs import all 
     TLSError,
 )
 from snapkit.client.connection import CHUNK, Connection, Credentials, Timeouts, body_of, parse_address, tls_context
-from snapkit.client.result import DEFAULT_WAIT, is_refusal, look, raft_index
+from snapkit.client.result import DEFAULT_WAIT, detect_state, is_rejection, raft_index
 from snapkit.client.transfer import (
     HEAD_SIZE,
     PROXY_ADVICE,
@@ -443,7 +443,7 @@ class Client:
 
         file.seek(0)
         with open_snapshot(file, identity=identity) as sent:
-            return look([self], {"sent": sent}, index, seconds)[0] == "sent"
+            return detect_state([self], {"sent": sent}, index, seconds)[0] == "sent"
 
     def _require_valid_state(self, file: IO[bytes], name: str, identity: Identity | None) -> None:
         """Raise an error if `verify` finds one in the state, because some of these crash a server."""
@@ -469,7 +469,7 @@ class Client:
             ) as response:
                 text = self._connection.response_text(response)
         except ServerError as error:
-            if is_refusal(error):
+            if is_rejection(error):
                 if error.body.startswith("failed to restore"):
                     error.advice = "The server rejected the archive. Its state has not changed."
                 raise

@@ -20,7 +20,7 @@ DEFAULT_WAIT = 30.0  # seconds for a small upload to take effect after a proxy t
 BYTES_PER_SECOND = 10_000_000  # the assumed speed of a restore, which extends the wait for a large state
 
 #: The state of a cluster: the snapshot that was `sent`, the one from `before`, or an `other` one.
-Found: TypeAlias = Literal["sent", "before", "other", "unreadable"]
+StateOrigin: TypeAlias = Literal["sent", "before", "other", "unreadable"]
 
 #: Nomad's errors for an upload that it rejects before it replaces its state (nomad/operator_endpoint.go,
 #: helper/snapshot, raft's restoreUserSnapshot). Any other error may come from a proxy, or follow the replacement.
@@ -43,7 +43,7 @@ class ClusterReader(Protocol):
     def snapshot(self, *, stale: bool = ...) -> Snapshot: ...
 
 
-def is_refusal(error: ServerError) -> bool:
+def is_rejection(error: ServerError) -> bool:
     """Whether Nomad itself rejected an upload, so that its state has not changed."""
     if isinstance(error, PermissionDeniedError):
         return not error.body.startswith("<")  # an HTML page comes from a proxy
@@ -110,15 +110,15 @@ def last_writes(snapshot: Snapshot, table: str, column: str = "ModifyIndex") -> 
     return {key: index for key, index in written.items() if index}
 
 
-def look(
+def detect_state(
     clients: Sequence[ClusterReader],
-    states: Mapping[Found, Snapshot],
+    states: Mapping[StateOrigin, Snapshot],
     index: int,
     seconds: float = 0,
     *,
-    until: tuple[Found, ...] = ("sent",),
+    until: tuple[StateOrigin, ...] = ("sent",),
     stale: bool = False,
-) -> tuple[Found, str]:
+) -> tuple[StateOrigin, str]:
     """Return which of these states the cluster has, and for `unreadable` the error.
 
     Writes after the Raft index `index` followed the upload, and are ignored. `clients` have the tokens that the cluster
@@ -130,15 +130,15 @@ def look(
         seconds += size / BYTES_PER_SECOND
     deadline = time.monotonic() + seconds
     while True:
-        state, message = _identify_once(clients, states, index, stale)
+        state, message = _detect_once(clients, states, index, stale)
         if state in until or time.monotonic() >= deadline:
             return state, message
         time.sleep(min(PAUSE, max(deadline - time.monotonic(), 0)))
 
 
-def _identify_once(
-    clients: Sequence[ClusterReader], states: Mapping[Found, Snapshot], index: int, stale: bool
-) -> tuple[Found, str]:
+def _detect_once(
+    clients: Sequence[ClusterReader], states: Mapping[StateOrigin, Snapshot], index: int, stale: bool
+) -> tuple[StateOrigin, str]:
     message = ""
     for client in clients:
         try:

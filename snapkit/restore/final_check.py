@@ -10,7 +10,7 @@ from typing import Any
 
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError
-from snapkit.client.result import Found, look
+from snapkit.client.result import StateOrigin, detect_state
 from snapkit.progress import phase
 from snapkit.report.findings import SEVERITIES, Finding
 from snapkit.restore.after_restore import Checked, check_cluster
@@ -65,7 +65,7 @@ def _check_once(replacement: Replacement) -> Checked:
 
 
 def _all_findings(
-    replacement: Replacement, states: Mapping[Found, Snapshot], differences: Sequence[Finding]
+    replacement: Replacement, states: Mapping[StateOrigin, Snapshot], differences: Sequence[Finding]
 ) -> list[Finding]:
     """Return the findings about servers, lost writes and differences from the snapshot, most severe first."""
     findings, saved = list(compare_servers(replacement, states)), replacement.saved
@@ -93,24 +93,24 @@ def _journal_details(checked: Checked) -> dict[str, Any]:
     return details
 
 
-def compare_servers(replacement: Replacement, states: Mapping[Found, Snapshot]) -> Iterator[Finding]:
+def compare_servers(replacement: Replacement, states: Mapping[StateOrigin, Snapshot]) -> Iterator[Finding]:
     """Compare the leader with the uploaded state and, if it matches, the servers in the `servers` option."""
     client = replacement.run.find_client()
-    state, _ = look([client], states, replacement.index_before)
+    state, _ = detect_state([client], states, replacement.index_before)
     if mismatch := _describe_mismatch(state, replacement):  # another check reports an unreadable state
         yield CHECKS["check.other-restore"].finding(client.address, f"The cluster has {mismatch} now.")
     else:
         yield from _compare_named_servers(client, replacement, states)
 
 
-def _describe_mismatch(state: Found, replacement: Replacement) -> str:
+def _describe_mismatch(state: StateOrigin, replacement: Replacement) -> str:
     """Describe a state that differs from the uploaded one. Empty if it matches or is unreadable."""
     step = "rollback" if replacement.is_rollback else "restore"
     return {"before": f"the state from before the {step}", "other": "another state"}.get(state, "")
 
 
 def _compare_named_servers(
-    client: Client, replacement: Replacement, states: Mapping[Found, Snapshot]
+    client: Client, replacement: Replacement, states: Mapping[StateOrigin, Snapshot]
 ) -> Iterator[Finding]:
     """Compare the servers in the `servers` option, and list the followers that were not compared."""
     servers, leader = list[RegionServer](), ""
@@ -123,7 +123,9 @@ def _compare_named_servers(
         try:
             server = client.at(address)
             name = str(server.get("/v1/agent/self").value["member"]["Name"])
-            state, message = look([server], states, replacement.index_before, replacement.run.timeout, stale=True)
+            state, message = detect_state(
+                [server], states, replacement.index_before, replacement.run.timeout, stale=True
+            )
         except (ClusterError, KeyError, TypeError) as error:
             state, message = "unreadable", str(error)
         place = f"server {name or address}"
@@ -137,7 +139,7 @@ def _compare_named_servers(
         yield CHECKS["check.server-not-compared"].finding("the servers", f"Not compared: {', '.join(not_compared)}.")
 
 
-def _lost_writes(replacement: Replacement, states: Mapping[Found, Snapshot]) -> Iterator[Finding]:
+def _lost_writes(replacement: Replacement, states: Mapping[StateOrigin, Snapshot]) -> Iterator[Finding]:
     """Report the objects that were written between the plan and the end of the upload. The safety save has them.
 
     The plan lists what the restore does to all other objects. There is no such list for a rollback.

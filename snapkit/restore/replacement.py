@@ -16,7 +16,7 @@ from typing import Any
 
 from snapkit.archive import RereadableSource
 from snapkit.client.cluster_errors import RestoreUnclearError, ServerError
-from snapkit.client.result import PAUSE, Found, is_refusal, look, wait_for_snapshot
+from snapkit.client.result import PAUSE, StateOrigin, detect_state, is_rejection, wait_for_snapshot
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.progress import phase
 from snapkit.report.html import plain
@@ -74,7 +74,7 @@ class Replacement:
             server_snapshot = wait_for_snapshot(self.run.find_client(), self._saved_index, REPLICATION_TIMEOUT)
             unsaved = self._count_unsaved(server_snapshot)
             journal.write(step, "done", status=200, unsaved=unsaved, seconds=seconds)
-        elif isinstance(error, ServerError) and not is_refusal(error):
+        elif isinstance(error, ServerError) and not is_rejection(error):
             response = {"status": error.status, "words": plain(error.message), "answer": plain(error.body)}
             journal.write(step, "failed", **response, seconds=seconds)
             self._resolve_ambiguous_upload(error)
@@ -149,7 +149,7 @@ class Replacement:
         """The old state's latest Raft index in the journal: `send()` records one, and a second save another."""
         return self.saved.latest("index") or 0
 
-    def _state_error(self, state: Found, reason: str, advice: str = "") -> RestoreError:
+    def _state_error(self, state: StateOrigin, reason: str, advice: str = "") -> RestoreError:
         """Return the error for a cluster that has not applied the snapshot, or is unreadable."""
         self.run.journal.write("unclear", "done", where=state, words=plain(reason))
         if state == "unreadable":
@@ -170,13 +170,13 @@ class Replacement:
     # -- comparing the cluster with the snapshot
 
     @phase("Reading back the cluster's state")
-    def identify_state(self, seconds: float = 0, until: tuple[Found, ...] = ("sent",)) -> tuple[Found, str]:
+    def identify_state(self, seconds: float = 0, until: tuple[StateOrigin, ...] = ("sent",)) -> tuple[StateOrigin, str]:
         """Return which state the cluster has, and the error message if it is unreadable.
 
         Poll for up to `seconds`, until the cluster has one of the states in `until`. The default is the snapshot's.
         """
         with self.states() as states:
-            return look(self.run.clients, states, self.index_before, seconds, until=until)
+            return detect_state(self.run.clients, states, self.index_before, seconds, until=until)
 
     def is_already_applied(self, seconds: float = 0) -> bool:
         """Whether the cluster already has the snapshot's state, and still has it after `seconds`.
@@ -187,10 +187,10 @@ class Replacement:
         return state == "sent"
 
     @contextmanager
-    def states(self) -> Iterator[Mapping[Found, Snapshot]]:
+    def states(self) -> Iterator[Mapping[StateOrigin, Snapshot]]:
         """Open the snapshot to be `sent`, and the state that was saved `before` the upload, if that file exists."""
         with ExitStack() as stack:
-            states: dict[Found, Snapshot] = {
+            states: dict[StateOrigin, Snapshot] = {
                 "sent": stack.enter_context(open_snapshot(self.target.source, identity=self._identity))
             }
             if self.saved.path and Path(self.saved.path).exists():
