@@ -42,7 +42,7 @@ def _require_accept(word: str) -> None:
 
 def identify(cluster: Any, secret: str, *, of_tokens: bool = False) -> Any:
     """Return the owner of a token in a served cluster."""
-    return cluster._identify(secret, for_tokens=of_tokens)
+    return cluster._identify(cluster._state, secret, for_tokens=of_tokens)
 
 
 @contextmanager
