@@ -79,7 +79,7 @@ def test_a_missing_keystore_is_explained_in_one_line(tmp_path: Path) -> None:
     document = json.loads(original.read_text())
     document["KEK"] = base64.b64encode(bytes(32)).decode()
     (tmp_path / original.name).write_text(json.dumps(document))
-    assert "does not open" in failed(run("show", file, "variables", "--reveal", "--keystore", tmp_path))
+    assert "does not decrypt" in failed(run("show", file, "variables", "--reveal", "--keystore", tmp_path))
     assert "can't be read" in failed(run("show", file, "variables", "--reveal", "--keystore", tmp_path / "nowhere"))
 
 
