@@ -100,7 +100,7 @@ def collect_inputs(client: Client, source: RereadableSource, options: PreflightO
 
         inputs.verified = verify(
             source.source,
-            target,
+            target=target,
             keystore=keystore,
             now=inputs.now,
             identity=identity,

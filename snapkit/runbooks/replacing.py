@@ -304,7 +304,7 @@ class Replacing(Runbook):
             target = f"{target.rstrip('/')}/"
         saved = self.client.save(target, encrypt_to=encrypt_to)
         try:
-            report = verify(saved.path, None if self.practice else self.release or None, identity=self.identity)
+            report = verify(saved.path, target=None if self.practice else self.release or None, identity=self.identity)
         except (age.IdentityMissingError, age.WrongIdentityError):
             return self.ok(
                 f"Saved `{saved.path}`. Only its checksums were verified, because its age identity is missing.",

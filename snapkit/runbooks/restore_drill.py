@@ -58,7 +58,7 @@ class RestoreDrill(Runbook):
             self._binary = find_nomad(os.path.expanduser(nomad))  # noqa: PTH111 - it can be a name in PATH
             build = read_version(self._binary).removeprefix("Nomad ")
             target = oldest_release([RegionServer("", build, "alive", "")])
-        report = verify(self.chosen.source, target or None, keystore=self.keystore, identity=self.identity)
+        report = verify(self.chosen.source, target=target or None, keystore=self.keystore, identity=self.identity)
         table = self.findings("Findings", report.finding_list)
         if errors := [finding for finding in report.finding_list if finding.severity == "error"]:
             self.fail(f"{self.chosen.name}: {errors[0].check}: {errors[0].located}", errors[0].advice, table)

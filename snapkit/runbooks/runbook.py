@@ -278,7 +278,11 @@ class Runbook:
         for backup in backups:
             try:
                 report = verify(
-                    backup.source, target or None, keystore=self.keystore, identity=self.identity, state_only=True
+                    backup.source,
+                    target=target or None,
+                    keystore=self.keystore,
+                    identity=self.identity,
+                    state_only=True,
                 )
             except SourceError as error:
                 rows.append((backup.name, as_sentence(error.message)))

@@ -121,7 +121,7 @@ class ServerWillNotStart(Runbook):
     @step("Check the directory")
     def check_directory(self) -> Verdict:
         """Check whether the installed release starts on the directory, and what is lost."""
-        report = verify(self._directory.raft, self._installed_release())
+        report = verify(self._directory.raft, target=self._installed_release())
         assert report.server is not None
         self.status, self._skipped = report.server, ""
         self.cluster_id = self.status.cluster_id
