@@ -21,7 +21,7 @@ from snapkit.analysis.diff.compare import compare
 from snapkit.analysis.health.workload import Workload
 from snapkit.analysis.log import Log
 from snapkit.analysis.sizes import By, growth, sizes
-from snapkit.analysis.timeline import format_time_range, timeline
+from snapkit.analysis.timeline import dated_events, format_time_range
 from snapkit.analysis.triage import triage
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.overview.overview import LONGEST, overview, strong_holders
@@ -294,7 +294,7 @@ class SectionWriter:
         if not self._are_related:
             yield "<p>The snapshots are of different clusters. This is the timeline of the last one.</p>"
             snapshots, command = snapshots[-1:], self._command("timeline")
-        events = timeline(*snapshots)
+        events = dated_events(snapshots, max_messages=self.max_rows)
         taken = [each.meta.created for each in snapshots if each.meta.created is not None]
         caption = (
             "Each line is a kind of event. A dot is an exact time, and a larger one stands for several events. A bar "
