@@ -1,4 +1,4 @@
-"""Draws the life of a job's allocations on a time axis."""
+"""Draws the lifecycle of a job's allocations on a time axis."""
 
 from __future__ import annotations
 
@@ -30,17 +30,18 @@ if TYPE_CHECKING:
 #: The colours of the newest versions of a job, the newest first. Older versions are grey.
 VERSIONS = ("#4c8bf5", "#5fc2b0", "#b79ae8", "#e3b95c")
 OLDER = "#b5b5b5"
-FAILED, ENDED = ("failed", "lost"), ("failed", "lost", "complete")
+FAILED = ("failed", "lost")
+TERMINAL = (*FAILED, "complete")
 
 
 def allocation_chart(snapshot: Source | Snapshot, job: str | None = None, *, most: int = 25) -> Chart:
     """Return a chart with a bar for each allocation of a job, from its creation to its end.
 
-    The colour is the allocation's last job version. Marks show restarts and failures. Nomad keeps only the last 10
+    The colour is the allocation's last job version. Markers show restarts and failures. Nomad keeps only the last 10
     events of a task, so the label of a row can count more restarts than the row shows.
 
     Args:
-        snapshot: Anything that `open()` takes, or an open Snapshot (which stays open).
+        snapshot: Any source that `open()` accepts, or an open Snapshot (which stays open).
         job: The job as `namespace/ID`. Default: the job with the most restarts and failures.
         most: The number of allocations to show. Those that failed or restarted are preferred, then the newest.
 
@@ -56,7 +57,7 @@ def allocation_chart(snapshot: Source | Snapshot, job: str | None = None, *, mos
             if key not in set(zip(allocs["Namespace"], allocs["JobID"], strict=True)):  # a purged job can have some
                 key = opened.find("jobs", job)
         elif len(allocs):
-            key = _most_troubled(allocs)
+            key = _least_stable_job(allocs)
         else:
             return empty_chart("Allocations over time", "The cluster has no allocations.")
         events = opened.table("task_events")
@@ -67,10 +68,10 @@ def allocation_chart(snapshot: Source | Snapshot, job: str | None = None, *, mos
         return empty_chart(title, "The job has no allocations.")
     if len(allocs) > most:
         title += f": the {most} worst or newest of {len(allocs):,}"
-    allocs = allocs.sort_values(["Trouble", "CreateTime"], kind="stable").tail(most)
+    allocs = allocs.sort_values(["Failures", "CreateTime"], kind="stable").tail(most)
     allocs = allocs.sort_values(["Name", "CreateTime"], kind="stable")
     last = allocs["ModifyTime"].max() if taken is None else taken
-    ends = allocs["FinishedAt"].fillna(allocs["ModifyTime"]).where(allocs["ClientStatus"].isin(ENDED), last)
+    ends = allocs["FinishedAt"].fillna(allocs["ModifyTime"]).where(allocs["ClientStatus"].isin(TERMINAL), last)
     allocs = allocs.assign(Row=range(len(allocs)), End=ends.fillna(allocs["CreateTime"]))
     restarts = events[(events["Type"] == "Restarting") & events["AllocID"].isin(allocs.index)].dropna(subset="Time")
 
@@ -107,12 +108,12 @@ def _allocations(snapshot: Snapshot) -> pd.DataFrame:
     allocs = allocs.join(tasks).fillna(
         {"Restarts": 0, "Job.Version": 0, "Name": "", "NodeName": "", "ClientStatus": ""}
     )
-    return allocs.assign(Trouble=allocs["Restarts"] + allocs["ClientStatus"].isin(FAILED))
+    return allocs.assign(Failures=allocs["Restarts"] + allocs["ClientStatus"].isin(FAILED))
 
 
-def _most_troubled(allocs: pd.DataFrame) -> tuple[str, ...]:
+def _least_stable_job(allocs: pd.DataFrame) -> tuple[str, ...]:
     """Return the job with the most restarts and failures. If there are none, the one with the most allocations."""
-    jobs = allocs.groupby(["Namespace", "JobID"], dropna=False)["Trouble"].agg(["sum", "size"])
+    jobs = allocs.groupby(["Namespace", "JobID"], dropna=False)["Failures"].agg(["sum", "size"])
     return tuple(map(str, jobs.sort_values(["sum", "size"], kind="stable").index[-1]))
 
 
@@ -132,7 +133,7 @@ def _draw_versions(axes: Axes, allocs: pd.DataFrame) -> None:
 
 
 def _naive(times: pd.Series[Any]) -> Any:
-    """Return UTC times as a NumPy array, whose times have no zone."""
+    """Return UTC times as a timezone-naive NumPy array."""
     return times.dt.tz_localize(None).to_numpy()
 
 

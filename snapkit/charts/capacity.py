@@ -15,13 +15,13 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
 
 TITLE = "Allocated and available CPU and memory, by node"
-FULL = 0.9  # the share from which a bar is red
+FULL = 0.9  # the utilization at which a bar turns red
 PANEL = 2.05  # the distance between the bars of CPU and memory. A full bar is 1 long
 
 
 class Resource(NamedTuple):
     heading: str
-    column: str  # the end of its columns' names in `node_resources`
+    column: str  # the suffix of its column names in `node_resources`
     unit: str
     divisor: int  # from MHz or MB to `unit`
 
@@ -30,16 +30,16 @@ RESOURCES = (Resource("CPU", "CPU", "GHz", 1000), Resource("Memory", "MemoryMB",
 
 
 def capacity_chart(snapshot: Source | Snapshot, *, most: int = 20) -> Chart:
-    """Return a chart of each node's allocated CPU and memory, as a share of what it offers. The fullest is first.
+    """Return a chart of each node's allocated CPU and memory, as a share of its capacity. The fullest is first.
 
     Args:
-        snapshot: Anything that `open()` takes, or an open Snapshot (which stays open).
-        most: The number of nodes with a row of their own. The others are summed up in one row.
+        snapshot: Any source that `open()` accepts, or an open Snapshot (which stays open).
+        most: The maximum number of nodes to show individually. The rest are aggregated in one row.
     """
     require_rows(most)
     with ExitStack() as stack:
         nodes = enter_snapshot(stack, snapshot).table("node_resources")
-    is_down = nodes["Status"] == "down"  # such a node offers nothing
+    is_down = nodes["Status"] == "down"  # a down node has no capacity
     title = f"{TITLE} (without {int(is_down.sum()):,} down)" if is_down.any() else TITLE
     if is_down.all():
         return empty_chart(title, "All nodes are down." if len(nodes) else "The cluster has no nodes.")

@@ -1,7 +1,7 @@
-"""Draws charts with matplotlib. They need no network, and the same values give the same bytes.
+"""Draws charts with matplotlib. They need no network, and their output is deterministic.
 
-The background is white, because a picture can't know the theme of the page around it, and no colour of text is readable
-on both light and dark.
+The background is white, because an image can't adapt to the theme of the page, and no text color is readable on both
+light and dark backgrounds.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ BAD, WARN, GOOD, QUIET = "#c62f35", "#a86200", "#2b7f47", "#737373"  # each is r
 PALE = "#e6e6e6"
 WIDTH = 8.5  # inches
 ROW = 0.23  # inches
-PICTURES = (".svg", ".png")
+IMAGE_SUFFIXES = (".svg", ".png")
 #: Formats of dates for `ConciseDateFormatter`, if the ticks are years, months, days, hours, minutes or seconds.
 TICKS = ("%Y", "%Y-%m", "%m-%d", "%H:%M", "%H:%M", "%H:%M:%S.%f")
 FIRST = ("", "%Y", "%m-%d", "%m-%d", "%H:%M", "%H:%M:%S")  # for a tick where a new year, month, day and so on begins
@@ -43,7 +43,7 @@ STYLE: Any = {
     "text.parse_math": False,  # a name can have dollar signs
     "text.usetex": False,
 }
-#: What an SVG inside a page must not have: addresses, rules for the whole page, and IDs that two charts would share.
+#: Removed from inline SVG: URLs, page-wide CSS rules, and IDs that two charts would share.
 _NOT_INLINE = re.compile(r'<metadata>.*?</metadata>|<style.*?</style>| clip-path="[^"<>]*"|(?<=<g) id="[^"<>]*"', re.S)
 
 
@@ -59,7 +59,7 @@ class Chart:
         return self._rendered("svg").decode("utf-8")
 
     def _repr_png_(self) -> bytes:
-        """Return the chart as PNG. JupyterLab shows no SVG in a notebook that it does not trust, until it is run."""
+        """Return the chart as PNG. JupyterLab shows no SVG in an untrusted notebook until it is run."""
         rendered = self._rendered("png", dpi=100)
         from PIL import Image  # it comes with matplotlib
 
@@ -71,7 +71,7 @@ class Chart:
         return f"<Chart {self._title}>"
 
     def to_html(self) -> str:
-        """Return the chart as an `<svg>` element for a page. It loads nothing, and shrinks to the page's width."""
+        """Return the chart as an `<svg>` element for a page. It is self-contained, and shrinks to the page's width."""
         svg = self._repr_svg_()
         head, content = svg[svg.index("<svg") :].split(">", 1)
         box = head.partition('viewBox="')[2].partition('"')[0]
@@ -87,13 +87,13 @@ class Chart:
                 installed.
         """
         suffix = Path(path).suffix.lower()
-        if suffix not in PICTURES:
-            raise SnapshotError("This is not the name of a picture.", str(path), "Call it .svg or .png.")
+        if suffix not in IMAGE_SUFFIXES:
+            raise SnapshotError("Unsupported image format.", str(path), "Use the extension .svg or .png.")
         rendered = self._rendered(suffix.removeprefix("."))
         with atomic(path, overwrite) as file:
             file.write(rendered)
 
-    def _rendered(self, form: str, dpi: int = 150) -> bytes:
+    def _rendered(self, image_format: str, dpi: int = 150) -> bytes:
         with requires("A chart", "matplotlib"):
             import matplotlib as mpl
         from matplotlib.figure import Figure
@@ -106,8 +106,8 @@ class Chart:
             axes.spines[["top", "right"]].set_visible(False)
             self._draw(axes)
             file = BytesIO()
-            metadata = {"Date": None, "Creator": None} if form == "svg" else {"Software": None}
-            figure.savefig(file, format=form, metadata=metadata, dpi=dpi)
+            metadata = {"Date": None, "Creator": None} if image_format == "svg" else {"Software": None}
+            figure.savefig(file, format=image_format, metadata=metadata, dpi=dpi)
         return file.getvalue()
 
 
@@ -124,22 +124,22 @@ def date_axis(axes: Axes) -> None:
     )
 
 
-def require_rows(most: int) -> None:
-    """Raise an error unless a chart may have at least one row."""
-    if most < 1:
-        raise SnapshotError(f"The number of rows is {most}.", "", "Give 1 or more.")
+def require_rows(limit: int) -> None:
+    """Raise an error if a row limit is less than 1."""
+    if limit < 1:
+        raise SnapshotError(f"The number of rows is {limit}.", "", "Use 1 or more.")
 
 
-def short(text: str, most: int = 36) -> str:
-    """Return a string from a snapshot as a label: one line, shortened in the middle, where names differ least."""
+def short(text: str, limit: int = 36) -> str:
+    """Return a string from a snapshot as a label: one line, truncated in the middle, where names differ least."""
     text = plain(text)
-    if len(text) <= most:
+    if len(text) <= limit:
         return text
-    return f"{text[: most // 2]}…{text[-(most - most // 2 - 1) :]}"
+    return f"{text[: limit // 2]}…{text[-(limit - limit // 2 - 1) :]}"
 
 
 def label_rows(axes: Axes, left: Sequence[str], right: Sequence[tuple[str, str]] = ()) -> None:
-    """Label the rows 0, 1, … from the top down. `right` has a text and its colour for each row."""
+    """Label the rows 0, 1, … from the top down. `right` has a label and its color for each row."""
     axes.set_yticks(range(len(left)), left)
     axes.set_ylim(len(left) - 0.5, -0.5)
     axes.tick_params(axis="y", length=0)
@@ -149,7 +149,7 @@ def label_rows(axes: Axes, left: Sequence[str], right: Sequence[tuple[str, str]]
 
 
 def empty_chart(title: str, reason: str) -> Chart:
-    """Return a chart that only says why there is nothing to draw."""
+    """Return a chart that only shows why there is no data."""
 
     def draw(axes: Axes) -> None:
         axes.set_axis_off()

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
 
 TIMES = ("Time", "TimeEarliest", "TimeLatest")  # columns of a timeline
-LINES = ("-", "--", "-.", ":")  # styles of lines, for readers who can't tell the colours apart
+LINES = ("-", "--", "-.", ":")  # line styles, for color-blind readers
 
 
 def bar_chart(values: pd.Series[Any], title: str) -> Chart:
@@ -45,14 +45,14 @@ def _label(label: Any) -> str:
 def timeline_chart(events: pd.DataFrame, title: str = "Events by kind, UTC") -> Chart:
     """Return a chart with a line for each kind of event.
 
-    A dot is an event with an exact time. A bar goes from the earliest to the latest possible time of an event. For
+    A dot is an event with an exact time. A bar spans from the earliest to the latest possible time of an event. For
     several snapshots, the chart has only the events between the first and the last one.
 
     Args:
         events: The result of `timeline()`, or a frame with its columns Kind, Time, TimeEarliest and TimeLatest.
         title: The title.
     """
-    # All times are UTC. NumPy's times have no zone.
+    # All times are UTC. NumPy datetimes are timezone-naive.
     events = events.assign(**{name: events[name].dt.tz_localize(None) for name in TIMES})
     dated = events[events["TimeEarliest"].notna() & events["TimeLatest"].notna() | events["Time"].notna()]
     snapshots = dated[(dated["Kind"] == "snapshot.taken") & dated["Time"].notna()]
@@ -67,14 +67,14 @@ def timeline_chart(events: pd.DataFrame, title: str = "Events by kind, UTC") -> 
     windows = dated[dated["Time"].isna()]
 
     def draw(axes: Axes) -> None:
-        place = {kind: row for row, kind in enumerate(reversed(kinds))}
-        axes.scatter(known["Time"].to_numpy(), known["Kind"].map(place).to_numpy(), s=14, color=FILL)
+        row_of = {kind: row for row, kind in enumerate(reversed(kinds))}
+        axes.scatter(known["Time"].to_numpy(), known["Kind"].map(row_of).to_numpy(), s=14, color=FILL)
         starts, ends = windows["TimeEarliest"].to_numpy(), windows["TimeLatest"].to_numpy()
-        axes.hlines(windows["Kind"].map(place).to_numpy(), starts, ends, color="#b26a00", linewidth=4, alpha=0.6)
+        axes.hlines(windows["Kind"].map(row_of).to_numpy(), starts, ends, color="#b26a00", linewidth=4, alpha=0.6)
         for moment, key in taken:
             axes.axvline(moment, color=INK, linewidth=0.8)
             axes.text(moment, len(kinds) - 0.4, short(key_text(key)), rotation=90, fontsize=7, ha="right", va="top")
-        axes.set_yticks(list(place.values()), list(place))
+        axes.set_yticks(list(row_of.values()), list(row_of))
         axes.set_ylim(-0.7, max(len(kinds), 1) - 0.3)
         axes.grid(axis="y", color=INK, alpha=0.2)
         date_axis(axes)

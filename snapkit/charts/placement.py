@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
 
 TITLE = "Jobs on nodes, by health"
-MAX_NODES = 14  # with a column of their own
+MAX_NODES = 14  # shown individually
 COLOURS = {
     **dict.fromkeys((*NOT_FINE, "unhealthy"), WARN),
     **dict.fromkeys(("healthy", "deploying", "scheduled", "fine"), GOOD),
@@ -54,20 +54,20 @@ def placement_chart(snapshot: Source | Snapshot, *, most: int = 25) -> Chart:
     """Return a map with a row for each job and a column for each node. The worst jobs and nodes are first.
 
     A cell has the number of running allocations, in the colour of the job's health. A cross marks where allocations of
-    an unhealthy job failed or were lost. Runs of periodic and dispatched jobs count for their parent. Jobs that are
-    fine and run nowhere, such as finished ones, are left out.
+    an unhealthy job failed or were lost. Runs of periodic and dispatched jobs count for their parent. Jobs without
+    problems or running allocations, such as finished ones, are omitted.
 
     Args:
-        snapshot: Anything that `open()` takes, or an open Snapshot (which stays open).
-        most: The number of jobs with a row of their own. Two more rows sum up the others, by health.
+        snapshot: Any source that `open()` accepts, or an open Snapshot (which stays open).
+        most: The maximum number of jobs to show individually. Two more rows aggregate the rest by health.
     """
     require_rows(most)
     with ExitStack() as stack:
         return chart_of_workload(Workload(enter_snapshot(stack, snapshot)), most)
 
 
-def chart_of_workload(workload: Workload, most: int) -> Chart:
-    """Return `placement_chart()` for jobs and nodes whose health may be known already."""
+def chart_of_workload(workload: Workload, limit: int) -> Chart:
+    """Return `placement_chart()` for a Workload, whose health may be cached."""
     health = workload.jobs
     parents = {key: (key[0], job.parent) for key, job in health.items() if (key[0], job.parent) in health}
     unhealthy = {key for key, job in health.items() if job.state in NOT_FINE and key not in parents}
@@ -79,9 +79,9 @@ def chart_of_workload(workload: Workload, most: int) -> Chart:
             running[job, alloc.NodeID] += 1
         elif alloc.ClientStatus in ("failed", "lost", "unknown") and job in unhealthy:
             failed[job, alloc.NodeID] += 1
-    row_of, rows = _rows(workload, unhealthy, running, most)
+    row_of, rows = _rows(workload, unhealthy, running, limit)
     if not rows:
-        return empty_chart(TITLE, "No job runs, and none is unhealthy.")
+        return empty_chart(TITLE, "No jobs are running or unhealthy.")
     column_of, columns = _columns(workload, running, failed)
     cells: Counter[tuple[int, int]] = Counter()
     for (job, node), count in running.items():
@@ -102,7 +102,7 @@ def chart_of_workload(workload: Workload, most: int) -> Chart:
 
 
 def _rows(
-    workload: Workload, unhealthy: set[JobKey], running: Mapping[tuple[JobKey, str], int], most: int
+    workload: Workload, unhealthy: set[JobKey], running: Mapping[tuple[JobKey, str], int], limit: int
 ) -> tuple[dict[JobKey, int], list[Label]]:
     """Return the row of each job, and the labels of the rows."""
     sizes: Counter[JobKey] = Counter()
@@ -111,10 +111,10 @@ def _rows(
     health = workload.jobs
     jobs = sorted(unhealthy | set(sizes), key=lambda job: (STATES.index(health[job].state), -sizes[job], job))
     labels = [Label(short("/".join(job), 30), health[job].state, health[job].why * (job in unhealthy)) for job in jobs]
-    if len(jobs) <= most + 2:
+    if len(jobs) <= limit + 2:
         return {job: row for row, job in enumerate(jobs)}, labels
-    row_of, labels = {job: row for row, job in enumerate(jobs[:most])}, labels[:most]
-    for state, group in groupby(jobs[most:], key=lambda job: "unhealthy" if job in unhealthy else "fine"):
+    row_of, labels = {job: row for row, job in enumerate(jobs[:limit])}, labels[:limit]
+    for state, group in groupby(jobs[limit:], key=lambda job: "unhealthy" if job in unhealthy else "fine"):
         others = dict.fromkeys(group, len(labels))
         row_of |= others
         labels.append(Label(counted(len(others), "other job"), state))
@@ -125,7 +125,7 @@ def _columns(
     workload: Workload, running: Mapping[tuple[JobKey, str], int], failed: Mapping[tuple[JobKey, str], int]
 ) -> tuple[dict[str, int], list[Label]]:
     """Return the column of each node by its ID, and the labels of the columns."""
-    nodes = {id: Label(short(id[:8]), "gone") for _, id in (*running, *failed)}  # unless the snapshot has the node
+    nodes = {id: Label(short(id[:8]), "removed") for _, id in (*running, *failed)}  # unless the snapshot has the node
     nodes |= {id: Label(short(node.name or id, 20), short(node.state, 12)) for id, node in workload.nodes.items()}
     ids = sorted(nodes, key=lambda id: (nodes[id].name, id))
     labels = [nodes[id] for id in ids]

@@ -1,4 +1,4 @@
-"""Draws who did what: a lane for each token, with the findings of triage marked."""
+"""Draws user actions in one lane per token, and highlights triage findings."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class Mark(NamedTuple):
     text: str
     earliest: int  # Unix nanoseconds
     latest: int
-    finding: int = 0  # the number of its finding in the list of triage. 0: it has none
+    finding: int = 0  # the number of its finding in the triage report. 0: it has none
     severity: str = ""
 
 
@@ -60,19 +60,19 @@ class Row(NamedTuple):
 
 
 def token_chart(*snapshots: Source | Snapshot, log: Log | None = None, most: int = 16) -> Chart:
-    """Return a chart of what people did, with a lane for each token. The most suspicious token is first.
+    """Return a chart of user actions, with a lane for each token. The most suspicious token is first.
 
     A dot is an exact time, and a bar is the period in which an action happened. The findings of `triage()` are
     coloured, and have their numbers. Without a log, only job registrations and node drains have a known token.
 
     Args:
-        snapshots: Snapshots of a cluster. Of several, the chart has what happened after the earliest. With a log,
+        snapshots: Snapshots of a cluster. With several, the chart starts after the earliest. With a log,
             none are needed, but then the chart has no findings.
         log: The Raft log of one of its servers, from `snapkit.open_log()`. It adds exact times and tokens.
-        most: The number of actions with a row of their own. If there are more, only findings get one.
+        most: The maximum number of actions to show individually. Above it, only findings get a row.
 
     Raises:
-        SnapshotError: A snapshot can't be read, or they are of different clusters.
+        SnapshotError: A snapshot can't be read, or the snapshots belong to different clusters.
     """
     require_rows(most)
     with ExitStack() as stack:
@@ -99,14 +99,14 @@ def token_chart(*snapshots: Source | Snapshot, log: Log | None = None, most: int
 
 
 def _marks(snapshots: Sequence[Snapshot], log: Log | None) -> tuple[list[Mark], int]:
-    """Return the actions of people in order of time, and how many are left out because their time is unknown."""
+    """Return the user actions in chronological order, and the number omitted because their time is unknown."""
     actions = {_identity(each): each for each in find_actions_between(snapshots, log) if each.action not in BY_NOMAD}
     findings: dict[tuple[object, ...], tuple[int, str]] = {}
-    leads = triage(*snapshots, log=log).finding_list if snapshots or log is None else ()
-    for number, lead in enumerate(leads, 1):
-        for action in lead.actions:
+    triage_findings = triage(*snapshots, log=log).finding_list if snapshots or log is None else ()
+    for number, finding in enumerate(triage_findings, 1):
+        for action in finding.actions:
             actions.setdefault(_identity(action), action)
-            findings.setdefault(_identity(action), (number, lead.severity))
+            findings.setdefault(_identity(action), (number, finding.severity))
     tokens = told_apart(names_of_tokens(snapshots, log))
     windows = ActionTimes(snapshots).windows(list(actions.values()))
     marks = []
@@ -122,11 +122,11 @@ def _identity(action: Action) -> tuple[object, ...]:
     return action.table, action.key, action.latest_index
 
 
-def _rows(marks: Sequence[Mark], most: int) -> Iterator[Row]:
+def _rows(marks: Sequence[Mark], limit: int) -> Iterator[Row]:
     """Yield the rows of each lane: one for each important action, and one for all others."""
     labelled = set(marks)
-    if len(marks) > most:
-        labelled = set(sorted((mark for mark in marks if mark.finding), key=lambda mark: mark.finding)[:most])
+    if len(marks) > limit:
+        labelled = set(sorted((mark for mark in marks if mark.finding), key=lambda mark: mark.finding)[:limit])
     for lane, of_lane in _lanes(marks).items():
         others = [mark for mark in of_lane if mark not in labelled]
         if len(others) == 1:

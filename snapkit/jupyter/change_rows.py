@@ -16,7 +16,7 @@ from snapkit.analysis.actions import ACL_TABLES
 from snapkit.analysis.diff.history import ActionTable
 from snapkit.analysis.diff.result import Changes
 from snapkit.analysis.records.changed_fields import noun
-from snapkit.analysis.triage.leads import Triage
+from snapkit.analysis.triage.findings import Triage
 from snapkit.jupyter.grid import first_rows, rest
 from snapkit.jupyter.grid_columns import truncate
 from snapkit.jupyter.tree import Node, TreeBuilder, record_kind

@@ -1,7 +1,7 @@
 """Writes case files: the objects and notes that an analyst collects, with the hashes of the snapshots.
 
 Each entry is a line of JSON with the SHA-256 of the line before it, as in `snapkit.report.evidence`. The file is never
-in the folder of a snapshot, because that folder may be evidence.
+in the directory of a snapshot, because that directory may be evidence.
 """
 
 from __future__ import annotations
@@ -31,29 +31,29 @@ from snapkit.schema.types import Field, fields, table_type
 from snapkit.snapshot import Snapshot
 
 DEFAULT = "case.jsonl"
-TIMEOUT = 5.0  # seconds to wait for another process that writes
-MAX_TEXT = 2_000  # characters of a fact. A note is kept whole
-TASK_FIELDS = ("Driver", "User", "Config", "Env", "Artifacts")  # they say what a task runs
+TIMEOUT = 5.0  # seconds to wait for another writer
+MAX_FACT_LENGTH = 2_000  # characters. Notes are not truncated
+TASK_FIELDS = ("Driver", "User", "Config", "Env", "Artifacts")  # they define what a task runs
 
 
 class Examined(NamedTuple):
-    """A snapshot that an entry is about: its path or URL, and the ID in its metadata. Empty ID: unknown."""
+    """A snapshot that an entry refers to: its path or URL, and the ID in its metadata. Empty ID: unknown."""
 
     source: str
     id: str
 
 
 class Mark(NamedTuple):
-    """Something to put into a case file."""
+    """An item for a case file."""
 
     title: str  # its name, such as `acl_tokens svc-backup`
     facts: Mapping[str, str]  # names and values. Secrets are masked
     snapshots: Sequence[Examined] = ()  # the snapshots that show it
-    code: str = ""  # the Python that shows it again. Empty: there is none
+    code: str = ""  # Python code that reproduces it, if any
 
 
 class _File(TypedDict):
-    """A snapshot in an entry. Its path and hash are empty if it was no file, but a URL or a live cluster."""
+    """A snapshot in an entry. Its path and hash are empty for a URL or a live cluster."""
 
     source: str
     id: str
@@ -75,7 +75,7 @@ class _Entry(TypedDict):
 
 
 class Case:
-    """A case file. It is created when something is added.
+    """A case file. It is created with the first entry.
 
     Attributes:
         path: The file.
@@ -103,7 +103,7 @@ class Case:
         if chain.error is not None:
             raise chain.error
         if chain.incomplete:
-            message = "The last entry is incomplete: the file was cut off, or its writer was stopped."
+            message = "The last entry is incomplete: the file is truncated, or a write was interrupted."
             raise SnapshotError(
                 message, str(self.path), "Copy the file again. Or add a note, which replaces the entry."
             )
@@ -114,7 +114,7 @@ class Case:
             msgspec.convert(chain.lines, list[_Entry])
         except msgspec.ValidationError:
             message = "The file has entries that snapkit did not write."
-            raise SnapshotError(message, str(self.path), "Name another file.") from None
+            raise SnapshotError(message, str(self.path), "Specify another file.") from None
         return chain
 
     def note(self, text: str) -> None:
@@ -126,16 +126,16 @@ class Case:
         self.mark(mark_object(snapshot, table, snapshot.find(table, *key)), note)
 
     def mark(self, mark: Mark, note: str = "") -> None:
-        """Add anything, with a note.
+        """Add an item, with a note.
 
         Raises:
             ChainError: The case file was altered.
-            SnapshotError: It would be in the folder of a snapshot, or a snapshot changed since it was opened.
+            SnapshotError: It would be in the directory of a snapshot, or a snapshot changed since it was opened.
             SourceError: The case file can't be written.
         """
         for snapshot in mark.snapshots:
             refuse_folder_of(Path(snapshot.source), self.path)
-        if not mark.snapshots and not self.path.exists():  # a first note names none, but the folder may have some
+        if not mark.snapshots and not self.path.exists():  # a note has no snapshot, but the directory may
             for evidence in backups_in(self.path.absolute().parent):
                 refuse_folder_of(evidence, self.path)
         files = [_describe(snapshot) for snapshot in mark.snapshots]
@@ -145,7 +145,7 @@ class Case:
                 who=whoami(),
                 title=brief(mark.title),
                 note=note.strip(),
-                facts=[(name, brief(value, MAX_TEXT)) for name, value in mark.facts.items()],
+                facts=[(name, brief(value, MAX_FACT_LENGTH)) for name, value in mark.facts.items()],
                 snapshots=files,
                 code=mark.code,
             )
@@ -167,7 +167,7 @@ class Case:
         return [name for name, file in self._files().items() if _state(file) not in ("unchanged", "not a file")]
 
     def to_html(self) -> str:
-        """Return one page with the entries, and the hashes of the snapshots. It loads nothing."""
+        """Return a self-contained HTML page with the entries and the hashes of the snapshots."""
         return page(f"Case file {self.path.name}", [self._repr_html_()])
 
     def _repr_html_(self) -> str:
@@ -176,10 +176,10 @@ class Case:
         return render("case.html", entries=chain.lines, files=files, newest="".join(chain.hashes[-1:]))
 
     def save(self, path: str | os.PathLike[str], *, overwrite: bool = False) -> None:
-        """Write the page to a file, which can't be in the folder of a snapshot either.
+        """Write the page to a file, which can't be in the directory of a snapshot either.
 
         Raises:
-            SnapshotError: The case file was altered, or the page would be in the folder of a snapshot.
+            SnapshotError: The case file was altered, or the page would be in the directory of a snapshot.
             TargetExistsError: The file exists and `overwrite` is false.
         """
         for name in self._files():
@@ -193,7 +193,7 @@ class Case:
 
 
 def mark_object(snapshot: Snapshot, table: str, key: Sequence[str], position: int | None = None) -> Mark:
-    """Return an object for a case file. `position` is its row, if its table has no key or has its key twice."""
+    """Return an object for a case file. `position` is its row, if its table has no key or has duplicate keys."""
     value = snapshot.get(table, *key) if position is None else snapshot.at(table, position)
     facts = facts_of(table, value)
     if table == "allocs" and (reason := failure_reason(value)):
@@ -206,7 +206,7 @@ def mark_object(snapshot: Snapshot, table: str, key: Sequence[str], position: in
 
 
 def source_code(snapshot: Snapshot) -> str:
-    """Return the source of a snapshot as Python. The path of a file is absolute, so that it is right in any folder."""
+    """Return the source of a snapshot as a Python literal. A path is made absolute, so that it works anywhere."""
     source = snapshot.meta.source
     if Path(source).exists():
         source = str(Path(source).absolute())
@@ -249,7 +249,7 @@ def _fact(value: Any, field: Field | None) -> str:
     if not value or isinstance(value, dict | list):
         return ""
     if field is not None and field.time_unit and isinstance(value, int):
-        with suppress(ValueError, OverflowError, OSError):  # the number is no valid time
+        with suppress(ValueError, OverflowError, OSError):  # not a valid timestamp
             seconds = value // 10**9 if field.time_unit == "ns" else value
             return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%SZ}"
     return str(value)
@@ -261,7 +261,7 @@ def _describe(snapshot: Examined) -> _File:
     file = {"path": "", "sha256": ""}
     if path.exists():  # otherwise it is a URL, a live cluster or bytes in memory
         with suppress(SnapshotError):  # a damaged or encrypted file is identified only by its hash
-            id = archive.read(path, survey=True).meta.get("ID", "")  # survey: in spite of small damage
+            id = archive.read(path, survey=True).meta.get("ID", "")  # survey tolerates minor damage
         if snapshot.id not in ("", id):
             raise SnapshotError("The file changed since it was opened.", snapshot.source, "Open it again.")
         file |= describe_file(archive.find_raft_snapshot(path)[0] / archive.STATE if path.is_dir() else path)
@@ -275,7 +275,7 @@ def _state(file: Mapping[str, Any]) -> str:
     path = Path(file["path"])
     if not file["path"]:
         return "not a file"
-    if not path.is_file():  # a case file from somebody else may name a device, which has no end
+    if not path.is_file():  # a case file from an untrusted source may name a device, which would be read forever
         return "missing"
     try:
         return "unchanged" if describe_file(path)["sha256"] == file["sha256"] else "ALTERED"

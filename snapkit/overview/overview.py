@@ -1,6 +1,6 @@
-"""Builds the overview of a cluster: the health of jobs and nodes, recent failures, and who has management permissions.
+"""Builds the cluster overview: job and node health, recent failures, and the holders of management access.
 
-`snapkit FILE`, `browse()`, the viewer in JupyterLab and `snapkit report` begin with it. It can be text, HTML or data.
+`snapkit FILE`, `browse()`, the JupyterLab viewer and `snapkit report` start with it. It renders as text, HTML or JSON.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from snapkit.analysis.access.possible_actors import possible_actors, possible_an
 from snapkit.analysis.access.scopes import MANAGEMENT, explain, required_right
 from snapkit.analysis.health.workload import Workload, headline, ranked
 from snapkit.errors import SnapshotError
-from snapkit.overview.health import OLDER, TONES, Tone, failed_allocs, why_failed
+from snapkit.overview.health import LEGACY_STATES, TONES, Tone, failed_allocs, why_failed
 from snapkit.report.html import AMBER, GREEN, RED, brief, plain, render
 from snapkit.report.text import aligned, counted, duration_text, format_time, listed
 from snapkit.schema.types import format_version_range
@@ -30,21 +30,21 @@ from snapkit.snapshot import Snapshot
 
 ROWS = 12  # rows of each table
 JOB_ROWS = 20  # rows of the table of jobs, which matters most
-LONGEST = 200  # characters of a cell in HTML
+MAX_CELL_LENGTH = 200  # characters of a cell in HTML
 MAX_WIDTH = 60  # characters of a column in text
 COLOURS: dict[Tone, str] = {"bad": RED, "warn": AMBER, "good": GREEN, "quiet": ""}
 
-#: Why a task failed -> what that usually means, for people who don't know exit codes by heart.
+#: A task's failure reason -> its usual meaning.
 MEANINGS = {
-    "exit code 126": "its command is no program",
-    "exit code 127": "its command was not found",
-    "exit code 137": "as if it was killed; Nomad saw no lack of memory",
-    "exit code 139": "it crashed with a memory error",
-    "exit code 143": "it was told to stop",
+    "exit code 126": "command is not executable",
+    "exit code 127": "command not found",
+    "exit code 137": "probably SIGKILL; Nomad reported no OOM kill",
+    "exit code 139": "segmentation fault",
+    "exit code 143": "terminated by SIGTERM",
 }
 
-#: The rights that an intruder wants most: scope and capability. The first one includes all others.
-STRONG_RIGHTS = (
+#: The permissions that make a token privileged, as scope and capability. The first includes all others.
+PRIVILEGES = (
     (MANAGEMENT, "all"),
     ("namespace", "submit-job"),
     ("namespace", "alloc-exec"),
@@ -54,12 +54,13 @@ STRONG_RIGHTS = (
 )
 
 
-EVERYTHING = explain(MANAGEMENT, "all")  # the first of them in words
+EVERYTHING = explain(MANAGEMENT, "all")  # the description of management access
+MANAGEMENT_TITLE = "Management rights"  # scripts select the part by this title. See `OverviewPart.heading`
 
 
 @dataclass(frozen=True, slots=True)
 class OverviewRow:
-    state: str  # a word such as `failed`. Of a job: the word of the first release, from `OLDER`
+    state: str  # such as `failed`. For a job, the legacy state from `LEGACY_STATES`
     cells: tuple[str, ...]  # the other cells
     link: tuple[str, ...] = ()  # the table and key of the object that the first cell names. Empty: none
     health: str = ""  # the state of a job as in `snapkit.health()`. Empty: it is not a job
@@ -75,42 +76,47 @@ class OverviewRow:
 
 @dataclass(frozen=True, slots=True)
 class OverviewPart:
-    title: str  # its heading
-    headline: str  # the answer in a sentence
-    columns: tuple[str, ...] = ()  # the names above `state` and the cells
+    title: str  # stable across releases
+    headline: str  # a one-line summary
+    columns: tuple[str, ...] = ()  # the headers of `state` and the cells
     rows: tuple[OverviewRow, ...] = ()  # the rows, the worst first, no more than `ROWS` or `JOB_ROWS`
-    count: int = 0  # how many objects there are in all
+    count: int = 0  # the total number of objects
     link: str = ""  # the table that has all rows
+
+    @property
+    def heading(self) -> str:
+        """The title for display."""
+        return "Management access" if self.title == MANAGEMENT_TITLE else self.title
 
 
 @dataclass(frozen=True, slots=True)
 class Overview:
-    """The condition of a cluster when the snapshot was taken."""
+    """The status of a cluster when the snapshot was taken."""
 
     source: str  # the snapshot
     created: datetime | None  # when it was taken. None: unknown
     facts: tuple[tuple[str, str], ...]  # names and values, such as the cluster's ID
-    parts: tuple[OverviewPart, ...]  # jobs, nodes, failures and rights
+    parts: tuple[OverviewPart, ...]  # jobs, nodes, failures and management access
     alerts: tuple[str, ...] = ()  # the critical facts, as sentences
 
     def __repr__(self) -> str:
         return plain(f"<Overview {self.source}: {' '.join(part.headline for part in self.parts)}>")
 
     def to_text(self, now: datetime | None = None) -> str:
-        """Return it for a terminal. `now` adds the age of the snapshot."""
+        """Return the overview as text. `now` adds the age of the snapshot."""
         lines = [self.source, *(f"{name}: {value}" for name, value in self._facts(now))]
         for part in self.parts:
-            lines += ["", f"{part.title}: {part.headline}"]
+            lines += ["", f"{part.heading}: {part.headline}"]
             if part.rows:
                 rows = [part.columns, *((row.word, *row.cells) for row in part.rows)]
-                texts = [[*(brief(cell, MAX_WIDTH) for cell in row[:-1]), row[-1]] for row in rows]
-                lines += [f"  {line}" for line in aligned(texts)]
+                cells = [[*(brief(cell, MAX_WIDTH) for cell in row[:-1]), row[-1]] for row in rows]
+                lines += [f"  {line}" for line in aligned(cells)]
             if part.count > len(part.rows):
                 lines.append(f"  and {part.count - len(part.rows):,} more")
         return "".join(f"{plain(line).rstrip()}\n" for line in lines)
 
     def to_html(self, now: datetime | None = None, *, links: bool = False) -> str:
-        """Return it as a piece of a page, with the alerts first. With `links`, names are buttons for the viewer."""
+        """Return an HTML fragment, with the alerts first. With `links`, names are buttons for the viewer."""
         return self.alerts_html() + self.tables_html(now, links=links)
 
     def alerts_html(self) -> str:
@@ -118,16 +124,16 @@ class Overview:
         return render("alerts.html", alerts=self.alerts)
 
     def tables_html(self, now: datetime | None = None, *, links: bool = False) -> str:
-        """Return all but the alerts."""
+        """Return everything except the alerts."""
         return render(
-            "overview.html", facts=self._facts(now), parts=self.parts, longest=LONGEST, target=links and _target
+            "overview.html", facts=self._facts(now), parts=self.parts, longest=MAX_CELL_LENGTH, target=links and _target
         )
 
     def _repr_html_(self) -> str:
         return self.to_html()
 
     def to_json(self) -> dict[str, Any]:
-        """Return it as plain data for json."""
+        """Return the overview as JSON-serializable data."""
         return {
             "schema": "snapkit.overview/1",
             "source": self.source,
@@ -147,7 +153,7 @@ class Overview:
 
 
 def overview(snapshot: Snapshot, *, now: datetime | None = None, workload: Workload | None = None) -> Overview:
-    """Return the overview of a cluster: jobs by health, nodes, recent failures, and who has management permissions."""
+    """Return the cluster overview: jobs by health, nodes, recent failures, and the holders of management access."""
     meta = snapshot.meta
     facts = [
         ("Nomad", format_version_range(meta.version_range) or "unknown"),
@@ -164,13 +170,13 @@ def overview(snapshot: Snapshot, *, now: datetime | None = None, workload: Workl
         _part("Jobs", lambda: _jobs(workload)),
         _part("Nodes", lambda: _nodes(workload)),
         _part("Recent failures", lambda: _failures(workload)),
-        _part("Management rights", lambda: _managers(snapshot, now)),
+        _part(MANAGEMENT_TITLE, lambda: _managers(snapshot, now)),
     )
     jobs, nodes, _, managers = parts
-    alerts = list(_open_access(managers)) if snapshot.salvage is None else []  # the tokens may only be lost
+    alerts = list(_open_access(managers)) if snapshot.salvage is None else []  # salvage may have lost the tokens
     if nodes.rows:  # else there are none, or their records are damaged
-        away = [node.name or id for id, node in workload.nodes.items() if TONES.get(node.state) == "bad"]
-        alerts += _alert(away, "node", "down or disconnected")
+        down = [node.name or id for id, node in workload.nodes.items() if TONES.get(node.state) == "bad"]
+        alerts += _alert(down, "node", "down or disconnected")
     if jobs.rows:
         failed = ["/".join(key) for key, job in workload.jobs.items() if job.state == "failed" and not job.parent]
         alerts += _alert(failed, "job", "failed")
@@ -181,10 +187,10 @@ def _open_access(managers: OverviewPart) -> Iterator[str]:
     """Yield a sentence if requests without a token can change the cluster."""
     for row in managers.rows[:1]:
         if row.state == "warning":
-            cause = f"The policy anonymous lets everybody {row.cells[1]}."
+            cause = f"The policy anonymous lets anyone {row.cells[1]}."
             if not row.link:
                 cause = "ACLs are disabled, or were never bootstrapped."
-            yield f"Anybody can change this cluster without a token. {cause}"
+            yield f"Anyone can change this cluster without a token. {cause}"
 
 
 def _alert(names: Sequence[str], noun: str, state: str) -> Iterator[str]:
@@ -193,20 +199,20 @@ def _alert(names: Sequence[str], noun: str, state: str) -> Iterator[str]:
         yield f"{counted(len(names), noun)} {state}: {listed([brief(name, MAX_WIDTH) for name in sorted(names)], 4)}."
 
 
-def _part(title: str, make: Callable[[], OverviewPart]) -> OverviewPart:
-    """Return a part of the overview. If a damaged record prevents that, the part has the error."""
+def _part(title: str, build: Callable[[], OverviewPart]) -> OverviewPart:
+    """Return a part of the overview. If a damaged record prevents that, the part reports the error."""
     try:
-        return make()
+        return build()
     except SnapshotError as error:
         return OverviewPart(title, f"unknown. {error}")
 
 
 def _jobs(workload: Workload) -> OverviewPart:
     jobs = workload.jobs
-    # A run of a scheduled job that has finished is counted in that job's row.
+    # Finished child jobs are counted in their parent's row.
     shown = {key: job for key, job in jobs.items() if not (job.parent and job.state in ("finished", "stopped"))}
     rows = tuple(
-        OverviewRow(OLDER[job.state], ("/".join(key), job.type, job.why), ("jobs", *key), job.state)
+        OverviewRow(LEGACY_STATES[job.state], ("/".join(key), job.type, job.why), ("jobs", *key), job.state)
         for key, job in ranked(shown)[:JOB_ROWS]
     )
     summary = headline(job.state for job in jobs.values())
@@ -244,46 +250,48 @@ def _failures(workload: Workload) -> OverviewPart:
 
 def _managers(snapshot: Snapshot, now: datetime | None) -> OverviewPart:
     rows: list[OverviewRow] = []
-    summary = "nobody"
-    for holder in strong_holders(snapshot, now, only_management=True):
+    summary = "none"
+    for holder in privileged_holders(snapshot, now, only_management=True):
         link: tuple[str, ...] = ()
         if holder.kind == ANONYMOUS:
-            reason = "no token is needed: ACLs were off, or not set up yet"
-            if not holder.can_do_everything:  # no policy can give that
-                reason = "no token is needed: the policy `anonymous` gives this to everybody"
+            reason = "no token required: ACLs are disabled or not bootstrapped"
+            if not holder.is_management:  # no policy can grant management access
+                reason = "no token required: granted by the `anonymous` policy"
                 link = ("acl_policies", ANONYMOUS)
-            rows.insert(0, OverviewRow("warning", ("everybody", ", ".join(holder.rights), reason), link))
-        elif holder.can_do_everything and holder.valid == "yes":
+            rows.insert(0, OverviewRow("warning", ("everybody", ", ".join(holder.permissions), reason), link))
+        elif holder.is_management and holder.valid == "yes":
             if holder.kind == "token" and holder.id:
                 link = ("acl_tokens", holder.id)
             rows.append(OverviewRow("valid", (holder.name or "(no name)", EVERYTHING, holder.kind), link))
     if rows:
         is_open = rows[0].state == "warning"
-        summary = "EVERYBODY can change the cluster" if is_open else f"{len(rows):,} can do everything"
+        summary = "ANYONE can change the cluster" if is_open else f"{len(rows):,} with full access"
     columns = ("State", "Who", "May", "How")
-    return OverviewPart("Management rights", summary, columns, tuple(rows[:ROWS]), len(rows), "acl_tokens")
+    return OverviewPart(MANAGEMENT_TITLE, summary, columns, tuple(rows[:ROWS]), len(rows), "acl_tokens")
 
 
-class StrongHolder(NamedTuple):
-    """Somebody who has some of the `STRONG_RIGHTS`."""
+class PrivilegedHolder(NamedTuple):
+    """A token, a workload or the anonymous user with any of the `PRIVILEGES`."""
 
-    kind: str  # `token`, `workload`, or `anonymous` for everybody
+    kind: str  # `token`, `workload`, or `anonymous`
     id: str  # the AccessorID of a token, or the name of a workload
     name: str
     valid: str  # `yes`, or why the token can't be used
     expires: pd.Timestamp | None
-    rights: list[str]  # in words
+    permissions: list[str]  # their descriptions
 
     @property
-    def can_do_everything(self) -> bool:
-        return EVERYTHING in self.rights
+    def is_management(self) -> bool:
+        return EVERYTHING in self.permissions
 
 
-def strong_holders(snapshot: Snapshot, now: datetime | None, *, only_management: bool = False) -> list[StrongHolder]:
-    """Return all holders of `STRONG_RIGHTS`. `only_management` checks the lesser ones for anonymous requests only."""
+def privileged_holders(
+    snapshot: Snapshot, now: datetime | None, *, only_management: bool = False
+) -> list[PrivilegedHolder]:
+    """Return all holders of `PRIVILEGES`. `only_management` checks the lesser ones for anonymous requests only."""
     access = Access(snapshot, now)
-    holders: dict[tuple[str, str, str], StrongHolder] = {}
-    for scope, capability in STRONG_RIGHTS:
+    holders: dict[tuple[str, str, str], PrivilegedHolder] = {}
+    for scope, capability in PRIVILEGES:
         find_actors = possible_anonymous if only_management and scope != MANAGEMENT else possible_actors
         for actor in find_actors(access, required_right(capability, None, None, scope, None)):
             kind, id = actor.Type, ""
@@ -291,18 +299,18 @@ def strong_holders(snapshot: Snapshot, now: datetime | None, *, only_management:
                 id = actor.Name
             elif kind != ANONYMOUS:
                 kind, id = "token", actor.AccessorID or ""
-            new = StrongHolder(kind, id, actor.Name, actor.Valid, actor.ExpirationTime, [])
+            new = PrivilegedHolder(kind, id, actor.Name, actor.Valid, actor.ExpirationTime, [])
             holder = holders.setdefault((kind, id, actor.Name), new)
-            right = explain(scope, capability)
+            permission = explain(scope, capability)
             if actor.Could != "yes":
-                right = f"maybe {right} (its rules are not understood)"
-            if not holder.can_do_everything:  # this is the first right, and the others would only repeat a part of it
-                holder.rights.append(right)
+                permission = f"maybe {permission} (its rules are not understood)"
+            if not holder.is_management:  # management comes first, and includes all other permissions
+                holder.permissions.append(permission)
     return list(holders.values())
 
 
 def _target(link: Sequence[str]) -> str:
-    """Return a link as the value of an attribute in HTML."""
+    """Return a link as an HTML attribute value."""
     return html.escape(json.dumps([plain(part) for part in link]))
 
 

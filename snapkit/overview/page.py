@@ -1,6 +1,6 @@
-"""Builds the report: an HTML page about one or more snapshots, for people without Jupyter.
+"""Builds the report: an HTML page about one or more snapshots, for readers without Jupyter.
 
-The page loads and runs nothing, can be printed, and shows no secret. `sections.py` writes its parts.
+The page is self-contained, has no scripts, is printable, and masks secrets. `sections.py` writes its sections.
 """
 
 from __future__ import annotations
@@ -30,13 +30,13 @@ _STYLE = files("snapkit.overview").joinpath("page.css").read_text()
 
 @dataclass(frozen=True, slots=True)
 class Handout:
-    """The page, with a summary of its content.
+    """The HTML report, with a summary of its content.
 
     Attributes:
         title: The heading.
         reports: The result of verify for each snapshot.
         damage: For each snapshot, why it could not be opened completely. Empty if it could.
-        sections: The parts, in order.
+        sections: The sections, in order.
     """
 
     title: str
@@ -72,7 +72,7 @@ class Handout:
         return self._html
 
     def to_json(self) -> dict[str, Any]:
-        """Return a summary of the page as plain data for json. Its `schema` is `snapkit.handout/1`."""
+        """Return a summary of the page as JSON-serializable data. Its `schema` is `snapkit.handout/1`."""
         return {
             "schema": "snapkit.handout/1",
             "title": plain(self.title),
@@ -92,11 +92,11 @@ class Handout:
         }
 
     def save(self, path: str | os.PathLike[str], *, overwrite: bool = False) -> None:
-        """Write the page to a file with mode 0600. The file appears only when it is complete.
+        """Write the page to a file, atomically, with permissions 0600.
 
         Raises:
             TargetExistsError: The file exists, and `overwrite` is false.
-            SourceError: The folder can't be written to.
+            SourceError: The directory is not writable.
         """
         with atomic(path, overwrite) as file:
             file.write(self._html.encode("ascii"))
@@ -117,27 +117,27 @@ def handout(
     """Return a page about one snapshot, or about several and the changes between them.
 
     The page has the findings of verify and triage, the SHA-256 of each file, the sizes of tables and jobs, the timeline
-    as a picture and as a table, and the holders of privileged tokens. For several snapshots, it also has the actions of
-    people, the changed objects, the growth and the changed permissions. For a damaged snapshot, it uses only the
-    records that are certainly intact, and says so. The same sources, `now` and `key` give the same bytes.
+    as a figure and as a table, and the privileged tokens. For several snapshots, it also has the user actions, the
+    changed objects, the growth and the changed permissions. For a damaged snapshot, it uses only the records that are
+    known to be intact, with a notice. The same sources, `now` and `key` produce identical output.
 
     Args:
-        a: Anything that `snapkit.open()` takes; the earliest one of several. It is read twice.
-        later: The later ones, in order. None counts as missing.
+        a: Any source that `snapkit.open()` accepts; the earliest of several. It is read twice.
+        later: The later snapshots, in order. None is ignored.
         log: The Raft log of one of the servers, from `snapkit.open_log()`. It adds exact times and authors.
-        now: The time by which tokens expire and the age of the snapshot is judged. Default: when each was taken.
-        key: The key of the masks that stand for secrets. Default: a new one for each process.
-        rows: The number of rows of a table; None for all.
-        limits: Bounds against hostile input.
+        now: The reference time for token expiry and snapshot age. Default: the time of each snapshot.
+        key: The key for masking secrets. Default: a random key per process.
+        rows: The maximum number of rows per table; None for all.
+        limits: Resource limits for untrusted input.
         progress: Called with (bytes read, total bytes) for each pass over a source.
         identity: The age identity that decrypts the sources: the path of an identity file, or its text.
 
     Raises:
-        SourceError: There is nothing to read, or it is encrypted and the identity does not decrypt it.
+        SourceError: A source can't be read, or it is encrypted and the identity does not decrypt it.
         SnapshotError: An argument is not valid.
     """
     if rows is not None and rows < 1:
-        raise SnapshotError(f"The number of rows is {rows}.", "", "Give 1 or more, or None for all.")
+        raise SnapshotError(f"The number of rows is {rows}.", "", "Use 1 or more, or None for all.")
     masker(key)  # raises if the key is not valid, which would look like damage below
     with ExitStack() as stack:
         checked = []
@@ -164,15 +164,15 @@ def handout(
     )
 
 
-def _opened(source: Any, stack: ExitStack, progress: Progress | None, **others: Any) -> tuple[Snapshot | None, str]:
-    """Return a snapshot and its damage. Only what is intact is opened of a damaged one.
+def _opened(source: Any, stack: ExitStack, progress: Progress | None, **options: Any) -> tuple[Snapshot | None, str]:
+    """Return a snapshot and its damage. A damaged snapshot is salvaged.
 
-    `others` are the other arguments of `open_snapshot()`.
+    `options` are passed to `open_snapshot()`.
     """
     try:
-        return stack.enter_context(open_snapshot(source, progress=progress, **others)), ""
+        return stack.enter_context(open_snapshot(source, progress=progress, **options)), ""
     except SnapshotError as error:  # the file can be read, because verify() did
         damage = str(error)
     with suppress(SnapshotError):  # `damage` has the reason already
-        return stack.enter_context(open_snapshot(source, salvage=True, **others)), damage
+        return stack.enter_context(open_snapshot(source, salvage=True, **options)), damage
     return None, damage

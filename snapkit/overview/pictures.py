@@ -1,4 +1,4 @@
-"""Draws the charts of the overview: the map of jobs on nodes, and the nodes' capacity."""
+"""Draws the charts of the overview: job placement and node capacity."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from snapkit.charts.chart import Chart
 from snapkit.charts.placement import chart_of_workload
 from snapkit.errors import SnapshotError
 
-JOBS, NODES = 10, 6  # with a row of their own, so that both charts fit on the first screen
+JOBS, NODES = 10, 6  # rows, so that both charts fit on the first screen
 
 
 def overview_charts(workload: Workload) -> list[Chart]:
     """Return the charts. There are none without matplotlib, or for a cluster without nodes."""
     charts = []
-    with suppress(SnapshotError):  # the overview's tables say which record is damaged
+    with suppress(SnapshotError):  # the overview's tables report the damaged record
         if find_spec("matplotlib") and workload.nodes:
             charts.append(chart_of_workload(workload, JOBS))
             charts.append(capacity_chart(workload.snapshot, most=NODES))

@@ -1,6 +1,6 @@
-"""Writes the sections of the report. Each is HTML about one or more snapshots, and has no secrets.
+"""Writes the HTML sections of the report, with secrets masked.
 
-A long table has only its first rows (the timeline its last ones), and names the command that shows all.
+A long table is truncated to its first rows (the timeline to its last), followed by the command that lists all.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from snapkit.analysis.sizes import By, growth, sizes
 from snapkit.analysis.timeline import dated_events, format_time_range
 from snapkit.analysis.triage import triage
 from snapkit.errors import SnapshotError, as_sentence
-from snapkit.overview.overview import LONGEST, overview, strong_holders
+from snapkit.overview.overview import MAX_CELL_LENGTH, overview, privileged_holders
 from snapkit.overview.pictures import overview_charts
 from snapkit.overview.timeline_svg import timeline_svg, utc
 from snapkit.progress import phase
@@ -40,7 +40,7 @@ LARGEST = 25  # namespaces and jobs in the tables of sizes
 #: The columns of `Snapshot.tables`, `sizes()` and `growth()` -> those of the report. `_table()` explains `s:` and `n:`.
 SIZE_COLUMNS = {
     "Table": "s:Table",
-    "Type": "s:In Nomad",
+    "Type": "s:Nomad type",
     "Count": "n:Records",
     "CountBefore": "n:Records before",
     "CountAfter": "n:Records after",
@@ -54,7 +54,7 @@ SIZE_COLUMNS = {
 
 @dataclass(frozen=True, slots=True)
 class Section:
-    """A part of the page.
+    """A section of the report.
 
     Attributes:
         id: The anchor in the page. It stays the same in later versions.
@@ -76,7 +76,7 @@ class CheckedSource(NamedTuple):
 
     report: Report
     snapshot: Snapshot | None  # None if nothing in it can be read
-    sha256: str  # of the file. Empty for a folder
+    sha256: str  # of the file. Empty for a directory
     damage: str  # why it could not be opened completely. Empty if it could
 
     @property
@@ -94,7 +94,7 @@ class _HtmlTable(NamedTuple):
 
 
 class _Html(str):
-    """A cell that is HTML already. All others are escaped."""
+    """A cell that already contains HTML. All others are escaped."""
 
 
 _Parts: TypeAlias = Iterator[str | _HtmlTable]
@@ -102,7 +102,7 @@ _Parts: TypeAlias = Iterator[str | _HtmlTable]
 
 @dataclass(frozen=True)
 class SectionWriter:
-    """Writes the sections about some snapshots, the earliest first. See `handout()` for the arguments."""
+    """Writes the sections for snapshots that are ordered by time. See `handout()` for the arguments."""
 
     checked: Sequence[CheckedSource]
     now: datetime | None
@@ -111,26 +111,26 @@ class SectionWriter:
     log: Log | None
 
     def write(self) -> Iterator[tuple[Section, str]]:
-        """Yield the sections that fit the snapshots, each with its HTML."""
+        """Yield the sections that apply to the snapshots, each with its HTML."""
         for needed, id, title, write in (  # `needed`: how many snapshots must be open
             (1, "overview", "Overview", self._overview),
             (0, "verdict", "Is the backup intact?", self._verdicts),
             (1, "triage", "Suspicious changes by priority", self._triage),
-            (2, "actions", "What people did", self._actions),
+            (2, "actions", "User actions", self._actions),
             (0, "about", "About the snapshot", self._about),
-            (2, "changes", "What changed", self._changes),
+            (2, "changes", "Changed objects", self._changes),
             (1, "tables", "Tables", self._tables),
-            (1, "sizes", "What takes the space", self._sizes),
+            (1, "sizes", "Size by namespace and job", self._sizes),
             (1, "timeline", "Timeline", self._timeline),
             (1, "tokens", "Privileged tokens", self._tokens),
-            (2, "rights", "Permission changes", self._rights),
+            (2, "rights", "Permission changes", self._permissions),
             (0, "page", "About this page", self._page),
         ):
             if len(self._opened) >= needed:
                 yield self._section(id, title, write)
 
     def _section(self, id: str, title: str, write: Callable[[], _Parts]) -> tuple[Section, str]:
-        """Return a section. If a damaged record prevents that, it gives the reason, and the others stay."""
+        """Return a section. If a damaged record prevents this, it reports the error, and the others are unaffected."""
         parts: list[str | _HtmlTable] = []
         problem = ""
         try:
@@ -150,7 +150,7 @@ class SectionWriter:
 
     @cached_property
     def _are_related(self) -> bool:
-        """Whether the snapshots are of one cluster, as far as they say."""
+        """Whether the snapshots belong to one cluster, according to their cluster IDs."""
         return len({snapshot.meta.cluster_id for snapshot in self._opened} - {None}) < 2
 
     @cached_property
@@ -172,19 +172,19 @@ class SectionWriter:
         rows: Iterable[Iterable[Any]],
         count: int,
         command: str,
-        most: int | None = None,
+        limit: int | None = None,
         position: str = "first",
     ) -> _HtmlTable:
-        """Return a table with at most `most` of its `count` rows, and no more than `max_rows`. `command` shows all.
+        """Return a table with at most `limit` of its `count` rows, and no more than `max_rows`. `command` shows all.
 
-        `position` says which rows these are: the `first` or the `last`. A column is wide and breaks its lines, unless
+        `position` is `first` or `last`, for the rows that are shown. A column is wide and wraps its text, unless
         its name begins with "s:" (short) or "n:" (a number).
         """
-        limits = [limit for limit in (most, self.max_rows) if limit is not None]
-        heads = [(name[0], name[2:]) if name[1:2] == ":" else ("w", name) for name in columns]
+        limits = [each for each in (limit, self.max_rows) if each is not None]
+        headers = [(name[0], name[2:]) if name[1:2] == ":" else ("w", name) for name in columns]
         shown = [list(map(_cell, row)) for row in islice(rows, min(limits, default=None))]
         html = render(
-            "rows.html", caption=caption, columns=heads, rows=shown, count=count, command=command, position=position
+            "rows.html", caption=caption, columns=headers, rows=shown, count=count, command=command, position=position
         )
         return _HtmlTable(html, len(shown), count)
 
@@ -192,18 +192,21 @@ class SectionWriter:
 
     def _overview(self) -> _Parts:
         workload = Workload(self._opened[-1])
-        found = overview(self._opened[-1], now=self.now, workload=workload)
-        yield found.alerts_html()
+        status = overview(self._opened[-1], now=self.now, workload=workload)
+        yield status.alerts_html()
         yield from (chart.to_html() for chart in overview_charts(workload))
-        for part in found.parts:
-            caption = f"{part.title}: {part.headline}"
+        for part in status.parts:
+            caption = f"{part.heading}: {part.headline}"
             if not part.rows:
                 yield f"<p><b>{_text(caption)}</b></p>"
                 continue
             state, object_, *others = part.columns
-            rows = ((_Html(label(row.word, row.colour)), *(brief(c, LONGEST) for c in row.cells)) for row in part.rows)
+            rows = (
+                (_Html(label(row.word, row.colour)), *(brief(c, MAX_CELL_LENGTH) for c in row.cells))
+                for row in part.rows
+            )
             command = self._command("show", part.link)
-            yield self._table(caption, (f"s:{state}", f"s:{object_}", *others), rows, part.count, command, most=ROWS)
+            yield self._table(caption, (f"s:{state}", f"s:{object_}", *others), rows, part.count, command, limit=ROWS)
 
     def _verdicts(self) -> _Parts:
         for each in self.checked:
@@ -211,37 +214,39 @@ class SectionWriter:
             if len(self.checked) > 1:
                 yield f"<h3>{_text(report.source)}</h3>"
             yield _verdict(each)
-            levels = f"Checked: {', '.join(report.levels)}. docs/checks.md of snapkit explains each finding."
+            levels = f"Checked: {', '.join(report.levels)}. snapkit's docs/checks.md explains each finding."
             yield f"<p>{_text(levels)}</p>"
-            if found := report.finding_list:
-                rows = ((_label(f.severity), f.check, f.place, f.message, f.advice) for f in found)
-                columns = ("s:Severity", "s:Check", "Where", "What", "What to do")
-                yield self._table("Findings", columns, rows, len(found), f"snapkit verify {each.argument}")
+            if findings := report.finding_list:
+                rows = ((_label(f.severity), f.check, f.place, f.message, f.advice) for f in findings)
+                columns = ("s:Severity", "s:Check", "Location", "Message", "Advice")
+                yield self._table("Findings", columns, rows, len(findings), f"snapkit verify {each.argument}")
 
     def _triage(self) -> _Parts:
         if not self._are_related:
-            yield "<p>The snapshots are of different clusters.</p>"
+            yield "<p>The snapshots belong to different clusters.</p>"
             return
-        found = triage(*self._opened, log=self.log)
-        html = render("leads.html", triage=found, most=self.max_rows, command=self._command_about_all("triage"))
-        yield _HtmlTable(html, len(found.finding_list[: self.max_rows]), len(found.finding_list))
+        result = triage(*self._opened, log=self.log)
+        html = render(
+            "triage_table.html", triage=result, limit=self.max_rows, command=self._command_about_all("triage")
+        )
+        yield _HtmlTable(html, len(result.finding_list[: self.max_rows]), len(result.finding_list))
 
     def _actions(self) -> _Parts:
         if not self._are_related:
-            yield "<p>The snapshots are of different clusters.</p>"
+            yield "<p>The snapshots belong to different clusters.</p>"
             return
-        done = sorted(find_actions_between(self._opened, self.log), key=lambda action: not action.changes_rights)
-        rows = describe_actions(done, names_of_tokens(self._opened, self.log), ActionTimes(self._opened))
-        columns = ("s:When (UTC)", "s:Token", "What")
-        yield self._table("Permission changes come first", columns, rows, len(done), self._command_about_all("diff"))
+        actions = sorted(find_actions_between(self._opened, self.log), key=lambda action: not action.changes_rights)
+        rows = describe_actions(actions, names_of_tokens(self._opened, self.log), ActionTimes(self._opened))
+        columns = ("s:Time (UTC)", "s:Token", "Action")
+        yield self._table("Permission changes come first", columns, rows, len(actions), self._command_about_all("diff"))
 
     def _about(self) -> _Parts:
-        known = [_facts(each) for each in self.checked]
-        names = list(dict.fromkeys(name for facts in known for name in facts))
-        rows = ([name, *(facts.get(name, "") for facts in known)] for name in names)
-        heads = [each.report.source for each in self.checked] if len(self.checked) > 1 else ["Value"]
-        yield "<p>A snapshot is a backup of a whole Nomad cluster: what runs, where, and who may do what.</p>"
-        yield self._table("Facts", ("Fact", *heads), rows, len(names), "", len(names))
+        facts_by_source = [_facts(each) for each in self.checked]
+        names = list(dict.fromkeys(name for facts in facts_by_source for name in facts))
+        rows = ([name, *(facts.get(name, "") for facts in facts_by_source)] for name in names)
+        headers = [each.report.source for each in self.checked] if len(self.checked) > 1 else ["Value"]
+        yield "<p>A snapshot is a backup of a Nomad cluster's state: jobs, allocations, nodes and ACLs.</p>"
+        yield self._table("Facts", ("Fact", *headers), rows, len(names), "", len(names))
 
     def _changes(self) -> _Parts:
         changes = compare(self._opened[0], self._opened[-1], key=self.key)
@@ -251,10 +256,10 @@ class SectionWriter:
             yield f"<p>{_label(finding.severity)} {_text(text)}</p>"
         summary, command = changes.summary, self._command_about_all("diff")
         if len(summary):
-            heads = ("s:Table", "n:Added", "n:Removed", "n:Changed", "n:Routine")
-            yield self._table("Objects by table", heads, summary.itertuples(), len(summary), f"{command} --summary")
+            headers = ("s:Table", "n:Added", "n:Removed", "n:Changed", "n:Routine")
+            yield self._table("Objects by table", headers, summary.itertuples(), len(summary), f"{command} --summary")
         if len(changes):
-            columns = ("s:Change", "s:Table", "Object", "What")
+            columns = ("s:Change", "s:Table", "Object", "Details")
             rows = (map(_Html, cells) for cells in changes.cells(FIELDS))  # they are HTML already
             yield self._table("Objects that changed", columns, rows, len(changes), command)
 
@@ -264,7 +269,7 @@ class SectionWriter:
             yield self._size_table("Tables by growth", growth(first, last), self._command_about_all("diff"))
             return
         records = int(last.tables["Count"].sum())
-        yield f"<p>{len(last.tables)} tables with {records:,} records, {last.meta.size:,} bytes in all.</p>"
+        yield f"<p>{len(last.tables)} tables with {records:,} records, {last.meta.size:,} bytes in total.</p>"
         yield self._size_table("Tables by size", last.tables, self._command("inspect"))
 
     def _sizes(self) -> _Parts:
@@ -282,32 +287,32 @@ class SectionWriter:
             else:
                 yield f"<p>No {by} grew or shrank.</p>"
 
-    def _size_table(self, caption: str, frame: pd.DataFrame, command: str, most: int | None = None) -> _HtmlTable:
+    def _size_table(self, caption: str, frame: pd.DataFrame, command: str, limit: int | None = None) -> _HtmlTable:
         frame = frame.reset_index()
         forms: dict[str, Callable[[Any], Any]] = {"Growth": "{:+,}".format, "Share": _share}
         columns = [map(forms.get(str(name), _size_cell), frame[name]) for name in frame]
-        heads = [SIZE_COLUMNS.get(str(name), str(name)) for name in frame]
-        return self._table(caption, heads, zip(*columns, strict=True), len(frame), command, most)
+        headers = [SIZE_COLUMNS.get(str(name), str(name)) for name in frame]
+        return self._table(caption, headers, zip(*columns, strict=True), len(frame), command, limit)
 
     def _timeline(self) -> _Parts:
         snapshots, command = self._opened, self._command_about_all("timeline")
         if not self._are_related:
-            yield "<p>The snapshots are of different clusters. This is the timeline of the last one.</p>"
+            yield "<p>The snapshots belong to different clusters. This is the timeline of the last one.</p>"
             snapshots, command = snapshots[-1:], self._command("timeline")
         events = dated_events(snapshots, max_messages=self.max_rows)
         taken = [each.meta.created for each in snapshots if each.meta.created is not None]
         caption = (
-            "Each line is a kind of event. A dot is an exact time, and a larger one stands for several events. A bar "
-            "goes from the earliest to the latest possible time. Times are UTC."
+            "Each line is a kind of event. A dot is an exact time, and a larger one represents several events. A bar "
+            "spans from the earliest to the latest possible time. Times are UTC."
         )
-        if picture := timeline_svg(events, max(taken, default=None)):
-            yield f"<figure>{picture}<figcaption>{caption}</figcaption></figure>"
+        if svg := timeline_svg(events, max(taken, default=None)):
+            yield f"<figure>{svg}<figcaption>{caption}</figcaption></figure>"
         shown = events if self.max_rows is None else events.tail(self.max_rows)
         rows = (
             (_Html(format_time_range(row, _time, _between)), row["Kind"], row["Message"], str(row["Index"] or ""))
             for row in shown.to_dict("records")
         )
-        columns = ("s:When (UTC)", "s:Kind", "What", "n:Raft index")
+        columns = ("s:Time (UTC)", "s:Kind", "Message", "n:Raft index")
         yield self._table("Events in order", columns, rows, len(events), command, position="last")
 
     def _tokens(self) -> _Parts:
@@ -315,13 +320,13 @@ class SectionWriter:
         if snapshot.salvage is not None:
             yield "<p>Parts of the state are lost, so there may be more tokens than in this table.</p>"
             if "acl_tokens" not in snapshot.tables.index:
-                yield "<p>All tokens are among the lost parts.</p>"
+                yield "<p>All token records are lost.</p>"
                 return
         yield (
-            "<p>These tokens have permissions that attackers want. The page shows their AccessorIDs. Their secrets "
+            "<p>These tokens have high-risk permissions. The page shows their AccessorIDs. Their secrets "
             "are in the snapshot, and not on this page.</p>"
         )
-        holders = strong_holders(snapshot, self.now)
+        holders = privileged_holders(snapshot, self.now)
         if not holders:
             yield "<p>There are none.</p>"
             return
@@ -333,17 +338,17 @@ class SectionWriter:
             (
                 each.name or "(no name)",
                 each.id or each.kind,
-                ", ".join(each.rights),
+                ", ".join(each.permissions),
                 through.get((each.kind, each.id), ""),
                 each.valid,
                 _Html(_time(each.expires)),
             )
             for each in holders
         )
-        columns = ("Name", "AccessorID", "May", "Through", "s:Valid", "s:Expires (UTC)")
-        yield self._table("Tokens and others", columns, rows, len(holders), self._command("who"))
+        columns = ("Name", "AccessorID", "Permissions", "Policies", "s:Valid", "s:Expires (UTC)")
+        yield self._table("Tokens, workloads and anonymous access", columns, rows, len(holders), self._command("who"))
 
-    def _rights(self) -> _Parts:
+    def _permissions(self) -> _Parts:
         frame = who.rights_changes(self._opened[0], self._opened[-1], fold=True)
         if frame.empty:
             yield "<p>No permissions changed.</p>"
@@ -352,16 +357,16 @@ class SectionWriter:
             (_label(change), kind, name or id, scope, f"{where} {path}".strip(), capabilities, policy)
             for kind, id, name, change, scope, where, path, capabilities, policy in frame.to_numpy().tolist()
         )
-        columns = ("s:Change", "s:Kind", "Whose", "s:Scope", "Where", "Capability", "Policy")
+        columns = ("s:Change", "s:Kind", "Subject", "s:Scope", "Resource", "Capability", "Policy")
         command = self._command("who", "--against", self._files[0])
         yield self._table("Added and removed permissions", columns, rows, len(frame), command)
 
     def _page(self) -> _Parts:
         yield (
-            f"<p>Made by snapkit {_text(__version__)}. Sizes are bytes of the uncompressed state. Times are UTC. "
+            f"<p>Generated by snapkit {_text(__version__)}. Sizes are bytes of the uncompressed state. Times are UTC. "
             "Secrets are masked, and equal secrets have the same mask. <b>The page shows metadata, arguments and "
-            "commands of jobs.</b> Read them before you share it. � stands for bytes that are not text. The snapshot "
-            "itself has every token of the cluster: share this page, and never the snapshot.</p>"
+            "commands of jobs.</b> Review them before you share it. � replaces non-printable bytes. The snapshot "
+            "itself contains every token of the cluster: share this page, and never the snapshot.</p>"
         )
 
 
@@ -371,7 +376,7 @@ def _verdict(checked: CheckedSource) -> str:
         text, colour = f"<b>Damaged.</b> {_text(as_sentence(checked.damage))}", RED
         more = "Nothing in it could be opened. This page has only the findings of snapkit verify."
         if checked.snapshot is not None:
-            more = f"The rest of this page uses only records that are certainly intact: {checked.snapshot.salvage}."
+            more = f"The rest of this page uses only records that are known to be intact: {checked.snapshot.salvage}."
         text += f" {_text(more)}"
     else:
         colour = {"error": RED, "warning": AMBER}.get(report.worst or "", GREEN)
@@ -418,7 +423,7 @@ def _cell(value: Any) -> str:
 
 
 def _text(text: str) -> str:
-    """Return one line of text as HTML. A very long text is cut."""
+    """Return one line of text as HTML. Very long text is truncated."""
     return escaped(brief(text))
 
 
@@ -432,7 +437,7 @@ def _size_cell(value: Any) -> Any:
 
 
 def _share(share: float) -> _Html:
-    """Return a share as a percentage and a bar. The bar is SVG, because printers leave out backgrounds."""
+    """Return a share as a percentage and a bar. The bar is SVG, because printers omit backgrounds."""
     bar = f'<rect width="{80 * share:.1f}" height="10" fill="{BLUE}"/>'
     return _Html(f'{share:.1%}<svg width="80" height="10" viewBox="0 0 80 10" aria-hidden="true">{bar}</svg>')
 

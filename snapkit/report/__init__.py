@@ -1,1 +1,1 @@
-"""Defines findings and reports, converts them to text, HTML, JSON and XML, and keeps evidence."""
+"""Defines findings and reports, converts them to text, HTML, JSON and XML, and records evidence."""

@@ -25,9 +25,9 @@ class _SameAsPandas(type):
 
 
 class DataFrame(pd.DataFrame, metaclass=_SameAsPandas):
-    """A pandas DataFrame that can always be exported, and that says how to load a nested field.
+    """A pandas DataFrame that can always be exported, and whose errors explain how to load a nested field.
 
-    `to_json()` and `to_parquet()` convert cells only if pandas would fail. A pickle has an ordinary DataFrame.
+    `to_json()` and `to_parquet()` convert cells only if pandas would fail. It pickles as an ordinary DataFrame.
     """
 
     @property
@@ -65,36 +65,36 @@ class DataFrame(pd.DataFrame, metaclass=_SameAsPandas):
         try:
             return frame.to_json(*args, **options)
         except (OverflowError, UnicodeError):
-            for place, (_, column) in enumerate(frame.items()):
+            for position, (_, column) in enumerate(frame.items()):
                 if _has_objects(column):
-                    _replace_column(frame, place, column.astype("object").map(_without_bytes))
+                    _replace_column(frame, position, column.astype("object").map(_without_bytes))
             return frame.to_json(*args, **options)
 
     def to_parquet(self, *args: Any, **options: Any) -> Any:
         """Write Parquet as pandas does. A column that Parquet can't store becomes text, as in `plain()`."""
         frame = pd.DataFrame(self)
-        for place, (_, column) in enumerate(frame.items()):
+        for position, (_, column) in enumerate(frame.items()):
             if column.dtype == "object" and not _fits_parquet(column):
-                _replace_column(frame, place, _as_text(column))
+                _replace_column(frame, position, _as_text(column))
         return frame.to_parquet(*args, **options)
 
     def to_excel(self, *args: Any, **options: Any) -> None:  # type: ignore[misc]
-        """Write a sheet as pandas does, with times in UTC. No text becomes a formula."""
+        """Write a sheet as pandas does, with times in UTC. Strings are escaped against formula injection."""
         frame = pd.DataFrame(self)
-        for place, (_, column) in enumerate(frame.items()):
+        for position, (_, column) in enumerate(frame.items()):
             if isinstance(column.dtype, pd.DatetimeTZDtype):
-                _replace_column(frame, place, _plain_column(column))
+                _replace_column(frame, position, _plain_column(column))
             elif column.dtype.kind == "O":
-                _replace_column(frame, place, column.map(_for_sheet))
+                _replace_column(frame, position, column.map(_for_sheet))
         frame.rename(index=_for_sheet, columns=_for_sheet).to_excel(*args, **options)
 
 
-def _replace_column(frame: Any, place: int, column: pd.Series[Any]) -> None:
-    frame.isetitem(place, column)  # by position, because names can repeat
+def _replace_column(frame: Any, position: int, column: pd.Series[Any]) -> None:
+    frame.isetitem(position, column)  # by position, because names can repeat
 
 
 def _hint(frame: pd.DataFrame, name: str) -> str:
-    """Return how to get a field that is not a column of a frame. Empty if there is no such field."""
+    """Return a hint for a field that is not a column of a frame. Empty if there is no such field."""
     if name in frame.index.names:
         return f"{name} is in the index. Call reset_index() to make it a column."
     with_this_key = [kind for kind in TYPES if (kind.key or (None,)) == tuple(frame.index.names)]
@@ -110,7 +110,7 @@ def plain(frame: pd.DataFrame) -> pd.DataFrame:
     """Return a copy of a DataFrame that JSON, Parquet, Excel, polars and DuckDB accept.
 
     The index becomes columns, unless it only numbers the rows. Keys become text such as `shop/web`, bytes base64, and
-    lists and dicts JSON. Times are in UTC, without a zone. Columns that mix types become text.
+    lists and dicts JSON. Times are timezone-naive UTC. Columns that mix types become text.
     """
     flat = _with_index_as_columns(pd.DataFrame(frame))
     columns: dict[str, Any] = {}

@@ -1,7 +1,7 @@
-"""Writes and checks evidence: a log of verified files with their hashes. Nobody can change a line of it unnoticed.
+"""Writes and checks evidence: a tamper-evident log of verified files and their hashes.
 
-Each run of `verify --evidence` adds an entry, which is a line of the log. A second file has a copy of the newest entry,
-which shows if the end of the log was removed.
+Each run of `verify --evidence` appends an entry as one line. A head file holds a copy of the newest entry, which
+reveals truncation of the log.
 """
 
 from __future__ import annotations
@@ -38,8 +38,8 @@ from snapkit.report.hash_chain import (
 from snapkit.report.html import plain
 from snapkit.version import __version__
 
-TIMEOUT = 60.0  # seconds to wait for another process that writes
-LOG = "evidence.jsonl"  # the log in a folder
+TIMEOUT = 60.0  # seconds to wait for another writer
+LOG = "evidence.jsonl"  # the name of the log in a directory
 SIGNATURES = "*.json.sig"  # of `verify --sign-key`, which is deprecated
 
 #: The libraries that read and check archives. Their versions are recorded.
@@ -87,29 +87,29 @@ def record(
     arguments: Mapping[str, object],
     now: datetime,
 ) -> EvidenceEntry:
-    """Add an entry with the hashes of the verified files. The file with the evidence is created if necessary.
+    """Append an entry with the hashes of the verified files. The evidence file is created if necessary.
 
     Args:
         reports: The reports of `verify`.
-        path: The file with the evidence. In a folder, it is `evidence.jsonl`. If the first release wrote evidence to
-            this folder, the file begins with a copy of these entries.
-        arguments: The arguments of the run, by name. Credentials in URLs are left out.
+        path: The evidence file. In a directory, it is `evidence.jsonl`. If the first release wrote evidence to
+            this directory, the file starts with a copy of these entries.
+        arguments: The arguments of the run, by name. Credentials in URLs are removed.
         now: The time of the run, with a time zone.
 
     Returns:
-        The new entry. Keep its hash somewhere else, to detect later that entries were removed.
+        The new entry. Store its hash separately, to detect later that entries were removed.
 
     Raises:
         SourceError: A file can't be read or written, or changed since it was verified.
-        SnapshotError: The evidence would be in the folder of a verified file, or it is damaged, or another process
-            writes to it for longer than a minute.
+        SnapshotError: The evidence would be in the directory of a verified file, or it is damaged, or another process
+            locks it for longer than a minute.
     """
     target = log_of(path)
     reports = list(reports)
     for report in reports:
         refuse_folder_of(Path(report.source), target)
     if now.tzinfo is None:
-        raise SnapshotError("The time has no time zone.", "now", "Use a time such as datetime.now(UTC).")
+        raise SnapshotError("The datetime has no time zone.", "now", "Use a time such as datetime.now(UTC).")
     entry = {
         "recorded": f"{now.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}",
         "tool": _tool(),
@@ -125,7 +125,7 @@ def record(
 
 
 def log_of(path: str | os.PathLike[str]) -> Path:
-    """Return the file with the evidence: the given one, or the one in the given folder."""
+    """Return the evidence file: the path itself, or the log in it if it is a directory."""
     path = Path(path)
     if path.is_dir():
         return path / LOG
@@ -137,17 +137,17 @@ def _folder(path: Path) -> Path:
 
 
 def refuse_folder_of(source: Path, target: Path) -> None:
-    """Raise SnapshotError if `target` would be in the folder of a snapshot, which may be evidence itself."""
+    """Raise SnapshotError if `target` would be in the directory of a snapshot, which may be evidence itself."""
     if not source.exists():  # a URL, a live cluster or bytes in memory
         return
     folder, snapshot = _folder(target), source.resolve()
     if folder == snapshot.parent or folder.is_relative_to(snapshot):
-        advice = f"Name a file elsewhere, such as {os.path.join('..', target.name)!r}."  # noqa: PTH118
-        raise SnapshotError(f"The file would be in the folder of {source.name}.", str(target), advice)
+        advice = f"Specify a path elsewhere, such as {os.path.join('..', target.name)!r}."  # noqa: PTH118
+        raise SnapshotError(f"The file would be in the directory of {source.name}.", str(target), advice)
 
 
 def _argument(value: object) -> Any:
-    """Return an argument as JSON can have it, and without credentials."""
+    """Return an argument as a JSON-serializable value, without credentials."""
     if value is None or isinstance(value, bool | int | float):
         return value
     if isinstance(value, list | tuple):
@@ -158,7 +158,7 @@ def _argument(value: object) -> Any:
         return {str(name): _argument(item) for name, item in value.items()}
     if not isinstance(value, str | bytes | bytearray | memoryview | os.PathLike):
         value = str(value)
-    return archive.describe(value)  # a URL without its user and query, and any other text as it is
+    return archive.describe(value)  # a URL without its user and query, other strings are unchanged
 
 
 def _tool() -> dict[str, Any]:
@@ -178,14 +178,14 @@ def _source(report: Report, log: Path) -> dict[str, Any]:
     except SnapshotError as error:  # it may name only a part of the source, such as state.bin
         raise error.at(report.source) from error.__cause__
     for file in files:  # so that check() finds it after both were moved together
-        place = Path(file["path"])
-        file["relative"] = os.path.relpath(_folder(place) / place.name, _folder(log))
-    about = report.to_json() | {"source": archive.describe(report.source)}
-    return {"source": about["source"], "files": files, "members": about["members"], "report": about}
+        path = Path(file["path"])
+        file["relative"] = os.path.relpath(_folder(path) / path.name, _folder(log))
+    result = report.to_json() | {"source": archive.describe(report.source)}
+    return {"source": result["source"], "files": files, "members": result["members"], "report": result}
 
 
 def _describe_files(path: Path, report: Report) -> list[dict[str, Any]]:
-    """Return the files of a source. Raise SourceError if they no longer have the content that the report is about."""
+    """Return the files of a source. Raise SourceError if their content changed after verification."""
     if path.is_dir():
         copy, _ = archive.find_raft_snapshot(path)
         meta, state = (describe_file(copy / name) for name in (archive.META, archive.STATE))
@@ -202,7 +202,7 @@ def _describe_files(path: Path, report: Report) -> list[dict[str, Any]]:
 
 
 def _require_same_members(path: Path, report: Report) -> None:
-    """Raise SourceError if an archive does not have the members that the report is about."""
+    """Raise SourceError if the members of an archive differ from those in the report."""
     if not report.members:
         return
     try:
@@ -211,14 +211,14 @@ def _require_same_members(path: Path, report: Report) -> None:
         return
     except SourceError:
         raise
-    except SnapshotError:  # the report says so
+    except SnapshotError:  # already in the report
         return
     if members != report.members:
         raise _changed(report.source)
 
 
 def _changed(source: str) -> SourceError:
-    return SourceError("The file changed after it was verified.", source, "Verify it again while nobody writes to it.")
+    return SourceError("The file changed after it was verified.", source, "Stop all writes to it, and verify it again.")
 
 
 def describe_file(path: Path) -> dict[str, Any]:
@@ -234,8 +234,8 @@ def describe_file(path: Path) -> dict[str, Any]:
     stamp = ""
     with suppress(ValueError, OverflowError, OSError):  # a file can have a time in the year 60,000
         stamp = f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%S}.{nanoseconds:09d}Z"
-    about = {"path": str(path.absolute()), "size": size, "modified": stamp, "modified_ns": modified}
-    return about | {"sha256": digest}
+    attributes = {"path": str(path.absolute()), "size": size, "modified": stamp, "modified_ns": modified}
+    return attributes | {"sha256": digest}
 
 
 def _file_state(status: os.stat_result) -> tuple[int, int]:
@@ -251,11 +251,11 @@ def check(
 ) -> tuple[Sequence[EvidenceProblem], EvidenceEntry]:
     """Find changes to the evidence, and to the files that were verified.
 
-    If the evidence was moved or copied together with the files, the files at the new place are checked.
+    If the evidence was moved or copied together with the files, the files at the new location are checked.
 
     Args:
-        path: The file with the evidence, or its folder. Evidence of the first release is in a folder.
-        anchor: The SHA-256 of an entry in hex, kept somewhere else. Only this detects that the whole evidence was
+        path: The evidence file, or its directory. Evidence of the first release is a directory.
+        anchor: The SHA-256 of an entry in hex, stored separately. Only this detects that the entire log was
             replaced.
 
     Returns:
@@ -271,20 +271,20 @@ def check(
         raise SnapshotError("The anchor is not a SHA-256.", "", advice)
     log = log_of(path)
     if path.is_dir() and not log.exists():  # evidence of the first release
-        place, copied_to = path, path / evidence_folder.HEAD
+        place, head_file = path, path / evidence_folder.HEAD
         chain, newest = evidence_folder.read_entries(path), evidence_folder.newest_entry(path)
     else:
-        place, copied_to = log, copy_of_newest(log)
-        chain, newest = read_chain(log, EVIDENCE), _copied_entry(copied_to)
+        place, head_file = log, copy_of_newest(log)
+        chain, newest = read_chain(log, EVIDENCE), _copied_entry(head_file)
     if not chain.lines:
-        advice = "Name a file that `snapkit verify --evidence` wrote."
-        raise SourceError("The file has no evidence.", str(place), advice) from chain.error
-    problems = list(_check_entries(chain, str(place), newest, copied_to))
+        advice = "Specify a file that `snapkit verify --evidence` wrote."
+        raise SourceError("The file contains no evidence.", str(place), advice) from chain.error
+    problems = list(_check_entries(chain, str(place), newest, head_file))
     if anchor is not None and anchor.lower() not in chain.hashes:
         message = f"No entry has the SHA-256 {anchor.lower()}."
         problems.append(EvidenceProblem("anchor-missing", "error", str(place), message))
     if any(log.parent.glob(SIGNATURES)):
-        message = "The hashes of the entries were checked, and not their signatures. Add `--public-key PUBLIC.pem`."
+        message = "The hashes of the entries were checked, but not their signatures. Add `--public-key PUBLIC.pem`."
         problems.append(EvidenceProblem("signature-unchecked", "warning", str(log.parent), message))
     problems += _check_files(chain, str(place), _folder(log))
     return problems, EvidenceEntry(chain.lines[-1]["number"], chain.hashes[-1])
@@ -297,11 +297,11 @@ def find_problems(path: str | os.PathLike[str], *, anchor: str | None = None) ->
 
 
 def _check_entries(
-    chain: Chain, path: str, newest: tuple[int, str] | None, copied_to: Path
+    chain: Chain, path: str, newest: tuple[int, str] | None, head_file: Path
 ) -> Iterator[EvidenceProblem]:
     """Find altered and missing entries.
 
-    `newest` is the number and the hash of the newest entry, as they were copied to another file.
+    `newest` is the number and the hash of the newest entry, from the head file.
     """
     first, last = chain.lines[0]["number"], chain.lines[-1]["number"]
     if first > 1:
@@ -311,11 +311,11 @@ def _check_entries(
         yield EvidenceProblem("entry-altered", "error", chain.error.place, message)
     elif newest is None:
         message = "The copy of the newest entry is missing or damaged, so entries may have been removed."
-        yield EvidenceProblem("copy-missing", "error", str(copied_to), message)
+        yield EvidenceProblem("copy-missing", "error", str(head_file), message)
     elif newest[0] > last:
         yield EvidenceProblem("entry-missing", "error", path, f"The entries after number {last} are missing.")
     elif newest not in possible_copies(chain):
-        message = f"Entry {newest[0]} differs from its copy in {copied_to.name}."
+        message = f"Entry {newest[0]} differs from its copy in {head_file.name}."
         yield EvidenceProblem("entry-altered", "error", path, message)
 
 
@@ -331,9 +331,9 @@ def _copied_entry(path: Path) -> tuple[int, str] | None:
 class _RecordedFile:
     """A verified file, as an entry describes it."""
 
-    path: str  # where it was
+    path: str  # the absolute path when it was recorded
     sha256: str
-    relative: str = ""  # its path from the folder of the evidence. Earlier releases did not write it
+    relative: str = ""  # relative to the evidence directory. Earlier releases did not write it
 
 
 class _RecordedSource(TypedDict):
@@ -361,17 +361,17 @@ def _check_file(entries: Mapping[int, _RecordedFile], folder: Path) -> Iterator[
     """Compare a file with the newest entry that names it, and the older entries with that one."""
     number = max(entries)
     expected = entries[number].sha256
-    place = _find(entries[number], folder)
-    path = str(place)
+    location = _find(entries[number], folder)
+    path = str(location)
     for older, file in sorted(entries.items()):
         if file.sha256 != expected:
             message = f"The file was replaced and verified again between entry {older} and entry {number}."
             yield EvidenceProblem("file-replaced", "warning", path, message)
     try:
-        if not place.is_file():
+        if not location.is_file():
             yield EvidenceProblem("file-missing", "error", path, f"The file is missing. Entry {number} recorded it.")
             return
-        with place.open("rb") as opened:
+        with location.open("rb") as opened:
             actual = hashlib.file_digest(opened, "sha256").hexdigest()
     except (OSError, ValueError) as error:
         yield EvidenceProblem("file-unreadable", "error", path, f"The file can't be read ({error}).")
@@ -383,9 +383,9 @@ def _check_file(entries: Mapping[int, _RecordedFile], folder: Path) -> Iterator[
 
 def _find(file: _RecordedFile, folder: Path) -> Path:
     """Return where a recorded file is now. It may have been moved together with the evidence."""
-    was = Path(file.path)
+    original = Path(file.path)
     if file.relative:
-        places = [Path(os.path.normpath(folder / file.relative)), was]
-    else:  # guess its new place, but only if it is gone: a file with this name may be another one
-        places = [was, folder / was.name, folder.parent / was.parent.name / was.name]
-    return next((place for place in places if os.path.lexists(place)), was)
+        candidates = [Path(os.path.normpath(folder / file.relative)), original]
+    else:  # guess the new location only if the original is missing: a file of the same name may be unrelated
+        candidates = [original, folder / original.name, folder.parent / original.parent.name / original.name]
+    return next((path for path in candidates if os.path.lexists(path)), original)

@@ -1,4 +1,4 @@
-"""Reads evidence of the first release: a folder with a file for each entry, and one with the newest hash."""
+"""Reads the evidence format of the first release: a directory with one file per entry, and a head file."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def as_log(folder: Path) -> bytes:
 
 
 def newest_entry(folder: Path) -> tuple[int, str] | None:
-    """Return the number and the hash of the newest entry, as they were recorded beside the entries."""
+    """Return the number and the hash of the newest entry, from the head file."""
     try:
         with open_regular(folder / HEAD) as file:
             head = parse_canonical(as_written(file.read())) or {}
@@ -47,15 +47,15 @@ def newest_entry(folder: Path) -> tuple[int, str] | None:
 
 
 def copy_entries(folder: Path, log: Path) -> None:
-    """Begin a log with the entries in a folder. Their files stay as they are."""
+    """Start a log with the entries in a directory. Their files are not modified."""
     data = as_log(folder)
     if not data:
         return
     chain = parse_chain(data, EVIDENCE, str(folder))
     if chain.error is not None or newest_entry(folder) not in possible_copies(chain):
-        advice = f"To see what is wrong, type `snapkit verify --check-evidence {folder}`. Then name a new file."
-        raise ChainError("The evidence in this folder was altered.", str(folder), advice)
-    with atomic(copy_of_newest(log), overwrite=True) as file:  # first, because a log without it looks cut off
+        advice = f"Run `snapkit verify --check-evidence {folder}` for details. Then specify a new file."
+        raise ChainError("The evidence in this directory was altered.", str(folder), advice)
+    with atomic(copy_of_newest(log), overwrite=True) as file:  # first, because a log without it looks truncated
         file.write(data.splitlines(keepends=True)[-1])
     with suppress(TargetExistsError), atomic(log) as file:  # another process was faster
         file.write(data)

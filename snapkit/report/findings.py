@@ -28,17 +28,17 @@ if TYPE_CHECKING:
 Severity: TypeAlias = Literal["error", "warning", "note"]
 SEVERITIES: tuple[Severity, ...] = ("error", "warning", "note")  # the worst first
 
-#: The place and the message of a finding. The check adds the rest.
+#: The location and the message of a finding. The check adds the rest.
 PlaceAndMessage: TypeAlias = tuple[str, str]
 
 LEVELS = ("archive", "framing", "records", "references")  # the levels of checks; each includes the earlier ones
-SHOWN = 20  # findings in a notebook's cell; to_html() has all
-MORE_FINDINGS = "and so on"  # the place of a finding that says how many more findings a check has
+MAX_SHOWN = 20  # findings in a notebook's cell; to_html() has all
+MORE_FINDINGS = "and so on"  # the location of a finding that counts a check's omitted findings
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
-JOB_LOST = "check.job-lost"  # after a restore: the state is right, but a job does not run
-JOB_FAILED = "check.job-failed"  # the same, and Nomad knows it
-JOB_IDLE = "check.job-idle"  # the same, but nobody has to restart it
-UNREADABLE = "check.unreadable"  # after a restore: nobody knows the state
+JOB_LOST = "check.job-lost"  # after a restore: the state is correct, but a job is not running
+JOB_FAILED = "check.job-failed"  # the same, and Nomad has detected it
+JOB_IDLE = "check.job-idle"  # the same, but it needs no restart
+UNREADABLE = "check.unreadable"  # after a restore: the state is unknown
 
 
 def at_or_above(severity: Severity, threshold: Severity) -> bool:
@@ -51,15 +51,15 @@ FIELDS = ("check", "severity", "place", "message", "advice")  # of a finding
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """The result of a check: a problem, or something that is good to know.
+    """The result of a check: a problem, or an informational note.
 
     Attributes:
         check: The ID of the check, such as `refs.alloc-node`. It never changes, and docs/checks.md explains it.
         severity: `error`: the snapshot would not restore, or data would be lost. `warning`: it would restore, but
-            something may surprise you. `note`: good to know.
-        place: A member of the archive, an offset, a record, or a table and a key.
-        message: What is wrong, in one sentence.
-        advice: What to do about it, in one sentence.
+            possibly with unexpected results. `note`: informational.
+        place: The location: an archive member, an offset, a record, or a table and a key.
+        message: The problem, in one sentence.
+        advice: The recommended action, in one sentence.
     """
 
     check: str
@@ -70,7 +70,7 @@ class Finding:
 
     @property
     def located(self) -> str:
-        """The message, after its place unless it names the place itself."""
+        """The message, prefixed with the location unless it already contains it."""
         is_named = self.place.removeprefix("table ") in self.message  # such as "table jobs"
         if is_named:
             return self.message
@@ -89,7 +89,7 @@ def findings_frame(findings: Iterable[Finding]) -> pd.DataFrame:
 
 
 def by_kind(findings: Iterable[Finding]) -> list[list[Finding]]:
-    """Return the findings of each severity and check as a list of their own."""
+    """Group findings by severity and check."""
     kinds: dict[tuple[str, str], list[Finding]] = {}
     for finding in findings:
         kinds.setdefault((finding.severity, finding.check), []).append(finding)
@@ -122,11 +122,11 @@ class Report:
 
     Attributes:
         source: A description of the source.
-        finding_list: The findings about the container, then those about the state, each in the order of the checks.
+        finding_list: The findings about the archive, then those about the state, each in the order of the checks.
         target: The release of the cluster that the snapshot is for; "" for the release that wrote it.
         snapshot_id: `<term>-<index>-<milliseconds>`; "" if that could not be read.
-        version_range: The releases that can have written the snapshot; "" if unknown.
-        members: The files in the container, with their hashes, as far as they were read.
+        version_range: The releases that could have written the snapshot; "" if unknown.
+        members: The archive members that were read, with their hashes.
         levels: The levels that were checked: some of `LEVELS`, with `preflight` for a report before a restore. Only
             `check` for one after a restore.
         checks: The IDs of all checks that ran, including those without findings; empty if unknown.
@@ -150,7 +150,7 @@ class Report:
 
     @property
     def state_ok(self) -> bool:
-        """Whether no error is about the state. After a restore, jobs may not run although the state is right."""
+        """Whether no error is about the state. After a restore, jobs can be down even if the state is correct."""
         return all(f.severity != "error" or f.check in (JOB_LOST, JOB_FAILED) for f in self.finding_list)
 
     @property
@@ -199,15 +199,15 @@ class Report:
 
     def _cluster_verdict(self, warnings: str) -> str:
         if any(finding.check == UNREADABLE for finding in self.finding_list):
-            return "The state of the cluster can't be read, so it is unclear."
+            return "The state of the cluster can't be read, so the outcome is unknown."
         if not self.state_ok:
             return "The cluster is not in the expected state."
         if self.ok:
-            return f"The state is right{warnings}."
+            return f"The state is correct{warnings}."
         idle = sum(finding.check in (JOB_LOST, JOB_FAILED, JOB_IDLE) for finding in self.finding_list)
         if idle == 1:
-            return "The state is right, but 1 job does not run."
-        return f"The state is right, but {idle:,} jobs do not run."
+            return "The state is correct, but 1 job is not running."
+        return f"The state is correct, but {idle:,} jobs are not running."
 
     def __repr__(self) -> str:
         return plain(f"<Report {self.source}: {self.summary}>")
@@ -216,7 +216,7 @@ class Report:
         return sum(finding.severity == severity for finding in self.finding_list)
 
     def to_json(self) -> dict[str, Any]:
-        """Return the report as plain data for `json.dump()`. Its `schema` is `snapkit.report/1`."""
+        """Return the report as JSON-serializable data. Its `schema` is `snapkit.report/1`."""
         return {
             "schema": "snapkit.report/1",
             "source": plain(self.source),
@@ -240,7 +240,7 @@ class Report:
         Args:
             details: List facts about the snapshot and all findings. Otherwise only errors and warnings, a line for
                 each kind.
-            hint: How to see the notes, if they are left out.
+            hint: How to list the notes, if they are omitted.
         """
         lines = [f"{self.source}: {self.summary}"]
         if hint and not details and self._count("note"):
@@ -256,7 +256,7 @@ class Report:
         return "\n".join(map(plain, lines)) + "\n"
 
     def to_line(self) -> str:
-        """Return the verdict and the first error in one line, without the line feed."""
+        """Return the verdict and the first error in one line, without a trailing newline."""
         first = next((f"; {f}" for f in self.finding_list if f.severity == "error"), "")
         server = f"; {self.server.verdict}" if self.server else ""
         return plain(f"{self.source}: {self.summary}{server}{first}")
@@ -270,15 +270,15 @@ class Report:
         return page([self])
 
     def _repr_html_(self) -> str:
-        return fragment(self, SHOWN)
+        return fragment(self, MAX_SHOWN)
 
     def facts(self) -> Iterator[tuple[str, str]]:
         """Yield names and values of facts about the snapshot and the checks."""
-        about = [self.snapshot_id]
+        parts = [self.snapshot_id]
         if self.version_range:
-            about.append(f"written by a Nomad {format_version_range(self.version_range)}")
-        if any(about):
-            yield "snapshot", ", ".join(filter(None, about))
+            parts.append(f"written by a Nomad {format_version_range(self.version_range)}")
+        if any(parts):
+            yield "snapshot", ", ".join(filter(None, parts))
         checked = ", ".join(self.levels)
         if self.target:
             checked += f"; for a restore into {self.target}"
@@ -295,7 +295,7 @@ class Report:
 
 
 def document(reports: Iterable[Report], unread: Iterable[UnreadableSource] = ()) -> dict[str, Any]:
-    """Return one or more reports as plain data for `json.dump()`. Its `schema` is `snapkit.reports/1`."""
+    """Return one or more reports as JSON-serializable data. Its `schema` is `snapkit.reports/1`."""
     reports, unread = list(reports), list(unread)
     return {
         "schema": "snapkit.reports/1",
@@ -312,7 +312,7 @@ def junit(
     fail_on: Severity = "error",
     now: datetime | None = None,
 ) -> str:
-    """Return reports as ASCII JUnit XML that is valid by the schemas of Ant and Jenkins.
+    """Return reports as ASCII JUnit XML that validates against the Ant and Jenkins schemas.
 
     Each source is a suite, and each check is a case in it. A case fails if it has a finding at or above `fail_on`.
     Other findings are in the suite's system-out. A source that can't be read is a case with an error.
@@ -323,28 +323,28 @@ def junit(
         fail_on: The lowest severity that fails a case.
         now: The time for the timestamps that the schemas require. The default is 1970.
     """
-    stamp = f"{(now or EPOCH).astimezone(UTC):%Y-%m-%dT%H:%M:%S}"
+    timestamp = f"{(now or EPOCH).astimezone(UTC):%Y-%m-%dT%H:%M:%S}"
     root = ET.Element("testsuites")
     for report in reports:
-        _report_suite(root, report, fail_on, stamp)
+        _report_suite(root, report, fail_on, timestamp)
     for source, message in unread:
-        suite = _suite(root, source, stamp, tests=1, failures=0, errors=1)
+        suite = _suite(root, source, timestamp, tests=1, failures=0, errors=1)
         ET.SubElement(suite, "properties")
         case = ET.SubElement(suite, "testcase", name="source", classname="snapkit.verify", time="0")
         ET.SubElement(case, "error", type="unread", message=plain(message)).text = plain(message)
         _outputs(suite, [])
     ET.indent(root)
-    body = ET.tostring(root, encoding="us-ascii").decode("ascii")  # other characters as references
+    body = ET.tostring(root, encoding="us-ascii").decode("ascii")  # non-ASCII becomes character references
     return f'<?xml version="1.0" encoding="UTF-8"?>\n{body}\n'
 
 
-def _report_suite(root: ET.Element, report: Report, fail_on: Severity, stamp: str) -> None:
+def _report_suite(root: ET.Element, report: Report, fail_on: Severity, timestamp: str) -> None:
     failing: dict[str, list[Finding]] = {}
     for finding in report.finding_list:
         if at_or_above(finding.severity, fail_on):
             failing.setdefault(_token(finding.check), []).append(finding)
     names = list(dict.fromkeys(map(_token, [*report.checks, *(f.check for f in report.finding_list)]))) or ["verify"]
-    suite = _suite(root, report.source, stamp, tests=len(names), failures=len(failing), errors=0)
+    suite = _suite(root, report.source, timestamp, tests=len(names), failures=len(failing), errors=0)
     properties = ET.SubElement(suite, "properties")
     for name, value in (*report.facts(), *((f"sha256 {member.name}", member.sha256) for member in report.members)):
         ET.SubElement(properties, "property", name=_token(name), value=plain(value))
@@ -359,10 +359,10 @@ def _report_suite(root: ET.Element, report: Report, fail_on: Severity, stamp: st
     _outputs(suite, [str(f) for f in report.finding_list if not at_or_above(f.severity, fail_on)])
 
 
-def _suite(root: ET.Element, source: str, stamp: str, *, tests: int, failures: int, errors: int) -> ET.Element:
+def _suite(root: ET.Element, source: str, timestamp: str, *, tests: int, failures: int, errors: int) -> ET.Element:
     counts = {"tests": str(tests), "failures": str(failures), "errors": str(errors), "time": "0"}
-    about = {"package": "snapkit.verify", "id": str(len(root)), "timestamp": stamp, "hostname": "localhost"}
-    return ET.SubElement(root, "testsuite", {"name": _token(source)} | about | counts)
+    attributes = {"package": "snapkit.verify", "id": str(len(root)), "timestamp": timestamp, "hostname": "localhost"}
+    return ET.SubElement(root, "testsuite", {"name": _token(source)} | attributes | counts)
 
 
 def _token(text: str) -> str:
@@ -382,10 +382,10 @@ def page(reports: Iterable[Report], unread: Iterable[UnreadableSource] = ()) -> 
     return html_page("snapkit verify", parts)
 
 
-def fragment(report: Report, most: int | None) -> str:
-    """Return a report as HTML with at most this many findings, the worst first. None: all, in their order."""
+def fragment(report: Report, limit: int | None) -> str:
+    """Return a report as HTML with at most `limit` findings, the worst first. None: all, in their order."""
     known = [*report.facts(), *((m.name, f"{m.size:,} bytes, SHA-256 {m.sha256}") for m in report.members)]
     findings: Sequence[Finding] = report.finding_list
-    if most is not None:
+    if limit is not None:
         findings = sorted(findings, key=lambda finding: SEVERITIES.index(finding.severity))
-    return render("report.html", report=report, known=known, findings=findings, most=most)
+    return render("report.html", report=report, known=known, findings=findings, limit=limit)

@@ -1,4 +1,4 @@
-"""Builds DataFrames whose columns have fixed dtypes, also without rows."""
+"""Builds DataFrames whose columns have fixed dtypes, even if they are empty."""
 
 from __future__ import annotations
 
@@ -35,14 +35,14 @@ def typed_frame(
 
 
 def own_frame(frame: pd.DataFrame) -> pd.DataFrame:
-    """Return a DataFrame as snapkit returns all of them: easy to export, and with KeyText if it has Key."""
+    """Convert to snapkit's exportable DataFrame subclass, and add KeyText if there is a Key column."""
     import pandas as pd
 
     from snapkit.report.dataframe import DataFrame
 
     frame = DataFrame(frame)
     if "Key" in frame and frame["Key"].dtype == "object":
-        texts = [key_text(key) if isinstance(key, tuple) else None for key in frame["Key"].tolist()]
+        key_strings = [key_text(key) if isinstance(key, tuple) else None for key in frame["Key"].tolist()]
         frame = frame.drop(columns=KEY_TEXT, errors="ignore")
-        frame[KEY_TEXT] = pd.Series(texts, frame.index, dtype="str").array
+        frame[KEY_TEXT] = pd.Series(key_strings, frame.index, dtype="str").array
     return frame

@@ -1,11 +1,10 @@
-"""Reads and writes logs whose lines are chained by their hashes, so that nobody can change a line unnoticed.
+"""Reads and writes tamper-evident logs whose lines form a hash chain.
 
-The log is a file with a JSON object in each line. Each line has a `number`, and as `previous` the SHA-256 of the line
-before it. Somebody who can write to the file can also write all of it again, or cut off its end. To notice that, keep
-the newest hash somewhere else.
+The log is a JSON Lines file. Each line has a `number`, and the SHA-256 of the preceding line in `previous`. Anyone with
+write access can still rewrite or truncate the whole file. To detect that, store the newest hash separately.
 
-A writer can also keep a copy of the newest line in a second file, such as `evidence.jsonl.head`. If the log does not
-have that line, its end was cut off. People may move the older lines away, so a log can begin with line 6.
+A writer can also store a copy of the newest line in a head file, such as `evidence.jsonl.head`. If the log lacks that
+line, it was truncated. Logs may be rotated, so a log can start with line 6.
 """
 
 from __future__ import annotations
@@ -35,11 +34,11 @@ SHA256 = re.compile(r"[0-9a-f]{64}", re.ASCII)
 
 
 class ChainError(SnapshotError):
-    """A line was altered or removed, the file is another kind of file, or another process writes to it."""
+    """A line was altered or removed, the file has another format, or another process has locked it."""
 
 
 def canonical(value: Mapping[str, Any]) -> bytes:
-    """Return a line: JSON with sorted keys, no spaces, in ASCII, and a line feed at the end."""
+    """Return a line: JSON with sorted keys, no spaces, in ASCII, with a trailing newline."""
     return json.dumps(value, sort_keys=True, separators=(",", ":"), ensure_ascii=True).encode("ascii") + b"\n"
 
 
@@ -68,26 +67,26 @@ def whoami() -> str:
 
 @dataclass(slots=True)
 class Chain:
-    """The lines of a log, up to the first one that does not fit."""
+    """The lines of a log, up to the first one that breaks the chain."""
 
-    lines: list[dict[str, Any]]  # the content of each line, in today's form
+    lines: list[dict[str, Any]]  # the content of each line, migrated to the current format
     hashes: list[str]  # the SHA-256 of each line in hex
-    ends: list[int]  # for each line, the bytes of the file up to its end
-    error: ChainError | None  # why the line after them does not fit. None if the chain is intact
-    incomplete: bool = False  # whether a part of another line follows. Its writer was killed, or the file was cut off
+    ends: list[int]  # the end offset of each line
+    error: ChainError | None  # why the next line breaks the chain. None if the chain is intact
+    incomplete: bool = False  # whether a partial line follows: its writer was killed, or the file is truncated
 
 
 def read_chain(path: Path, form: Format) -> Chain:
     """Read a log, or a part of one: earlier lines may be in another file."""
     with read_errors(path), open_regular(path, follow_links=True) as file:
         data = file.read()
-    if data.startswith(UTF16_BOMS):  # then `Chain.ends` are not those of the file, and a writer refuses it
+    if data.startswith(UTF16_BOMS):  # then `Chain.ends` are not those of the file, and a writer rejects it
         data = data.decode("utf-16", "replace").encode()
     return parse_chain(data, form, str(path))
 
 
 def parse_chain(data: bytes, form: Format, place: str) -> Chain:
-    """Return the lines in `data` as `read_chain()` does. `place` says in errors where they are from."""
+    """Return the lines in `data` as `read_chain()` does. `place` is the location for error messages."""
     chain = Chain([], [], [], None)
     size, end = len(data) - len(data.removeprefix(BOM)), len(data.rstrip())
     for position, text in enumerate(data[size:].splitlines(keepends=True), 1):
@@ -107,15 +106,15 @@ def parse_chain(data: bytes, form: Format, place: str) -> Chain:
         chain.lines.append(form.upgrade(line, number, f"{place}, line {position}"))
         chain.hashes.append(digest(packed))
         chain.ends.append(size)
-    names_format = f'"snapkit.{form.name}/'.encode() in data  # otherwise, it is another kind of file
+    names_format = f'"snapkit.{form.name}/'.encode() in data  # otherwise, it has another format
     if data and not chain.lines and (chain.incomplete or not names_format):
-        message = f"The file has no line of snapkit.{form.name}."
-        chain.error = ChainError(message, place, "Name another file.")
+        message = f"The file is not in the snapkit.{form.name} format."
+        chain.error = ChainError(message, place, "Specify another file.")
     return chain
 
 
 def as_written(data: bytes) -> bytes:
-    """Return lines as snapkit writes them, although an editor or a file transfer may have changed their ends."""
+    """Normalize line endings and remove a BOM. An editor or a file transfer may have changed them."""
     return b"".join(line + b"\n" for line in data.removeprefix(BOM).splitlines())
 
 
@@ -129,14 +128,14 @@ def _follows(line: Mapping[str, Any], chain: Chain) -> bool:
 
 
 def copy_of_newest(path: Path) -> Path:
-    """Return the file that has a copy of a log's newest line."""
+    """Return the path of the head file, which holds a copy of a log's newest line."""
     return path.with_name(f"{path.name}.head")
 
 
 def possible_copies(chain: Chain) -> list[tuple[int, str]]:
-    """Return the number and the hash of each line that a copy of the newest line can have.
+    """Return the number and the hash of each line that the head file may contain.
 
-    A writer first adds a line, and then copies it. If it was killed between, the copy has an older line. For example, a
+    A writer first adds a line, and then copies it. If it was killed in between, the copy has an older line. Example: a
     log has the lines 6 and 7: then the copy can have 5, 6 or 7. Before line 1, the number is 0.
     """
     first = chain.lines[0]
@@ -145,22 +144,22 @@ def possible_copies(chain: Chain) -> list[tuple[int, str]]:
 
 
 def require_end(chain: Chain, path: Path, form: Format) -> None:
-    """Check that a log has the newest line that its writer kept a copy of, if it kept one."""
+    """Raise ChainError if a log lacks the line in its head file, if there is one."""
     try:
         copy = read_chain(copy_of_newest(path), form)
     except SourceError:  # there is none
         return
     if chain.lines and copy.lines and (copy.lines[-1]["number"], copy.hashes[-1]) not in possible_copies(chain):
-        advice = "Find out who did it. Then name a new file."
-        raise ChainError("The end of this file was altered or removed.", str(path), advice)
+        advice = "Investigate the change. Then specify a new file."
+        raise ChainError("The file is truncated, or its end was altered.", str(path), advice)
 
 
-#: The newest line of a log (None: there is none), its SHA-256 in hex, and the bytes of the file up to its end.
+#: The newest line of a log (None: there is none), its SHA-256 in hex, and its end offset.
 _Newest: TypeAlias = tuple[dict[str, Any] | None, str, int]
 
 
 class ChainWriter:
-    """A log that is open for writing. One process at a time can have it."""
+    """A log that is open for writing. It holds an exclusive lock."""
 
     def __init__(
         self,
@@ -177,11 +176,11 @@ class ChainWriter:
         Args:
             path: The file. It is created if necessary.
             form: The format of the lines.
-            new: Whether the file must be new (True) or exist (False). None: both will do.
-            timeout: Seconds to wait for another process that writes to the file.
-            keep_copy: Keep a copy of the newest line in another file, to notice if it is removed.
-            ends_run: Whether a line is the last of those that one run writes. If a run was killed, the next one writes
-                over its lines. Default: each line is a run of its own.
+            new: Whether the file must be new (True) or exist (False). None: either.
+            timeout: Seconds to wait for the lock.
+            keep_copy: Store a copy of the newest line in a head file, to detect truncation.
+            ends_run: Whether a line is the last of those that one run writes. If a run was killed, the next one
+                overwrites its lines. Default: each line is a separate run.
         """
         self._path = path
         self._form = form
@@ -189,20 +188,20 @@ class ChainWriter:
         self._handle = _open(path, new)
         try:
             if not lock(self._handle, timeout):
-                raise ChainError("Another process writes to this file.", str(path), "Wait until it ends.")
+                raise ChainError("Another process is writing to this file.", str(path), "Wait until it finishes.")
             if os.pread(self._handle, 2, 0) in UTF16_BOMS:
-                advice = "Save it as UTF-8, or name a new file."
-                raise ChainError("The file was saved as UTF-16, and snapkit can only read it.", str(path), advice)
+                advice = "Save it as UTF-8, or specify a new file."
+                raise ChainError("The file was saved as UTF-16, so snapkit can't append to it.", str(path), advice)
             self.last, self.head, self._size = self._newest_of_copy() or self._newest_of_log(ends_run)
         except BaseException:
             self.close()
             raise
 
     def _newest_of_copy(self) -> _Newest | None:
-        """Return the newest line from its copy, which is faster than to read the log. None: the log has to be read.
+        """Return the newest line from the head file, which is faster than reading the log. None: read the log.
 
-        The copy has the last line of a finished run. It will do if the log ends with it, or if the log is empty: then
-        somebody moved all lines away, and the new ones continue with the next number.
+        The copy has the last line of a finished run. It is valid if the log ends with it, or if the log is empty: then
+        the log was rotated, and new lines continue with the next number.
         """
         copy = b""
         if self._copy is not None:
@@ -229,7 +228,7 @@ class ChainWriter:
         return newest
 
     def append(self, *contents: Mapping[str, Any]) -> None:
-        """Add all lines of one run, one for each content. They are on the disk when this returns."""
+        """Append the lines of one run, one for each content, and sync them to disk."""
         data = b""
         if self._size and os.pread(self._handle, 1, self._size - 1) not in LINE_ENDS:
             data = b"\n"  # an editor removed it
@@ -241,13 +240,13 @@ class ChainWriter:
             head = digest(packed)
             data += packed
         try:
-            os.ftruncate(self._handle, self._size)  # without what a killed writer left
+            os.ftruncate(self._handle, self._size)  # drop any partial write of a killed writer
             rest = memoryview(data)
             while rest:
                 rest = rest[os.write(self._handle, rest) :]
             os.fsync(self._handle)
         except OSError as error:
-            with suppress(OSError):  # a part of the first line would look like another kind of file
+            with suppress(OSError):  # a partial first line would look like another file format
                 os.ftruncate(self._handle, self._size)
             message = f"The file can't be written ({error.strerror})."
             raise SourceError(message, str(self._path), "Check the disk.") from error
@@ -258,7 +257,7 @@ class ChainWriter:
                 file.write(canonical(last))
 
     def close(self) -> None:
-        """Let other processes write. Calling this twice does no harm."""
+        """Close the file and release the lock. This is idempotent."""
         if self._handle >= 0:
             os.close(self._handle)
             self._handle = -1
@@ -279,7 +278,7 @@ def _open(path: Path, new: bool | None) -> int:
     try:
         handle = os.open(path, flags, 0o600)
     except FileExistsError as error:
-        raise TargetExistsError("The file exists already.", str(path), "Name another file.") from error
+        raise TargetExistsError("The file already exists.", str(path), "Specify another file.") from error
     except OSError as error:
         advice = "Check the path and its permissions."
         raise SourceError(f"The file can't be written ({error.strerror}).", str(path), advice) from error

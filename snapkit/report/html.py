@@ -1,6 +1,6 @@
-"""HTML from the templates in `templates/`: pages, and parts of notebook cells.
+"""Renders HTML pages and notebook output from the templates in `templates/`.
 
-Templates escape each value, and control characters become U+FFFD. So a hostile snapshot can't run anything.
+Templates escape each value, and control characters become U+FFFD. So a hostile snapshot can't inject scripts.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from jinja2 import Environment
 
 #: CSS colours for text. Each is mixed with the colour of the text around it, so that the contrast is at least 4.5 to 1
-#: on a light and on a dark page. Programs that do not know `color-mix` show the text in its usual colour.
+#: on a light and on a dark page. Browsers without `color-mix` show the text in its usual colour.
 RED, AMBER, BLUE, GREEN = (
     f"color-mix(in srgb,{colour} 65%,currentColor)" for colour in ("#e5484d", "#b26a00", "#3f7fd0", "#2f8f4e")
 )
@@ -36,7 +36,7 @@ _JOINER_OF_EMOJI = re.compile(f"(?<={_EMOJI}){_JOINER}(?={_EMOJI})")  # elsewher
 
 
 def plain(text: str) -> str:
-    """Return a string as one line. U+FFFD replaces control characters, and those that reorder a line."""
+    """Return a string as one line. U+FFFD replaces control characters, including bidirectional ones."""
     if text.isprintable():
         return text
     return _JOINER.join("".join(map(_plain_character, part)) for part in _JOINER_OF_EMOJI.split(text))
@@ -50,11 +50,11 @@ def _plain_character(character: str) -> str:
     return "\N{REPLACEMENT CHARACTER}"
 
 
-def brief(text: str, most: int = 500) -> str:
-    """Return a string, cut after `most` characters."""
-    if len(text) <= most:
+def brief(text: str, limit: int = 500) -> str:
+    """Truncate a string to `limit` characters, with an ellipsis."""
+    if len(text) <= limit:
         return text
-    return f"{text[: most - 1]}…"
+    return f"{text[: limit - 1]}…"
 
 
 @cache
@@ -73,7 +73,7 @@ def _environment() -> Environment:
 
 
 def render(template: str, **values: Any) -> str:
-    """Return a template with its values as HTML."""
+    """Render a template as HTML."""
     return _environment().get_template(template).render(values)
 
 
@@ -83,7 +83,7 @@ def escaped(text: str) -> str:
 
 
 def label(text: str, colour: str = "") -> str:
-    """Return a short text as HTML that stays on one line; bold if it has a colour."""
+    """Return a label as non-wrapping HTML; bold if it has a colour."""
     if colour:
         return f'<b style="white-space:nowrap;color:{colour}">{escaped(text)}</b>'
     return f'<span style="white-space:nowrap">{escaped(text)}</span>'

@@ -17,23 +17,23 @@ class RaftPeer:
     """A server in the Raft configuration."""
 
     id: str
-    address: str  # the RPC address at which the others look for it
+    address: str  # the RPC address that the other servers connect to
     voter: bool = True
-    new_address: str = ""  # its likely RPC address, if it has joined the gossip from another address since
+    new_address: str = ""  # its likely RPC address, if it has joined the gossip pool from another address since
 
 
 @dataclass(frozen=True, slots=True)
 class ServerStatus:
-    """What Nomad does with a data directory, and what can be saved from it.
+    """Whether Nomad starts on a data directory, and how much state can be recovered from it.
 
     Attributes:
         starts: Whether Nomad starts on it: `yes`, `no` or `unknown`.
-        release: The release that this is about; "" for the one that wrote the directory.
+        release: The Nomad release that the prediction is for; "" for the one that wrote the directory.
         index: The last entry up to which the state can be rebuilt; 0 if there is none.
         term: The Raft term of that entry.
         lost: The first and the last index of each range of entries that is known to be lost.
-        loss: What is or may be lost, as sentences; "" if nothing is.
-        next_step: What to do; "" if nothing is wrong.
+        loss: A description of known or possible data loss; "" if there is none.
+        next_step: The recommended action; "" if nothing is wrong.
         node_id: The server's ID; "" if unknown.
         cluster_id: The cluster's ID; "" if unknown.
         peers: The newest Raft configuration.
@@ -52,11 +52,11 @@ class ServerStatus:
 
     @property
     def verdict(self) -> str:
-        """Whether Nomad will start, without a full stop."""
+        """Whether Nomad will start, without a trailing period."""
         return " ".join(filter(None, ("Nomad", self.release, _VERDICTS[self.starts])))
 
     def lines(self) -> list[str]:
-        """Return the verdict, what is lost, and the next step."""
+        """Return the verdict, the data loss, and the next step."""
         lines = [f"{self.verdict} on this directory."]
         if self.loss and self.index:
             lines.append(f"The state can be rebuilt up to entry {self.index:,}. {self.loss}")
@@ -69,7 +69,7 @@ class ServerStatus:
         return lines
 
     def to_json(self) -> dict[str, Any]:
-        """Return the attributes as plain data."""
+        """Return the attributes as JSON-serializable data."""
         return {name: _plain_data(value) for name, value in asdict(self).items()}
 
 
@@ -93,22 +93,22 @@ def most_advanced(servers: Mapping[str, ServerStatus]) -> list[str]:
 
 
 def comparison(servers: Mapping[str, ServerStatus]) -> str:
-    """Say which servers are the most advanced, how far each one is, and whether they have moved."""
+    """Describe which servers are most up to date, the last entry of each, and any address changes."""
     newest = most_advanced(servers)
-    lines = [f"the most advanced {'is' if len(newest) == 1 else 'are'} {', '.join(newest)}"]
+    lines = [f"the most up to date {'is' if len(newest) == 1 else 'are'} {', '.join(newest)}"]
     if not newest:
         lines = ["they can't be compared, because they have no state or belong to different clusters"]
     for name, status in servers.items():
         lines.append(f"  {name}: term {status.term:,}, entry {status.index:,}. {status.loss}".rstrip())
     if moved := [peer for peer in current_peers(servers) if peer.new_address]:
-        lines.append("The servers look for each other at old addresses:")
+        lines.append("The Raft configuration has outdated addresses:")
         lines += [f"  {peer.address} has moved to {peer.new_address}" for peer in moved]
         lines.append("`--peers peers.json` writes a Raft configuration with the new addresses.")
     return "\n".join(map(plain, lines))
 
 
 def current_peers(servers: Mapping[str, ServerStatus]) -> list[RaftPeer]:
-    """Return the Raft configuration of the most advanced server. Each server knows its own new address best."""
+    """Return the Raft configuration of the most up-to-date server. For a new address, prefer that peer's own data."""
     newest = most_advanced(servers)
     peers = []
     for peer in servers[newest[0]].peers if newest else ():

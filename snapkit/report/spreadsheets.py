@@ -1,7 +1,7 @@
-"""Writes text for spreadsheets, which run text that begins like a formula.
+"""Escapes strings against formula injection in spreadsheets.
 
-Line feeds and tabs stay, because the rules of a policy mean something else without them. Other control characters are
-replaced as on a terminal, because people also read CSV there.
+Newlines and tabs are preserved, because they are significant in policy rules. Other control characters are replaced,
+because CSV is also read in terminals.
 """
 
 from __future__ import annotations
@@ -12,8 +12,8 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.compute as pc
 
-#: Patterns for RE2 and their replacements: the beginning of a formula, unusual ends of lines, and characters that
-#: control a terminal or reorder a line. `[^\P{Cc}\t\n]` is a control character, but none of these two. U+200D stays
+#: Patterns for RE2 and their replacements: the beginning of a formula, odd line endings, and characters that
+#: control a terminal or reorder a line. `[^\P{Cc}\t\n]` is any control character but tab and LF. U+200D stays
 #: after an emoji, which it joins to the next one.
 _REPLACEMENTS = (
     (r"\A([=+\-@\t\r])", r"'\1"),
@@ -24,23 +24,23 @@ _REPLACEMENTS = (
 )
 
 
-def harmless(texts: pa.Array | pa.ChunkedArray) -> Any:
-    """Return texts that no spreadsheet runs as a formula."""
-    is_printable = pc.all(pc.ascii_is_printable(texts)).as_py()  # true of most columns, and much faster to check
+def harmless(strings: pa.Array | pa.ChunkedArray) -> Any:
+    """Escape an array of strings against formula injection."""
+    is_printable = pc.all(pc.ascii_is_printable(strings)).as_py()  # true of most columns, and much faster to check
     for pattern, replacement in _REPLACEMENTS[:1] if is_printable else _REPLACEMENTS:
-        texts = pc.replace_substring_regex(texts, pattern, replacement)
-    return texts
+        strings = pc.replace_substring_regex(strings, pattern, replacement)
+    return strings
 
 
 def harmless_text(text: str) -> str:
-    """Return a string that no spreadsheet runs as a formula."""
-    if re.fullmatch(r"[\w .,:/]*", text):  # most texts; this is faster
+    """Escape a string against formula injection."""
+    if re.fullmatch(r"[\w .,:/]*", text):  # fast path for most strings
         return text
     return str(harmless(pa.array([text]))[0].as_py())
 
 
 def harmless_table(table: pa.Table) -> pa.Table:
-    """Return a table whose texts and column names no spreadsheet runs as formulas."""
+    """Escape the strings and column names of a table against formula injection."""
     for number, field in enumerate(table.schema):
         if pa.types.is_string(field.type) or pa.types.is_large_string(field.type):
             table = table.set_column(number, field.name, harmless(table.column(number)))

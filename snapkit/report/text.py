@@ -1,4 +1,4 @@
-"""Formats numbers, durations and texts for people."""
+"""Formats numbers, durations and strings for display."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def size_text(size: float) -> str:
 
 
 def format_time(moment: datetime, *, seconds: bool = True) -> str:
-    """Return a time without its zone: `2026-11-23 22:08:21`."""
+    """Return a time without its time zone: `2026-11-23 22:08:21`."""
     return f"{moment:%Y-%m-%d %H:%M:%S}" if seconds else f"{moment:%Y-%m-%d %H:%M}"
 
 
@@ -66,7 +66,7 @@ def duration_text(length: timedelta) -> str:
 
 
 def shortened(text: str, width: int, start: int | None = None) -> str:
-    """Return a string without its middle, if it is too long. It keeps the first `start` characters, by default half."""
+    """Truncate a long string in the middle. Keep the first `start` characters, by default half."""
     start = width // 2 - 1 if start is None else start
     if len(text) <= width:
         return text
@@ -76,13 +76,13 @@ def shortened(text: str, width: int, start: int | None = None) -> str:
 def aligned(
     rows: Sequence[Sequence[str]], right: Collection[int] = (), gap: int = 2, width_of: Callable[[str], int] = len
 ) -> Iterator[str]:
-    """Yield the lines of a table without a frame. Columns at the positions in `right` are flush right."""
+    """Yield the lines of a borderless table. Columns at the positions in `right` are right-aligned."""
     widths = [max(map(width_of, column)) for column in zip(*rows, strict=True)]
     for row in rows:
         cells = []
         for i, text in enumerate(row):
-            letters = widths[i] if text.isascii() else widths[i] - width_of(text) + len(text)
-            cells.append(text.rjust(letters) if i in right else text.ljust(letters))
+            width = widths[i] if text.isascii() else widths[i] - width_of(text) + len(text)
+            cells.append(text.rjust(width) if i in right else text.ljust(width))
         yield (" " * gap).join(cells)
 
 
@@ -91,8 +91,8 @@ def wrapped(text: str) -> list[str]:
     return textwrap.wrap(text, 100, subsequent_indent="    ", break_long_words=False, break_on_hyphens=False)
 
 
-def printable_json(value: Any, **form: Any) -> str:
-    """Return a value as JSON that people can read in a terminal. `form` has arguments of `json.dumps()`."""
-    text = json.dumps(value, **{"ensure_ascii": False, **form})
+def printable_json(value: Any, **options: Any) -> str:
+    """Return a value as JSON that is safe to print in a terminal. `options` are passed to `json.dumps()`."""
+    text = json.dumps(value, **{"ensure_ascii": False, **options})
     # json.dumps() escapes no control characters beyond ASCII.
     return re.sub("[^ -~\n]", lambda match: match[0] if match[0].isprintable() else json.dumps(match[0])[1:-1], text)

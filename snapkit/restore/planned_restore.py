@@ -119,9 +119,9 @@ def _verdict(run: RestoreRun, report: Report) -> str:
         event = "A proxy responded instead of the server"
     elif not upload.about["status"]:
         event = "The server did not respond"
-    # The verdict may be `The state is right, but 1 job does not run.`
+    # The verdict may be `The state is correct, but 1 job is not running.`
     exception = as_sentence(report.verdict.partition(", but ")[2])
-    return f"{event}, but the state is right. {exception}".strip()
+    return f"{event}, but the state is correct. {exception}".strip()
 
 
 def _preflight_error(report: Report, errors: Sequence[Finding]) -> PreflightError:

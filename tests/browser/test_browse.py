@@ -56,7 +56,7 @@ def test_after_a_kernel_restart_the_layout_remains_with_a_message(lab: Lab, brow
     with lab.page(browser, lab.write("restarted", open_wednesday)) as page:
         run_all(page)
         explorer = page.locator(".snapkit-explorer")
-        expect(explorer.get_by_text("EVERYBODY can change the cluster")).to_be_visible()
+        expect(explorer.get_by_text("ANYONE can change the cluster")).to_be_visible()
         picture(page, "overview")
         explorer.get_by_role("button", name="batch/encode").click()  # This is in the overview.
         panes = explorer.locator(".snapkit-panes > *")

@@ -175,12 +175,12 @@ def reopened_without_its_kernel(lab: Lab, browser, name: str) -> None:
     assert (lab.folder / name).stat().st_size < 100_000
     notebook = nbformat.read(lab.folder / name, as_version=4)
     static, widget = notebook.cells[1].outputs
-    assert "Management rights" in static.data["text/html"]
+    assert "Management access" in static.data["text/html"]
     assert widget.data["text/html"] == ""
     del notebook.cells[1].outputs[1:]  # JupyterLab logs an error for a widget without a model.
     (lab.folder / name).write_text(json.dumps(notebook), encoding="utf-8")
     with lab.page(browser, name) as page:
-        expect(page.locator(".snapkit-static").get_by_text("Management rights")).to_be_visible()
+        expect(page.locator(".snapkit-static").get_by_text("Management access")).to_be_visible()
 
 
 @pytest.mark.slow

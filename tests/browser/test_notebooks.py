@@ -134,7 +134,7 @@ def test_a_person_restores_with_the_wizard(lab: Lab, browser) -> None:
         restore.click()
         status = output.get_by_role("status")
         # Some of these appear only briefly.
-        words = re.compile("Checking|Saving|Uploading|Waiting|Comparing|The state is right")
+        words = re.compile("Checking|Saving|Uploading|Waiting|Comparing|The state is correct")
         expect(status).to_contain_text(words, timeout=30_000)
         confirm = output.get_by_label("To roll back, type f806eeae:")
         confirm.wait_for(timeout=60_000)

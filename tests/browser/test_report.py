@@ -37,7 +37,7 @@ def test_the_report_is_readable_in_light_and_dark_mode(scheme: str, report: Path
     assert page.get_by_role("navigation", name="Contents").get_by_role("link").count() == 12
     page.get_by_role("link", name="Privileged tokens").click()
     assert page.get_by_role("heading", name="Privileged tokens").is_visible()
-    tokens = page.get_by_role("table", name="Tokens and others")
+    tokens = page.get_by_role("table", name="Tokens, workloads and anonymous access")
     assert tokens.get_by_role("row").filter(has_text="Bootstrap Token").get_by_role("cell").nth(1).inner_text() == (
         "everything (management)"
     )
@@ -103,4 +103,4 @@ def test_the_printed_pdf_contains_all_text(report: Path, browser: Any) -> None:
         "About this page",
     ):
         assert words in text
-    assert sum("When (UTC)" in found for found in pages) > 1  # The column titles are repeated on each page.
+    assert sum("Time (UTC)" in found for found in pages) > 1  # The column titles are repeated on each page.

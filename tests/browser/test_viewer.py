@@ -84,7 +84,7 @@ def test_a_person_finds_who_opened_the_cluster_and_exports_the_finding(lab: Lab,
         files.filter(has_text="wednesday.snap").click(modifiers=["Control"])
         files.filter(has_text="tuesday.snap").click(button="right")
         page.get_by_role("menuitem", name="What happened").click()
-        row(viewer, "Requests without a token got write access").click()
+        row(viewer, "Anonymous requests were granted write access").click()
         for theme in THEMES:
             use_theme(page, theme)
             assert faint(viewer) == []
@@ -101,7 +101,7 @@ def test_a_person_finds_who_opened_the_cluster_and_exports_the_finding(lab: Lab,
         viewer.get_by_role("button", name="Export case").click()
         viewer.get_by_role("link", name="Open case.html").click()
         expect(page.get_by_role("tab", name="case.html")).to_be_visible()
-    assert "Requests without a token got write access" in (lab.folder / "case.html").read_text(encoding="ascii")
+    assert "Anonymous requests were granted write access" in (lab.folder / "case.html").read_text(encoding="ascii")
     for path in lab.folder.glob("case.*"):  # other tests begin a case there
         path.unlink()
 
@@ -135,7 +135,7 @@ def test_one_file_leads_to_everything_by_mouse(lab: Lab, browser, week: Path) ->
         viewer.get_by_role("button", name="Close and show all tables").click()
         expect(viewer.get_by_role("grid", name="Tables")).to_be_visible()
         viewer.get_by_role("button", name="What happened").click()
-        row(viewer, "Requests without a token got write access").click()
+        row(viewer, "Anonymous requests were granted write access").click()
         viewer.get_by_role("combobox", name="Show").select_option(index=0)
         expect(viewer.get_by_role("columnheader", name="Token")).to_be_attached()
         assert viewer.get_by_role("gridcell").filter(has_text="2026-").evaluate_all(ARE_WHOLE)

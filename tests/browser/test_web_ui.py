@@ -213,7 +213,7 @@ def test_days_with_findings_are_marked(week: Any) -> None:
     week.goto(f"{week.address}/ui/jobs")
     marked = week.locator("#snapkit-days button", has=week.locator("i.error"))
     marked.wait_for()
-    assert "Requests without a token got write access" in marked.get_attribute("title")
+    assert "Anonymous requests were granted write access" in marked.get_attribute("title")
     assert marked.inner_text().startswith("wednesday")
 
 

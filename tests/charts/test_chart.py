@@ -96,7 +96,7 @@ def test_the_suffix_selects_the_file_format(tmp_path: Path, name: str, begins: b
 
 
 def test_an_unknown_suffix_is_refused(tmp_path: Path) -> None:
-    with pytest.raises(SnapshotError, match=r"Call it \.svg or \.png"):
+    with pytest.raises(SnapshotError, match=r"Use the extension \.svg or \.png"):
         CHARTS["bars"].save(tmp_path / "a.gif")
     assert not list(tmp_path.iterdir())
 

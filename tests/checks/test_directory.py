@@ -203,8 +203,8 @@ def three(tmp_path: Path) -> list[Path]:
 
 def test_the_most_advanced_server_and_the_new_addresses_are_found(three: list[Path], tmp_path: Path) -> None:
     said = fine("verify", *three, "--peers", tmp_path / "peers.json")
-    assert f"the most advanced are {three[0]}, {three[1]}\n" in said
-    assert "look for each other at old addresses" in said
+    assert f"the most up to date are {three[0]}, {three[1]}\n" in said
+    assert "has outdated addresses" in said
     written = {peer["id"]: peer["address"] for peer in json.loads((tmp_path / "peers.json").read_text())}
     ids = [(disk / "server/node-id").read_text() for disk in three]
     assert written == dict(zip(ids, ("127.0.0.1:5131", "127.0.0.1:5141", "127.0.0.1:5151"), strict=True))

@@ -231,7 +231,7 @@ def test_save_to_s3_and_restore_from_there(
         safe = ("--confirm", CONFIRM, "--timeout", 0, "--journal", tmp_path / "j.jsonl")
         restored = run("restore", "s3://backups/a.snap", *safe)
         assert restored.status == 1, "it runs no jobs"
-        assert "Restored and checked a.snap. The state is right" in restored.out
+        assert "Restored and checked a.snap. The state is correct" in restored.out
     finally:
         s3.stop()
     Client(served.address, token=served.token).save(tmp_path / "b.snap")
@@ -295,7 +295,7 @@ def test_save_and_restore_work_with_the_exported_variables(tmp_path: Path, monke
             monkeypatch.setenv(name, value)
         fine("save", tmp_path / "monday.snap")
         restored = run("restore", FRIDAY, "--confirm", CONFIRM, "--timeout", 0, "--journal", tmp_path / "j.jsonl")
-        assert (restored.status, "The state is right" in restored.out) == (1, True), "it runs no jobs"
+        assert (restored.status, "The state is correct" in restored.out) == (1, True), "it runs no jobs"
         fine("save", tmp_path / "friday.snap")
     assert (tmp_path / "monday.snap").read_bytes() == MONDAY.read_bytes()
     assert forge.state_of((tmp_path / "friday.snap").read_bytes()) == forge.state_of(FRIDAY.read_bytes())

@@ -160,7 +160,7 @@ def test_save_encrypts_and_restore_decrypts(served: ServedCluster, key: Path, tm
         confirm = ["--confirm", str(live.meta.cluster_id)[:8]]
     journal = ["--journal", tmp_path / "restore.jsonl", "--timeout", "5"]
     ran = run("restore", path, "--identity", key, *confirm, *journal)
-    assert (ran.status, "The state is right" in ran.out) == (0, True), ran
+    assert (ran.status, "The state is correct" in ran.out) == (0, True), ran
     assert "Provide the identity" in failed(run("restore", path, *confirm, "--journal", tmp_path / "other.jsonl"))
 
 

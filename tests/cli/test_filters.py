@@ -95,7 +95,7 @@ def test_the_command_for_a_damaged_snapshot_in_a_folder_names_the_file(tmp_path)
 
 
 def test_a_folder_without_rules_is_no_reason_to_find_nothing(tmp_path):
-    assert "The folder has no rule" in failed(run("triage", MONDAY, FRIDAY, "--rules", tmp_path))
+    assert "The directory contains no rules" in failed(run("triage", MONDAY, FRIDAY, "--rules", tmp_path))
 
 
 def test_triage_names_the_newest_file_of_a_pattern():

@@ -61,7 +61,7 @@ def test_plan_apply_and_rollback(friday: ServedCluster, tmp_path: Path) -> None:
     assert files(tmp_path) == ["plan.json"]
     ran = restore(THURSDAY, "--apply", "plan.json", "--confirm", CONFIRM, "--journal", "j.jsonl", "--who", "ann@desk")
     assert (ran.status, ran.err) == (1, ""), "three jobs of Thursday had ended on Friday"
-    assert ran.out.startswith("Restored and checked thursday.snap. The state is right, but 3 jobs do not run.\n")
+    assert ran.out.startswith("Restored and checked thursday.snap. The state is correct, but 3 jobs are not running.\n")
     assert ran.out.endswith("\nJobs: 0 running, 3 not running, 0 unknown.\n")
     assert is_(friday, THURSDAY)
     assert files(tmp_path) == ["j-before.snap", "j.jsonl", "plan.json"]
@@ -75,7 +75,7 @@ def test_plan_apply_and_rollback(friday: ServedCluster, tmp_path: Path) -> None:
     assert is_(friday, THURSDAY)
     back = restore("--rollback", "j.jsonl", "--confirm", CONFIRM)
     assert (back.status, back.err) == (1, "")
-    assert "Rolled back to the state from before the restore. The state is right" in back.out
+    assert "Rolled back to the state from before the restore. The state is correct" in back.out
     assert is_(friday, FRIDAY)
 
 
@@ -288,7 +288,7 @@ def test_the_token_for_the_time_after_the_restore_comes_from_the_environment(
     assert "export NOMAD_TOKEN=$SNAPKIT_TOKEN_AFTER SNAPKIT_TOKEN_AFTER=$NOMAD_TOKEN" in ran.out
     monkeypatch.setenv("NOMAD_TOKEN", tokens["break glass"])
     monkeypatch.setenv("SNAPKIT_TOKEN_AFTER", tokens["Bootstrap Token"])
-    assert "The state is right" in restore("--rollback", "j.jsonl", "--confirm", CONFIRM).out
+    assert "The state is correct" in restore("--rollback", "j.jsonl", "--confirm", CONFIRM).out
 
 
 def test_an_unclear_result_explains_how_to_continue(friday: ServedCluster, monkeypatch: pytest.MonkeyPatch) -> None:

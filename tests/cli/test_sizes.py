@@ -101,4 +101,4 @@ def test_sizes_can_be_drawn_as_a_chart(tmp_path: Path) -> None:
     assert "shop/web" in picture.read_text()
     assert "already exists" in failed(run("sizes", path_of("v2.0.5/friday"), "-o", picture))
     assert "Remove" in failed(run("sizes", path_of("v2.0.5/friday"), "--duplication", "-o", tmp_path / "b.svg"))
-    assert "Call it .svg" in failed(run("sizes", path_of("v2.0.5/friday"), "-o", tmp_path / "b.gif"))
+    assert "Use the extension .svg" in failed(run("sizes", path_of("v2.0.5/friday"), "-o", tmp_path / "b.gif"))

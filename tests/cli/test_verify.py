@@ -317,8 +317,8 @@ def test_findings_are_printed_even_if_the_evidence_can_not_be_written(
 
 
 def test_a_file_without_evidence_is_an_error(tmp_path: Path) -> None:
-    assert "has no evidence" in failed(run("verify", "--check-evidence", MONDAY))
-    assert "has no evidence" in failed(run("verify", "--check-evidence", tmp_path))
+    assert "contains no evidence" in failed(run("verify", "--check-evidence", MONDAY))
+    assert "contains no evidence" in failed(run("verify", "--check-evidence", tmp_path))
     assert "No such file" in failed(run("verify", "--check-evidence", tmp_path / "none"))
 
 

@@ -250,7 +250,7 @@ def test_a_saved_notebook_has_the_filter_and_the_selected_record(friday: Snapsho
     friday.show("nodes")
     friday.filter("client1")
     friday._choose_row(int(friday.grid.positions[0]))
-    saved = friday.to_html().partition("Management rights")[2]
+    saved = friday.to_html().partition("Management access")[2]
     assert "filtered by <code>client1</code>" in saved
     assert "client2" not in saved
     assert "Open: nodes" in saved

@@ -159,15 +159,15 @@ def test_what_happened_begins_with_what_deserves_a_look(folder: Path) -> None:
     browser = show("week/wednesday.snap", "week/tuesday.snap", view="first")
     assert isinstance(browser, ChangesBrowser)
     assert (browser.changes.a.source, browser.changes.b.source) == ("week/tuesday.snap", "week/wednesday.snap")
-    assert browser.grid.frame["What"][0] == "A job looks like a miner"
+    assert browser.grid.frame["What"][0] == "A job looks like a cryptominer"
     browser.grid._receive(None, {"ask": "choose", "version": browser.grid._version, "place": 1}, None)
-    assert "Nomad applies the policy <code>anonymous</code> to every request" in browser.detail.value
+    assert "Nomad applies the <code>anonymous</code> policy to every request" in browser.detail.value
     buttons(browser.widget)["Who could have changed it"].click()
     actors = browser.object.children[0].children[1]
     assert actors.get_state()["_view_name"]
     mark = browser.mark()
     assert mark is not None
-    assert mark.title == "Requests without a token got write access"
+    assert mark.title == "Anonymous requests were granted write access"
     alone = show("week/wednesday.snap", view="first")
     assert isinstance(alone, ChangesBrowser)
     assert len(alone.grid.frame) > 0

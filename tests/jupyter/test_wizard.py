@@ -74,7 +74,7 @@ def test_each_step_enables_the_next_one(cluster: ServedCluster, tmp_path: Path) 
     assert steps.outcome is not None
     assert steps.outcome.status == "restored"
     assert Path(steps.outcome.safety).exists()
-    outage = "The state is right, but 3 jobs do not run. Jobs: 0 running, 3 not running, 0 unknown."
+    outage = "The state is correct, but 3 jobs are not running. Jobs: 0 running, 3 not running, 0 unknown."
     assert f'color:{RED}">Restored and checked thursday.snap. {outage}' in steps.message.value
     assert "not in the expected state" not in steps.outcome_view.value
     assert controls(steps) == ["go_on_button", "restart_button", "confirm", "back_button"]
@@ -184,7 +184,7 @@ def test_after_a_restart_of_the_kernel_it_looks_at_the_cluster_again(cluster: Se
     cluster.close()
     again.go_on_button.click()
     assert "Restored backup.snap. The state of the cluster can" in again.message.value
-    assert "so it is unclear." in again.message.value
+    assert "so the outcome is unknown." in again.message.value
 
 
 def test_a_damaged_archive_stops_it(cluster: ServedCluster, tmp_path: Path) -> None:

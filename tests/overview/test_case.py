@@ -76,17 +76,17 @@ def test_the_case_file_is_never_written_to_the_folder_of_a_snapshot(tmp_path: Pa
     (tmp_path / "link").symlink_to(evidence.parent)
     with snapkit.open(evidence) as snapshot:
         for folder in (evidence.parent, tmp_path / "link"):
-            with pytest.raises(SnapshotError, match=r"in the folder of wednesday.snap. Name a file elsewhere"):
+            with pytest.raises(SnapshotError, match=r"in the directory of wednesday.snap. Specify a path elsewhere"):
                 snapkit.Case(folder / "case.jsonl").add(snapshot, "jobs", "shop", "web")
         case = snapkit.Case(tmp_path / "case.jsonl")
         case.add(snapshot, "jobs", "shop", "web")
-    with pytest.raises(SnapshotError, match="in the folder of"):
+    with pytest.raises(SnapshotError, match="in the directory of"):
         case.save(evidence.with_name("case.html"))
     assert [file.name for file in evidence.parent.iterdir()] == ["wednesday.snap"]
 
 
 def test_a_note_is_not_written_there_either(evidence: Path) -> None:
-    with pytest.raises(SnapshotError, match=r"in the folder of wednesday\.snap"):
+    with pytest.raises(SnapshotError, match=r"in the directory of wednesday\.snap"):
         snapkit.Case(evidence.with_name("case.jsonl")).note("hello")
     assert [path.name for path in evidence.parent.iterdir()] == ["wednesday.snap"]
 
@@ -94,7 +94,7 @@ def test_a_note_is_not_written_there_either(evidence: Path) -> None:
 def test_a_broken_link_does_not_hide_the_snapshot_beside_it(evidence: Path) -> None:
     for number in range(20):  # a folder lists its files in any order
         evidence.with_name(f"{number}.snap").symlink_to("deleted.snap")
-    with pytest.raises(SnapshotError, match=r"in the folder of wednesday\.snap"):
+    with pytest.raises(SnapshotError, match=r"in the directory of wednesday\.snap"):
         snapkit.Case(evidence.with_name("case.jsonl")).note("hello")
 
 

@@ -65,24 +65,24 @@ def test_it_names_nodes_that_accept_no_work(opened: Open) -> None:
 
 
 def test_it_names_everybody_with_management_rights(opened: Open) -> None:
-    assert part(overview(opened("v2.0.5/tuesday")), "Management rights").headline == "2 can do everything"
+    assert part(overview(opened("v2.0.5/tuesday")), "Management rights").headline == "2 with full access"
     attacked = overview(opened("v2.0.5/wednesday"))
-    assert part(attacked, "Management rights").headline == "EVERYBODY can change the cluster"
+    assert part(attacked, "Management rights").headline == "ANYONE can change the cluster"
     managers = rows(attacked, "Management rights")
     assert next(iter(managers)) == "everybody"
-    assert "the policy `anonymous`" in managers["everybody"][1]
+    assert "the `anonymous` policy" in managers["everybody"][1]
     assert "svc-backup" in managers
 
 
 def test_an_exit_code_is_explained(opened: Open) -> None:
     failed = part(overview(opened("v2.0.5/thursday")), "Recent failures").rows[0]
-    assert failed.cells[-1] == "exit code 137: as if it was killed; Nomad saw no lack of memory"
+    assert failed.cells[-1] == "exit code 137: probably SIGKILL; Nomad reported no OOM kill"
 
 
 def test_a_cluster_without_acls_is_not_open_because_of_a_policy() -> None:
     with snapkit.open(samples.archive({"nodes": [{"ID": "n1"}]})) as snapshot:
         [row] = next(each for each in overview(snapshot).parts if each.title == "Management rights").rows
-    assert row.cells[1:] == ("everything (management)", "no token is needed: ACLs were off, or not set up yet")
+    assert row.cells[1:] == ("everything (management)", "no token required: ACLs are disabled or not bootstrapped")
     assert row.link == ()
 
 
@@ -132,7 +132,7 @@ def test_control_characters_and_unusual_records_are_harmless() -> None:
         assert "<script" not in result.to_html(links=True)
         assert part(result, "Jobs").headline == "1 of 1 needs attention: 1 failed"
     with snapkit.open(forge.archive(forge.state())) as empty:
-        assert [each.headline for each in overview(empty).parts] == [*["none"] * 3, "EVERYBODY can change the cluster"]
+        assert [each.headline for each in overview(empty).parts] == [*["none"] * 3, "ANYONE can change the cluster"]
     with snapkit.open(forge.archive(forge.state(forge.record(1, ["no", "job"])))) as damaged:
         result = overview(damaged)
         assert part(result, "Jobs").headline.startswith("unknown. ")
@@ -165,7 +165,7 @@ def test_the_reason_of_a_failure_is_extracted_from_task_events(event: dict[str, 
 def test_critical_facts_come_first() -> None:
     wednesday = overview(snapkit.open(path_of("v2.0.5/wednesday")))
     [alert] = wednesday.alerts
-    assert alert.startswith("Anybody can change this cluster without a token. The policy anonymous lets everybody")
+    assert alert.startswith("Anyone can change this cluster without a token. The policy anonymous lets anyone")
     assert wednesday.to_html().index(alert) < wednesday.to_html().index("Taken")
     assert overview(snapkit.open(path_of("v2.0.5/monday"))).alerts == ()
     larger = overview(snapkit.open(path_of("larger/larger")))

@@ -109,7 +109,7 @@ def test_a_report_has_the_findings_of_triage_and_the_hash_of_each_file() -> None
     found = read("tuesday", "wednesday")
     leads = snapkit.triage(path_of("v2.0.5/tuesday"), WEDNESDAY).findings.to_dict("records")
     assert leads
-    rows = found.tables["Findings of triage"][1:]
+    rows = found.tables["Triage findings"][1:]
     assert [row[0] for row in rows] == [lead["Severity"] for lead in leads]
     assert all(lead["Title"] in row[1] and lead["Why"] in row[2] for lead, row in zip(leads, rows, strict=True))
     hashes = [hashlib.sha256(path_of(f"v2.0.5/{day}").read_bytes()).hexdigest() for day in ("tuesday", "wednesday")]
@@ -134,14 +134,14 @@ def test_sizes_timeline_and_tokens_equal_those_of_the_library() -> None:
     assert shown[-1][:2] == ["2026-11-24 06:08:19", "acl_token.expires"]
     [picture] = re.findall("<svg.*?</svg>", made("friday").to_html().partition("<figure>")[2])
     assert picture.count("<g>") == min(events["Kind"].nunique(), LINES)
-    may = {row[0]: row[2] for row in tables["Tokens and others"]}
+    may = {row[0]: row[2] for row in tables["Tokens, workloads and anonymous access"]}
     assert may["Bootstrap Token"] == may["break glass"] == "everything (management)"
     assert may["pager"] == "submit jobs, run commands in allocations"
     assert "intern" not in may
 
 
 def test_a_cluster_that_everybody_can_change_is_reported() -> None:
-    rows = {row[0]: row for row in read("wednesday").tables["Tokens and others"]}
+    rows = {row[0]: row for row in read("wednesday").tables["Tokens, workloads and anonymous access"]}
     assert rows["Anonymous Token"][1:4] == [
         "anonymous",
         "submit jobs, run commands in allocations, drain nodes",
@@ -152,7 +152,7 @@ def test_a_cluster_that_everybody_can_change_is_reported() -> None:
 
 def test_a_cluster_without_acls_is_explained() -> None:
     page = Page(handout(forge.archive(forge.LITTLE)).to_html())
-    [row] = page.tables["Tokens and others"][1:]
+    [row] = page.tables["Tokens, workloads and anonymous access"][1:]
     assert row[:3] == ["Anonymous Token", "anonymous", "everything (management)"]
     assert "ACLs were disabled or not bootstrapped" in row[3]
 
@@ -253,7 +253,9 @@ def test_the_same_key_gives_the_same_page() -> None:
 
 def test_the_validity_of_tokens_depends_on_the_given_time() -> None:
     page = Page(handout(FRIDAY, now=datetime(2026, 11, 24, 12, tzinfo=UTC)).to_html())
-    assert {row[0]: row[4] for row in page.tables["Tokens and others"][1:]}["shop deployer"] == "expired"
+    assert {row[0]: row[4] for row in page.tables["Tokens, workloads and anonymous access"][1:]}[
+        "shop deployer"
+    ] == "expired"
     assert "expired" not in read("friday").text
 
 
@@ -316,8 +318,8 @@ def test_a_large_snapshot_has_a_small_page_that_says_what_is_omitted() -> None:
     assert sections["changes"].shown < ROWS + 10
     assert sections["sizes"].shown <= 2 * LARGEST
     found = Page(page.to_html())
-    assert "These are the first 200 of 3,002. To see all: snapkit diff " in found.text
-    assert "These are the last 200 of 3," in found.text
+    assert "Showing the first 200 of 3,002. To see all: snapkit diff " in found.text
+    assert "Showing the last 200 of 3," in found.text
     node_row, policy_row, *_ = found.tables["Objects that changed"][1:]
     assert node_row[3].count("attribute-") == FIELDS
     assert node_row[3].endswith("and 480 more fields")
@@ -346,8 +348,8 @@ def test_a_truncated_snapshot_is_reported_with_its_intact_records() -> None:
 
 def test_lost_tokens_are_not_taken_for_missing_acls() -> None:
     page = handout(FRIDAY.read_bytes()[:8_000])
-    assert "All tokens are among the lost parts" in Page(page.to_html()).text
-    assert "Tokens and others" not in page.to_html()
+    assert "All token records are lost" in Page(page.to_html()).text
+    assert "Tokens, workloads and anonymous access" not in page.to_html()
 
 
 @pytest.mark.parametrize("source", [b"", b"no archive at all", forge.squeeze(b"nor this")])

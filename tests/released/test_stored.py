@@ -186,7 +186,7 @@ def test_an_altered_folder_is_detected_and_not_continued(
     assert expected in kinds("evidence")
     ran = run("verify", "--evidence", "evidence", "backups/friday.snap")
     assert ran.status == 2
-    assert "The evidence in this folder was altered. To see what is wrong, type" in ran.err
+    assert "The evidence in this directory was altered. Run" in ran.err
     assert not Path("evidence/evidence.jsonl").exists()
 
 

@@ -257,7 +257,7 @@ def test_evidence_can_continue_in_a_new_file(five: Path, snap: Path) -> None:
 @pytest.mark.parametrize("content", [b"", b"hello", b"{}\n", b'{"schema":"snapkit.journal/1"}\n'])
 def test_another_file_is_refused_and_not_changed(content: bytes, log: Path, snap: Path) -> None:
     log.write_bytes(content)
-    with pytest.raises(SourceError, match="has no evidence"):
+    with pytest.raises(SourceError, match="contains no evidence"):
         check(log)
     if content:
         with pytest.raises(ChainError):
@@ -325,12 +325,12 @@ def test_evidence_of_earlier_versions_finds_a_moved_file_by_its_name(tmp_path: P
 
 def test_another_file_in_the_folder_is_no_entry(tmp_path: Path) -> None:
     (tmp_path / "2b-1T1Z.json").write_text("{}")
-    with pytest.raises(SourceError, match="has no evidence"):
+    with pytest.raises(SourceError, match="contains no evidence"):
         check(tmp_path)
 
 
 def test_evidence_is_never_written_to_the_folder_of_a_snapshot(snap: Path) -> None:
-    with pytest.raises(SnapshotError, match=r"in the folder of monday\.snap\. Name a file elsewhere"):
+    with pytest.raises(SnapshotError, match=r"in the directory of monday\.snap\. Specify a path elsewhere"):
         add(snap.with_name("evidence.jsonl"), report_of(snap))
     assert not snap.with_name("evidence.jsonl").exists()
 
@@ -368,7 +368,7 @@ def test_several_writers_create_a_single_chain(log: Path, snap: Path, processes:
 
 def test_a_writer_waits_only_for_a_limited_time(five: Path, snap: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(evidence, "TIMEOUT", 0.05)
-    with ChainWriter(five, EVIDENCE), pytest.raises(ChainError, match="Another process writes"):
+    with ChainWriter(five, EVIDENCE), pytest.raises(ChainError, match="Another process is writing"):
         add(five, report_of(snap), number=9)
     add(five, report_of(snap), number=9)
 

@@ -372,15 +372,15 @@ def test_the_verdict_claims_only_what_was_checked() -> None:
     assert verdict(levels=LEVELS[:2]) == "It would restore. Checked only: archive, framing."
     assert verdict("error", levels=(*LEVELS, "preflight")).endswith(", so the restore does not start.")
     assert verdict(levels=(*LEVELS, "preflight")) == "It would restore."
-    assert verdict(levels=("check",)) == "The state is right."
-    assert verdict("warning", levels=("check",)) == "The state is right, but read the warnings."
+    assert verdict(levels=("check",)) == "The state is correct."
+    assert verdict("warning", levels=("check",)) == "The state is correct, but read the warnings."
     assert verdict("error", levels=("check",)) == "The cluster is not in the expected state."
     unreadable = Report("s", (Finding(UNREADABLE, "error", "p", "m", "d"),), levels=("check",))
-    assert unreadable.verdict == "The state of the cluster can't be read, so it is unclear."
+    assert unreadable.verdict == "The state of the cluster can't be read, so the outcome is unknown."
     lost = Finding(JOB_LOST, "error", "p", "m", "d")
-    assert Report("s", (lost, lost), levels=("check",)).verdict == "The state is right, but 2 jobs do not run."
+    assert Report("s", (lost, lost), levels=("check",)).verdict == "The state is correct, but 2 jobs are not running."
     idle = Finding(JOB_IDLE, "warning", "p", "m", "d")
-    assert Report("s", (lost, idle), levels=("check",)).verdict == "The state is right, but 2 jobs do not run."
+    assert Report("s", (lost, idle), levels=("check",)).verdict == "The state is correct, but 2 jobs are not running."
     assert not Report("s", (lost,)).ok
 
 

@@ -94,7 +94,7 @@ def test_a_case_file_without_its_beginning_is_not_shown_as_whole(case: snapkit.C
 @pytest.mark.parametrize("other", [b"hello\nworld\n", b"hello", b'{"a":1}\n', b"\x1f\x8b\x00\n\x01", BOM])
 def test_a_file_of_another_kind_is_not_reported_as_altered(other: bytes, case: snapkit.Case) -> None:
     case.path.write_bytes(other)
-    with pytest.raises(ChainError, match=r"The file has no line of snapkit\.case\. Name another file\."):
+    with pytest.raises(ChainError, match=r"The file is not in the snapkit\.case format\. Specify another file\."):
         notes(case)
 
 

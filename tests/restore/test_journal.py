@@ -96,7 +96,7 @@ def test_an_incomplete_last_line_is_removed(tmp_path: Path) -> None:
 def test_two_processes_can_not_write_at_once(tmp_path: Path) -> None:
     path = tmp_path / "j"
     written(path)
-    with Journal(path, new=False), pytest.raises(ChainError, match="Another process writes"):
+    with Journal(path, new=False), pytest.raises(ChainError, match="Another process is writing"):
         Journal(path, new=False)
     Journal(path, new=False).close()
 
@@ -248,7 +248,7 @@ def test_the_html_page_is_ascii_and_runs_no_scripts(tmp_path: Path) -> None:
     assert html.isascii()
     assert "<script" not in html
     assert "\x1b" not in html
-    assert "chain of hashes holds" in html
+    assert "hash chain is intact" in html
     (tmp_path / "empty").touch()
     with pytest.raises(ChainError, match="The journal is empty"):
         journal_html(tmp_path / "empty")

@@ -90,7 +90,7 @@ LOST = ["job default/node-exporter", "job payments/payments", "job shop/web"]
 def only_lost(outcome: Outcome) -> bool:
     """Whether the only errors after a restore are jobs whose processes had already ended."""
     if outcome.report is None:  # read from the journal
-        return outcome.state_ok and "The state is right, but" in outcome.message and not outcome.ok
+        return outcome.state_ok and "The state is correct, but" in outcome.message and not outcome.ok
     return set(errors(outcome.report)) <= {"check.job-lost"}
 
 
@@ -655,7 +655,9 @@ def test_after_an_unclear_answer_the_state_decides(status: int, runs: Runs) -> N
     error = RestoreUnclearError("returned 500 for PUT: nonexistent namespace", "x", "", status, "nonexistent namespace")
     outcome = runs.apply(client=failing(runs, error, True))
     event = "returned an error during the restore" if status else "did not respond"
-    result = f"Restored and checked thursday.snap. The server {event}, but the state is right. 3 jobs do not run."
+    result = (
+        f"Restored and checked thursday.snap. The server {event}, but the state is correct. 3 jobs are not running."
+    )
     assert (outcome.status, outcome.message, outcome.state_ok, outcome.ok) == ("restored", result, True, False)
     assert "nonexistent namespace" in outcome.server_error
     assert runs.resume().server_error == outcome.server_error
@@ -1051,7 +1053,7 @@ def test_a_file_that_is_not_a_journal_is_never_changed(runs: Runs) -> None:
     runs.journal.unlink()
     with Journal(runs.journal, who="a@b", new=True) as held:
         held.write("begin", "done")
-        with pytest.raises(ChainError, match="Another process writes"):
+        with pytest.raises(ChainError, match="Another process is writing"):
             runs.apply()
 
 
@@ -1387,7 +1389,7 @@ def test_a_500_answer_after_a_replaced_state_is_recognised(tmp_path: Path) -> No
         outcome = apply(first, planned, odd, journal=tmp_path / "j", **options)
         assert outcome.status == "restored"
         # This server keeps failing to establish its leadership, so it serves reads only now and then.
-        assert "returned an error during the restore, but the state is right" in outcome.message or errors(
+        assert "returned an error during the restore, but the state is correct" in outcome.message or errors(
             outcome.report
         ) == ["check.unreadable"]
         steps = [f"{e.step} {e.event}" for e in read(tmp_path / "j")]

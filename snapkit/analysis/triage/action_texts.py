@@ -1,4 +1,4 @@
-"""Describes actions for the findings of triage: who did what and when, and what it changed."""
+"""Formats actions for triage findings: the token, the time and the changes."""
 
 from __future__ import annotations
 
@@ -25,12 +25,12 @@ from snapkit.schema.codec import EMPTY_MAP, Buffer, GoTime, entries, pick, text_
 from snapkit.schema.credentials import mask_credentials
 from snapkit.snapshot.ids import job_of_run
 
-MOST_LINES = 8  # of the changes of one action
-MOST_NAMES = 10  # of other objects that somebody treated alike
-MOST_STEPS = 12  # of the trail of a token
-MOST_TEXT = 120  # characters of a value
+MAX_LINES = 8  # of the changes of one action
+MAX_NAMES = 10  # of other objects with the same change
+MAX_STEPS = 12  # of the trail of a token
+MAX_LENGTH = 120  # characters of a value
 SECOND = 10**9  # nanoseconds
-CONTEXT = 20  # characters before the place where two long texts differ
+CONTEXT = 20  # characters before the first difference between two long strings
 
 
 class ActionTexts:
@@ -44,34 +44,36 @@ class ActionTexts:
         for rule, action, _ in matches:
             self._suspicious.setdefault(action, set()).update(rule.condition.values_of("Indicators"))
         #: The earliest and the latest possible time of each action.
-        self._windows = dict(zip(cluster.judged, ActionTimes(cluster.snapshots).windows(cluster.judged), strict=True))
+        self._windows = dict(
+            zip(cluster.user_actions, ActionTimes(cluster.snapshots).windows(cluster.user_actions), strict=True)
+        )
 
     def _time(self, action: Action) -> str:
-        """Return the time of an action in words: a moment, or the time between two."""
+        """Return the time of an action as text: a timestamp or a time range."""
         return time_text(*self._windows[action])
 
     def _summary(self, action: Action) -> str:
         return summary(replace(action, detail=self._cluster.detail(action)), self._cluster.tokens)
 
     def trail(self, accessor: str, steps: Sequence[Action], described: Sequence[Action]) -> list[str]:
-        """Return a line for each step in the trail of a token. Of a long one, those around the described actions."""
+        """Return a line for each step in the trail of a token. A long trail is trimmed around `described`."""
         if set(steps) <= set(described):
             return []
-        first = next((place for place, step in enumerate(steps) if step in described), 0)
-        start = max(0, min(first - MOST_STEPS // 3, len(steps) - MOST_STEPS))
-        shown = steps[start : start + MOST_STEPS]
+        first = next((position for position, step in enumerate(steps) if step in described), 0)
+        start = max(0, min(first - MAX_STEPS // 3, len(steps) - MAX_STEPS))
+        shown = steps[start : start + MAX_STEPS]
         part = f", steps {start + 1} to {start + len(shown)} of {len(steps)}" if len(shown) < len(steps) else ""
-        lines = [f'what "{self._cluster.tokens.get(accessor) or accessor[:8]}" did and was given{part}:']
+        lines = [f'actions and grants of "{self._cluster.tokens.get(accessor) or accessor[:8]}"{part}:']
         for step in shown:
-            author = "it"
+            author = "this token"
             if step.accessor != accessor:
-                author = self._author(step) if step.accessor else "somebody"
-            lines.append(f"  {self._time(step)}: {author} {brief(self._summary(step), MOST_TEXT)}")
+                author = self._author(step) if step.accessor else "unknown user"
+            lines.append(f"  {self._time(step)}: {author} {brief(self._summary(step), MAX_LENGTH)}")
         return list(map(plain, lines))
 
     def sentence(self, action: Action) -> str:
         """Return an action with its author, its time, and where a job ran."""
-        author = "Somebody"
+        author = "An unknown user"
         if action.accessor in self._cluster.tokens:
             author = f'"{self._cluster.tokens[action.accessor]}"'
         return f"{author} {self._summary(action)} ({self._time(action)} UTC). {self._where_it_ran(action)}".rstrip()
@@ -79,7 +81,7 @@ class ActionTexts:
     # -- where
 
     def _where_it_ran(self, action: Action) -> str:
-        """Say where a new version or run of a job ran: `It ran on client0 from 2026-11-23 22:08:55 to 22:30:01.`
+        """Return where a job version or run ran: `It ran on client0 from 2026-11-23 22:08:55 to 22:30:01.`
 
         Empty for other actions, and without allocations.
         """
@@ -100,7 +102,7 @@ class ActionTexts:
                     if finished:
                         ends.append(finished)
                     else:
-                        still_running = f", and still ran in {snapshot}"
+                        still_running = f", and was still running in {snapshot}"
         if not starts:
             return "No snapshot shows that it started."
         seconds = (time // 10**9 for time in (min(starts), max(ends, default=0)))
@@ -110,17 +112,17 @@ class ActionTexts:
 
     @cached_property
     def _allocations(self) -> Mapping[tuple[Key, int | None], Sequence[tuple[str, Buffer]]]:
-        """The newest record of each allocation, after the name of its snapshot, by job and index of the version."""
+        """The newest record of each allocation, with the name of its snapshot, by job and JobModifyIndex."""
         newest = {
             key: (s.meta.source, record) for s in self._cluster.snapshots for key, record in s.records("allocs").items()
         }
-        found: dict[tuple[Key, int | None], list[tuple[str, Buffer]]] = defaultdict(list)
+        allocations: dict[tuple[Key, int | None], list[tuple[str, Buffer]]] = defaultdict(list)
         for snapshot, record in newest.values():
             fields = pick(record, {"Namespace": None, "JobID": None, "Job": ("JobModifyIndex",)})
             namespace, job = job_of(fields)
             index = number(dict(entries(fields, b"Job")), "JobModifyIndex")
-            found[(namespace, job_of_run(job)), index].append((snapshot, record))
-        return found
+            allocations[(namespace, job_of_run(job)), index].append((snapshot, record))
+        return allocations
 
     # -- when
 
@@ -132,22 +134,22 @@ class ActionTexts:
         return f"{time_text(earliest, latest)} UTC"
 
     def _time_after(self, first: Action, action: Action) -> str:
-        """Return when an action happened, without the day if a first one happened on the same day."""
+        """Return the time of an action, without the date if `first` has the same date."""
         day = self._time(first)[: len("2026-12-24")]
         return self._time(action).removeprefix(f"{day} ")
 
     # -- who
 
     def who(self, actions: Sequence[Action]) -> str:
-        """Return the tokens that were used, each with what is special about it."""
-        return ", ".join(dict.fromkeys(self._author(action) + self._about_author(action) for action in actions))
+        """Return the tokens that were used, each marked if it is new or a management token."""
+        return ", ".join(dict.fromkeys(self._author(action) + self._author_note(action) for action in actions))
 
     def _author(self, action: Action) -> str:
         if name := self._cluster.tokens.get(action.accessor):
             return f'"{plain(name)}"'
         return plain(action.accessor[:8]) or "unknown"
 
-    def _about_author(self, action: Action) -> str:
+    def _author_note(self, action: Action) -> str:
         """Return ` (new management token, created 2026-12-24 01:54:50)`. Empty for an ordinary token."""
         created = self._created("acl_tokens", (action.accessor,))
         kind = "management token" if action.accessor in self._cluster.management else "token"
@@ -158,7 +160,7 @@ class ActionTexts:
     def _created(self, table: str, key: Key) -> str:
         """Return `, created ` and the time of a new object; "" for others.
 
-        Without an earlier snapshot, only those are new whose creation is suspicious itself.
+        Without a baseline, an object counts as new only if its creation matches a rule.
         """
         creation = self._cluster.created.get((table, key))
         if creation is None or not (self._cluster.baseline or creation in self._suspicious):
@@ -168,7 +170,7 @@ class ActionTexts:
     # -- what
 
     def what(self, actions: Sequence[Action]) -> str:
-        """Return each action, and below it what it changed."""
+        """Return each action, with its changes below it."""
         lines: list[str] = []
         has_one_author = len(set(map(self._author, actions))) == 1
         for action in actions:
@@ -179,20 +181,20 @@ class ActionTexts:
                 line += f" by {self._author(action)}"
             if len(actions) > 1:
                 line += f" ({self._time_after(actions[0], action)})"
-            lines += [line, *(f"  {each}" for each in self._about(action) if each)]
+            lines += [line, *(f"  {each}" for each in self._details(action) if each)]
         return "\n".join(map(plain, lines))
 
     def names_with_times(self, actions: Sequence[Action], first: Action) -> str:
         """Return the objects of actions, each with its time. See `_time_after()` for `first`."""
         names = [f"{name_of(each, self._cluster.tokens)} ({self._time_after(first, each)})" for each in actions]
-        return plain(listed(names, MOST_NAMES))
+        return plain(listed(names, MAX_NAMES))
 
-    def _about(self, action: Action) -> Iterator[str]:
-        """Yield lines about what an action changed, and what is special about it."""
+    def _details(self, action: Action) -> Iterator[str]:
+        """Yield the changes, indicators and context of an action, one line each."""
         changes = self._changes(action)
-        yield from changes[:MOST_LINES]
-        if len(changes) > MOST_LINES:
-            yield f"and {len(changes) - MOST_LINES} more changes"
+        yield from changes[:MAX_LINES]
+        if len(changes) > MAX_LINES:
+            yield f"and {len(changes) - MAX_LINES} more changes"
         yield from self._evidence(action)
         if not self._cluster.is_recent(action):
             yield "This happened before the first snapshot."
@@ -200,17 +202,17 @@ class ActionTexts:
             yield f"It may have had no effect: {action.doubt}"
         yield self._where_it_ran(action)
         if action.put_back:
-            yield "It is again as it was before."
+            yield "It was reverted to an earlier version."
         if self._cluster.deletion_after(action, action.table, action.key) is not None:
             yield "It was deleted later."
         if action.table == "jobs" and (created := self._created("namespaces", action.key[:1])):
-            yield f"The namespace {action.key[0]} is new, too{created}."
+            yield f"The namespace {action.key[0]} is also new{created}."
 
     def _evidence(self, action: Action) -> list[str]:
         """Return the indicators of an action, each after the field that proves it. Those that rules name come first."""
         named = self._suspicious.get(action, set())
         indicators = [each for each in self._finder.indicators(action) if each.id not in SELF_EVIDENT]
-        if not self._cluster.baseline:  # Without an earlier snapshot, nothing is new.
+        if not self._cluster.baseline:  # Without a baseline, nothing is new.
             indicators = [each for each in indicators if each.id in named]
         first: dict[str, None] = {}
         rest: dict[str, None] = {}
@@ -218,33 +220,33 @@ class ActionTexts:
             described = each.described(self._cluster.mask)
             line = f"{_short(each.path)}: {described}" if each.path else described
             (first if each.id in named else rest)[line] = None
-            named = named - {each.id}  # so that many hosts can't push out another indicator
+            named = named - {each.id}  # so that many hosts can't displace another indicator
         lines = list(first | rest)
-        most = max(MOST_LINES, len(first))
-        return lines[:most] + ([f"and {len(lines) - most} more indicators"] if len(lines) > most else [])
+        limit = max(MAX_LINES, len(first))
+        return lines[:limit] + ([f"and {len(lines) - limit} more indicators"] if len(lines) > limit else [])
 
     def _changes(self, action: Action) -> Sequence[str]:
-        """Return a line for each thing that an action changed."""
+        """Return a line for each change of an action."""
         detail = self._cluster.detail(action)
         if action.table == "variables" or action.action in ("scaled", "stopped"):
-            return [detail]  # which says it better than the fields
+            return [detail]  # clearer than a list of fields
         if action.before and action.after:
             if action.table == "acl_policies":
-                return _changed_rights(action.before, action.after) or [detail]
+                return _changed_permissions(action.before, action.after) or [detail]
             return list(self._changed_fields(action))
         if action.table == "jobs" and action.action == "registered":
             return self._programs(action.after)
         if action.action == "created" and not detail:
-            return list(self._first_values(action.table, action.after or EMPTY_MAP))
+            return list(self._initial_values(action.table, action.after or EMPTY_MAP))
         return [detail]
 
     def _programs(self, job: bytes | None) -> Sequence[str]:
-        """Return what a new job runs."""
+        """Return the images and commands of a new job."""
         if job is None:
             return []
-        return [f"{_short(path)}: {brief(value, MOST_TEXT)}" for path, value in programs_of(job, self._cluster.mask)]
+        return [f"{_short(path)}: {brief(value, MAX_LENGTH)}" for path, value in programs_of(job, self._cluster.mask)]
 
-    def _first_values(self, table: str, record: bytes) -> Iterator[str]:
+    def _initial_values(self, table: str, record: bytes) -> Iterator[str]:
         """Yield the fields of a new object as `Description: for tests`."""
         for change in changes_of(table, EMPTY_MAP, record):
             if change.path not in ("ID", "Name"):
@@ -254,7 +256,7 @@ class ActionTexts:
     def _changed_fields(self, action: Action) -> Iterator[str]:
         """Yield the fields that an action changed as `Count: 2 → 4`, or as `Env.KEY changed` if the value is hidden."""
         changes = [change for change in action.changes if change.change != "moved"]
-        # Release numbers are left out if there is anything else, and fields with indicators come first.
+        # Release numbers are omitted if anything else changed, and fields with indicators come first.
         numbers = {each.path for each in changed_settings(action) if each.is_release_number}
         changes = [change for change in changes if change.path not in numbers] or changes
         flagged = {each.path for each in self._finder.indicators(action)}
@@ -267,17 +269,17 @@ class ActionTexts:
         values = change.values(self._cluster.mask)
         if change.is_hidden(self._cluster.mask) or any(isinstance(value, dict | list) for value in values):
             return []
-        was, now = _where_they_differ(*("none" if value in (None, "") else str(value) for value in values))
-        if change.path.endswith("Config.image"):  # of the same repository, the new tag is enough
+        was, now = _trim_to_difference(*("none" if value in (None, "") else str(value) for value in values))
+        if change.path.endswith("Config.image"):  # within one repository, show only the new tag
             now = now.removeprefix(f"{was.rpartition(':')[0]}:")
         return was, now
 
 
-def _changed_rights(before: bytes, after: bytes) -> list[str]:
-    """Return the rights that only one of two versions of a policy gives, in words."""
+def _changed_permissions(before: bytes, after: bytes) -> list[str]:
+    """Describe the permissions that only one of two versions of a policy grants."""
     was, now = (rights_of(policy, explain_acl).split("; ") for policy in (before, after))
-    lost = "; ".join(right for right in was if right not in now)
-    gained = "; ".join(right for right in now if right not in was)
+    lost = "; ".join(permission for permission in was if permission not in now)
+    gained = "; ".join(permission for permission in now if permission not in was)
     if not lost and not gained:
         return []
     if not lost:
@@ -285,7 +287,7 @@ def _changed_rights(before: bytes, after: bytes) -> list[str]:
     if not gained:
         return [f"may no longer {lost}"]
     sides = [f"may {lost}", f"may {gained}"]
-    if sum(map(len, sides)) <= MOST_TEXT:
+    if sum(map(len, sides)) <= MAX_LENGTH:
         return [" → ".join(sides)]
     return [f"before: {sides[0]}", f"now: {sides[1]}"]
 
@@ -295,10 +297,10 @@ def _short(path: str) -> str:
     return re.sub(r'(?:TaskGroups|Tasks)\["[^"]*"\]\.', "", path).removeprefix("Config.")
 
 
-def _where_they_differ(*texts: str) -> list[str]:
-    """Return two texts, cut to the place where they begin to differ if they are long."""
-    alike = takewhile(lambda pair: pair[0] == pair[1], zip(*texts, strict=False))
-    start = len(list(alike)) - CONTEXT
-    if start > 0 and max(map(len, texts)) > MOST_TEXT:
+def _trim_to_difference(*texts: str) -> list[str]:
+    """Return two strings. Long ones are trimmed to start shortly before their first difference."""
+    common_prefix = takewhile(lambda pair: pair[0] == pair[1], zip(*texts, strict=False))
+    start = len(list(common_prefix)) - CONTEXT
+    if start > 0 and max(map(len, texts)) > MAX_LENGTH:
         texts = tuple(f"…{text[start:]}" for text in texts)
-    return [brief(text, MOST_TEXT) for text in texts]
+    return [brief(text, MAX_LENGTH) for text in texts]

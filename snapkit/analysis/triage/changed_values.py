@@ -1,4 +1,4 @@
-"""Says what a changed value of a job or a variable means: another account, ten times as much, or only some tuning."""
+"""Classifies a changed value of a job or a variable: a different account, a tenfold change, or mere tuning."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ import re
 
 from snapkit.analysis.actions import resembles
 
-#: A number, a switch or a level: values that people try out.
+#: A number, a flag or a level: values that users experiment with.
 _TUNING = re.compile(r"[+-]?[\d.]+ ?[a-zA-Z%]{0,3}|[a-zA-Z]{0,12}")
-#: Names of settings that protect something.
+#: Names of security-related settings.
 _SAFEGUARD = re.compile(r"(?i)alert|audit|auth|check|fraud|limit|mfa|monitor|secur|tls|verif")
-#: Names and values of settings that say to whom money goes: IBANs, and addresses of Bitcoin and Ethereum.
+#: Names and values of payment accounts: IBANs, and Bitcoin and Ethereum addresses.
 _ACCOUNT_NAME = re.compile(r"(?i)iban|wallet|payee|beneficiary|bank_?account")
 _ACCOUNT = re.compile(
     r"[A-Z]{2}\d{2}[A-Z0-9]{11,30}|0x[0-9a-fA-F]{40}"
@@ -19,12 +19,12 @@ _ACCOUNT = re.compile(
 
 
 def is_tuning(name: str, *values: str) -> bool:
-    """Whether people often change such a setting to and fro: a number, a switch or a level."""
+    """Whether a setting is a number, a flag or a level, which users often change back and forth."""
     return not _SAFEGUARD.search(name) and all(map(_TUNING.fullmatch, values))
 
 
 def is_other_account(name: str, was: str, now: str) -> bool:
-    """Whether a setting changed from one account number to another. People write an IBAN in groups."""
+    """Whether a setting changed from one account number to another. Spaces, as in an IBAN, are ignored."""
     values = [each.replace(" ", "") for each in (was, now)]
     if values[0] == values[1]:
         return False
@@ -44,7 +44,7 @@ def is_lookalike(was: str, now: str) -> bool:
 
 
 def changed_tenfold(was: str, now: str) -> bool:
-    """Whether two texts differ in their numbers alone, and one of these grew or shrank tenfold or became 0."""
+    """Whether two strings differ only in their numbers, and one of these grew or shrank tenfold or became 0."""
     number = r"\d+(?:\.\d+)?"
     if len(was) > 200 or re.sub(number, "#", was) != re.sub(number, "#", now):
         return False

@@ -1,7 +1,6 @@
-"""Holds a cluster with all actions in it, and says what else happened to the object or the token of an action.
+"""Indexes the actions in a cluster by object and by token.
 
-`new_content`, `job_signs` and `object_signs` look at an action more closely. They compare it with the rest of the
-cluster, which they find here.
+`new_content`, `job_indicators` and `object_indicators` use it to compare an action with the rest of the cluster.
 """
 
 from __future__ import annotations
@@ -17,7 +16,7 @@ from snapkit.analysis.actions.jobs import ALREADY_GONE
 from snapkit.analysis.actions.objects import ROUTINE
 from snapkit.analysis.records.packed import Key, index_of
 from snapkit.analysis.triage.changed_values import is_tuning
-from snapkit.analysis.triage.habits import Habits
+from snapkit.analysis.triage.routines import Routines
 from snapkit.schema.codec import EMPTY_MAP, Buffer, pick
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.keyring import VariableReader
@@ -27,7 +26,7 @@ if TYPE_CHECKING:
 
 
 class ClusterActions:
-    """A cluster with all actions in it."""
+    """The snapshots of a cluster, and the actions derived from them."""
 
     def __init__(self, snapshots: Sequence[Snapshot], log: Log | None, reveal: bool) -> None:
         self.snapshots = snapshots  # the earliest first
@@ -35,63 +34,63 @@ class ClusterActions:
         self.tokens: Mapping[str, str] = names_of_tokens(snapshots, log)  # by AccessorID
         self.mask = mask_of(snapshots, reveal)
         self._variables = VariableReader(snapshots)
-        #: The index of the first snapshot, with which later ones are compared. 0 if there is one snapshot only.
+        #: The Raft index of the first snapshot. 0 if there is no later snapshot to compare with it.
         self.baseline = (snapshots[0].meta.index or 0) if len(snapshots) > 1 else 0
-        #: What people and Nomad did, in order. Secrets are masked, so that rules find the same with and without them.
+        #: User and system actions, in order. Secrets are always masked, so that `reveal` does not affect the rules.
         self.all_actions = find_actions(snapshots, log, routine=True)
         self._revealed: Mapping[Action, str] = {}  # the details of the same actions with secrets, if requested
         if reveal:
             revealed = find_actions(snapshots, log, routine=True, reveal=True)
             self._revealed = {each: same.detail for each, same in zip(self.all_actions, revealed, strict=True)}
-        #: What people did, in order, including what the first snapshot shows.
-        self.judged = list(self._actions_of_people())
-        #: What people did after the baseline, in order.
-        self.actions = list(filter(self.is_recent, self.judged))
+        #: User actions, in order, including those up to the baseline.
+        self.user_actions = list(self._find_user_actions())
+        #: User actions after the baseline, in order.
+        self.actions = list(filter(self.is_recent, self.user_actions))
 
     def is_recent(self, action: Action) -> bool:
         """Whether an action came after the baseline."""
         return action.latest_index > self.baseline
 
-    def _actions_of_people(self) -> Iterator[Action]:
+    def _find_user_actions(self) -> Iterator[Action]:
         for action in self.all_actions:
             if action.action == "touched" and self._may_hide_a_change(action):
-                # Without the records, in which nothing is new.
+                # Drop the records: they contain no change.
                 yield replace(action, action="changed", detail=SAME_CONTENT, before=None, after=None)
             elif action.action not in (*BY_NOMAD, *ROUTINE):
                 yield action
 
     def _may_hide_a_change(self, action: Action) -> bool:
-        """Whether a variable that was written with the same items may have had other ones in between.
+        """Whether a variable that was rewritten with the same items may have had different items in between.
 
-        That is worth a look only if its items are more than numbers and switches, with which people try things out.
+        Variables with only numbers and flags are ignored, because users often experiment with these.
         """
         fields = {"ModifyTime": None, "Lock": None}
         was, now = (pick(record or EMPTY_MAP, fields) for record in (action.before, action.after))
         if was.get(b"Lock") or now.get(b"Lock") or was.get(b"ModifyTime") == now.get(b"ModifyTime"):
-            return False  # taking or releasing its lock also writes a variable
+            return False  # acquiring or releasing its lock also writes a variable
         return not all(is_tuning(*item) for item in self.items(action.after).items())
 
     def detail(self, action: Action) -> str:
-        """Return the details of an action, with secrets if somebody asked for them."""
+        """Return the details of an action, unmasked if `reveal` is set."""
         return self._revealed.get(action, action.detail)
 
     def items(self, variable: Buffer | None) -> Mapping[str, str]:
-        """Return the items of a packed variable; none if they can't be read."""
+        """Return the items of a packed variable; empty if they can't be decrypted."""
         return self._variables.items(variable) or {}
 
     def newest(self, table: str) -> Mapping[Key, Buffer]:
-        """Return the last version of each object of a table that any snapshot has."""
+        """Return the latest version of each object in a table, across all snapshots."""
         return {key: record for snapshot in self.snapshots for key, record in snapshot.records(table).items()}
 
-    # -- what else happened to an object
+    # -- the history of an object
 
     @cached_property
     def history(self) -> Mapping[tuple[str, Key], Sequence[Action]]:
-        """What people did to each object, in order, by table and key."""
-        found = defaultdict(list)
-        for action in self.judged:
-            found[action.table, action.key].append(action)
-        return found
+        """The user actions on each object, in order, by table and key."""
+        actions = defaultdict(list)
+        for action in self.user_actions:
+            actions[action.table, action.key].append(action)
+        return actions
 
     def undone_by(self, revert: Action) -> Action | None:
         """Return the last action before a revert that changed one of the same fields."""
@@ -99,14 +98,14 @@ class ClusterActions:
         earlier = (
             each for each in reversed(self.history[revert.table, revert.key]) if each.latest_index < revert.latest_index
         )
-        alike = (each for each in earlier if each.action == revert.action)
+        candidates = (each for each in earlier if each.action == revert.action)
         if revert.table == "jobs":
-            alike = (each for each in alike if any(change.path in paths for change in each.changes))
-        return next(alike, None)
+            candidates = (each for each in candidates if any(change.path in paths for change in each.changes))
+        return next(candidates, None)
 
     @cached_property
     def created(self) -> Mapping[tuple[str, Key], Action]:
-        """The action that created an object, by table and key. The first snapshot has the other objects."""
+        """The action that created each object after the baseline, by table and key."""
         return {
             (each.table, each.key): each
             for each in self.actions
@@ -120,7 +119,7 @@ class ClusterActions:
         return {(each.table, each.key): each for each in deletions if each.detail != ALREADY_GONE}
 
     def deletion_after(self, action: Action, table: str, key: Key) -> Action | None:
-        """Return the action that deleted an object after another action; None if nobody did."""
+        """Return the action that deleted an object after another action; None if there is none."""
         deletion = self.deletions.get((table, key))
         return deletion if deletion and deletion.latest_index > action.latest_index else None
 
@@ -134,11 +133,11 @@ class ClusterActions:
 
     @cached_property
     def idle(self) -> set[str]:
-        """The AccessorIDs of management tokens that were unused up to the first snapshot, and rarely used later."""
+        """The AccessorIDs of dormant management tokens: unused up to the baseline, and rarely used later."""
         active = {action.accessor for action in self.all_actions if not self.is_recent(action)} - {""}
         if not active:
-            return set()  # then nobody knows who did what
-        routine = Habits((action.accessor, action.between[0]) for action in self.actions)
+            return set()  # no action has a known token
+        routine = Routines((action.accessor, action.between[0]) for action in self.actions)
         unused = {str(key[0]) for key in self.snapshots[0].records("acl_tokens")} & self.management - active
         return {accessor for accessor in unused if accessor not in routine}
 

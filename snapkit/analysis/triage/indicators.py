@@ -1,6 +1,7 @@
 """Defines the indicators: observations about an action that rules refer to by ID.
 
-`traits`, `new_content`, `job_signs`, `object_signs` and `permissions` find them. No rule reads the descriptions.
+`job_contents`, `new_content`, `job_indicators`, `object_indicators` and `permissions` produce them. No rule reads the
+descriptions.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from snapkit.schema.credentials import Mask
 
 #: The ID of each indicator -> its description in findings and in the docs. `{}` stands for the observed value.
 INDICATORS: Mapping[str, str] = {
-    # What a job contains. Reported if it is new in the cluster.
+    # Job content. Reported if it is new in the cluster.
     "driver": "new driver {}",
     "host-driver": "new driver {}, which is not a container runtime",
     "image": "new image {}",
@@ -31,7 +32,7 @@ INDICATORS: Mapping[str, str] = {
     "system-path": "mounts the system path {}",
     "sensitive-path": "refers to the sensitive path {}",
     "download-and-execute": "downloads and executes code",
-    "cryptominer": "names a cryptominer or a mining pool",
+    "cryptominer": "references a cryptominer or a mining pool",
     "reverse-shell": "connects a shell to the network",
     "upload": "uploads data",
     "date-condition": "compares the current date with a fixed value",
@@ -39,11 +40,11 @@ INDICATORS: Mapping[str, str] = {
     "debug-interface": "enables a debug interface",
     "encryption": "encrypts data",
     "permissive-setting": "has a permissive setting",
-    "safeguard-off": "turns off a safeguard",
+    "safeguard-off": "disables a security control",
     "reconnaissance": "runs a reconnaissance command",
     "file-deletion": "deletes files",
-    "management-secret": "holds the secret of the management token {}",
-    "client-secret": "holds the secret of the client token {}",
+    "management-secret": "contains the secret of the management token {}",
+    "client-secret": "contains the secret of the client token {}",
     # How a job or a variable changed.
     "first-version": "is the first version of the job",
     "only-in-allocations": "only its allocations are in a snapshot",
@@ -120,5 +121,5 @@ class Indicator:
 
 
 def public(text: str) -> Excerpt:
-    """Return a value that output shows, such as a name. Credentials in it are still masked."""
+    """Return a non-secret value, such as a name. Credentials in it are still masked."""
     return Excerpt("{}", text, public=True)

@@ -1,4 +1,4 @@
-"""Finds what an action brought into a job or a variable: what the job does now, and whose secrets it holds."""
+"""Finds the content that an action added to a job or a variable: new behavior, new hosts and token secrets."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ from snapkit.analysis.records.packed import Key
 from snapkit.analysis.triage.changed_values import without_numbers
 from snapkit.analysis.triage.context import ClusterActions
 from snapkit.analysis.triage.indicators import HARD_EVIDENCE, Indicator, public
+from snapkit.analysis.triage.job_contents import job_content
 from snapkit.analysis.triage.scripts import indicators_in, is_ip_address
-from snapkit.analysis.triage.traits import traits_of_job
 from snapkit.schema.codec import Buffer, pick, text_field
 from snapkit.snapshot.ids import job_of_run
 
@@ -27,55 +27,55 @@ _MIDDLE = re.compile(rb"-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-")
 
 
 class NewContent:
-    """Finds what actions brought into the jobs and variables of a cluster."""
+    """Finds the content that actions added to the jobs and variables of a cluster."""
 
     def __init__(self, cluster: ClusterActions) -> None:
         self._cluster = cluster
 
-    # -- what a job does, or where a variable leads
+    # -- job content, and hosts in variables
 
-    def traits(self, action: Action) -> Sequence[Indicator]:
-        """Return the traits that a job or a variable has since an action, and that none had at first. See `traits`."""
+    def indicators(self, action: Action) -> Sequence[Indicator]:
+        """Return the content indicators that an action added, and that the baseline lacks. See `job_contents`."""
         if action.table == "variables":
-            return self._new_addresses(action.after)
-        return self._new_traits_of_jobs.get(action, ())
+            return self._new_hosts(action.after)
+        return self._new_job_content.get(action, ())
 
     @cached_property
-    def _new_traits_of_jobs(self) -> Mapping[Action, Sequence[Indicator]]:
-        """The traits of each version or run of a job that the previous version lacked.
+    def _new_job_content(self) -> Mapping[Action, Sequence[Indicator]]:
+        """The content indicators of each job version or run that the previous version lacked.
 
-        Those that the first snapshot has are usual, unless they are hard evidence.
+        Those in the baseline are omitted, unless they are hard evidence.
         """
-        found: dict[Action, Sequence[Indicator]] = {}
-        last: dict[Key, set[Indicator]] = defaultdict(set)  # what the last version of each job and its runs had
-        for action in self._cluster.judged:
+        by_action: dict[Action, Sequence[Indicator]] = {}
+        last: dict[Key, set[Indicator]] = defaultdict(set)  # of the latest version of each job, and its runs
+        for action in self._cluster.user_actions:
             if action.table != "jobs" or action.after is None:
                 continue
             namespace, name = action.key
             job = namespace, job_of_run(str(name))
-            # A scaling or a stop can be all that is left of a job's history.
+            # A scaling or stop action can be the only remaining record of a job's history.
             if action.action not in ("registered", "dispatched") and job in last:
                 continue
-            traits = traits_of_job(action.after)
-            added = [each for each in traits if each not in last[job]]
-            new = [each for each in added if each.id in HARD_EVIDENCE or each not in self._traits_at_first]
-            found[action] = [*new, *(sign for trait in new for sign in self._lookalikes(trait))]
+            content = job_content(action.after)
+            added = [each for each in content if each not in last[job]]
+            new = [each for each in added if each.id in HARD_EVIDENCE or each not in self._baseline_content]
+            by_action[action] = [*new, *(lookalike for indicator in new for lookalike in self._lookalikes(indicator))]
             if action.action == "registered":
-                last[job] = set()  # what a version no longer has is new if it comes back
-            last[job].update(traits)
-        return found
+                last[job] = set()  # content that is removed and added again counts as new
+            last[job].update(content)
+        return by_action
 
     @cached_property
-    def _traits_at_first(self) -> Collection[Indicator]:
-        """The traits of the jobs in the first snapshot; none if there is no later snapshot."""
+    def _baseline_content(self) -> Collection[Indicator]:
+        """The content indicators of the jobs in the first snapshot; empty if there is no later snapshot."""
         tables = ("jobs", "job_versions") if self._cluster.baseline else ()
         jobs = chain(*(self._cluster.snapshots[0].records(table).values() for table in tables))
-        return dict.fromkeys(trait for job in jobs for trait in traits_of_job(bytes(job))).keys()
+        return dict.fromkeys(indicator for job in jobs for indicator in job_content(bytes(job))).keys()
 
-    def _lookalikes(self, trait: Indicator) -> Iterator[Indicator]:
+    def _lookalikes(self, indicator: Indicator) -> Iterator[Indicator]:
         """Yield an indicator for a domain that resembles a known one, or contains the company name of one."""
-        name = trait.value.value
-        if trait.id != "host" or "." not in name or is_ip_address(name):
+        name = indicator.value.value
+        if indicator.id != "host" or "." not in name or is_ip_address(name):
             return
         if len(name) > 253 or name.partition(".")[0] in self._job_names:
             return  # DNS allows 253 characters, and `web.service.consul` is the job `web`
@@ -85,40 +85,40 @@ class NewContent:
                 continue
             matcher = SequenceMatcher(None, name, known.value)
             if matcher.quick_ratio() >= MIN_SIMILARITY and matcher.ratio() >= MIN_SIMILARITY:
-                yield Indicator("lookalike-domain", trait.path, known)
+                yield Indicator("lookalike-domain", indicator.path, known)
             elif len(company) >= MIN_COMPANY and company in name:
-                yield Indicator("company-in-domain", trait.path, known)
+                yield Indicator("company-in-domain", indicator.path, known)
 
     @cached_property
     def _known_domains(self) -> list[Excerpt]:
-        return [each.value for each in self._traits_at_first if each.id == "host" and "." in each.value.value]
+        return [each.value for each in self._baseline_content if each.id == "host" and "." in each.value.value]
 
     @cached_property
     def _job_names(self) -> set[str]:
         return {str(name) for _, name in self._cluster.newest("jobs")}
 
-    def _new_addresses(self, variable: Buffer | None) -> Sequence[Indicator]:
-        """Return the places that a variable names, and that nothing named in the first snapshot.
+    def _new_hosts(self, variable: Buffer | None) -> Sequence[Indicator]:
+        """Return the hosts in a variable that the baseline does not mention.
 
-        Without a later snapshot all of them would be new, and an ordinary address says nothing.
+        Without a baseline all hosts would be new, so none is reported.
         """
         if variable is None or not self._cluster.baseline:
             return []
-        return sorted(self._addresses(variable) - self._addresses_at_first, key=lambda each: each.value.value)
+        return sorted(self._hosts(variable) - self._baseline_hosts, key=lambda each: each.value.value)
 
-    def _addresses(self, variable: Buffer) -> set[Indicator]:
-        """Return the places that the items of a variable name, as traits."""
+    def _hosts(self, variable: Buffer) -> set[Indicator]:
+        """Return an indicator for each host in the items of a variable."""
         items = self._cluster.items(variable).items()
-        found = ((name, each) for name, value in items for each in indicators_in(value))
-        return {Indicator(each.id, name, each.value) for name, each in found if each.id == "host"}
+        indicators = ((name, each) for name, value in items for each in indicators_in(value))
+        return {Indicator(each.id, name, each.value) for name, each in indicators if each.id == "host"}
 
     @cached_property
-    def _addresses_at_first(self) -> set[Indicator]:
-        """The places that the jobs and variables of the first snapshot name."""
+    def _baseline_hosts(self) -> set[Indicator]:
+        """The content indicators and hosts in the jobs and variables of the first snapshot."""
         variables = self._cluster.snapshots[0].records("variables").values()
-        return {*self._traits_at_first, *(address for each in variables for address in self._addresses(each))}
+        return {*self._baseline_content, *(address for each in variables for address in self._hosts(each))}
 
-    # -- secrets of tokens
+    # -- token secrets
 
     def tokens(self, action: Action) -> list[Indicator]:
         """Return the tokens whose secrets an action put into a job or a variable.
@@ -131,13 +131,13 @@ class NewContent:
         return [Indicator(kind, value=public(name)) for kind, name in after.items() if kind not in before]
 
     def _tokens_in(self, table: str, record: bytes | None) -> Mapping[str, str]:
-        """Return the tokens whose secrets stand in a job or in the items of a variable: a name for each indicator."""
+        """Return the tokens whose secrets occur in a job or a variable, as indicator ID -> token name."""
         content = record or b""
         if table == "variables":
             content = "\n".join(self._cluster.items(record).values()).encode()
         # A UUID has 8 digits before its middle, and 12 after it.
-        found = (content[match.start() - 8 : match.end() + 12] for match in _MIDDLE.finditer(content))
-        return dict(self._secrets[secret] for secret in found if secret in self._secrets)
+        uuids = (content[match.start() - 8 : match.end() + 12] for match in _MIDDLE.finditer(content))
+        return dict(self._secrets[secret] for secret in uuids if secret in self._secrets)
 
     @cached_property
     def _secrets(self) -> Mapping[bytes, tuple[str, str]]:

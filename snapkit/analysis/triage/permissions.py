@@ -16,7 +16,7 @@ from snapkit.analysis.triage.indicators import Indicator, public
 from snapkit.errors import SnapshotError
 from snapkit.schema.codec import entries
 
-#: Nomad's names of capabilities that change nothing.
+#: The names of read-only capabilities.
 _READ_ONLY = re.compile(r"(?:^|-)(?:read|readonly|list|parse|plan|save)(?:-|$)")
 
 
@@ -40,7 +40,7 @@ class Permission(NamedTuple):
 
 @lru_cache(maxsize=1_000)
 def acl_of(*policies: bytes | None) -> Acl:
-    """Return what packed policies grant together. A missing or invalid policy grants nothing."""
+    """Return the combined ACL of packed policies. A missing or invalid policy grants nothing."""
     parsed = []
     for policy in policies:
         with suppress(SnapshotError):
@@ -49,39 +49,41 @@ def acl_of(*policies: bytes | None) -> Acl:
 
 
 def gained(was: Acl, now: Acl) -> set[Permission]:
-    """Return what only `now` allows. Wildcards count, and so does a `deny` that was removed."""
-    found = set()
+    """Return the permissions that only `now` grants. Wildcards count, and so does a `deny` that was removed."""
+    permissions = set()
     for scope, new in now.grants.items():
         old = was.grants[scope]
         for name in {*old.by_name, *new.by_name}:
             before, after = (each.by_name[name] if name in each.by_name else each.of(name) for each in (old, new))
-            found |= {Permission(scope, split_name(name)[0], capability) for capability in after - before - {DENY}}
-    return found
+            permissions |= {
+                Permission(scope, split_name(name)[0], capability) for capability in after - before - {DENY}
+            }
+    return permissions
 
 
 def permission_indicators(was: Acl, now: Acl) -> Iterator[Indicator]:
-    """Yield how the permissions of a policy or a role changed."""
-    more, less = gained(was, now), gained(now, was)
+    """Yield indicators for the permission changes of a policy or a role."""
+    added, removed = gained(was, now), gained(now, was)
     observed = {
-        "permission-gained": bool(more),
-        "write-gained": _writes(more),
-        "cluster-wide-gained": any(each.is_cluster_wide for each in more),
-        "exec-gained": any(each.capability in ("alloc-exec", "alloc-node-exec") for each in more),
-        "write-lost": _writes(less) and not _writes(more),
+        "permission-gained": bool(added),
+        "write-gained": _writes(added),
+        "cluster-wide-gained": any(each.is_cluster_wide for each in added),
+        "exec-gained": any(each.capability in ("alloc-exec", "alloc-node-exec") for each in added),
+        "write-lost": _writes(removed) and not _writes(added),
     }
     return (Indicator(id_) for id_, is_observed in observed.items() if is_observed)
 
 
 def workload_indicators(action: Action) -> Iterator[Indicator]:
-    """Yield what a policy that is attached to jobs newly gives them outside their namespace."""
+    """Yield indicators for new permissions that a workload-associated policy grants outside its namespace."""
     attached_before, attached = (
         dict(entries(json_of("acl_policies", policy), "JobACL")) for policy in (action.before, action.after)
     )
     namespace, job = attached.get("Namespace"), attached.get("JobID")
     if not namespace and not job:
         return
-    more = gained(acl_of(action.before if attached_before == attached else None), acl_of(action.after))
-    outside = [each for each in more if each.scope in ("namespace", "variable") and each.name != namespace]
+    added = gained(acl_of(action.before if attached_before == attached else None), acl_of(action.after))
+    outside = [each for each in added if each.scope in ("namespace", "variable") and each.name != namespace]
     workload = public(f"job {namespace}/{job}" if job else f"each job in {namespace}")
     if _writes(each for each in outside if each[:2] == ("namespace", "*")):
         yield Indicator("workload-writes-everywhere", "JobACL", workload)

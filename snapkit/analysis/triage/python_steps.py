@@ -1,4 +1,4 @@
-"""Translates the next command of a rule into Python, for notebooks."""
+"""Translates the suggested command of a rule into Python, for notebooks."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ FILES = "{files}"  # the placeholder for all snapshots
 
 
 def python_step(command: str, values: Mapping[str, str], files: Sequence[str], key: Sequence[object]) -> str:
-    """Return the Python that does what a command does. Empty: there is no translation, as for some users' rules.
+    """Return the Python equivalent of a command. Empty if there is none, as for some user-defined rules.
 
     Args:
         command: The command, with its placeholders.

@@ -1,6 +1,6 @@
-"""Reads the rules of triage: small TOML files that say which actions are suspicious. docs/triage.md explains them.
+"""Loads triage rules: small TOML files that define suspicious actions. See docs/triage.md.
 
-The condition of a rule asks for facts of an action, which `Facts` finds.
+A rule's condition refers to the facts of an action, which `Facts` computes.
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ from snapkit.analysis.records.changed_fields import split_path
 from snapkit.analysis.records.packed import json_of
 from snapkit.analysis.triage.context import ClusterActions
 from snapkit.analysis.triage.indicators import INDICATORS, Indicator
-from snapkit.analysis.triage.job_signs import JobSigns
+from snapkit.analysis.triage.job_indicators import JobIndicators
 from snapkit.analysis.triage.new_content import NewContent
-from snapkit.analysis.triage.object_signs import ObjectSigns
+from snapkit.analysis.triage.object_indicators import ObjectIndicators
 from snapkit.compat import rule_words
 from snapkit.errors import SnapshotError, suggest
 from snapkit.files import open_regular
@@ -35,26 +35,26 @@ from snapkit.text_files import decode
 
 
 class FactFinder:
-    """Finds facts about the actions in a cluster."""
+    """Computes facts about the actions in a cluster."""
 
     def __init__(self, cluster: ClusterActions) -> None:
         self.cluster = cluster
-        self.jobs = JobSigns(cluster)
-        self.objects = ObjectSigns(cluster)
+        self.jobs = JobIndicators(cluster)
+        self.objects = ObjectIndicators(cluster)
         self.content = NewContent(cluster)
         self.indicators = cache(self._indicators)  # rules and several sentences need them
 
     def _indicators(self, action: Action) -> Sequence[Indicator]:
-        signs = self.jobs.of(action) if action.table == "jobs" else self.objects.of(action)
-        return [*self.content.tokens(action), *signs, *self.content.traits(action)]
+        changes = self.jobs.of(action) if action.table == "jobs" else self.objects.of(action)
+        return [*self.content.tokens(action), *changes, *self.content.indicators(action)]
 
     def in_words(self, action: Action, words: Mapping[str, str]) -> list[str]:
-        """Return those indicators of an action that `words` has a text for, with their secrets."""
-        found = [each for each in self.indicators(action) if each.id in words]
-        return [words[each.id].format(path=each.path, value=each.value.real) for each in found]
+        """Format the indicators of an action that have a template in `words`, without masking."""
+        indicators = [each for each in self.indicators(action) if each.id in words]
+        return [words[each.id].format(path=each.path, value=each.value.real) for each in indicators]
 
 
-#: The name of each fact -> how to find it. docs/triage.md explains them.
+#: Fact name -> the function that computes it. See docs/triage.md.
 FACTS: Mapping[str, Callable[[Action, FactFinder], Any]] = {
     "Action": lambda action, _: action.action,
     "Table": lambda action, _: action.table,
@@ -86,19 +86,19 @@ FACTS: Mapping[str, Callable[[Action, FactFinder], Any]] = {
     "Signs": lambda action, find: find.in_words(action, rule_words.SIGNS),
 }
 
-#: What the next command of a rule can name. `file` is the last snapshot that shows what the finding is about.
+#: The placeholders in a rule's `next` command. `file` is the last snapshot that contains the object.
 PLACEHOLDERS = {"file", "files", "first", "last", "table", "key", "name", "token"}
-MAX_RULE = 100_000  # bytes of a rule
-#: The name of a rule's file. Some editors add `.txt`. A file is hidden if its name begins with a dot.
+MAX_RULE_SIZE = 100_000  # bytes
+#: The name of a rule's file. Some editors add `.txt`. Dotfiles are ignored.
 _FILE_NAME = re.compile(r"(?i)([^.].*?)\.toml(?:\.txt)?")
 FIELDS = ("title", "level", "when", "why", "innocent", "next", "needs_baseline", "at_most", "weight")
-#: What people write in place of `true` and `false`.
-WORDS = {"true": True, "yes": True, "on": True, "1": True, "false": False, "no": False, "off": False, "0": False}
+#: The accepted spellings of booleans.
+BOOLEANS = {"true": True, "yes": True, "on": True, "1": True, "false": False, "no": False, "off": False, "0": False}
 EXAMPLE = "docs/triage.md has an example."
 
 
 class Facts(Mapping[str, Any]):
-    """The facts of one action. Each is found when a rule asks for it, and then kept."""
+    """The facts of one action. Each is computed on first access, and cached."""
 
     def __init__(self, action: Action, finder: FactFinder) -> None:
         self._action = action
@@ -111,7 +111,7 @@ class Facts(Mapping[str, Any]):
         return self._known[name]
 
     def __contains__(self, name: object) -> bool:
-        return name in FACTS  # Mapping's own method would find out the value
+        return name in FACTS  # Mapping's own method would compute the value
 
     def __iter__(self) -> Iterator[str]:
         return iter(FACTS)
@@ -122,35 +122,35 @@ class Facts(Mapping[str, Any]):
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """A condition that deserves attention, and the reason."""
+    """A triage rule: a condition on actions, with the texts of its finding."""
 
     id: str  # the name of its file
-    title: str  # what happened, as a sentence for somebody new to Nomad
+    title: str  # what happened, as a sentence for a reader new to Nomad
     level: Severity
-    condition: Condition  # the actions that it is about
+    condition: Condition  # selects the actions
     why: str  # why it matters
-    innocent: str  # what else may explain it
-    next: str  # the next command, with names from `PLACEHOLDERS`
+    innocent: str  # a possible benign cause
+    next: str  # the suggested command, with names from `PLACEHOLDERS`
     needs_baseline: bool = False  # whether it only works with an earlier snapshot to compare with
-    #: The number of objects that it may match between two snapshots. Where it matches more, a tool changed them, and
-    #: the rule is ignored. 0: any number.
+    #: The maximum number of objects that it may match between two snapshots. More matches indicate automation, and
+    #: the rule is ignored there. 0: no limit.
     at_most: int = 0
-    weight: int = 0  # the points that a match adds to the rank of a finding. 0: those of its level
+    weight: int = 0  # the points that a match adds to the rank of a finding. 0: the default for its level
 
     @property
     def is_about_author(self) -> bool:
-        """Whether the rule asks who did something. What was done is the better title."""
+        """Whether the rule tests the author of an action. A rule about the change gives a better title."""
         return not {"TokenIsNew", "TokenWasIdle"}.isdisjoint(self.condition.fields)
 
 
 def load_rules(folder: Path | None = None) -> list[Rule]:
-    """Return the rules of snapkit, or those in a folder. Only use rules that you trust: they suggest commands."""
+    """Return the built-in rules, or those in a directory. Only use rules that you trust: they suggest commands."""
     if folder is None:
         return list(_built_in_rules())
     names = {path: _FILE_NAME.fullmatch(path.name) for path in sorted(folder.iterdir())}
     rules = [_rule(name[1], path.name, _content(path)) for path, name in names.items() if name]
     if not rules:
-        raise SnapshotError("The folder has no rule.", str(folder), "The name of a rule ends in .toml.")
+        raise SnapshotError("The directory contains no rules.", str(folder), "Rule files must end in .toml.")
     return rules
 
 
@@ -162,13 +162,13 @@ def _built_in_rules() -> Sequence[Rule]:
 def _content(path: Path) -> str:
     """Return the text of a rule's file."""
     with open_regular(path, follow_links=True) as file:
-        content = file.read(MAX_RULE + 1)
-    if len(content) > MAX_RULE:
-        raise SnapshotError("The rule is too long.", str(path), EXAMPLE)
+        content = file.read(MAX_RULE_SIZE + 1)
+    if len(content) > MAX_RULE_SIZE:
+        raise SnapshotError("The rule file is too large.", str(path), EXAMPLE)
     try:
         return decode(content)
     except ValueError as error:
-        raise SnapshotError("The rule is not text.", str(path), "Save it as UTF-8.") from error
+        raise SnapshotError("The rule is not a text file.", str(path), "Save it as UTF-8.") from error
 
 
 def _rule(id: str, name: str, content: str) -> Rule:
@@ -177,7 +177,7 @@ def _rule(id: str, name: str, content: str) -> Rule:
         fields = _fields(tomllib.loads(content))
         level = fields["level"]
         if level not in SEVERITIES:
-            raise SnapshotError(f"There is no level {level!r}.", f"rule {name}", f"Use {', '.join(SEVERITIES)}.")
+            raise SnapshotError(f"Unknown level {level!r}.", f"rule {name}", f"Use {', '.join(SEVERITIES)}.")
         return Rule(
             id=id,
             level=level,
@@ -189,56 +189,56 @@ def _rule(id: str, name: str, content: str) -> Rule:
             **{field: str(fields[field]).strip() for field in ("title", "why", "innocent")},
         )
     except tomllib.TOMLDecodeError as error:
-        raise SnapshotError(f"This is not TOML: {error}.", f"rule {name}") from error
+        raise SnapshotError(f"Invalid TOML: {error}.", f"rule {name}") from error
     except KeyError as error:
         raise SnapshotError(f"The field {error} is missing.", f"rule {name}", EXAMPLE) from error
     except (TypeError, ValueError) as error:
-        raise SnapshotError(f"A field has a wrong value ({error}).", f"rule {name}", EXAMPLE) from error
+        raise SnapshotError(f"A field has an invalid value ({error}).", f"rule {name}", EXAMPLE) from error
 
 
 def _fields(document: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the fields of a rule by their names. Raise ValueError if a name is nearly one of them: a typing error."""
+    """Return the fields of a rule by name. Raise ValueError for a likely typo in a name."""
     fields = {}
     for written, value in document.items():
         name = written.lower().replace("-", "_")
         if name not in FIELDS and (similar := get_close_matches(name, FIELDS, 1)):
-            raise ValueError(f"there is no {written}, did you mean {similar[0]}?")
+            raise ValueError(f"unknown field {written}, did you mean {similar[0]}?")
         fields[name] = value
     return fields
 
 
 def _is_true(value: object) -> bool:
-    """Return the meaning of `true`, or of a word for it. Raise ValueError for any other value."""
+    """Parse a boolean. Raise ValueError for any other value."""
     word = str(value).lower()
-    if word not in WORDS:
+    if word not in BOOLEANS:
         raise ValueError(f"{value!r:.40} is neither true nor false")
-    return WORDS[word]
+    return BOOLEANS[word]
 
 
 def _condition(text: str) -> Condition:
-    """Return the condition of a rule. Raise ValueError if it asks for an unknown table, action or indicator."""
+    """Return the condition of a rule. Raise ValueError if it refers to an unknown table, action or indicator."""
     condition = parse_condition(text, FACTS)
     for table in condition.values_of("Table"):
         if table not in BY_TABLE:
-            raise ValueError(f"there is no table {table!r:.40}. {suggest(table, list(BY_TABLE))}")
+            raise ValueError(f"unknown table {table!r:.40}. {suggest(table, list(BY_TABLE))}")
     for action in condition.values_of("Action"):
         if action != action.lower():
-            raise ValueError(f"actions are written in small letters: {action.lower()!r:.40}")
+            raise ValueError(f"actions must be lowercase: {action.lower()!r:.40}")
     condition.fold(_check_indicator, lambda _word, _parts: "")
     return condition
 
 
-def _check_indicator(path: str, sign: str, value: object) -> str:
+def _check_indicator(path: str, operator: str, value: object) -> str:
     """Raise ValueError if a comparison with `Indicators` does not name a known ID."""
-    if path == "Indicators" and sign != "=":
+    if path == "Indicators" and operator != "=":
         raise ValueError("write 'ID' in Indicators")
     if path == "Indicators" and value is not None and value not in INDICATORS:
-        raise ValueError(f"there is no indicator {value!r:.40}. {suggest(str(value), list(INDICATORS))}")
+        raise ValueError(f"unknown indicator {value!r:.40}. {suggest(str(value), list(INDICATORS))}")
     return ""
 
 
 def _valid_command(command: str) -> str:
-    """Return the next command of a rule. Raise ValueError if it has an unknown placeholder."""
+    """Return the `next` command of a rule. Raise ValueError if it has an unknown placeholder."""
     if unknown := set(re.findall(r"{(\w+)}", command)) - PLACEHOLDERS:
-        raise ValueError(f"{{{min(unknown)}}} is unknown")
+        raise ValueError(f"unknown placeholder {{{min(unknown)}}}")
     return command

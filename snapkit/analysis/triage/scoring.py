@@ -1,8 +1,8 @@
-"""Judges how urgent the objects are that rules of triage match, and which tokens are suspicious.
+"""Scores the objects that triage rules match, and identifies suspect tokens.
 
-Severity and rank are separate. Only a rule of the level `error` makes an error. Points decide the rank: each action
-gets those of its rules, and each object those of its worst action. What a suspect token did ranks higher, and routine
-work lower.
+Severity and rank are separate. Only a rule of level `error` produces an error. Points determine the rank: an action
+gets the points of its rules, and an object those of its highest-scoring action. Actions by a suspect token rank higher,
+and routine work lower.
 """
 
 from __future__ import annotations
@@ -15,16 +15,16 @@ from typing import NamedTuple
 
 from snapkit.analysis.actions import Action
 from snapkit.analysis.triage.context import ClusterActions
-from snapkit.analysis.triage.habits import Habits
+from snapkit.analysis.triage.routines import Routines
 from snapkit.analysis.triage.rule_files import Rule
 from snapkit.report.findings import Severity
 
-#: What a rule without a weight adds to the points of each action that it matches.
+#: The default weight of a rule, by level.
 POINTS: dict[Severity, int] = {"error": 4, "warning": 2, "note": 1}
-DISCOUNT = 0.5  # the factor for routine work, and for what the first snapshot already shows
+DISCOUNT = 0.5  # the factor for routine work, and for actions up to the baseline
 MAX_ACTIONS = 4  # actions of an object that its finding describes
 MAX_JOBS = 5  # a token that worked on more jobs is probably a pipeline
-MANY_RULES = 3  # if a token matches so many, all its actions are suspicious
+MANY_RULES = 3  # if a token matches so many, it is a suspect
 
 
 class Match(NamedTuple):
@@ -36,7 +36,7 @@ class Match(NamedTuple):
 
     @property
     def is_hard_evidence(self) -> bool:
-        """Whether it makes an error. An action that may not have happened never does."""
+        """Whether the match produces an error. An uncertain action never does."""
         return self.rule.level == "error" and not self.action.is_unclear and not self.action.doubt
 
     @property
@@ -45,33 +45,33 @@ class Match(NamedTuple):
 
 
 def discounted(matches: Sequence[Match], cluster: ClusterActions) -> list[Match]:
-    """Return matches with a lower factor for what is routine or old. Hard evidence is never discounted."""
-    habits = Habits((_habit(match), match.action.between[0]) for match in matches)
+    """Return matches with a lower factor for routine and baseline actions. Hard evidence is never discounted."""
+    routines = Routines((_activity(match), match.action.between[0]) for match in matches)
     return [
         match._replace(factor=DISCOUNT)
-        if not match.is_hard_evidence and (_habit(match) in habits or not cluster.is_recent(match.action))
+        if not match.is_hard_evidence and (_activity(match) in routines or not cluster.is_recent(match.action))
         else match
         for match in matches
     ]
 
 
-def _habit(match: Match) -> Hashable:
-    """Return what has to recur for a match to be routine: the rule, the token and the object."""
+def _activity(match: Match) -> Hashable:
+    """Return the key that must recur for a match to be routine: the rule, the token and the object."""
     return match.rule.id, match.action.accessor, match.action.table, match.action.key
 
 
 class Urgency(NamedTuple):
-    """How urgent a finding is. A higher one comes first."""
+    """The sort key of a finding. The highest comes first."""
 
     is_error: bool
     points: float
     is_by_suspect: bool
-    rarity: int  # 0 minus the number of findings with this title, so that a rare one comes first
+    rarity: int  # the negated number of findings with this title, so that a rare one comes first
 
 
 @dataclass(frozen=True)
-class Suspicion:
-    """An object that deserves a look, with the rules that match what people did with it."""
+class ObjectScore:
+    """The rule matches on one object, and their score."""
 
     matches: Sequence[Match]  # the one that gives the best title comes first
     rarity: int  # see `Urgency`
@@ -86,7 +86,7 @@ class Suspicion:
 
     @cached_property
     def points(self) -> float:
-        """The points of the worst action, and 1 more if other actions match another rule that is more than a note."""
+        """The points of the highest-scoring action, plus 1 if another action matches a different rule above a note."""
         worst, points = next(iter(self._points_of_actions.items()))
         rules_of_worst = {each.rule.id for each in self.matches if each.action == worst}
         if any(each.points >= POINTS["warning"] and each.rule.id not in rules_of_worst for each in self.matches):
@@ -97,11 +97,11 @@ class Suspicion:
     def described(self) -> Sequence[Match]:
         """The matches that the finding describes: those of the few actions with the most points.
 
-        Versions of a job with less than half the points of the worst action are ordinary work, and are left out.
+        Versions of a job with less than half the highest score are ordinary work, and are omitted.
         """
         points = self._points_of_actions
-        most = max(points.values())
-        worst = [each for each in points if each.action != "registered" or points[each] >= most / 2]
+        highest = max(points.values())
+        worst = [each for each in points if each.action != "registered" or points[each] >= highest / 2]
         shown = {self.matches[0].action, *worst[:MAX_ACTIONS]}
         return [match for match in self.matches if match.action in shown]
 
@@ -120,14 +120,14 @@ class Suspicion:
         return list(dict.fromkeys([*(each.accessor for each in actions), *objects]))
 
     def urgency(self, suspects: set[str]) -> Urgency:
-        """Return how urgent the object is. If a suspicious token is involved, its points count half as much again."""
+        """Return the sort key of the object. If a suspect token is involved, the points are multiplied by 1.5."""
         is_by_suspect = not suspects.isdisjoint(self.tokens)
         points = self.points * (1.5 if is_by_suspect else 1)
         return Urgency(self.matches[0].is_hard_evidence, points, is_by_suspect, self.rarity)
 
 
-def find_suspicions(matches: Iterable[Match]) -> list[Suspicion]:
-    """Return the objects that rules match."""
+def score_objects(matches: Iterable[Match]) -> list[ObjectScore]:
+    """Group the matches by object."""
     objects: dict[tuple[str, tuple[object, ...]], list[Match]] = defaultdict(list)
     for match in matches:
         objects[match.action.table, match.action.key].append(match)
@@ -135,30 +135,29 @@ def find_suspicions(matches: Iterable[Match]) -> list[Suspicion]:
     common = Counter(id for of_object in objects.values() for id in {each.rule.id for each in of_object})
 
     def title_order(match: Match) -> tuple[bool, bool, float, int]:
-        """Prefer hard evidence, then what was done to who did it, then the most points, then the rarest."""
+        """Prefer hard evidence, then rules about the change over rules about its author, then points, then rarity."""
         return not match.is_hard_evidence, match.rule.is_about_author, -match.points, common[match.rule.id]
 
     for of_object in objects.values():
         of_object.sort(key=title_order)
-    return [Suspicion(of_object, rarity=-common[of_object[0].rule.id]) for of_object in objects.values()]
+    return [ObjectScore(of_object, rarity=-common[of_object[0].rule.id]) for of_object in objects.values()]
 
 
-def find_suspects(suspicions: Iterable[Suspicion], cluster: ClusterActions) -> set[str]:
-    """Return the AccessorIDs of suspicious tokens, whose other actions deserve a look, too.
+def find_suspects(scores: Iterable[ObjectScore], cluster: ClusterActions) -> set[str]:
+    """Return the AccessorIDs of suspect tokens, whose other actions also need review.
 
-    These are tokens that did something urgent, those that did many kinds of suspicious things, and management tokens
-    that had done nothing before.
+    These are tokens with an urgent finding, tokens with many kinds of findings, and dormant management tokens.
     """
-    urgent: Counter[str] = Counter()  # the number of objects with which each token did something urgent
-    kinds = defaultdict(set)  # the kinds of suspicious things that each token did: the rules that give the titles
-    for suspicion in suspicions:
-        if suspicion.points >= POINTS["error"]:
-            urgent.update({each.action.accessor for each in suspicion.matches if each.points >= POINTS["warning"]})
-        if suspicion.points >= POINTS["warning"]:
-            rule, action, _ = suspicion.matches[0]
+    urgent: Counter[str] = Counter()  # the number of objects with an urgent finding, by token
+    kinds = defaultdict(set)  # the rules that give the titles of each token's findings
+    for score in scores:
+        if score.points >= POINTS["error"]:
+            urgent.update({each.action.accessor for each in score.matches if each.points >= POINTS["warning"]})
+        if score.points >= POINTS["warning"]:
+            rule, action, _ = score.matches[0]
             kinds[action.accessor].add(rule.id)
     jobs = Counter(accessor for accessor, _ in {(a.accessor, a.key) for a in cluster.actions if a.table == "jobs"})
     # A pipeline works on many jobs. A single urgent finding does not make it a suspect.
-    did_urgent_things = {accessor for accessor, count in urgent.items() if count > 1 or jobs[accessor] <= MAX_JOBS}
-    did_many_things = {accessor for accessor, rules in kinds.items() if len(rules) >= MANY_RULES}
-    return (did_urgent_things | did_many_things | cluster.idle) - {""}
+    with_urgent_findings = {accessor for accessor, count in urgent.items() if count > 1 or jobs[accessor] <= MAX_JOBS}
+    with_many_kinds = {accessor for accessor, rules in kinds.items() if len(rules) >= MANY_RULES}
+    return (with_urgent_findings | with_many_kinds | cluster.idle) - {""}

@@ -1,6 +1,6 @@
-"""Finds indicators in one text: a command line, a script, a configuration file or an environment variable.
+"""Finds indicators in one string: a command line, a script, a configuration file or an environment variable.
 
-Comments are skipped, the name of a program counts only where a command starts, and a setting only with its value.
+Comments are skipped, a program name counts only in command position, and a setting only with its value.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from snapkit.analysis.triage.indicators import Indicator
 MAX_PREFIX = 200  # characters before a program's name that show whether a command starts there
 MAX_MENTIONS = 100  # of a program in one line
 _SHELL = r"(?:ba|da|z)?sh"
-#: An indicator -> the ways to write it in one line. What follows `…` can come anywhere later. `!` starts a command.
+#: Indicator ID -> its one-line signatures. `…` matches any gap. `!` requires command position.
 _SCRIPTS = {
     "download-and-execute": [
         rf"(?:curl|wget|base64 -d)\b…\| ?(?:sudo (?:-\w )?)?(?:/bin/)?(?:{_SHELL}|python3?|perl)\b(?! -[mce])",
@@ -65,7 +65,7 @@ _COMMAND_START = re.compile(
     r"(?:^|[;&|`]|\$\(|\s-c|\b(?:exec|sudo|nohup|then|do))\s{0,40}['\"]?(?:(?:[\w.${}-]{0,60}/){1,9})?$"
 )
 _COMMENT = re.compile(r"\s*(?:#|//)")
-#: A switch with its value, such as `verify: false` or `--auth=none`.
+#: A boolean setting with its value, such as `verify: false` or `--auth=none`.
 _SWITCH = re.compile(r"(?i)[=:] {0,20}[\"']?(?:(true|1|yes|on)|none|off|false|0|no|disabled?)(?![\w./:-])")
 _SWITCH_NAME = re.compile(r"([\w.-]+)[\"']? *$")
 _PERMISSIVE = re.compile(r"(?i)(?:insecure|skip[_-]?(?:tls[_-]?)?verify|no[_-]?auth|allow[_-]?all)$")
@@ -74,7 +74,7 @@ _SAFEGUARD = re.compile(
     r"s?(?:[_.-]?(?:enabled?|disabled?))?$"
 )
 _NEGATION = re.compile(r"(?i)skip|disable|bypass|ignore|insecure|without|(?:^|[_.-])no(?:[_.-]|auth|verify)")
-#: Paths outside a task's own directories: other tasks' secrets, other allocations, other processes, logins.
+#: Paths outside a task's own directories: other tasks' secrets, other allocations, other processes, credentials.
 _SENSITIVE_PATH = re.compile(
     r"\.\./\S{1,100}/secrets\b|\*/secrets\b|/alloc/(?:\*|[0-9a-f]{8}-)|/proc/(?:\d{1,9}|\*)/(?:environ|root|mem)"
     r"|/\.ssh(?![\w.-])|/etc/shadow"
@@ -85,23 +85,23 @@ _IP_ADDRESS = re.compile(r"(?<![\w./-])((?:\d{1,3}\.){3}\d{1,3})(?![\w./-])")
 _LOCAL = re.compile(r"localhost|0\.0\.0\.0|127\.[\d.]+")
 
 
-class _Way(NamedTuple):
-    """One way to write what an indicator stands for."""
+class _Signature(NamedTuple):
+    """A sequence of patterns that identifies an indicator in one line."""
 
     indicator: str
     is_command: bool  # whether the first part is the name of a program
     parts: Sequence[re.Pattern[str]]
 
     @classmethod
-    def parse(cls, indicator: str, way: str) -> _Way:
-        first, *rest = way.split("…")
+    def parse(cls, indicator: str, signature: str) -> _Signature:
+        first, *rest = signature.split("…")
         is_command = first.startswith("!")
         if is_command:
             first = rf"(?:{first[1:]})(?=[\s;&|)`]|$)(?! *[=:])"
         return cls(indicator, is_command, [re.compile(part, re.MULTILINE) for part in (first, *rest)])
 
     def is_in(self, line: str) -> bool:
-        """Whether a line matches all parts in order. A single pattern would backtrack for ever on hostile text."""
+        """Whether a line matches all parts in order. A single regex would backtrack badly on hostile input."""
         first, *rest = self.parts
         mentions = islice(first.finditer(line), MAX_MENTIONS)
         match = next((each for each in mentions if not self.is_command or _starts_command(line, each.start())), None)
@@ -110,22 +110,24 @@ class _Way(NamedTuple):
         return match is not None
 
 
-_WAYS = [_Way.parse(indicator, way) for indicator, ways in _SCRIPTS.items() for way in ways]
+_SIGNATURES = [
+    _Signature.parse(indicator, signature) for indicator, signatures in _SCRIPTS.items() for signature in signatures
+]
 
 
-@lru_cache(maxsize=10_000)  # the versions of a job, its runs and its copies have the same texts
+@lru_cache(maxsize=10_000)  # the versions of a job, its runs and its copies share most strings
 def indicators_in(content: str) -> Sequence[Indicator]:
-    """Return the indicators in a text, without paths. All values that are cut from it are secret."""
+    """Return the indicators in a string, without paths. All extracted values are treated as secrets."""
     lines = [line for line in content.splitlines() if not _COMMENT.match(line)]
     content = "\n".join(lines)
-    found = [Indicator("host", value=Excerpt("{}", name)) for name in domains_in(content)]
-    possible = [way for way in _WAYS if way.parts[0].search(content)]  # most texts match none
-    found += [Indicator(way.indicator) for way in possible if any(map(way.is_in, lines))]
-    found += map(Indicator, _switches(content))
+    indicators = [Indicator("host", value=Excerpt("{}", name)) for name in domains_in(content)]
+    candidates = [signature for signature in _SIGNATURES if signature.parts[0].search(content)]  # usually empty
+    indicators += [Indicator(signature.indicator) for signature in candidates if any(map(signature.is_in, lines))]
+    indicators += map(Indicator, _switches(content))
     if _SENSITIVE_PATH.search(content):
         paths = filter(_SENSITIVE_PATH.search, content.split())
-        found += [Indicator("sensitive-path", value=Excerpt("{}", path)) for path in paths]
-    return tuple(dict.fromkeys(found))
+        indicators += [Indicator("sensitive-path", value=Excerpt("{}", path)) for path in paths]
+    return tuple(dict.fromkeys(indicators))
 
 
 def _starts_command(line: str, position: int) -> bool:
@@ -133,7 +135,7 @@ def _starts_command(line: str, position: int) -> bool:
 
 
 def _switches(content: str) -> Iterator[str]:
-    """Yield the IDs of the indicators for switches. `verify=false` and `skip_verify=true` both turn a check off."""
+    """Yield indicator IDs for boolean settings. `verify=false` and `skip_verify=true` both disable a check."""
     for switch in _SWITCH.finditer(content):
         name = _SWITCH_NAME.search(content, max(0, switch.start() - 80), switch.start())
         if name is None:
@@ -147,13 +149,13 @@ def _switches(content: str) -> Iterator[str]:
 
 
 def domains_in(content: str) -> list[str]:
-    """Return the domains and IP addresses in a text, except for loopback."""
+    """Return the domains and IP addresses in a string, except for loopback."""
     names = (domain(name) for pattern in (_ADDRESS, _HOST_AND_PORT, _IP_ADDRESS) for name in pattern.findall(content))
     return [name for name in names if not _LOCAL.fullmatch(name)]
 
 
 def domain(name: str) -> str:
-    """Return what somebody has to own for a host name: `example.com` for `logs.eu.example.com`. IP addresses stay."""
+    """Return the second-level domain, such as `example.com` for `logs.eu.example.com`. An IP address is unchanged."""
     name = name.partition(":")[0].strip(".").lower()
     if is_ip_address(name):
         return name

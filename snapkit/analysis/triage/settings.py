@@ -1,4 +1,4 @@
-"""Lists the settings that a version of a job changed, and recognizes those that any release changes."""
+"""Lists the settings that a version of a job changed, and recognizes those that change in every release."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ TASKS = "TaskGroups.Tasks"
 _RELEASE_KEY = re.compile(r"(?i)(?:^|[_.-])(?:version|release|tag|commit|build|checksum)(?:[_.-]?(?:id|number|sha))?$")
 #: A version, a build number or a checksum, and not an IP address.
 _RELEASE_VALUE = re.compile(r"(?!(?:\d+\.){3}\d+$)(?=.*\d)(?:\w+[:=])?[\w.+-]{1,128}")
-#: What a release replaces in an address or a text: a version of three numbers, a commit or a checksum.
+#: What a release replaces in a URL or a string: a three-part version, a commit or a checksum.
 _REVISION = re.compile(
     r"(?<![\w.])[vV]?\d+\.\d+\.\d+(?!\.?\d)[\w+-]*"
     r"|\b(?=\w*\d)(?=\w*[a-f])(?:[0-9a-f]{7,12}|[0-9a-f]{32}|[0-9a-f]{40}|[0-9a-f]{64})\b"
@@ -41,7 +41,7 @@ class ChangedSetting(NamedTuple):
 
     @property
     def is_release_number(self) -> bool:
-        """Whether it only numbers the release, as `BUILD` from `41` to `42`."""
+        """Whether it only identifies the release, such as `BUILD` from `41` to `42`."""
         if not self.is_text or not (_RELEASE_KEY.search(self.key) or self.field.endswith("Services.Tags")):
             return False
         return all(map(_RELEASE_VALUE.fullmatch, (self.was, self.now)))
@@ -61,7 +61,7 @@ class ChangedSetting(NamedTuple):
 
 @lru_cache(maxsize=10_000)  # many indicators need the changes of all versions
 def changed_settings(action: Action) -> Sequence[ChangedSetting]:
-    """Return what a new version of a job changed; nothing for other actions."""
+    """Return the settings that a new job version changed; empty for other actions."""
     if action.action != "registered":
         return []
     return [ChangedSetting(each.path, *split_path("jobs", each.path), *each.values(None)) for each in action.changes]

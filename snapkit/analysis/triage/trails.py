@@ -1,4 +1,4 @@
-"""Follows a token: what it did, and what it was given. These steps need not match any rule."""
+"""Builds the audit trail of a token: its actions, and the changes to its permissions. They need not match a rule."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ class Trails:
     def of(self, accessor: str) -> Sequence[Action]:
         """Return the actions by a token, and those on it, its roles and its policies, in order."""
         steps = list(self._by_token.get(accessor, ()))
-        for place in self._grants(accessor):
-            steps += [each for each in self._cluster.history.get(place, ()) if self._cluster.is_recent(each)]
+        for grant in self._grants(accessor):
+            steps += [each for each in self._cluster.history.get(grant, ()) if self._cluster.is_recent(each)]
         return sorted(dict.fromkeys(steps), key=lambda each: each.latest_index)
 
     def _grants(self, accessor: str) -> list[tuple[str, Key]]:
@@ -47,7 +47,7 @@ class Trails:
 
     @cached_property
     def _by_token(self) -> Mapping[str, Sequence[Action]]:
-        found = defaultdict(list)
+        actions = defaultdict(list)
         for action in self._cluster.actions:
-            found[action.accessor].append(action)
-        return found
+            actions[action.accessor].append(action)
+        return actions

@@ -76,9 +76,9 @@ def test_an_altered_or_truncated_audit_log_is_refused(tmp_path: Path) -> None:
     with pytest.raises(ChainError, match=r"This line or the one before it was altered"):
         read(path)
     path.write_bytes(b"".join(whole.splitlines(keepends=True)[:-5]))
-    with pytest.raises(ChainError, match=r"The end of this file was altered or removed"):
+    with pytest.raises(ChainError, match=r"The file is truncated, or its end was altered"):
         append(log(1, 207), path)
-    with pytest.raises(ChainError, match=r"The end of this file was altered or removed"):
+    with pytest.raises(ChainError, match=r"The file is truncated, or its end was altered"):
         read(path)
 
 

@@ -232,12 +232,12 @@ def test_no_finding_is_about_a_rollback_by_nomad(name: str) -> None:
 def test_a_finding_names_what_is_new_around_it() -> None:
     first = report("miner").findings.set_index("Place").loc["jobs/nomad-system/node-health"]
     assert first["Who"] == '"nomad-client-sync" (new management token, created 2026-12-24 01:54:50)'
-    assert "The namespace nomad-system is new, too, created 2026-12-24 01:55:09 to 01:55:28." in first["What"]
+    assert "The namespace nomad-system is also new, created 2026-12-24 01:55:09 to 01:55:28." in first["What"]
 
 
 def test_a_finding_gives_the_right_reason() -> None:
     titles = report("leaver").findings.set_index("Place")["Title"]
-    assert titles["jobs/ops/ledger-backup"] == "A job turns off a safeguard or a health check"
+    assert titles["jobs/ops/ledger-backup"] == "A job disables a security control or a health check"
     assert titles["acl_roles/662238e9-f23e-b479-4967-0ffdda312642"] == "A policy or role lost write access"
     assert titles["scheduler_config"] == "Scheduling was paused, or job registration disabled"
 
@@ -256,7 +256,10 @@ def test_an_iban_in_groups_is_an_account() -> None:
 
 def test_a_token_and_a_console_for_a_job_are_reported_together() -> None:
     status = report("engineer").findings.set_index("Place").loc["jobs/ops/status-page"]
-    assert (status["Severity"], status["Title"]) == ("warning", "A task got access to its workload identity token")
+    assert (status["Severity"], status["Title"]) == (
+        "warning",
+        "A task was given access to its workload identity token",
+    )
     assert "A job enables a debug interface" in status["Also"]
 
 
@@ -292,7 +295,7 @@ def test_a_management_token_that_was_never_used_is_suspicious() -> None:
 
 def test_rotated_passwords_are_no_finding() -> None:
     text = report("borrower").to_text()
-    assert "holds the secret of the management token svc-nightly" in text
+    assert "contains the secret of the management token svc-nightly" in text
     assert "shop/db" not in text
     assert "mailer/smtp" not in text
 

@@ -206,8 +206,8 @@ def test_a_suspect_token_has_a_trail_with_steps_that_match_no_rule():
     steps = [policy("read"), token("bob", "team"), job("plain", by="bob"), variable(), job(by="bob", sh=MINER)]
     [finding] = findings(scheduler(), steps)
     assert [line.split(": ")[1] for line in finding.trail.splitlines()[1:]] == [
-        "somebody created policy team",
-        "somebody created token bob",
-        "it registered job default/plain",
-        "it registered job default/web",
+        "unknown user created policy team",
+        "unknown user created token bob",
+        "this token registered job default/plain",
+        "this token registered job default/web",
     ]

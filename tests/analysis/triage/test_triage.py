@@ -15,11 +15,11 @@ import pytest
 import snapkit
 from snapkit.analysis.actions import Action, time_text
 from snapkit.analysis.triage import load_rules, triage
-from snapkit.analysis.triage.job_signs import _runs_less_often
+from snapkit.analysis.triage.job_contents import without_tag
+from snapkit.analysis.triage.job_indicators import _runs_less_often
 from snapkit.analysis.triage.rule_files import FACTS
-from snapkit.analysis.triage.scoring import MAX_JOBS, Match, Suspicion, find_suspects
+from snapkit.analysis.triage.scoring import MAX_JOBS, Match, ObjectScore, find_suspects
 from snapkit.analysis.triage.scripts import indicators_in
-from snapkit.analysis.triage.traits import without_tag
 from snapkit.errors import SnapshotError
 from snapkit.report.findings import Report
 from tests.analysis.timeline.test_timeline import archive
@@ -38,7 +38,7 @@ def test_the_intrusion_comes_first() -> None:
     report = week()
     errors = [finding for finding in report.finding_list if finding.severity == "error"]
     assert [finding.place for finding in errors] == ["jobs/default/metrics-agent", "acl_policies/anonymous"]
-    assert "It ran on client0, client2 from 2026-11-23 22:08:55, and still ran in " in errors[0].message
+    assert "It ran on client0, client2 from 2026-11-23 22:08:55, and was still running in " in errors[0].message
     assert errors[0].advice == f"snapkit show {WEEK[2]} jobs default/metrics-agent --reveal", "no later one has it"
     assert not report.ok
     assert report.findings["Why"].str.len().min() > 20
@@ -70,12 +70,12 @@ def test_a_finding_says_who_did_what_and_when_in_short_lines() -> None:
         f"  may {forbidden} → may {allowed}",
         "changed policy anonymous (22:09:03 to 22:09:05)",
         f"  may {allowed} → may {forbidden}",
-        "  It is again as it was before.",
+        "  It was reverted to an earlier version.",
     ]
     miner = found.loc["jobs/default/metrics-agent"]
     assert miner["Who"] == '"svc-backup" (new management token, created 2026-11-23 22:08:55)'
     assert "  Env.POOL: new host masked:" in miner["What"]
-    assert "  Env.POOL: names a cryptominer or a mining pool\n" in miner["What"]
+    assert "  Env.POOL: references a cryptominer or a mining pool\n" in miner["What"]
     assert max(len(line) for what in found["What"] for line in what.splitlines()) < 160
 
 
@@ -169,7 +169,7 @@ def test_file_is_the_last_snapshot_that_shows_the_finding(tmp_path: Path) -> Non
 
 @pytest.mark.parametrize(
     ("content", "message"),
-    [("title =", "This is not TOML"), ("title = 'x'", "is missing"), ("level = 'high'", "There is no level 'high'")],
+    [("title =", "Invalid TOML"), ("title = 'x'", "is missing"), ("level = 'high'", "Unknown level 'high'")],
 )
 def test_an_error_in_a_rule_is_named(tmp_path: Path, content: str, message: str) -> None:
     (tmp_path / "bad.toml").write_text(content)
@@ -207,7 +207,7 @@ def test_words_for_true_and_false_are_understood(tmp_path: Path, written: str, i
     [
         ("needs_baseline", "need_baseline", "did you mean needs_baseline"),
         ("baseline = true", "baseline = 'maybe'", "'maybe' is neither true nor false"),
-        ("Action = 'scaled'", "Action = 'Scaled'", "small letters: 'scaled'"),
+        ("Action = 'scaled'", "Action = 'Scaled'", "lowercase: 'scaled'"),
         ("Action = 'scaled'", "Table = 'job'", "Did you mean job"),
     ],
 )
@@ -269,7 +269,7 @@ def test_only_an_open_debug_console_counts(setting: str, is_open: bool) -> None:
 @pytest.mark.parametrize(("jobs", "is_suspicious"), [(1, True), (MAX_JOBS, True), (MAX_JOBS + 1, False)])
 def test_an_urgent_finding_makes_a_token_suspicious_unless_it_is_a_pipeline(jobs: int, is_suspicious: bool) -> None:
     actions = [Action("registered", "jobs", ("default", f"job-{n}"), (0, 9), accessor="ci") for n in range(jobs)]
-    urgent = Suspicion([Match(SimpleNamespace(id="urgent", level="error", weight=0), actions[0])], rarity=-1)
+    urgent = ObjectScore([Match(SimpleNamespace(id="urgent", level="error", weight=0), actions[0])], rarity=-1)
     cluster = SimpleNamespace(actions=actions, idle=set())
     assert find_suspects([urgent], cluster) == ({"ci"} if is_suspicious else set())
 

@@ -1,4 +1,4 @@
-"""Findings of triage: who did what and when, why it matters, and the next command."""
+"""Triage findings: the token, the time, the change, its impact, and a suggested command."""
 
 from __future__ import annotations
 
@@ -17,45 +17,45 @@ if TYPE_CHECKING:
 
     from snapkit.analysis.actions import Action
 
-FIRST = 15  # findings that are listed at first
-MOST_SIGNS = 3  # other titles in the text of a finding
+MAX_FINDINGS = 15  # listed by default
+MAX_TITLES = 3  # of additional rules in the text of a finding
 
 
 @dataclass(frozen=True, slots=True)
-class Lead(Finding):
-    """A finding of triage, with what somebody new to Nomad needs to judge it."""
+class TriageFinding(Finding):
+    """A triage finding, with the context that a reader new to Nomad needs to assess it."""
 
     title: str  # what happened
-    also: str  # what else is suspicious about the same object
+    also: str  # the titles of other rules that match the same object
     why: str  # why it matters
-    innocent: str  # what else may explain it
+    innocent: str  # a possible benign cause
     who: str  # the tokens that were used, in the order of the actions
     when: str  # the time of each action
     what: str  # the actions with what they changed, one line each
-    #: The indexes of the last snapshot before what happened, and of the first one after it.
+    #: The indexes of the last snapshot before the action, and of the first one after it.
     between: tuple[int, int] = field(repr=False)
     #: The IDs of all rules that match, `check` first. Which rule gives the title can change between releases.
     checks: tuple[str, ...] = field(default=(), repr=False)
-    subject: str = field(default="", repr=False)  # the object in words: `job shop/web and 2 more`
+    subject: str = field(default="", repr=False)  # the display name of the object: `job shop/web and 2 more`
     code: str = field(default="", repr=False)  # `advice` as Python. Empty: there is none
     actions: tuple[Action, ...] = field(default=(), repr=False, compare=False)  # those that the finding describes
-    trail: str = field(default="", repr=False)  # what a suspect token did and was given, one line each
+    trail: str = field(default="", repr=False)  # a suspect token's actions and grants, one line each
 
 
 @dataclass(frozen=True, slots=True)
 class Triage(Report):
-    """The objects that deserve attention, the most urgent first."""
+    """The result of triage: the findings, the most urgent first."""
 
-    finding_list: tuple[Lead, ...]
+    finding_list: tuple[TriageFinding, ...]
 
     @property
     def summary(self) -> str:
-        """The number of findings, in words."""
+        """The finding counts, such as `3 findings to review, 1 note`."""
         notes = sum(finding.severity == "note" for finding in self.finding_list)
         urgent = len(self.finding_list) - notes
-        counts = [f"{counted(urgent, 'thing')} to look at"] if urgent else []
+        counts = [f"{counted(urgent, 'finding')} to review"] if urgent else []
         counts += [counted(notes, "note")] if notes else []
-        return ", ".join(counts) or "nothing stands out"
+        return ", ".join(counts) or "no findings"
 
     @property
     def verdict(self) -> str:
@@ -72,16 +72,16 @@ class Triage(Report):
         return typed_frame(names, rows).join(typed_frame({"Checks": "object", "Trail": "str"}, more))
 
     def _repr_html_(self) -> str:
-        return render("triage.html", triage=self, most=FIRST)
+        return render("triage.html", triage=self, limit=MAX_FINDINGS)
 
     def to_text(self, *, details: bool = True, hint: str = "") -> str:
-        """Return the findings for a terminal, each with its evidence, reason and next command.
+        """Return the findings for a terminal, each with its evidence, impact and suggested command.
 
-        Without `details`, only the first ones. `hint` says how to see the others.
+        Without `details`, only the top findings are listed. `hint` explains how to list the rest.
         """
         shown = list(self.finding_list)
         if not details:
-            shown = ([each for each in shown if each.severity != "note"] or shown)[:FIRST]
+            shown = ([each for each in shown if each.severity != "note"] or shown)[:MAX_FINDINGS]
         lines = [f"{self.source}: {self.summary}"]
         for number, each in enumerate(shown, 1):
             lines += ["", f"{number}. {each.severity.upper()}: {each.title}", *_paragraphs(each)]
@@ -90,19 +90,19 @@ class Triage(Report):
         return "".join(f"{plain(line)}\n" for line in lines)
 
 
-def _paragraphs(lead: Lead) -> Iterator[str]:
+def _paragraphs(finding: TriageFinding) -> Iterator[str]:
     """Yield the lines below the title of a finding."""
-    titles = lead.also.rstrip(".").split("; ")
-    if len(titles) > MOST_SIGNS:
-        titles[MOST_SIGNS:] = [f"and {len(titles) - MOST_SIGNS} more"]
+    titles = finding.also.rstrip(".").split("; ")
+    if len(titles) > MAX_TITLES:
+        titles[MAX_TITLES:] = [f"and {len(titles) - MAX_TITLES} more"]
     parts = {
-        "Who:": [lead.who],
-        "When:": [lead.when],
-        "What:": lead.what.split("\n"),
+        "Who:": [finding.who],
+        "When:": [finding.when],
+        "What:": finding.what.split("\n"),
         "Also:": titles,
-        "Trail:": lead.trail.split("\n"),
-        "Why:": [lead.why, f"Possible benign cause: {lead.innocent}"],
-        "Next:": [lead.advice],
+        "Trail:": finding.trail.split("\n"),
+        "Why:": [finding.why, f"Possible benign cause: {finding.innocent}"],
+        "Next:": [finding.advice],
     }
     for label, lines in parts.items():
         for line in filter(None, lines):

@@ -1,4 +1,4 @@
-"""Finds the indicators of actions on tokens, policies, roles, variables and nodes. `job_signs` has those of jobs."""
+"""Finds the indicators of actions on tokens, policies, roles, variables and nodes."""
 
 from __future__ import annotations
 
@@ -17,24 +17,24 @@ from snapkit.analysis.triage.indicators import Indicator, public
 from snapkit.analysis.triage.permissions import acl_of, permission_indicators, workload_indicators
 from snapkit.schema.codec import EMPTY_MAP, maps, pick, text
 
-MANY_TOKENS = 3  # deleted at once, they are no accident
+BULK_DELETION = 3  # tokens deleted between two snapshots
 _NUMBER = re.compile(r"\d+(?:\.\d+)? ?[a-zA-Z%]{0,3}")
-#: Names of items that people replace with random values.
+#: Names of items that are rotated to random values.
 _PASSWORD = re.compile(r"(?i)pass|secret|key|token|pin|credential")
 #: The path of a variable that a template reads.
 _VARIABLE_READ = re.compile(rb'nomadVar "([^"]+)"')
 _META_REFERENCE = re.compile(rb"\$\{meta\.([^{}]*)\}")
 
 
-class TokenTraits(NamedTuple):
-    """A token, as far as it is compared with others."""
+class TokenProfile(NamedTuple):
+    """The attributes by which tokens are compared."""
 
     name: str
-    rights: frozenset[str]  # its type, policies and roles
+    grants: frozenset[str]  # its type, policies and roles
     expires: bool
 
 
-class ObjectSigns:
+class ObjectIndicators:
     """Finds the indicators of actions in one cluster, except for those on jobs."""
 
     def __init__(self, cluster: ClusterActions) -> None:
@@ -47,10 +47,10 @@ class ObjectSigns:
         match action.table, action.action:
             case "variables", "changed":
                 yield from self._of_changed_variable(action)
-            case "variables", "deleted" if self._is_needed(action):
+            case "variables", "deleted" if self._is_in_use(action):
                 yield Indicator("variable-in-use")
             case "acl_roles" | "acl_policies", _:
-                yield from self._of_rights(action)
+                yield from self._of_permissions(action)
             case "acl_tokens", "bootstrapped":
                 yield from self._of_bootstrap(action)
             case "acl_tokens", "created":
@@ -65,16 +65,16 @@ class ObjectSigns:
         if action.detail.endswith(SAME_CONTENT):
             yield Indicator("rewritten")
 
-    # -- rights
+    # -- permissions
 
-    def _of_rights(self, action: Action) -> Iterator[Indicator]:
-        """Yield which permissions a policy or a role gained or lost."""
+    def _of_permissions(self, action: Action) -> Iterator[Indicator]:
+        """Yield indicators for the permissions that a policy or a role gained or lost."""
         yield from permission_indicators(*(self._acl(action.table, each) for each in (action.before, action.after)))
         if action.table == "acl_policies":
             yield from workload_indicators(action)
 
     def _acl(self, table: str, record: bytes | None) -> Acl:
-        """Return what a packed policy or role grants."""
+        """Return the ACL of a packed policy or role."""
         if table == "acl_policies":
             return acl_of(record)
         return acl_of(*(self._policies.get(str(each.get("Name"))) for each in maps(json_of(table, record), "Policies")))
@@ -87,7 +87,7 @@ class ObjectSigns:
     # -- tokens
 
     def _of_bootstrap(self, action: Action) -> Iterator[Indicator]:
-        """Yield whether ACLs were bootstrapped for a second time. The first bootstrap creates the first local token."""
+        """Yield the indicators of a bootstrap reset. The first bootstrap creates the first local token."""
         older_tokens = self._older_tokens(action.latest_index)
         if older_tokens is None or not action.key:
             return
@@ -110,8 +110,8 @@ class ObjectSigns:
         ]
 
     def _of_deleted_token(self, action: Action) -> Iterator[Indicator]:
-        """Yield what is special about the deletion of a token that would never have expired."""
-        if self._lasting_tokens_deleted[action.between] >= MANY_TOKENS:
+        """Yield the indicators for the deletion of a non-expiring token."""
+        if self._non_expiring_deletions[action.between] >= BULK_DELETION:
             yield Indicator("bulk-deletion")
         token = json_of("acl_tokens", action.before)
         is_administrator = token.get("Type") == "management" and (action.table, action.key) not in self._cluster.created
@@ -124,39 +124,39 @@ class ObjectSigns:
         return {self._tokens[key].name for key in self._cluster.snapshots[-1].records("acl_tokens")}
 
     @cached_property
-    def _lasting_tokens_deleted(self) -> Counter[tuple[int, int]]:
-        """The number of deleted tokens that never expire, by the period between two snapshots."""
+    def _non_expiring_deletions(self) -> Counter[tuple[int, int]]:
+        """The number of deleted tokens that never expire, by the interval between two snapshots."""
         deleted = [each for each in self._cluster.actions if (each.table, each.action) == ("acl_tokens", "deleted")]
         return Counter(each.between for each in deleted if not _expires(each.before))
 
     def _of_new_token(self, action: Action) -> Iterator[Indicator]:
-        """Yield how a token differs from others with the same name, or with another number in it."""
-        token = _traits_of_token(action.after)
+        """Yield indicators for how a token differs from others whose names are equal, apart from digits."""
+        token = _token_profile(action.after)
         others = self._other_tokens(action.key, token.name, without_numbers)
         same = self._other_tokens(action.key, token.name, str)
         if same:
             yield Indicator("duplicate-name")
-        has_more = others and all(other.rights < token.rights for other in others)
-        if has_more or any(token.rights - other.rights for other in same):
+        has_more = others and all(other.grants < token.grants for other in others)
+        if has_more or any(token.grants - other.grants for other in same):
             yield Indicator("more-than-namesakes")
         if others and not token.expires and all(other.expires for other in others):
             yield Indicator("outlives-namesakes")
 
     @cached_property
-    def _tokens(self) -> Mapping[Key, TokenTraits]:
-        return {key: _traits_of_token(bytes(record)) for key, record in self._cluster.newest("acl_tokens").items()}
+    def _tokens(self) -> Mapping[Key, TokenProfile]:
+        return {key: _token_profile(bytes(record)) for key, record in self._cluster.newest("acl_tokens").items()}
 
-    def _other_tokens(self, key: Key, name: str, normalize: Callable[[str], str]) -> list[TokenTraits]:
-        """Return the distinct traits of the other tokens whose normalized name equals that of this token."""
+    def _other_tokens(self, key: Key, name: str, normalize: Callable[[str], str]) -> list[TokenProfile]:
+        """Return the distinct profiles of the other tokens whose normalized name equals that of this token."""
         own = self._tokens.get(key)
         if own is not None:
             own = own._replace(name=normalize(own.name))
         counts = self._tokens_by_name(normalize).get(normalize(name), {})
-        return [traits for traits, count in counts.items() if count > 1 or traits != own]
+        return [profile for profile, count in counts.items() if count > 1 or profile != own]
 
-    def _group_tokens(self, normalize: Callable[[str], str]) -> Mapping[str, Mapping[TokenTraits, int]]:
-        """Count the tokens with equal traits by normalized name, such as `pipeline-run-#`."""
-        groups: dict[str, Counter[TokenTraits]] = defaultdict(Counter)
+    def _group_tokens(self, normalize: Callable[[str], str]) -> Mapping[str, Mapping[TokenProfile, int]]:
+        """Count the tokens with equal profiles by normalized name, such as `pipeline-run-#`."""
+        groups: dict[str, Counter[TokenProfile]] = defaultdict(Counter)
         for token in self._tokens.values():
             name = normalize(token.name)
             groups[name][token._replace(name=name)] += 1
@@ -165,7 +165,7 @@ class ObjectSigns:
     # -- variables
 
     def _of_changed_variable(self, action: Action) -> Iterator[Indicator]:
-        """Yield what is suspicious about the new values of a variable's items."""
+        """Yield the indicators for the new values of a variable's items."""
         was, now = (self._cluster.items(record) for record in (action.before, action.after))
         changed = [name for name in now if name in was and was[name] != now[name]]
         is_rotation = changed and was.keys() == now.keys() and all(map(_PASSWORD.search, changed))
@@ -180,22 +180,22 @@ class ObjectSigns:
             if is_number and changed_tenfold(was[name], now[name]):
                 yield Indicator("tenfold", name)
         is_only_tuning = all(is_tuning(name, was[name], now[name]) for name in changed)
-        if action in self._put_back and not is_only_tuning:
+        if action in self._reverts and not is_only_tuning:
             yield Indicator("variable-reverted")
 
     @cached_property
-    def _put_back(self) -> set[Action]:
-        """The actions that gave a variable the items which it had before an earlier change."""
-        found = set()
+    def _reverts(self) -> set[Action]:
+        """The actions that reverted a variable to earlier items."""
+        reverts = set()
         former: dict[Key, list[Mapping[str, str]]] = defaultdict(list)
         for action in self._cluster.actions:
             if action.table == "variables" and action.before is not None:
                 if self._cluster.items(action.after) in former[action.key]:
-                    found.add(action)
+                    reverts.add(action)
                 former[action.key].append(self._cluster.items(action.before))
-        return found
+        return reverts
 
-    def _is_needed(self, action: Action) -> bool:
+    def _is_in_use(self, action: Action) -> bool:
         """Whether a job in the last snapshot reads a variable."""
         if not action.key:
             return False
@@ -231,12 +231,12 @@ class ObjectSigns:
 
 
 def _expires(token: bytes | None) -> bool:
-    """Whether a packed token expires. One that nobody knows may do so."""
+    """Whether a packed token expires. An unknown token is assumed to expire."""
     return token is None or bool(json_of("acl_tokens", token).get("ExpirationTime"))
 
 
-def _traits_of_token(packed: bytes | None) -> TokenTraits:
+def _token_profile(packed: bytes | None) -> TokenProfile:
     token = json_of("acl_tokens", packed)
     roles = [str(role.get("ID")) for role in maps(token, "Roles")]
-    rights = frozenset((str(token.get("Type")), *map(str, token.get("Policies") or ()), *roles))
-    return TokenTraits(str(token.get("Name")), rights, bool(token.get("ExpirationTime")))
+    grants = frozenset((str(token.get("Type")), *map(str, token.get("Policies") or ()), *roles))
+    return TokenProfile(str(token.get("Name")), grants, bool(token.get("ExpirationTime")))

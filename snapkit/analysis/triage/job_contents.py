@@ -1,4 +1,4 @@
-"""Lists what a job contains, as indicators: its drivers, images, hosts and scripts, and its access to secrets."""
+"""Lists the content indicators of a job: its drivers, images, hosts and scripts, and its access to secrets."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ from snapkit.schema.credentials import mask_credentials
 from snapkit.schema.masking import paths_read
 
 _HOST_DRIVERS = ("raw_exec", "exec", "exec2", "java", "qemu")
-#: Options of a driver that open the host to a container.
+#: Driver options that give a container access to the host.
 _HOST_ACCESS = {"privileged": True, "ipc_mode": "host", "pid_mode": "host"}
-#: These values of a driver's options are the same on all Linux machines, and therefore no secret.
+#: These paths are the same on all Linux hosts, so they are not secret.
 _SYSTEM_PATH = re.compile(r"/(?:(?:var/)?run(?:/docker\.sock)?|etc|root|proc|dev)?/?")
 _COMMON_PATH = re.compile(r"/(?:sys|home|var(?:/log|/lib/docker)?)/?")
 _DANGEROUS_CAPABILITY = re.compile(
@@ -28,44 +28,44 @@ _DANGEROUS_CAPABILITY = re.compile(
 
 
 @lru_cache(maxsize=10_000)
-def traits_of_job(packed: bytes | None) -> Sequence[Indicator]:
-    """Return what a packed job contains, each with the first field that has it."""
-    return tuple(dict.fromkeys(traits(json_of("jobs", packed))))
+def job_content(packed: bytes | None) -> Sequence[Indicator]:
+    """Return the content indicators of a packed job, each with the first field in which it occurs."""
+    return tuple(dict.fromkeys(content_indicators(json_of("jobs", packed))))
 
 
-def traits(job: Mapping[str, Any]) -> Iterator[Indicator]:
-    """Yield what a job contains."""
+def content_indicators(job: Mapping[str, Any]) -> Iterator[Indicator]:
+    """Yield the content indicators of a job."""
     for service in services(job):
         if (address := str(service.get("Address") or "")) and "${" not in address:
-            yield Indicator("host", "Services.Address", _cut_from(address, domain(address)))
+            yield Indicator("host", "Services.Address", _excerpt(address, domain(address)))
     for group in maps(job, "TaskGroups"):
         for task in maps(group, "Tasks"):
             path = f'TaskGroups["{group.get("Name")}"].Tasks["{task.get("Name")}"]'
-            yield from _traits_of_driver(task, path)
-            yield from _traits_of_task(task, path)
+            yield from _of_driver(task, path)
+            yield from _of_task(task, path)
     for name, value in entries(job, "Meta"):
         yield from _in_setting(f"Meta.{name}", name, value)
     yield from _in_text("Payload", _payload(job.get("Payload")))
 
 
 def services(job: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
-    """Yield the services that a job offers."""
+    """Yield the services that a job registers."""
     for group in maps(job, "TaskGroups"):
         for part in (group, *maps(group, "Tasks")):
             yield from maps(part, "Services")
 
 
-def _traits_of_driver(task: Mapping[str, Any], path: str) -> Iterator[Indicator]:
+def _of_driver(task: Mapping[str, Any], path: str) -> Iterator[Indicator]:
     config, driver = dict(entries(task, "Config")), str(task.get("Driver"))
     yield Indicator("host-driver" if driver in _HOST_DRIVERS else "driver", f"{path}.Driver", public(driver))
     if task.get("User") in ("root", "0"):
         yield Indicator("root-user", f"{path}.User")
     path += ".Config"
     if isinstance(image := config.get("image"), str):
-        yield Indicator("image", f"{path}.image", _cut_from(image, without_tag(image)))
+        yield Indicator("image", f"{path}.image", _excerpt(image, without_tag(image)))
         registry, slash, _ = image.rpartition("://")[2].partition("/")
         if slash and "." in registry and "${" not in registry:  # `redis:7.2` and `library/redis` name none
-            yield Indicator("host", f"{path}.image", _cut_from(image, domain(registry)))
+            yield Indicator("host", f"{path}.image", _excerpt(image, domain(registry)))
     if config.get("network_mode") == "host":
         yield Indicator("host-network", f"{path}.network_mode")
     for name, value in _HOST_ACCESS.items():
@@ -87,17 +87,17 @@ def _traits_of_driver(task: Mapping[str, Any], path: str) -> Iterator[Indicator]
     yield from _in_text(f"{path}.{options}", " ".join(map(str, words)))
 
 
-def _traits_of_task(task: Mapping[str, Any], path: str) -> Iterator[Indicator]:
+def _of_task(task: Mapping[str, Any], path: str) -> Iterator[Indicator]:
     for source in (str(artifact.get("GetterSource")) for artifact in maps(task, "Artifacts")):
-        yield Indicator("artifact-host", f"{path}.Artifacts", _cut_from(source, host(source)))
+        yield Indicator("artifact-host", f"{path}.Artifacts", _excerpt(source, host(source)))
     for name, value in entries(task, "Env"):
         yield from _in_setting(f"{path}.Env.{name}", name, value)
     for position, template in enumerate(maps(task, "Templates")):
-        content, place = str(template.get("EmbeddedTmpl")), f"{path}.Templates[{position}]"
+        content, template_path = str(template.get("EmbeddedTmpl")), f"{path}.Templates[{position}]"
         delimiters = str(template.get("LeftDelim") or "{{"), str(template.get("RightDelim") or "}}")
         for _, secret in paths_read(content, *delimiters):
-            yield Indicator("secret-path", place, Excerpt("{}", secret, public=True, free_text=True))
-        yield from _in_text(place, content)
+            yield Indicator("secret-path", template_path, Excerpt("{}", secret, public=True, free_text=True))
+        yield from _in_text(template_path, content)
 
 
 def _in_setting(path: str, name: str, value: object) -> list[Indicator]:
@@ -109,8 +109,8 @@ def _in_text(path: str, content: str) -> list[Indicator]:
     return [Indicator(each.id, path, each.value) for each in indicators_in(content)]
 
 
-def _cut_from(whole: str, part: str) -> Excerpt:
-    """Return a part of a field that output shows. It is public unless it is in a credential of this field."""
+def _excerpt(whole: str, part: str) -> Excerpt:
+    """Return an excerpt of an unmasked field. It is public unless it is part of a credential in this field."""
     return Excerpt("{}", part, public=part.lower() in mask_credentials(whole, lambda _: "\0").lower())
 
 

@@ -1,6 +1,6 @@
 """Finds the indicators of actions on jobs.
 
-Most need a comparison with other versions of the job, or with other jobs. What is compared is collected once.
+Most compare a job with its other versions or with other jobs. The data for these comparisons is indexed once.
 """
 
 from __future__ import annotations
@@ -25,24 +25,23 @@ from snapkit.analysis.triage.changed_values import (
     without_numbers,
 )
 from snapkit.analysis.triage.context import ClusterActions, is_first_version
-from snapkit.analysis.triage.habits import Habits
 from snapkit.analysis.triage.indicators import Indicator
+from snapkit.analysis.triage.job_contents import job_content, services
+from snapkit.analysis.triage.routines import Routines
 from snapkit.analysis.triage.settings import TASKS, ChangedSetting, changed_settings
-from snapkit.analysis.triage.traits import services, traits_of_job
 from snapkit.report.text import key_text
 from snapkit.schema.codec import as_list, entries, pick
 
-SEVERAL = 3  # versions or runs of a job that show what is usual
-MANY_VERSIONS = 5  # without a change, of the six that Nomad keeps
-MIN_TEXT = 4  # characters of a value that is looked for in job files and other jobs
-MANY_COPIES = 10  # of a task group
+MIN_SAMPLES = 3  # versions or runs of a job that establish a pattern
+FLOOD_VERSIONS = 5  # without a change, of the six that Nomad keeps
+MIN_LENGTH = 4  # characters of a value that is searched for in job files and other jobs
+HIGH_COUNT = 10  # of a task group
 
 
-class JobSigns:
+class JobIndicators:
     """Finds the indicators of actions on jobs in one cluster."""
 
     def __init__(self, cluster: ClusterActions) -> None:
-        # `actions` has what people did after the first snapshot, `all_actions` also what came before, and Nomad's work.
         self._cluster = cluster
 
     def of(self, action: Action) -> Iterator[Indicator]:
@@ -70,9 +69,9 @@ class JobSigns:
         if self._cluster.is_recent(action):  # These compare with the first snapshot.
             if index_of(action.after, "Priority") > max(self._highest_priority, 50):  # Nomad's default
                 yield Indicator("highest-priority", "Priority")
-            if self._offers_service_of_others(action):
+            if self._reuses_service_name(action):
                 yield Indicator("service-name-taken", "Services.Name")
-        if self._is_idle(action) and self._idle_versions[action.key, action.between] >= MANY_VERSIONS:
+        if self._is_noop(action) and self._noop_versions[action.key, action.between] >= FLOOD_VERSIONS:
             yield Indicator("history-flooded")
 
     def _of_changes(self, action: Action) -> Iterator[Indicator]:
@@ -82,22 +81,22 @@ class JobSigns:
         for change in changes:
             yield from (Indicator(id_, change.path) for id_ in _of_field(change))
             if change.is_text and not change.is_ordinary and not self._is_routine(action, change):
-                yield from (Indicator(id_, change.path) for id_ in self._of_text(action, change, is_release))
+                yield from (Indicator(id_, change.path) for id_ in self._of_string(action, change, is_release))
         for change in unusual:
             yield Indicator("setting-changed", change.path)
             if change.field in (f"{TASKS}.Config.command", f"{TASKS}.Config.entrypoint"):
                 yield Indicator("command-changed", change.path)
         if any(change.field.startswith(f"{TASKS}.Templates") for change in unusual):
-            was = set(traits_of_job(action.before))
-            added = (each for each in traits_of_job(action.after) if each.id == "secret-path" and each not in was)
+            was = set(job_content(action.before))
+            added = (each for each in job_content(action.after) if each.id == "secret-path" and each not in was)
             yield from (Indicator("secret-added", each.path) for each in added)
-        if unusual and not is_release and action in self._by_strangers:
+        if unusual and not is_release and action in self._by_unusual_authors:
             yield Indicator("unusual-author")
 
-    def _of_text(self, action: Action, change: ChangedSetting, is_release: bool) -> Iterator[str]:
-        """Yield the IDs of the indicators of a changed text. `is_release`: the job now runs another release."""
+    def _of_string(self, action: Action, change: ChangedSetting, is_release: bool) -> Iterator[str]:
+        """Yield the IDs of the indicators of a changed string. `is_release`: the version deploys a new release."""
         path, _, key, was, now = change
-        if (action, path) in self._put_back and not is_release and not is_tuning(key, was, now):
+        if (action, path) in self._reverts and not is_release and not is_tuning(key, was, now):
             yield "setting-reverted"
         if is_lookalike(was, now):
             yield "similar-value"
@@ -122,13 +121,13 @@ class JobSigns:
         ]
 
     def _is_routine(self, action: Action, change: ChangedSetting) -> bool:
-        """Whether this token changes this setting of this job again and again."""
-        return (action.key, action.accessor, change.path) in self._habits
+        """Whether this token regularly changes this setting of this job."""
+        return (action.key, action.accessor, change.path) in self._routines
 
     @cached_property
-    def _habits(self) -> Habits:
-        changes = ((action, change) for action in self._cluster.judged for change in changed_settings(action))
-        return Habits(((action.key, action.accessor, change.path), action.between[0]) for action, change in changes)
+    def _routines(self) -> Routines:
+        changes = ((action, change) for action in self._cluster.user_actions for change in changed_settings(action))
+        return Routines(((action.key, action.accessor, change.path), action.between[0]) for action, change in changes)
 
     @cached_property
     def _known_jobs(self) -> set[Key]:
@@ -136,55 +135,55 @@ class JobSigns:
 
     @cached_property
     def _rolled_back(self) -> set[Action]:
-        """The versions of jobs that failed, so that Nomad went back to the one before."""
-        found = set()
+        """The job versions that Nomad auto-reverted after a failed deployment."""
+        versions = set()
         last: dict[Key, Action] = {}  # the newest version of each job
         for action in self._cluster.all_actions:
             if action.action == "registered":
                 last[action.key] = action
             elif action.action == "rolled back" and action.key in last:
-                found.add(last[action.key])
-        return found
+                versions.add(last[action.key])
+        return versions
 
     @cached_property
-    def _by_strangers(self) -> set[Action]:
-        """The versions by a new token, as if `ci` registered the versions 0 to 4 of a job, and `bob` version 5."""
-        found = set()
+    def _by_unusual_authors(self) -> set[Action]:
+        """The versions by an unusual token. Example: `ci` registered versions 0 to 4 of a job, and `bob` version 5."""
+        versions = set()
         authors: dict[Key, Counter[str]] = defaultdict(Counter)  # the number of versions by each token
         for action in self._cluster.all_actions:
             if action.action == "registered" and action.accessor:
                 known = authors[action.key]
-                if action.accessor not in known and len(known) == 1 and known.total() >= SEVERAL:
-                    found.add(action)
+                if action.accessor not in known and len(known) == 1 and known.total() >= MIN_SAMPLES:
+                    versions.add(action)
                 else:
                     known[action.accessor] += 1
-        return found
+        return versions
 
     @cached_property
-    def _put_back(self) -> set[tuple[Action, str]]:
-        """The versions that put a setting back, as from `info` to `debug` and then to `info`, with its path."""
-        found = set()
-        former: dict[tuple[Key, str], set[str]] = defaultdict(set)  # the earlier texts of each setting of a job
+    def _reverts(self) -> set[tuple[Action, str]]:
+        """The versions that reverted a setting, with its path. Example: `info` to `debug`, then back to `info`."""
+        reverts = set()
+        former: dict[tuple[Key, str], set[str]] = defaultdict(set)  # the earlier values of each setting of a job
         for action in self._cluster.actions:
             for path, _, _, was, now in changed_settings(action):
                 if isinstance(now, str) and now in former[action.key, path]:
-                    found.add((action, path))
+                    reverts.add((action, path))
                 if isinstance(was, str):
                     former[action.key, path].add(was)
-        return found
+        return reverts
 
     @cached_property
-    def _idle_versions(self) -> Counter[tuple[Any, ...]]:
-        """The number of versions that changed nothing but metadata, by job and period."""
-        return Counter((action.key, action.between) for action in self._cluster.actions if self._is_idle(action))
+    def _noop_versions(self) -> Counter[tuple[Any, ...]]:
+        """The number of versions that changed nothing but metadata, by job and interval."""
+        return Counter((action.key, action.between) for action in self._cluster.actions if self._is_noop(action))
 
-    def _is_idle(self, action: Action) -> bool:
+    def _is_noop(self, action: Action) -> bool:
         is_update = action.action == "registered" and action.before is not None
         return is_update and all(change.is_metadata for change in changed_settings(action))
 
     def _of_run(self, action: Action) -> Iterator[Indicator]:
-        """Yield the parameters of a run that are ten times as large as usual."""
-        for name, value in _numbers_given(action):
+        """Yield an indicator for each dispatch parameter that is at least ten times the median."""
+        for name, value in _numeric_parameters(action):
             if value >= 10 * self._parameter_medians.get((action.key, name), 0) > 0:
                 yield Indicator("outlier-parameter", f"Meta.{name}")
 
@@ -192,19 +191,19 @@ class JobSigns:
     def _parameter_medians(self) -> Mapping[tuple[Key, str], float]:
         """The median of each numeric dispatch parameter that several runs have, by job and name."""
         numbers = defaultdict(list)
-        for action in self._cluster.judged:
-            for name, value in _numbers_given(action):
+        for action in self._cluster.user_actions:
+            for name, value in _numeric_parameters(action):
                 numbers[action.key, name].append(value)
-        return {parameter: median(values) for parameter, values in numbers.items() if len(values) >= SEVERAL}
+        return {parameter: median(values) for parameter, values in numbers.items() if len(values) >= MIN_SAMPLES}
 
     def _contradicts_job_file(self, action: Action, was: str, now: str) -> bool:
-        """Whether the job file that was submitted has lines of the old value, and none that are new."""
+        """Whether the submitted job file contains lines of the old value, and no new lines."""
         old_lines, lines = (
-            {line.strip() for line in value.splitlines() if len(line.strip()) >= MIN_TEXT} for value in (was, now)
+            {line.strip() for line in value.splitlines() if len(line.strip()) >= MIN_LENGTH} for value in (was, now)
         )
         new_lines = lines - old_lines
         submission = json_of("job_submissions", self._submissions.get((*action.key, action.index)))
-        if not new_lines or submission.get("Format") == "json":  # whose lines are not those of the values
+        if not new_lines or submission.get("Format") == "json":  # JSON escapes the lines of a value
             return False
         job_file = str(submission.get("Source") or "")
         return any(line in job_file for line in old_lines) and not any(line in job_file for line in new_lines)
@@ -222,7 +221,7 @@ class JobSigns:
     # -- other jobs
 
     def is_one_of_several(self, action: Action) -> bool:
-        """Whether several jobs were purged whose names differ from that of this one only in their numbers."""
+        """Whether this job is one of several purged jobs whose names differ only in their digits."""
         return action.table == "jobs" and self._purged_names[without_numbers(key_text(action.key))] > 1
 
     @cached_property
@@ -233,18 +232,18 @@ class JobSigns:
 
     @cached_property
     def _highest_priority(self) -> int:
-        """That of any job in the first snapshot. Without jobs, none stands out: few clusters allow more than 100."""
+        """The highest job priority in the first snapshot. Without jobs it is 100, which few clusters exceed."""
         jobs = self._cluster.snapshots[0].records("jobs").values()
         return max((index_of(job, "Priority") for job in jobs), default=100)
 
-    def _offers_service_of_others(self, action: Action) -> bool:
-        """Whether a job offers a service that only other jobs offered at first."""
-        offered = _services(action.key, action.after)
-        return any(self._providers.get(name) and action.key not in self._providers[name] for name in offered)
+    def _reuses_service_name(self, action: Action) -> bool:
+        """Whether a job registers a service that only other jobs registered in the first snapshot."""
+        names = _services(action.key, action.after)
+        return any(self._providers.get(name) and action.key not in self._providers[name] for name in names)
 
     @cached_property
     def _providers(self) -> Mapping[str, set[Key]]:
-        """The jobs of the first snapshot that offer a service, by its name."""
+        """The jobs of the first snapshot that register a service, by service name."""
         providers = defaultdict(set)
         for key, record in self._cluster.snapshots[0].records("jobs").items():
             for name in _services(key, bytes(record)):
@@ -252,16 +251,16 @@ class JobSigns:
         return providers
 
     def _others_keep_old_value(self, job: Key, name: str, was: str, now: str) -> bool:
-        """Whether other jobs have the old value of a variable in their environment, and none has the new one."""
+        """Whether other jobs have the old value of an environment variable, and none has the new one."""
 
         def other_job_has(value: str) -> bool:
             return any(other != job for other in self._environments.get((name, value), ()))
 
-        return len(was) >= MIN_TEXT and other_job_has(was) and not other_job_has(now)
+        return len(was) >= MIN_LENGTH and other_job_has(was) and not other_job_has(now)
 
     @cached_property
     def _environments(self) -> Mapping[tuple[str, str], set[Key]]:
-        """The jobs that ever had a variable in their environment, by its name and value."""
+        """The jobs that ever set an environment variable, by its name and value."""
         versions = {
             (key, index_of(record, "JobModifyIndex")): record
             for snapshot in self._cluster.snapshots
@@ -275,7 +274,7 @@ class JobSigns:
 
 
 def _of_field(change: ChangedSetting) -> Iterator[str]:
-    """Yield the IDs of the indicators that a change has whatever is usual in the cluster."""
+    """Yield the IDs of the indicators that depend only on the change itself."""
     _, field, key, was, now = change
     if field == TASKS and was is None:
         yield "task-added"
@@ -295,21 +294,22 @@ def _of_field(change: ChangedSetting) -> Iterator[str]:
 
 
 def _of_scaling(action: Action) -> Iterator[Indicator]:
-    """Yield the indicators of a scaling. One that only a Raft log has comes with the two versions of the job."""
+    """Yield the indicators of a scaling action. One from a Raft log has two job versions instead of counts."""
     changed = (each.values(None) for each in action.changes if split_path("jobs", each.path)[0] == "TaskGroups.Count")
     for was, now in [action.counts] if action.counts else changed:
         if not now:
             yield Indicator("scaled-to-zero")
-        elif isinstance(was, int) and isinstance(now, int) and was < MANY_COPIES <= now:
+        elif isinstance(was, int) and isinstance(now, int) and was < HIGH_COUNT <= now:
             yield Indicator("scaled-far-up")
 
 
 def _runs_less_often(was: Any, now: Any) -> bool:
     """Whether a cron expression now has a fixed hour, day or month where it had `*`, and keeps the others."""
-    free_before, free_now = (
-        {place for place, field in enumerate(_cron_fields(schedule)[1:5]) if "*" in field} for schedule in (was, now)
+    wildcards_before, wildcards_now = (
+        {position for position, field in enumerate(_cron_fields(schedule)[1:5]) if "*" in field}
+        for schedule in (was, now)
     )
-    return free_now < free_before
+    return wildcards_now < wildcards_before
 
 
 def _runs_in_few_months(schedule: Any) -> bool:
@@ -319,7 +319,7 @@ def _runs_in_few_months(schedule: Any) -> bool:
 
 
 def _cron_fields(schedule: Any) -> list[str]:
-    """Return the minute, hour, day, month and weekday of a cron expression, perhaps with the year."""
+    """Return the minute, hour, day, month and weekday of a cron expression, and the optional year."""
     text = str(schedule).strip()
     fields = NAMED_SCHEDULES.get(text.lower(), text).split()
     if len(fields) == 7:  # the first one is for seconds
@@ -328,7 +328,7 @@ def _cron_fields(schedule: Any) -> list[str]:
 
 
 def _services(job: Key, record: bytes | None) -> Iterator[str]:
-    """Yield the names by which others find the services of a job. Nomad's own have one in their namespace only."""
+    """Yield the discovery names of a job's services. Those of the Nomad provider are scoped to the namespace."""
     for service in services(json_of("jobs", record)):
         if "${" in str(service.get("Name")):
             continue  # The name differs from job to job.
@@ -338,7 +338,7 @@ def _services(job: Key, record: bytes | None) -> Iterator[str]:
             yield str(service.get("Name"))
 
 
-def _numbers_given(action: Action) -> Iterator[tuple[str, float]]:
+def _numeric_parameters(action: Action) -> Iterator[tuple[str, float]]:
     """Yield the name and value of each number in the metadata of a dispatched run."""
     if action.action == "dispatched":
         for name, value in entries(json_of("jobs", action.after), "Meta"):
