@@ -94,12 +94,18 @@
         const code = `
           import sys
           sys.path[:] = [folder for folder in sys.path if folder not in ("", ".")]
+          from IPython.display import clear_output
           try:
               from snapkit.jupyter.viewer import show, write_notebook
           except ImportError as error:
+              clear_output(wait=True)
               print(f"This kernel can't show snapshots ({error}). Install nomad-snapkit and ipywidgets in its Python.")
           else:
-              display(show(*${JSON.stringify(names)}, view=${JSON.stringify(this.view)}).widget)`;
+              try:
+                  page = show(*${JSON.stringify(names)}, view=${JSON.stringify(this.view)})
+              finally:
+                  clear_output(wait=True)  # "Opening …" and the progress indicator stay until here
+              display(page.widget)`;
         const say = (text) => this._output.model.add({ output_type: "stream", name: "stdout", text });
         this._output.model.clear();
         const sayOpening = () => say(`Opening ${names.join(", ")} …`);
@@ -109,7 +115,6 @@
           if (this.isDisposed) return;
           const shown = outputs.OutputArea.execute(code.replaceAll("\n          ", "\n"), this._output, this._session);
           sayOpening(); // `execute()` has removed it
-          this._output.model.clear(true); // with the first output
           await shown;
         } catch (error) {
           if (!this.isDisposed) say(`The kernel has stopped. ${error.message}`);
