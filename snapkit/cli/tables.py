@@ -223,8 +223,8 @@ def draw_actions(
     times = times or ActionTimes(snapshots)
     parts = {"Action": list(actions)}
     if not in_order:
-        parts = {"Permission changes": [action for action in actions if action.changes_rights]}
-        parts["Other actions"] = [action for action in actions if not action.changes_rights]
+        parts = {"Permission changes": [action for action in actions if action.changes_permissions]}
+        parts["Other actions"] = [action for action in actions if not action.changes_permissions]
     for title, rows in parts.items():
         if rows:
             described = describe_actions(rows, tokens, times)

@@ -235,7 +235,9 @@ class SectionWriter:
         if not self._are_related:
             yield "<p>The snapshots belong to different clusters.</p>"
             return
-        actions = sorted(find_actions_between(self._opened, self.log), key=lambda action: not action.changes_rights)
+        actions = sorted(
+            find_actions_between(self._opened, self.log), key=lambda action: not action.changes_permissions
+        )
         rows = describe_actions(actions, names_of_tokens(self._opened, self.log), ActionTimes(self._opened))
         columns = ("s:Time (UTC)", "s:Token", "Action")
         yield self._table("Permission changes come first", columns, rows, len(actions), self._command_about_all("diff"))

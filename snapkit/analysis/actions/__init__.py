@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 
 from snapkit.analysis.access.scopes import MANAGEMENT, explain, explain_acl
 from snapkit.analysis.actions.ledger import ledger
-from snapkit.analysis.actions.objects import ACL_TABLES, BY_NOMAD, Action, rights_of
+from snapkit.analysis.actions.objects import ACL_TABLES, BY_NOMAD, Action, capabilities_of
 from snapkit.analysis.actions.selection import ALL, Selection
 from snapkit.analysis.records.changed_fields import content_of, describe_changes, describe_programs, noun
 from snapkit.analysis.records.excerpts import Excerpt
@@ -87,7 +87,7 @@ def frame_of(actions: Sequence[Action], tokens: Mapping[str, str], times: Action
     }  # fmt: skip
     rows = [
         (each.time, earliest, latest, tokens.get(each.accessor, ""), each.action, each.table, each.key,
-         summary(each, tokens), each.accessor, each.index, each.changes_rights, each.consequences)
+         summary(each, tokens), each.accessor, each.index, each.changes_permissions, each.consequences)
         for each, (earliest, latest) in zip(actions, times.windows(actions), strict=True)
     ]  # fmt: skip
     return typed_frame(columns, rows)
@@ -265,7 +265,7 @@ def _describe_change(action: Action, mask: Mask) -> str:
     before, after = action.before, action.after
     if after is None:
         return ""
-    if action.changes_rights and before is not None and content_of(before) == content_of(after):
+    if action.changes_permissions and before is not None and content_of(before) == content_of(after):
         return SAME_CONTENT
     if action.table == "acl_policies":
         return _describe_policy(action)
@@ -287,14 +287,14 @@ def _describe_policy(action: Action) -> str:
         subject = "everybody, even without a token,"
     elif workload := _workload_of(action.after):
         subject = f"the tasks of {workload}, and its tokens,"
-    allows = f"{subject} may {rights_of(action.after, explain_acl) or 'do nothing'}"
+    allows = f"{subject} may {capabilities_of(action.after, explain_acl) or 'do nothing'}"
     if action.before is None:
         return allows
-    if rights_of(action.before) == rights_of(action.after):
+    if capabilities_of(action.before) == capabilities_of(action.after):
         if _workload_of(action.before) != _workload_of(action.after):
             return f"{allows} (before: attached to {_workload_of(action.before) or 'no job'})"
         return "same rights as before"
-    return f"{allows} (before: {rights_of(action.before, explain_acl) or 'nothing'})"
+    return f"{allows} (before: {capabilities_of(action.before, explain_acl) or 'nothing'})"
 
 
 def _workload_of(policy: bytes | None) -> str:

@@ -22,7 +22,7 @@ from weakref import WeakKeyDictionary
 
 import numpy as np
 
-from snapkit.analysis.records.packed import MAX_SECONDS, REPLICATED, moment, number, replicates_acls
+from snapkit.analysis.records.packed import MAX_SECONDS, REPLICATED, number, replicates_acls, time_of
 from snapkit.errors import RecordError
 from snapkit.report.frames import TIME, typed_frame
 from snapkit.schema.codec import pick, split_list
@@ -303,7 +303,7 @@ def _pairs_in_table(snapshot: Snapshot, table: str, kinds: Sequence[IndexTimePai
         for kind in kinds:
             if kind.unless and values.get(kind.unless[0].encode()) == kind.unless[1]:
                 continue
-            index, time = number(values, kind.index), moment(values, kind.time) or 0
+            index, time = number(values, kind.index), time_of(values, kind.time) or 0
             if index and 0 < time < _MAX_TIME:
                 yield Pair(index, time, table, key, kind.time)
 
@@ -326,7 +326,7 @@ def _scaling_pairs(snapshot: Snapshot, kind: IndexTimePair) -> Iterator[Pair]:
 def _bounds(snapshot: Snapshot) -> Iterator[Pair]:
     """Yield the pairs that bound a snapshot's records: the creation of the cluster and the time of the snapshot."""
     for record in snapshot.records("cluster_metadata").values():
-        created = moment(pick(record, {"CreateTime": None}), "CreateTime") or 0
+        created = time_of(pick(record, {"CreateTime": None}), "CreateTime") or 0
         if 0 < created < _MAX_TIME:
             # The leader writes this record among the first entries, so its time is after index 1. Records with index 1
             # come from no entry: each server starts with them.

@@ -30,11 +30,11 @@ from snapkit.analysis.records.packed import (
     index_of,
     is_dead,
     job_of,
-    moment,
     number,
     positive,
     scaling_events,
     tagged_jobs,
+    time_of,
     version_tag,
 )
 from snapkit.schema.codec import EMPTY_MAP, NIL, Buffer, pack, pick, split_map, text_field, unpack
@@ -42,7 +42,7 @@ from snapkit.snapshot.actors import job_registrations
 from snapkit.snapshot.ids import RUN, job_of_run
 
 #: The detail of a purge that may have come after garbage collection.
-ALREADY_GONE = "perhaps Nomad had already deleted it, because it had ended"
+ALREADY_COLLECTED = "perhaps Nomad had already deleted it, because it had ended"
 #: The suffix of the detail of a garbage collection that only a Raft log can distinguish from a purge.
 OR_PURGED = ", or somebody purged it"
 #: The trigger that stands for `job-deregister` in the evaluations that garbage collection created.
@@ -105,7 +105,7 @@ class JobActions:
             if record is None or index <= self._period.since or index == index_of(old, "JobModifyIndex"):
                 continue  # it was deleted or restored, or a server only marked it as stable
             fields, before = pick(record, names), self._version_before(job, index)
-            time, parent = moment(fields, "SubmitTime"), text_field(fields.get(b"ParentID"))
+            time, parent = time_of(fields, "SubmitTime"), text_field(fields.get(b"ParentID"))
             run = str(name).removeprefix(parent)  # `/periodic-1766536800` of `backup/periodic-1766536800`
             if parent and RUN.match(run):
                 if index == number(fields, "CreateIndex"):
@@ -148,7 +148,7 @@ class JobActions:
     def _registration(self, job: Key, index: int, record: bytes, before: bytes | None) -> Action:
         time = self._triggers.get((job, index), {}).get("job-scaling")
         if time is None and not kept_submit_time(record, before):
-            time = moment(pick(record, {"SubmitTime": None}), "SubmitTime")
+            time = time_of(pick(record, {"SubmitTime": None}), "SubmitTime")
         version = index_of(record, "Version")
         detail = f"version {version}"
         if (same := self._same_version(job, index, record)) not in (None, version - 1):
@@ -234,7 +234,7 @@ class JobActions:
         """Return when the last known run of a periodic job before a time started, or else when the job was created."""
         launched = self._period.state_before("periodic_launches").get(job, EMPTY_MAP)
         first_version = self._versions[job].get(index_of(version, "CreateIndex"))
-        times = [moment(pick(launched, {"Launch": None}), "Launch") or 0]
+        times = [time_of(pick(launched, {"Launch": None}), "Launch") or 0]
         times.append(min(index_of(first_version, "SubmitTime"), until - 1))  # The name of a run has whole seconds.
         launches = self._launches.get(job, [])
         if earlier := bisect_left(launches, until):
@@ -263,7 +263,7 @@ class JobActions:
         deployment = f"the deployment of version {index_of(before, 'Version')}"
         if failure is not None:
             # Deployments have a time since Nomad 1.10.
-            time = moment(failure, "ModifyTime") or self._times.get((job, "deployment-watcher", index))
+            time = time_of(failure, "ModifyTime") or self._times.get((job, "deployment-watcher", index))
             reason = f"because {deployment} failed"
             if text_field(failure.get(b"StatusDescription")).startswith("Deployment marked as failed"):
                 reason = f"because somebody marked {deployment} as failed"
@@ -312,7 +312,7 @@ class JobActions:
                 # Nomad deletes a dead job together with its evaluations. A purge that comes after that still creates an
                 # evaluation. So if there is no other one, Nomad may have been first.
                 if self._may_be_collected(job, last) and self._evaluations_left[job] == 1:
-                    purge = replace(purge, detail=ALREADY_GONE, is_unclear=True)
+                    purge = replace(purge, detail=ALREADY_COLLECTED, is_unclear=True)
                 yield purge
             elif job not in self._known_jobs and job[1]:
                 registration = self._registrations_of_purged.get(job)
@@ -388,7 +388,7 @@ class JobActions:
                 accessor = ""
                 if not copy.get(b"Version"):  # later versions may keep the token of an earlier one
                     accessor = text_field(copy.get(b"NomadTokenID"))
-                index, time = number(copy, "JobModifyIndex"), moment(copy, "SubmitTime")
+                index, time = number(copy, "JobModifyIndex"), time_of(copy, "SubmitTime")
                 registrations[job] = self._action(
                     "registered", job, f"version {copy.get(b'Version')}, and purged since",
                     index=index, time=time, accessor=accessor, after=bytes(fields["Job"]),
@@ -405,7 +405,7 @@ class JobActions:
                 if index > self._period.since and count is not None and not event.get(b"Error"):
                     detail = f"group {group} from {event.get(b'PreviousCount')} to {count}"
                     message = message_of(text_field(event.get(b"Message")))
-                    scaling = self._action("scaled", key, detail, index=index, time=moment(event, "Time"))
+                    scaling = self._action("scaled", key, detail, index=index, time=time_of(event, "Time"))
                     counts = number(event, "PreviousCount"), number(event, "Count")
                     yield replace(scaling, message=message, counts=counts)
 
@@ -439,7 +439,7 @@ class JobActions:
             trigger, at = text_field(fields.get(b"TriggeredBy")), number(fields, "CreateIndex")
             if trigger == "job-deregister" and is_from_garbage_collection(fields):
                 trigger = _COLLECTION
-            time, version_index = moment(fields, "CreateTime"), number(fields, "JobModifyIndex")
+            time, version_index = time_of(fields, "CreateTime"), number(fields, "JobModifyIndex")
             evaluations.append(_Evaluation(job, trigger, at, time, version_index))
         return sorted(evaluations, key=lambda each: each.at)
 

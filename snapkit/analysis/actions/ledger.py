@@ -238,7 +238,7 @@ def _mark_reverts(actions: Sequence[Action]) -> list[Action]:
     """
     by_object: dict[tuple[str, Key], list[int]] = defaultdict(list)  # positions in `actions`
     for position, action in enumerate(actions):
-        if action.after is not None and (action.changes_rights or action.action == "registered"):
+        if action.after is not None and (action.changes_permissions or action.action == "registered"):
             by_object[action.table, action.key].append(position)
     marked = list(actions)
     for positions in by_object.values():

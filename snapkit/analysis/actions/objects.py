@@ -19,7 +19,7 @@ from snapkit.analysis.actions.root_keys import RootKeys
 from snapkit.analysis.records.changed_fields import changes_of
 from snapkit.analysis.records.excerpts import Excerpt
 from snapkit.analysis.records.field_diff import FieldChange
-from snapkit.analysis.records.packed import REPLICATED, Key, index_of, moment, number, replicates_acls
+from snapkit.analysis.records.packed import REPLICATED, Key, index_of, number, replicates_acls, time_of
 from snapkit.errors import SnapshotError
 from snapkit.schema.codec import EMPTY_MAP, maps, pick, text, text_field, unpack
 from snapkit.schema.types import TYPES
@@ -103,12 +103,12 @@ class Action:
         return index_of(self.after) > (self.index or 0)
 
     @property
-    def changes_rights(self) -> bool:
+    def changes_permissions(self) -> bool:
         """Whether the action changed permissions."""
         return self.table in ACL_TABLES
 
 
-def rights_of(policy: bytes | None, describe: Callable[[Acl], Iterable[str]] = summarize_acl) -> str:
+def capabilities_of(policy: bytes | None, describe: Callable[[Acl], Iterable[str]] = summarize_acl) -> str:
     """Return the capabilities that a packed policy grants, as a string. `describe` formats them."""
     rules = (unpack(policy) or {}).get(b"Rules") if policy is not None else None
     if not isinstance(rules, bytes):
@@ -160,13 +160,13 @@ def _writes(period: Period, table: str, root_keys: RootKeys) -> Iterator[Action]
         before = None if created > period.since else old
         if before is None and key not in _BUILT_IN.get(table, ()) and created not in created_by_nodes:
             is_bootstrap = created == period.last_writes.get("acl_token_bootstrap")  # a row for this one write
-            verb, time = "bootstrapped" if is_bootstrap else "created", moment(fields, "CreateTime")
+            verb, time = "bootstrapped" if is_bootstrap else "created", time_of(fields, "CreateTime")
             yield Action(verb, table, key, period.indexes, index=created or None, time=time, after=new)
         if modified > max(created, period.since) and table not in USER_CREATED_TABLES:
             verb = routine_of(table, before, new, period.series.variables, period.after.meta.taken) or "changed"
             if table == "variables" and before is None and fields.get(b"ModifyTime", 0) == fields.get(b"CreateTime"):
                 verb = "unlocked"  # Every other write sets a new time.
-            time = None if verb == "unlocked" else moment(fields, "ModifyTime")  # unlocking keeps the time
+            time = None if verb == "unlocked" else time_of(fields, "ModifyTime")  # unlocking keeps the time
             action = Action(verb, table, key, period.indexes, index=modified, time=time, before=before, after=new)
             if table == "variables":
                 action = _with_rekeying(action, period.series.variables, root_keys.may_have_reencrypted(new))
@@ -240,7 +240,7 @@ def _had_expired(token: bytes | None, taken: datetime | None) -> bool:
     """Whether a packed token had expired when a snapshot was taken."""
     if token is None or taken is None:
         return False
-    expires = moment(pick(token, {"ExpirationTime": None}), "ExpirationTime")
+    expires = time_of(pick(token, {"ExpirationTime": None}), "ExpirationTime")
     return expires is not None and expires < int(taken.timestamp() * 1000) * 10**6  # snapshot times have milliseconds
 
 
@@ -261,7 +261,7 @@ def node_actions(period: Period) -> Iterator[Action]:
             index, message = number(event, "CreateIndex"), text_field(event.get(b"Message")).lower()
             action = next((verb for substring, verb in _NODE_EVENTS.items() if substring in message), "")
             if action and index > period.since:
-                accessor, time = drains.get((key, index), ""), moment(event, "Timestamp")
+                accessor, time = drains.get((key, index), ""), time_of(event, "Timestamp")
                 yield Action(action, "nodes", key, period.indexes, "", index, time, accessor, after=new)
                 last_change = index
                 was_eligible = action == "made eligible" or (action == "ended the drain of" and _is_eligible(new))

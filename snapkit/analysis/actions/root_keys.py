@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 from snapkit.analysis.actions.periods import Period
 from snapkit.analysis.actions.releases import EARLIEST_AUTOMATIC_ROTATION, is_automatic_rotation
-from snapkit.analysis.records.packed import moment, number
+from snapkit.analysis.records.packed import number, time_of
 from snapkit.schema.codec import pick, text_field
 
 TABLES = ("root_key_meta", "root_keys")  # before 1.9, and since
@@ -52,7 +52,7 @@ class RootKeys:
             is_new = key_id not in known_before and index > self._period.since
             if is_new and previous is not None and not is_automatic_rotation(key, previous):
                 age = number(key, "CreateTime") - number(previous, "CreateTime")
-                yield Rotation(table, key_id, index, moment(key, "CreateTime"), age >= EARLIEST_AUTOMATIC_ROTATION)
+                yield Rotation(table, key_id, index, time_of(key, "CreateTime"), age >= EARLIEST_AUTOMATIC_ROTATION)
             previous = key
 
     def may_have_reencrypted(self, variable: bytes) -> bool:

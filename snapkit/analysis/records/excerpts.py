@@ -31,14 +31,14 @@ class Excerpt:
         """The text with secrets revealed."""
         return self.shown(None)
 
-    def shown(self, mask: Mask, most: int | None = None) -> str:
-        """Return the text for output. The value is truncated to `most` characters after it is masked."""
+    def shown(self, mask: Mask, limit: int | None = None) -> str:
+        """Return the text for output. The value is truncated to `limit` characters after it is masked."""
         value = self.value
         if self.public:
             value = mask_credentials(value, mask, free_text=self.free_text)
         elif value and mask is not None:
             value = mask(value.encode(errors="replace"))
-        return self.words.replace("{}", value if most is None else brief(value, most))
+        return self.words.replace("{}", value if limit is None else brief(value, limit))
 
     def __repr__(self) -> str:
         return self.shown(_MASK)

@@ -66,7 +66,7 @@ def positive(value: Any) -> int:
     return value if isinstance(value, int) and 0 < value < 2**64 else 0
 
 
-def moment(fields: Mapping[bytes, Any], name: str) -> int | None:
+def time_of(fields: Mapping[bytes, Any], name: str) -> int | None:
     """Return a time of an unpacked record in Unix nanoseconds; None if it is not set, not a time, or in seconds."""
     value = fields.get(name.encode())
     if isinstance(value, int) and MAX_SECONDS < value < 2**63:
@@ -101,7 +101,7 @@ class VersionTag(NamedTuple):
 def version_tag(version: Buffer | None) -> VersionTag | None:
     """Return the tag of a packed version of a job, or None."""
     tag = unpack(split_map(version or EMPTY_MAP).get("VersionTag", NIL))
-    return VersionTag(text_field(tag.get(b"Name")), moment(tag, "TaggedTime")) if isinstance(tag, dict) else None
+    return VersionTag(text_field(tag.get(b"Name")), time_of(tag, "TaggedTime")) if isinstance(tag, dict) else None
 
 
 def tagged_jobs(versions: Records) -> set[Key]:

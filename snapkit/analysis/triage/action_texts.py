@@ -11,10 +11,10 @@ from itertools import takewhile
 
 from snapkit.analysis.access.scopes import explain_acl
 from snapkit.analysis.actions import Action, ActionTimes, name_of, summary, time_text
-from snapkit.analysis.actions.objects import rights_of
+from snapkit.analysis.actions.objects import capabilities_of
 from snapkit.analysis.records.changed_fields import changes_of, programs_of
 from snapkit.analysis.records.field_diff import FieldChange
-from snapkit.analysis.records.packed import Key, index_of, job_of, moment, number
+from snapkit.analysis.records.packed import Key, index_of, job_of, number, time_of
 from snapkit.analysis.triage.indicators import SELF_EVIDENT
 from snapkit.analysis.triage.rule_files import FactFinder
 from snapkit.analysis.triage.scoring import Match
@@ -93,8 +93,8 @@ class ActionTexts:
         for snapshot, record in allocations:
             fields = pick(record, {"NodeName": None, "TaskStates": None})
             for _, state in entries(fields, b"TaskStates"):
-                if isinstance(state, dict) and (started := moment(state, "StartedAt")):
-                    finished = moment(state, "FinishedAt")
+                if isinstance(state, dict) and (started := time_of(state, "StartedAt")):
+                    finished = time_of(state, "FinishedAt")
                     if finished and finished < registered:
                         continue
                     nodes.add(mask_credentials(text_field(fields.get(b"NodeName")), self._cluster.mask))
@@ -277,7 +277,7 @@ class ActionTexts:
 
 def _changed_permissions(before: bytes, after: bytes) -> list[str]:
     """Describe the permissions that only one of two versions of a policy grants."""
-    was, now = (rights_of(policy, explain_acl).split("; ") for policy in (before, after))
+    was, now = (capabilities_of(policy, explain_acl).split("; ") for policy in (before, after))
     lost = "; ".join(permission for permission in was if permission not in now)
     gained = "; ".join(permission for permission in now if permission not in was)
     if not lost and not gained:

@@ -12,7 +12,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING
 
 from snapkit.analysis.actions import BY_NOMAD, SAME_CONTENT, Action, find_actions, mask_of, names_of_tokens
-from snapkit.analysis.actions.jobs import ALREADY_GONE
+from snapkit.analysis.actions.jobs import ALREADY_COLLECTED
 from snapkit.analysis.actions.objects import ROUTINE
 from snapkit.analysis.records.packed import Key, index_of
 from snapkit.analysis.triage.changed_values import is_tuning
@@ -116,7 +116,7 @@ class ClusterActions:
     def deletions(self) -> Mapping[tuple[str, Key], Action]:
         """The last action that deleted an object, by table and key."""
         deletions = [each for each in self.actions if each.action in ("deleted", "purged")]
-        return {(each.table, each.key): each for each in deletions if each.detail != ALREADY_GONE}
+        return {(each.table, each.key): each for each in deletions if each.detail != ALREADY_COLLECTED}
 
     def deletion_after(self, action: Action, table: str, key: Key) -> Action | None:
         """Return the action that deleted an object after another action; None if there is none."""

@@ -117,7 +117,7 @@ class Indicator:
 
     def described(self, mask: Mask) -> str:
         """Return the description with the value, without the path."""
-        return replace(self.value, words=INDICATORS[self.id]).shown(mask, most=120)
+        return replace(self.value, words=INDICATORS[self.id]).shown(mask, limit=120)
 
 
 def public(text: str) -> Excerpt:

@@ -13,7 +13,7 @@ from statistics import median
 from typing import Any
 
 from snapkit.analysis.actions import Action
-from snapkit.analysis.actions.jobs import ALREADY_GONE
+from snapkit.analysis.actions.jobs import ALREADY_COLLECTED
 from snapkit.analysis.health.schedule import NAMED_SCHEDULES
 from snapkit.analysis.records.changed_fields import programs_of, split_path
 from snapkit.analysis.records.packed import Key, index_of, job_of, json_of, number
@@ -54,7 +54,7 @@ class JobIndicators:
                 yield from self._of_run(action)
             case "scaled":
                 yield from _of_scaling(action)
-            case "purged" if action.detail == ALREADY_GONE:
+            case "purged" if action.detail == ALREADY_COLLECTED:
                 yield Indicator("already-ended")
 
     def _of_version(self, action: Action) -> Iterator[Indicator]:

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from snapkit.analysis.actions import Action, name_of
-from snapkit.analysis.actions.objects import rights_of
+from snapkit.analysis.actions.objects import capabilities_of
 from snapkit.analysis.records.changed_fields import split_path
 from snapkit.analysis.records.packed import json_of
 from snapkit.analysis.triage.context import ClusterActions
@@ -65,8 +65,8 @@ FACTS: Mapping[str, Callable[[Action, FactFinder], Any]] = {
     "Message": lambda action, _: action.message.value if action.message else "",
     "Unclear": lambda action, _: action.is_unclear or bool(action.doubt),
     "Detail": lambda action, _: action.detail,
-    "Allows": lambda action, _: rights_of(action.after) if action.table == "acl_policies" else "",
-    "Allowed": lambda action, _: rights_of(action.before) if action.table == "acl_policies" else "",
+    "Allows": lambda action, _: capabilities_of(action.after) if action.table == "acl_policies" else "",
+    "Allowed": lambda action, _: capabilities_of(action.before) if action.table == "acl_policies" else "",
     "PutBack": lambda action, _: action.put_back,
     "OneOfSeveral": lambda action, find: find.jobs.is_one_of_several(action),
     "Unseen": lambda action, _: not action.key or (action.before is None and action.after is None),
