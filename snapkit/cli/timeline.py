@@ -191,10 +191,10 @@ def _events(snapshots: Sequence[Snapshot], filters: Filters) -> pd.DataFrame:
 
 def _write(events: pd.DataFrame, output: Path, fmt: str | None, overwrite: bool, json_: bool) -> None:
     from snapkit.analysis.timeline import write
-    from snapkit.charts.chart import PICTURES
+    from snapkit.charts.chart import IMAGE_SUFFIXES
     from snapkit.charts.frames import timeline_chart
 
-    if fmt is None and output.suffix.lower() in PICTURES:
+    if fmt is None and output.suffix.lower() in IMAGE_SUFFIXES:
         timeline_chart(events).save(output, overwrite=overwrite)
     else:
         write(events, output, format=fmt, overwrite=overwrite)
