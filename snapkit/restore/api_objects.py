@@ -39,7 +39,7 @@ _DEFAULTS = {
 _IMPLIED_CONSTRAINT = {"LTarget": "${attr.nomad.version}", "RTarget": ">= 1.7.0-a", "Operand": "semver"}
 
 _ONLY_JOB_FILE = "source of version "  # the origin of a job of which only the job file is left
-REDACTED = "redacted"  # the server shows this in place of an auth method's secrets
+REDACTED = "redacted"  # the server shows this instead of an auth method's secrets
 
 
 @dataclass(frozen=True, slots=True)

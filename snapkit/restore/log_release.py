@@ -70,7 +70,7 @@ def _release_of(nomad: str) -> str:
 
 #: The types of requests whose fields differ between releases, and how many requests are read.
 SAMPLED, SAMPLES = ("JobRegister", "NodeRegister", "ACLTokenUpsert", "EvalUpdate"), 16
-#: A setting of the scheduler that servers write from this release on, even if nobody set it.
+#: A setting of the scheduler that servers write from this release on, even if it is not configured.
 SETTING, SETTING_SINCE = b"NodeLimitForFeasibilityChecks", "2.0.1"
 
 

@@ -146,16 +146,16 @@ def _token_after(inputs: PreflightInputs, backup: Snapshot) -> Finding:
     return token_lost.finding(f"token {accessor}", message)
 
 
-def _disk(live: Snapshot | None, folder: Path) -> Iterator[Finding]:
+def _disk(live: Snapshot | None, directory: Path) -> Iterator[Finding]:
     check = CHECKS["preflight.disk"]
     try:
-        free = shutil.disk_usage(folder).free
+        free = shutil.disk_usage(directory).free
     except OSError as error:
-        yield check.finding(str(folder), f"The directory is not writable ({error.strerror}).")
+        yield check.finding(str(directory), f"The directory is not writable ({error.strerror}).")
         return
     if live is not None and free < live.meta.size:  # an upper bound: the file is compressed
         message = f"{free:,} bytes are free, and the current state has up to {live.meta.size:,}."
-        yield check.finding(str(folder), message)
+        yield check.finding(str(directory), message)
 
 
 def _keys(backup: Snapshot, live: Snapshot | None, keystore: str | os.PathLike[str] | None) -> Iterator[Finding]:
@@ -288,8 +288,8 @@ def _clients(live: Snapshot, backup: Snapshot) -> Iterator[Finding]:
             message = f"The client {node.Name} has a different secret than in the backup."
             yield CHECKS["preflight.node-secret"].finding(f"node {node_id}", message)
     for node_id, node in backup_nodes.items():
-        live_status = live_nodes[node_id].Status if node_id in live_nodes else "gone"
-        if node.Status in ("ready", "initializing") and live_status in ("gone", "down", "disconnected"):
+        live_status = live_nodes[node_id].Status if node_id in live_nodes else "missing"
+        if node.Status in ("ready", "initializing") and live_status in ("missing", "down", "disconnected"):
             message = f"The client {node.Name} is {live_status}, and {node.Status} in the backup."
             yield CHECKS["preflight.node-ghost"].finding(f"node {node_id}", message)
 

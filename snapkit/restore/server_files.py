@@ -21,26 +21,26 @@ from snapkit.snapshot import Snapshot
 from snapkit.snapshot.root_keys import SUFFIX
 
 
-def save_state(snapshot: Snapshot, folder: Path, meta: Mapping[str, Any]) -> None:
+def save_state(snapshot: Snapshot, directory: Path, meta: Mapping[str, Any]) -> None:
     """Write a snapshot to raft/snapshots as a server does, with a checksum in its metadata."""
     name = f"{meta.get('Term', 0)}-{meta.get('Index', 0)}-{created_milliseconds(str(meta.get('ID', '')))}"
-    (folder / name).mkdir(parents=True)
+    (directory / name).mkdir(parents=True)
     checksum = 0
-    with (folder / name / STATE).open("xb") as file:
+    with (directory / name / STATE).open("xb") as file:
         for chunk in snapshot.chunks():
             checksum = fastcrc.crc64.xz(chunk, checksum)
             file.write(chunk)
     crc = base64.b64encode(checksum.to_bytes(8, "big")).decode()
-    (folder / name / META).write_text(json.dumps({**meta, "ID": name, "CRC": crc}))
+    (directory / name / META).write_text(json.dumps({**meta, "ID": name, "CRC": crc}))
 
 
-def write_server_folder(snapshot: Snapshot, folder: Path, server: RaftPeer, old: DataDirectory) -> None:
+def write_server_directory(snapshot: Snapshot, directory: Path, server: RaftPeer, old: DataDirectory) -> None:
     """Write the `server` subdirectory of a data directory, for a single-server cluster with this state.
 
     It gets the keystore of the old directory, and uses the same log store.
     """
-    raft = folder / "raft"
-    folder.mkdir(mode=0o700)
+    raft = directory / "raft"
+    directory.mkdir(mode=0o700)
     has_wal = (old.raft / WAL).exists()
     # Nomad creates a WAL itself, and then counts terms from 1. It would prefer a state with a higher term to all later
     # ones.
@@ -52,10 +52,10 @@ def write_server_folder(snapshot: Snapshot, folder: Path, server: RaftPeer, old:
         write_buckets(raft / RAFT_DB, {b"logs": [], b"conf": [(b"CurrentTerm", term.to_bytes(8, "big"))]})
     (raft / PEERS_INFO).write_text("Without this file, a server ignores peers.json.\n")
     if server.id != server.address:  # Raft protocol 2 has no IDs
-        (folder / "node-id").write_text(server.id)
-    (folder / "keystore").mkdir(mode=0o700)
+        (directory / "node-id").write_text(server.id)
+    (directory / "keystore").mkdir(mode=0o700)
     for file in old.keystore.glob(f"*{SUFFIX}"):
-        copy = folder / "keystore" / file.name
+        copy = directory / "keystore" / file.name
         copy.touch(mode=0o600)
         with open_regular(file) as key:
             copy.write_bytes(key.read())

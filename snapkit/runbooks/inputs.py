@@ -65,7 +65,7 @@ def in_notebook() -> bool:
 
 
 def remembered(purpose: str) -> str:
-    """Return the secret that was last typed for a purpose in this process, so that Run All need not ask again."""
+    """Return the secret that was last typed for a purpose in this process, so that Run All does not prompt again."""
     return _ENTERED_SECRETS.get(purpose, "")
 
 

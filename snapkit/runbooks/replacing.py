@@ -33,9 +33,9 @@ _SERVER_CHECKS = ("check.server-differs", "check.server-unread", "check.other-re
 _LATER_CHECKS = ("check.job-", "check.node-", "check.server-", "check.evals-pending")  # later steps report these
 
 
-def newest_journal(folders: Iterable[Path]) -> Path | None:
+def newest_journal(directories: Iterable[Path]) -> Path | None:
     """Return the journal that was written last in these directories."""
-    journals = [path for folder in folders for path in folder.glob("restore*.jsonl")]
+    journals = [path for directory in directories for path in directory.glob("restore*.jsonl")]
     return max(journals, key=lambda path: path.stat().st_mtime_ns, default=None)
 
 
@@ -178,7 +178,7 @@ class Replacing(Runbook):
             unresponsive = [node for node in missing if status.get(node) in ("ready", "initializing")]
             if not unresponsive or time.monotonic() >= deadline:
                 break
-        rows = sorted((names[node], node, status.get(node, "gone")) for node in missing)
+        rows = sorted((names[node], node, status.get(node, "missing")) for node in missing)
         table = Table("Unresponsive clients", ("Client", "ID", "Status in Nomad"), rows)
         text = f"{len(names) - len(missing):,} of {counted(len(names), 'client')} responded."
         if unresponsive:

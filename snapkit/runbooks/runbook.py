@@ -234,16 +234,16 @@ class Runbook:
     def work(self) -> Path:
         """The private directory for this run's files. In practice mode, it is temporary."""
         if self.practice:
-            folder = self._stack.enter_context(temporary_folder())
-            self._replacements[str(folder)] = "WORK"
-            return folder
-        folder = self._given_work or INCIDENTS.expanduser() / f"{datetime.now(UTC):%Y-%m-%d}-{self.host}"
+            directory = self._stack.enter_context(temporary_folder())
+            self._replacements[str(directory)] = "WORK"
+            return directory
+        directory = self._given_work or INCIDENTS.expanduser() / f"{datetime.now(UTC):%Y-%m-%d}-{self.host}"
         try:
-            folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+            directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         except OSError as error:
             advice = "Set `work` to another directory."
-            raise SourceError(f"The directory can't be created ({error.strerror}).", str(folder), advice) from error
-        return folder
+            raise SourceError(f"The directory can't be created ({error.strerror}).", str(directory), advice) from error
+        return directory
 
     @property
     def host(self) -> str:

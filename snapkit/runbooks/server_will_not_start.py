@@ -25,7 +25,7 @@ from snapkit.raftlog.boltdb import BoltFile
 from snapkit.report.server_status import RaftPeer, ServerStatus
 from snapkit.report.text import counted
 from snapkit.restore.rebuild import rebuild
-from snapkit.restore.server_files import write_server_folder
+from snapkit.restore.server_files import write_server_directory
 from snapkit.runbooks.inputs import as_list
 from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.verdict import Code, Table, Verdict
@@ -232,8 +232,8 @@ class ServerWillNotStart(Runbook):
         change = f"The new directory has the rescued state, and removes {', '.join(removed) or 'no other server'}."
         self.require_confirmation(change, self.cluster_id or own.id)
         new_directory = self.new_file("server")
-        with open_snapshot(self._rescued) as state, read_errors(new_directory, "folder"):
-            write_server_folder(
+        with open_snapshot(self._rescued) as state, read_errors(new_directory, "directory"):
+            write_server_directory(
                 state, new_directory, replace(own, address=own.new_address or own.address), self._directory
             )
         old, new = self._server_directory, shlex.quote(str(new_directory))

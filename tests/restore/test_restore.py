@@ -185,7 +185,7 @@ def test_new_and_missing_clients_are_named() -> None:
         f"node {CLIENT1}: The client client1 is ready, and not in the backup."
     ]
     assert found(preflight_of(without, FRIDAY), "preflight.node-ghost") == [
-        f"node {CLIENT1}: The client client1 is gone, and ready in the backup."
+        f"node {CLIENT1}: The client client1 is missing, and ready in the backup."
     ]
     cut_off = preflight_of(build_archive(damage.without("allocs"), damage.without("nodes")), FRIDAY)
     assert found(cut_off, "preflight.allocs-ghost") == [], "these clients may still run their allocations"
