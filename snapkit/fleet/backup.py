@@ -1,4 +1,4 @@
-"""The known facts about a backup, and when it was taken."""
+"""The metadata of a backup, and its creation time."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ VERDICTS: tuple[Verdict, ...] = ("ok", "damaged", "unread")
 
 @dataclass(frozen=True, slots=True)
 class TableSize:
-    """How many records a table has, and their bytes."""
+    """The record count and the size in bytes of a table."""
 
     name: str
     type: str
@@ -29,18 +29,18 @@ class TableSize:
 
 @dataclass(frozen=True, slots=True)
 class Backup:
-    """The known facts about a backup. Unknown numbers are None, unknown texts are ""."""
+    """The metadata of a backup. Unknown numbers are None, unknown strings are ""."""
 
     path: str  # the absolute path or URL: the identity of the file
     file: str  # the path or URL as the user gave it
     size: int | None = None  # bytes of the file
     modified: int | None = None  # when the file was modified, in nanoseconds since 1970
-    etag: str = ""  # object storage's tag of the content
+    etag: str = ""  # the ETag in object storage
     verdict: Verdict = "unread"  # whether it can be restored
     cluster_id: str = ""  # Nomad's ID of the cluster
     created: int | None = None  # when the snapshot was taken, in milliseconds since 1970
-    index: int | None = None  # Raft's index
-    version: str = ""  # the Nomad releases that can have written it
+    index: int | None = None  # the Raft index
+    version: str = ""  # the Nomad releases that may have written it
     state_bytes: int | None = None  # the size of state.bin
     error: str = ""  # why it is damaged or unread, as one line
     sha256: str = ""  # the hash of the file
@@ -49,10 +49,10 @@ class Backup:
     target: str = ""  # the release that it was verified for; "" for the one that wrote it
     snapkit: str = __version__  # the version of snapkit that verified it
     skipped: str = ""  # why its records could not be extracted; "" if they could
-    #: whether the file is gone. Of a cluster without any other backup, the store keeps the last one so
+    #: whether the file was deleted. The store retains the last such entry of a cluster that has no other backup
     gone: bool = False
     region: str = ""  # the region of its jobs
-    term: int | None = None  # Raft's term
+    term: int | None = None  # the Raft term
 
     @property
     def name(self) -> str:
@@ -61,7 +61,7 @@ class Backup:
 
     @property
     def folder(self) -> str:
-        """The folder of the file."""
+        """The directory of the file."""
         return self.path.rpartition("/")[0]
 
     @property
@@ -76,11 +76,11 @@ class Backup:
         return bool(errors) and all(check.startswith("target.") for check in errors)
 
     def describes(self, location: Location, target: str) -> bool:
-        """Whether this is still what the file holds, verified for that release."""
+        """Whether this entry is still current for a file and a target release."""
         version = version_of(self.size, self.modified, self.etag)
-        known = location.modified is not None or location.etag != ""
-        is_certain = self.verdict != "unread" and not self.gone and known
-        return is_certain and version == location.version and self.target == target
+        has_version = location.modified is not None or location.etag != ""
+        is_cacheable = self.verdict != "unread" and not self.gone and has_version
+        return is_cacheable and version == location.version and self.target == target
 
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
@@ -90,7 +90,7 @@ _UNIX_TIME = re.compile(r"(?<!\d)(1[4-9]\d{8})(?:\d{3}){0,3}(?!\d)")
 
 
 def moment(backup: Backup) -> datetime:
-    """Return when a backup was taken; the year 1970 if unknown, and 9999 if it says a later one."""
+    """Return when a backup was taken; the year 1970 if unknown, and 9999 if its timestamp is later."""
     try:
         return EPOCH + timedelta(milliseconds=backup.created or 0)
     except OverflowError:
@@ -115,5 +115,5 @@ def day_in_name(backup: Backup) -> date | None:
 
 
 def from_future(backup: Backup, now: datetime) -> bool:
-    """Whether the backup says that it was taken more than a day after now: the server's clock was wrong."""
+    """Whether the backup's timestamp is more than a day in the future: the server's clock was wrong."""
     return moment(backup) > now + timedelta(days=1)

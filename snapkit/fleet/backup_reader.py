@@ -21,7 +21,7 @@ from snapkit.schema.codec import text_field
 from snapkit.schema.types import record_type, type_name
 from snapkit.snapshot.extract import Extractor, Ids
 
-ATTEMPTS = 3  # readings of a file that changes while it is read
+ATTEMPTS = 3  # maximum reads of a file that changes while it is read
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,24 +33,24 @@ class Task:
     tables: tuple[str, ...] = ()  # the tables to extract
     #: Sorted IDs of records that the store has, by table: they are not decoded
     known: Mapping[str, Ids] = field(default_factory=dict, repr=False)
-    progress: Progress | None = field(default=None, repr=False)  # called with the bytes read so far and in all
+    progress: Progress | None = field(default=None, repr=False)  # called with the bytes read so far and the total
 
 
 @dataclass(slots=True)
 class Reading:
     """The result of reading one backup. Secrets are masked."""
 
-    backup: Backup  # the backup
+    backup: Backup  # its metadata
     ids: dict[str, Ids] = field(default_factory=dict)  # the IDs of all records of each extracted table
-    #: the records that were not known, by table, as Arrow streams
+    #: the records that the store lacks, by table, as Arrow streams
     records: dict[str, bytes] = field(default_factory=dict)
     storage_failed: bool = False  # whether the storage failed, and not only this file
-    was_deleted: bool = False  # since it was listed
+    was_deleted: bool = False  # whether it was deleted after it was listed
     is_archived: bool = False  # whether its storage class prevents reading it
 
 
 def read_backup(task: Task) -> Reading:
-    """Verify one backup and extract its records. A file that changes meanwhile is read again."""
+    """Verify one backup and extract its records. A file that changes during the read is read again."""
     location = task.location
     for _ in range(ATTEMPTS):
         try:
@@ -75,7 +75,7 @@ def _failed(task: Task, error: SnapshotError) -> Reading:
 
 
 def unread(task: Task, reason: str) -> Reading:
-    """Return the reading of a backup that could not be read."""
+    """Return the result for a backup that could not be read."""
     location = task.location
     if not reason.startswith(location.file):
         reason = f"{location.file}: {reason}"
@@ -85,16 +85,16 @@ def unread(task: Task, reason: str) -> Reading:
 
 
 def _read(task: Task, location: Location) -> Reading:
-    """Read a backup once, from the beginning to the end, and do everything with it on the way."""
+    """Verify, hash and extract a backup in one streaming pass."""
     access = location.access
     extractor = Extractor(access.key, task.tables, task.known)
-    content: dict[str, Any] = {}
+    metadata: dict[str, Any] = {}
 
     def describe(subject: CheckInput) -> None:
-        """Note the facts in the content, before `verify()` closes it."""
+        """Collect the metadata before `verify()` closes its input."""
         if not location.remote:
-            subject.path = Path(location.address)  # a check looks at its mode
-        content.update(_described(subject))
+            subject.path = Path(location.address)  # a check tests its file permissions
+        metadata.update(_metadata(subject))
 
     with location.stream() as opened:
         stream = HashingReader(opened, location.file)
@@ -103,7 +103,7 @@ def _read(task: Task, location: Location) -> Reading:
             task.target or None,
             limits=access.limits,
             identity=access.identity,
-            progress=task.progress or (lambda done, total: None),  # the caller has a bar for all backups
+            progress=task.progress or (lambda done, total: None),  # the caller shows one progress bar for all backups
             on_input=describe,
             on_records=extractor.take if task.tables else None,
         )
@@ -116,11 +116,11 @@ def _read(task: Task, location: Location) -> Reading:
         modified=location.modified,
         etag=location.etag,
         verdict="damaged" if errors else "ok",
-        error=_brief(errors[0], location.file) if errors else "",
+        error=_summary_line(errors[0], location.file) if errors else "",
         sha256=stream.digest.hex(),
         findings=tuple(map(_encodable, report.finding_list)),
         target=task.target,
-        **content,
+        **metadata,
     )
     if find_damage(report) or not backup.tables:
         return Reading(replace(backup, skipped=backup.error))
@@ -130,34 +130,34 @@ def _read(task: Task, location: Location) -> Reading:
         return Reading(replace(backup, skipped=plain(str(error))))
 
 
-def _brief(finding: Finding, file: str) -> str:
+def _summary_line(finding: Finding, file: str) -> str:
     """Return a finding as one line without the name of the file."""
-    place = finding.place.removeprefix(file).removeprefix(": ")
-    return plain(f"{place}: {finding.message}".removeprefix(": "))
+    location = finding.place.removeprefix(file).removeprefix(": ")
+    return plain(f"{location}: {finding.message}".removeprefix(": "))
 
 
-def _described(subject: CheckInput) -> dict[str, Any]:
-    """Return the fields of `Backup` that are in the content, which `verify()` has just read."""
+def _metadata(subject: CheckInput) -> dict[str, Any]:
+    """Return the fields of `Backup` that come from the archive that `verify()` has just read."""
     meta = subject.archive.meta
-    content: dict[str, Any] = {
+    metadata: dict[str, Any] = {
         "created": created_milliseconds(str(meta.get("ID", ""))) or None,
         "index": meta.get("Index"),
         "term": meta.get("Term"),
         "state_bytes": next((m.size for m in subject.archive.members if m.name == STATE), meta.get("Size")),
     }
     if subject.framed is None:
-        return content
+        return metadata
     tallies = sorted(subject.state.tallies.items(), key=lambda item: -item[1].bytes)
-    content["tables"] = tuple(
+    metadata["tables"] = tuple(
         TableSize(record_type(byte).table, type_name(byte), t.count, t.bytes) for byte, t in tallies
     )
-    with suppress(SnapshotError):  # a finding says that the record can't be decoded
-        content |= {"cluster_id": subject.meta.cluster_id or "", "version": subject.meta.version_range}
+    with suppress(SnapshotError):  # a finding reports that the record can't be decoded
+        metadata |= {"cluster_id": subject.meta.cluster_id or "", "version": subject.meta.version_range}
         job = next(subject.state.first_records.objects("jobs", {"Region": None}), {})
-        content["region"] = plain(text_field(job.get("Region")))
-    return content
+        metadata["region"] = plain(text_field(job.get("Region")))
+    return metadata
 
 
 def _encodable(finding: Finding) -> Finding:
-    """Return the finding with half characters, which a store can't hold, as `\\udcff`."""
+    """Return the finding with lone surrogates, which DuckDB can't store, escaped as `\\udcff`."""
     return Finding(*(text.encode("utf-8", "backslashreplace").decode() for text in astuple(finding)))

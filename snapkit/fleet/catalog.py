@@ -1,7 +1,7 @@
-"""Catalog: answers questions about many backups.
+"""Catalog: queries many backups.
 
-`refresh()` lists the files, and reads those that the store does not know as they are now. The store keeps what they
-are, and their records. A question first has the tables stored that it needs, then asks the store in SQL.
+`refresh()` lists the files, and reads those that are new or changed. The store caches their metadata and records.
+A query first extracts the tables that it needs into the store, then runs SQL on it.
 """
 
 from __future__ import annotations
@@ -49,15 +49,15 @@ if TYPE_CHECKING:
 
 #: The store lists a snapshot only if it has one of its tables, as `FROM snapshots` needs. This one has a single record.
 BASE_TABLE = "cluster_metadata"
-SOON = 5.0  # seconds that a question waits for another process that writes
+QUERY_TIMEOUT = 5.0  # seconds that a query waits for the store's write lock
 
 
 class LeftOutWarning(UserWarning):
-    """An answer is not about all backups. Each reason is about one that is left out."""
+    """A result omits some backups. There is one reason for each."""
 
     def __init__(self, reasons: Sequence[str]) -> None:
         verb = "are" if len(reasons) > 1 else "is"
-        super().__init__(f"{counted(len(reasons), 'backup')} {verb} left out. The first: {reasons[0]}")
+        super().__init__(f"{counted(len(reasons), 'backup')} {verb} omitted. First reason: {reasons[0]}")
 
 
 @with_old_attributes
@@ -78,34 +78,34 @@ class Catalog:
         limits: Limits = DEFAULT_LIMITS,
         progress: Progress | None = None,
     ) -> None:
-        """Describe the backups. Nothing is read yet.
+        """Configure the catalog. Nothing is read yet.
 
         Args:
-            sources: Paths, patterns such as `backups/*/*.snap`, folders, and fsspec URLs of all these.
-            store: A folder that keeps what was read, so that each backup is read once.
+            sources: Paths, globs such as `backups/*/*.snap`, directories, and fsspec URLs of all these.
+            store: A directory that caches the metadata and records of the backups.
             workers: The number of processes; or a Dask cluster: the address of its scheduler, or a client.
             target: The release to verify for, such as `1.6.2`. By default the one that wrote each backup.
-            names: Names of clusters, such as `0f5b57f8=prod-eu`. By default they are called by their folders.
+            names: Names of clusters, such as `0f5b57f8=prod-eu`. The default is the name of their directory.
             storage_options: Options for fsspec.
-            identity: The age identity that opens encrypted backups: a file, or its text.
-            key: The key of the fingerprints that stand for secrets. By default the store has one.
-            limits: Bounds against hostile input.
-            progress: Called with the bytes read so far and in all.
+            identity: The age identity that decrypts encrypted backups: a file, or its content.
+            key: The key for the fingerprints of masked secrets. The default is the store's key.
+            limits: Resource limits for untrusted input.
+            progress: Called with the bytes read so far and the total.
 
         Raises:
-            SnapshotError: An argument makes no sense, or the store can't be used.
+            SnapshotError: An argument is invalid, or the store can't be used.
         """
         if isinstance(sources, str | Path):
             sources = [str(sources)]
         self._sources = [os.fspath(source) for source in sources]
         if not self._sources or not all(self._sources):
-            raise SnapshotError("The backups are missing", "", "Example: 'backups/*/*.snap'")
+            raise SnapshotError("No backups were specified", "", "Example: 'backups/*/*.snap'")
         parse_target(target)  # raises an error if there is no such release
         self._target = target or ""
         if isinstance(workers, str) and workers.isdigit():
             workers = int(workers)
         if isinstance(workers, int) and workers < 1:
-            raise SnapshotError(f"The number of workers is {workers}", "", "Give 1 or more")
+            raise SnapshotError(f"The number of workers is {workers}", "", "Use 1 or more")
         self._workers = workers
         self._names = names
         self._progress = progress
@@ -114,10 +114,10 @@ class Catalog:
             store = tempfile.mkdtemp(prefix="snapkit-")
             weakref.finalize(self, shutil.rmtree, store, ignore_errors=True)
         self._store = Store(Path(store), key.encode() if isinstance(key, str) else key)
-        self.folder = self._store.folder  #: The folder of the store
+        self.folder = self._store.folder  #: The directory of the store
         self._access = BackupAccess(self._store.key, identity, dict(storage_options or {}), limits)
         self._queried: frozenset[str] = frozenset()  # the tables that queries have needed so far
-        self._inventory = Inventory(self._sources)  # the backups, as far as they are known
+        self._inventory = Inventory(self._sources)  # the files and their metadata
         self._is_current = False  # whether `refresh()` has succeeded, and no cluster was forgotten since
 
     def __repr__(self) -> str:
@@ -134,13 +134,13 @@ class Catalog:
         A persistent store gets all their tables, including those that earlier queries did not need.
 
         Args:
-            again: Read all of them: a disk may have damaged them.
-            timeout: Seconds to wait for another process that writes to the store. If the store can't be written then,
-                new backups are left out. By default, wait 10 minutes, then read them without storing them.
-            progress: Called with the bytes read so far and in all.
+            again: Read all of them, to detect corruption on disk.
+            timeout: Seconds to wait for the store's write lock. If the store can't be written then,
+                new backups are omitted. By default, wait 10 minutes, then read them without storing them.
+            progress: Called with the bytes read so far and the total.
 
         Raises:
-            SourceError: The backups can't be listed, or there are none and never were.
+            SourceError: The backups can't be listed, or neither the sources nor the store has any.
         """
         tables = self._queried.union(EXTRACTED) if self._has_store else self._queried
         self._refresh(tables, timeout, progress or self._progress, again=again)
@@ -156,22 +156,22 @@ class Catalog:
         if timeout is None:
             self._inventory.update(self._store, tables, TIMEOUT, again=again)
         else:
-            self._inventory.update(self._store, tables, timeout, again=again, for_question=True)
+            self._inventory.update(self._store, tables, timeout, again=again, for_query=True)
         self._is_current = True
 
     @with_progress("Reading backups")
     def _extract_queried(self, *, progress: Progress | None = None) -> None:
         """Refresh for a query: extract only the tables that queries have needed so far."""
-        self._refresh(self._queried, SOON, progress or self._progress)
+        self._refresh(self._queried, QUERY_TIMEOUT, progress or self._progress)
 
     def as_known(self) -> Self:
-        """Return a copy that answers with what was known when `refresh()` failed, and does not call it again."""
+        """Return a copy that uses the cached metadata after `refresh()` failed, and does not retry it."""
         known = copy(self)
         known._is_current = True
         return known
 
     def forget(self, name: str) -> None:
-        """Forget a cluster whose backups are all gone, so that it is not reported any more.
+        """Forget a cluster whose backups were all deleted, so that it is no longer reported.
 
         Raises:
             SnapshotError: There is no such cluster, or it has backups.
@@ -179,34 +179,36 @@ class Catalog:
         with self._store.writer() as writer:
             known = writer.known
             names = cluster_names(known.backups.values(), known.names)
-            gone = [path for path, backup in known.backups.items() if names[path] == name and backup.gone]
-            if not gone:
-                raise SnapshotError(f"{name!r:.60} is no cluster whose backups are all gone", "", "See `fleet check`")
-            for path in gone:
+            deleted = [path for path, backup in known.backups.items() if names[path] == name and backup.gone]
+            if not deleted:
+                raise SnapshotError(
+                    f"{name!r:.60} is not a cluster whose backups were all deleted", "", "See `fleet check`"
+                )
+            for path in deleted:
                 del known.backups[path]
         self._is_current = False
 
-    # -- what there is
+    # -- metadata
 
     def _current(self) -> Inventory:
-        """Return the backups. The first question reads them, unless `refresh()` did."""
+        """Return the backups. The first query reads them, unless `refresh()` did."""
         if not self._is_current:
-            self.refresh(timeout=SOON)
+            self.refresh(timeout=QUERY_TIMEOUT)
         return self._inventory
 
     @property
     def known(self) -> Known:
-        """The content of the store, including the backups that the sources do not name."""
+        """The content of the store, including the backups that the sources do not match."""
         return self._current().known
 
     @property
     def mine(self) -> list[Backup]:
-        """The backups that the sources name, by path."""
+        """The backups that the sources match, sorted by path."""
         return self._current().backups
 
     @property
     def read_now(self) -> list[Backup]:
-        """The backups that the last `refresh()` or question has read."""
+        """The backups that the last `refresh()` or query has read."""
         return [backup for backup in self.mine if backup.path in self._inventory.read_now]
 
     @property
@@ -215,7 +217,7 @@ class Catalog:
         return self._inventory.errors
 
     def location(self, backup: Backup) -> Location:
-        """Return where a listed backup is."""
+        """Return the location of a listed backup."""
         return self._inventory.by_path[backup.path]
 
     @property
@@ -224,22 +226,22 @@ class Catalog:
         return linked_files(self._inventory.by_path.values())
 
     def clusters_at(self, now: datetime, keep: Keep | None = None) -> list[Cluster]:
-        """Return the clusters that the backups are of, as they are at a time, and with a retention rule."""
-        self._warn_of_files_left_out()
-        mine = {backup.path for backup in self.mine if not backup.is_foreign} - self.links
-        return clusters_of(self.known.backups.values(), self.known.names, mine, now, keep)
+        """Return the clusters of the backups, evaluated at a given time and with a retention rule."""
+        self._warn_about_omitted_files()
+        backups = {backup.path for backup in self.mine if not backup.is_foreign} - self.links
+        return clusters_of(self.known.backups.values(), self.known.names, backups, now, keep)
 
     @property
     def backups(self) -> pd.DataFrame:
-        """The backups, a row each, by cluster and time.
+        """The backups, one per row, sorted by cluster and time.
 
         Returns:
             Index File; Cluster, Created (datetime64[ns, UTC]), Verdict (`ok`, `damaged`, `unread`), Error, Index,
             Version, Size, StateBytes, Findings (integers), ClusterID, SHA256. Unknown values are NA, or "".
         """
-        self._warn_of_files_left_out()
+        self._warn_about_omitted_files()
         names = cluster_names(self.known.backups.values(), self.known.names)
-        mine = sorted(
+        backups = sorted(
             (backup for backup in self.mine if not backup.gone),
             key=lambda b: (names[b.path], not b.created, b.created, b.path),
         )
@@ -251,102 +253,102 @@ class Catalog:
         rows = [
             (b.file, names[b.path], b.created * 1_000_000 if b.created else None, b.verdict, b.error, b.index,
              b.version, b.size, b.state_bytes, len(b.findings), b.cluster_id, b.sha256)
-            for b in mine
+            for b in backups
         ]  # fmt: skip
         return typed_frame(columns, rows).set_index("File")
 
     @property
     def findings(self) -> pd.DataFrame:
         """The findings of `verify`: index File; Check, Severity, Place, Message, Advice."""
-        self._warn_of_files_left_out()
-        mine = [(backup.file, finding) for backup in self.mine for finding in backup.findings]
-        index = pd.Index(pd.array([file for file, _ in mine], dtype="str"), name="File")
-        return findings_frame(finding for _, finding in mine).set_index(index)
+        self._warn_about_omitted_files()
+        backups = [(backup.file, finding) for backup in self.mine for finding in backup.findings]
+        index = pd.Index(pd.array([file for file, _ in backups], dtype="str"), name="File")
+        return findings_frame(finding for _, finding in backups).set_index(index)
 
-    # -- questions to the records
+    # -- queries
 
-    def _files_left_out(self) -> list[str]:
+    def _omitted_files(self) -> list[str]:
         """Return the reason for each file that was not read because the store can't be written."""
         known = self.known.backups
         return [self._not_stored(file.file) for path, file in self._inventory.by_path.items() if path not in known]
 
-    def _warn_of_files_left_out(self) -> None:
-        """Warn the caller of the method that calls this."""
-        if left_out := self._files_left_out():
-            warnings.warn(LeftOutWarning(left_out), stacklevel=3)
+    def _warn_about_omitted_files(self) -> None:
+        """Warn about omitted files. The warning points to the caller of the public method."""
+        if omitted := self._omitted_files():
+            warnings.warn(LeftOutWarning(omitted), stacklevel=3)
 
     def _not_stored(self, file: str) -> str:
         return f"{file}: It is not in the store yet. {' '.join(self.errors)}"
 
     def _select(self, *tables: str) -> list[tuple[Backup, str]]:
-        """Return the backups that a question about some tables can use, and their clusters. Warn of all others.
+        """Return the backups that a query of some tables can use, with their clusters. Warn about all others.
 
         Of identical files, only the first is returned. Without tables, it is enough that the backups were verified.
         """
         required = {require_table(table).table for table in tables}
         if required or self._has_store:  # a persistent store also caches the results of verification
             self._queried |= {BASE_TABLE, *required}
-        self._inventory.read_now.clear()  # so that files are tried again which could not be read
+        self._inventory.read_now.clear()  # so that unreadable files are retried
         if not self._is_current or self._inventory.to_read(self._queried):
             self._extract_queried()
         names = cluster_names(self.known.backups.values(), self.known.names)
         links, now = self.links, datetime.now(UTC)
-        mine = [backup for backup in self.mine if not backup.gone and backup.path not in links]
-        is_our_clock_wrong = all(from_future(backup, now) for backup in mine)
-        left_out = self._files_left_out()
+        backups = [backup for backup in self.mine if not backup.gone and backup.path not in links]
+        is_local_clock_wrong = all(from_future(backup, now) for backup in backups)
+        omitted = self._omitted_files()
         selected: dict[str, tuple[Backup, str]] = {}
-        for backup in mine:
+        for backup in backups:
             if backup.skipped or backup.verdict == "unread":
-                left_out.append(f"{backup.file}: {backup.skipped or backup.error}")
-            elif from_future(backup, now) and not is_our_clock_wrong:
-                left_out.append(f"{backup.file}: Its time is in the future")
+                omitted.append(f"{backup.file}: {backup.skipped or backup.error}")
+            elif from_future(backup, now) and not is_local_clock_wrong:
+                omitted.append(f"{backup.file}: Its timestamp is in the future")
             elif not self.known.has_records(backup, required):
-                left_out.append(self._not_stored(backup.file))
+                omitted.append(self._not_stored(backup.file))
             else:
                 selected.setdefault(backup.sha256, (backup, names[backup.path]))
-        if left_out and not selected:  # an answer would be about nothing
-            raise SnapshotError("No backup can be read", "", f"The first: {left_out[0]}")
-        if left_out:
-            warnings.warn(LeftOutWarning(left_out), stacklevel=4)
+        if omitted and not selected:  # the result would be empty and look complete
+            raise SnapshotError("No backup can be read", "", f"First error: {omitted[0]}")
+        if omitted:
+            warnings.warn(LeftOutWarning(omitted), stacklevel=4)
         return list(selected.values())
 
     @contextmanager
-    def _ask(self, *tables: str) -> Iterator[Connection]:
-        """Connect to the store, with the backups that can be asked about some tables in the table `selected`."""
+    def _query_connection(self, *tables: str) -> Iterator[Connection]:
+        """Connect to the store. The table `selected` lists the backups that a query of some tables can use."""
         selected = self._select(*(tables or (BASE_TABLE,)))
         with self._store.reader() as connection:
             select_snapshots(connection, selected)
             yield connection
 
     def sql(self, query: str) -> pd.DataFrame:
-        """Answer one SELECT in DuckDB's SQL.
+        """Run one SELECT statement in DuckDB's SQL dialect.
 
         Each table has a row for each record of each snapshot: File, Cluster, Created, Index, Nomad's fields (nested
         ones are JSON: `TaskGroups->>'$[0].Count'`), record_id (equal for equal records) and record_bytes.
 
         Raises:
-            SnapshotError: It is no SELECT, or DuckDB can't answer it.
+            SnapshotError: The query is not a SELECT, or DuckDB can't run it.
         """
         from snapkit.fleet.query import run_query, tables_in
 
         tables = tables_in(query)
-        with self._ask(*tables) as connection:
+        with self._query_connection(*tables) as connection:
             return run_query(connection, query, tables, self._store.mask)
 
     def history(self, table: str, *key: Any, noise: bool = False) -> History:
-        """Return all states that an object had: when it changed, what changed, and which file to restore it from.
+        """Return all states of an object: when it changed, what changed, and which file to restore it from.
 
         Args:
             table: The table.
-            key: The key of the object. IDs may be short.
-            noise: Show also what nobody did, such as heartbeats.
+            key: The key of the object. ID prefixes are accepted.
+            noise: Include routine updates, such as heartbeats.
 
         Raises:
             NotInSnapshotError: There is no such table, or no snapshot has the object.
         """
         from snapkit.fleet.history import find_history
 
-        with self._ask(table) as connection:
+        with self._query_connection(table) as connection:
             return find_history(connection, table, key, self._store.mask, noise=noise)
 
     def when(self, table: str, *key_and_condition: Any) -> pd.DataFrame:
@@ -365,7 +367,7 @@ class Catalog:
 
         Raises:
             NotInSnapshotError: There is no such table, or no snapshot has the object.
-            ConditionError: The condition has a mistake, such as a misspelt field.
+            ConditionError: The condition is invalid, for example because a field is misspelt.
         """
         from snapkit.fleet.history import find_periods
 
@@ -373,7 +375,7 @@ class Catalog:
             raise SnapshotError("The condition is missing", "", "Example: \"Rules ~ 'write'\"")
         *key, text = key_and_condition
         condition = parse_condition(str(text), struct=require_table(table).struct)
-        with self._ask(table) as connection:
+        with self._query_connection(table) as connection:
             return find_periods(connection, table, key, condition, self._store.mask)
 
     def sizes(self, by: By = "table", *, measure: Measure = "bytes", cluster: str = "") -> pd.DataFrame:
@@ -392,11 +394,11 @@ class Catalog:
 
         if by not in ("table", "job", "run") or measure not in ("bytes", "count"):
             advice = "Use table, job or run, and bytes or count"
-            raise SnapshotError(f"Sizes by {by!r:.20} in {measure!r:.20} are unknown", "", advice)
+            raise SnapshotError(f"Unknown grouping {by!r:.20} or measure {measure!r:.20}", "", advice)
         if by == "table":
-            sizes = table_sizes(self._select(), measure)  # a backup's facts have these, so no records are needed
+            sizes = table_sizes(self._select(), measure)  # the metadata has these, so no records are needed
         else:
-            with self._ask(*JOB_TABLES) as connection:
+            with self._query_connection(*JOB_TABLES) as connection:
                 sizes = job_sizes(connection, measure, with_runs=by == "job")
         if not cluster:
             return sizes
@@ -406,7 +408,7 @@ class Catalog:
         return sizes[sizes["Cluster"] == cluster]
 
     def growth(self, by: By = "table", *, measure: Measure = "bytes", cluster: str = "") -> pd.DataFrame:
-        """Return why the state grows: a row for each job or table, the largest growth first.
+        """Return the growth of the state: a row for each job or table, the largest growth first.
 
         The arguments are those of `sizes()`.
 

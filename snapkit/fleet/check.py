@@ -1,4 +1,4 @@
-"""The nightly check: reads what is new, and finds out whether each cluster has a good backup."""
+"""The nightly check: verifies new backups, and checks that each cluster has a good backup."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from snapkit.report.findings import Severity, at_or_above
 from snapkit.report.text import counted, duration_text, format_time, listed
 from snapkit.version import __version__
 
-FAST_GROWTH = 0.2  # of the state in a week, which is worth a hint
+FAST_GROWTH = 0.2  # weekly growth, as a fraction of the state, above which the report has a note
 
 
 @with_progress("Checking backups")
@@ -41,35 +41,35 @@ def check(
     keystore: str | os.PathLike[str] | None = None,
     progress: Any = None,
 ) -> FleetCheck:
-    """Read what is new, and judge all backups. Whatever goes wrong on the way is in the result.
+    """Verify new backups, and evaluate all backups. Errors are returned in the result.
 
     Args:
         catalog: The backups.
         keep: The retention rule.
         prune: Remove the backups that the rule does not keep.
-        max_age: The highest age of the newest good backup. By default it depends on the usual time between backups.
-        fail_on: The lowest severity of a finding that makes a backup a problem.
+        max_age: The maximum age of the newest good backup. The default depends on the usual interval between backups.
+        fail_on: The minimum severity of a finding that makes a backup a problem.
         only_new: Don't count problems that an earlier check reported.
         again: Read all backups again.
-        now: The time for which to judge them.
-        keystore: A folder with copies of the servers' keystores, also in subfolders. A backup is then a problem if its
-            variables need a root key that is in neither place. Without it, the result only says that they need one.
+        now: The reference time. The default is the current time.
+        keystore: A directory with copies of the servers' keystores, searched recursively. A backup is a problem if its
+            variables need a root key that neither it nor the directory has. Without it, the result only has a note.
         progress: See `Catalog.refresh()`.
     """
-    reported = reported_problems(catalog.folder / REPORTED)  # before anything is changed: it can be of a newer snapkit
+    reported = reported_problems(catalog.folder / REPORTED)  # before any write: a newer snapkit may have written it
     keys = None if keystore is None else keys_in(keystore)
     now = now or datetime.now(UTC)
     if now.tzinfo is None:
         now = now.replace(tzinfo=UTC)
     try:
         catalog.refresh(again=again, progress=progress)
-    except SnapshotError as error:  # the bucket can't be listed, say: the mail then has what the store knows
+    except SnapshotError as error:  # for example, the bucket can't be listed. The report then uses cached metadata
         catalog.errors.append(str(error))
         catalog = catalog.as_known()
     clusters = catalog.clusters_at(now, keep)
     errors = list(catalog.errors)
     is_complete = not errors
-    if is_complete:  # else the storage may have failed, which explains unread files
+    if is_complete:  # otherwise the storage may have failed, which explains unread files
         unread = [backup.error for cluster in clusters for backup in _unread(cluster, catalog)]
         errors += unread[:LISTED]
         if len(unread) > LISTED:
@@ -80,10 +80,10 @@ def check(
     pruned: set[str] = set()  # the paths of the removed backups
     notes: list[str] = []
     if prune and is_complete:
-        going = {decision.backup.path for decision in decisions if not decision.keep}
+        to_remove = {decision.backup.path for decision in decisions if not decision.keep}
         removed: dict[str, bool] = {}
         for series in (series for cluster in clusters for series in cluster.series):
-            removed |= _prune(series, [b for b in series.backups if b.path in going], catalog, keys, errors)
+            removed |= _prune(series, [b for b in series.backups if b.path in to_remove], catalog, keys, errors)
         pruned = set(removed)
         if versions := sum(removed.values()):
             notes.append(
@@ -93,7 +93,7 @@ def check(
         clusters = [replace(c, backups=tuple(b for b in c.backups if b.path not in pruned)) for c in clusters]
     foreign = [backup.file for backup in catalog.mine if backup.is_foreign and not backup.gone]
     if not clusters and (foreign or not errors):
-        errors.append("None of the files is a backup of Nomad." if foreign else "There are no backups.")
+        errors.append("None of the files is a Nomad snapshot." if foreign else "There are no backups.")
     problems = [*_misplaced(catalog), *(p for cluster in clusters for p in _problems(cluster, max_age, fail_on, keys))]
     problems.sort(key=lambda problem: (not problem.lasting, problem.cluster))
     read = {backup.path for backup in catalog.read_now if backup.verdict != "unread"}
@@ -121,7 +121,7 @@ def _is_archived(backup: Backup, catalog: Catalog) -> bool:
     """Whether a backup is listed, and in an archive storage class."""
     try:
         return catalog.location(backup).archived
-    except KeyError:  # it is gone, or the listing failed
+    except KeyError:  # it was deleted, or the listing failed
         return False
 
 
@@ -138,24 +138,24 @@ def _lacks_keys(cluster: Cluster, keys: Collection[str] | None) -> bool:
 
 
 def _prune(
-    series: Cluster, going: Sequence[Backup], catalog: Catalog, keys: Collection[str] | None, errors: list[str]
+    series: Cluster, to_remove: Sequence[Backup], catalog: Catalog, keys: Collection[str] | None, errors: list[str]
 ) -> dict[str, bool]:
-    """Remove backups of one ClusterID, if its newest good one can still be restored. Add what failed to `errors`.
+    """Remove backups of one ClusterID, if its newest good one can still be restored. Append failures to `errors`.
 
-    Return the paths of the removed backups, each with whether the storage keeps a version of it.
+    Return the paths of the removed backups, each with whether the storage retains a noncurrent version.
     """
-    if folders := series.mixed_folders:
-        message = f"Nothing of {series.name} was removed: {' and '.join(folders)} have the same ClusterID"
-        errors.append(str(SnapshotError(message, "", "Check each folder with its own command and its own --store")))
+    if directories := series.mixed_folders:
+        message = f"No backups of {series.name} were removed: {' and '.join(directories)} have the same ClusterID"
+        errors.append(str(SnapshotError(message, "", "Check each directory with its own command and its own --store")))
         return {}
     good = series.newest_good
-    if not going or good is None:
+    if not to_remove or good is None:
         return {}
-    if obstacle := _why_not_restorable(good, catalog, keys):
-        errors.append(str(obstacle))
+    if error := _why_not_restorable(good, catalog, keys):
+        errors.append(str(error))
         return {}
     removed = {}
-    for backup in going:
+    for backup in to_remove:
         try:
             removed[backup.path] = bool(catalog.location(backup).remove())
         except SnapshotError as error:
@@ -170,28 +170,28 @@ def _why_not_restorable(good: Backup, catalog: Catalog, keys: Collection[str] | 
         return SnapshotError(message, good.file, "Copy server/keystore from a server again")
     if good in catalog.read_now:
         return None
-    again = read_backup(Task(catalog.location(good))).backup
-    if again.verdict == "unread":
-        return SnapshotError("The newest good backup can't be read now, so nothing was removed", "", again.error)
-    if again.verdict != "ok" or again.cluster_id != good.cluster_id:
+    reread = read_backup(Task(catalog.location(good))).backup
+    if reread.verdict == "unread":
+        return SnapshotError("The newest good backup can't be read now, so nothing was removed", "", reread.error)
+    if reread.verdict != "ok" or reread.cluster_id != good.cluster_id:
         message = "The newest good backup is damaged now, so nothing was removed"
         return SnapshotError(message, good.file, "Run the check with --again")
     return None
 
 
 def _misplaced(catalog: Catalog) -> Iterator[Problem]:
-    """Yield a problem for each backup that lies in the folder of another cluster."""
+    """Yield a problem for each backup in the directory of another cluster."""
     backups, names = catalog.known.backups.values(), catalog.known.names
     clusters, sharing = names_by_id(backups, names), usually_sharing(backups)
     existing = {backup.path for backup in catalog.mine if not backup.gone} - catalog.links
     for backup, owner_id in misplaced(backups, names):
         if backup.path in existing:
-            short, name, owner = backup.cluster_id[:SHORT_ID], clusters[backup.cluster_id], clusters[owner_id]
-            if name == short:
-                name = f"an unknown cluster ({short})"
-            advice = "Move it to the folder of its cluster. If a test cluster saved it, move it out of the backups"
+            short_id, name, owner = backup.cluster_id[:SHORT_ID], clusters[backup.cluster_id], clusters[owner_id]
+            if name == short_id:
+                name = f"an unknown cluster ({short_id})"
+            advice = "Move it to the directory of its cluster. If a test cluster saved it, move it out of the backups"
             if backup.cluster_id in sharing:
-                advice = f"If it belongs there, give its cluster a name of its own: `--name {short}=cluster-{short}`"
+                advice = f"If it belongs there, give its cluster a unique name: `--name {short_id}=cluster-{short_id}`"
             yield Problem("wrong-folder", owner, f"{backup.file} is a backup of {name}", advice, backup.file)
 
 
@@ -203,14 +203,14 @@ def _problems(
     if not cluster.listed:
         last = cluster.newest_good or cluster.backups[-1]
         advice = f"If the cluster was retired, run `snapkit fleet check … --forget {name}`"
-        message = f"All backups are gone. The last one was {last.file} of {moment(last):%Y-%m-%d}"
+        message = f"All backups were deleted. The last one was {last.file} from {moment(last):%Y-%m-%d}"
         yield Problem("gone", name, message, advice, lasting=True)
         return
     is_late = any(gap.open for gap in gaps)
     if age is not None and max_age is not None:
         is_late = age > max_age
     if age is None:
-        if all(backup.verdict != "unread" for backup in cluster.listed):  # which may be good
+        if all(backup.verdict != "unread" for backup in cluster.listed):  # an unread backup may be good
             yield Problem("too-old", name, "There is no good backup", "Take one now: `snapkit save`", lasting=True)
     elif is_late:
         message = f"The newest good backup is {duration_text(age)} old"
@@ -225,53 +225,55 @@ def _problems(
     for backup in cluster.listed:
         yield from _problems_of_backup(backup, cluster, fail_on, keys)
     for old, new in pairwise(backup for backup in cluster.dated if backup.index is not None):
-        if (new.index or 0) < (old.index or 0) and not _are_of_two_clusters(old, new):
-            message = f"Raft's index went back from {old.index:,} in {old.name} to {new.index:,} in {new.name}"
+        if (new.index or 0) < (old.index or 0) and not _have_different_cluster_ids(old, new):
+            message = f"The Raft index decreased from {old.index:,} in {old.name} to {new.index:,} in {new.name}"
             yield Problem("index", name, message, "Was an older state restored? If not, a clock was wrong", new.file)
 
 
-def _are_of_two_clusters(one: Backup, other: Backup) -> bool:
+def _have_different_cluster_ids(one: Backup, other: Backup) -> bool:
     return len({one.cluster_id, other.cluster_id} - {""}) == 2
 
 
 def _problems_of_backup(
     backup: Backup, cluster: Cluster, fail_on: Severity, keys: Collection[str] | None
 ) -> Iterator[Problem]:
-    bad = [each for each in backup.findings if at_or_above(each.severity, fail_on) and key_of(each) not in (keys or ())]
+    failing = [
+        each for each in backup.findings if at_or_above(each.severity, fail_on) and key_of(each) not in (keys or ())
+    ]
     errors = [finding for finding in backup.findings if finding.severity == "error"]
     if [error.check for error in errors] == ["archive.wrapped"]:
-        message = f"{backup.file} is no good backup, because Nomad refuses it: {errors[0].message}"
+        message = f"{backup.file} can't be restored, because Nomad rejects it: {errors[0].message}"
         yield Problem("damaged", cluster.name, message, errors[0].advice, backup.file)
     elif backup.verdict == "damaged":
-        advice = "Keep it until a newer backup is good. To save what is left: `snapkit verify FILE --salvage OUT`"
+        advice = "Keep it until a newer backup is good. To salvage its records: `snapkit verify FILE --salvage OUT`"
         if backup.is_only_wrong_for_target:
             advice = errors[0].advice
         yield Problem("damaged", cluster.name, f"{backup.file} is damaged: {backup.error}", advice, backup.file)
     elif keys is not None and (missing := missing_keys(backup, keys)):
         message = f"The variables of {backup.file} can't be decrypted. Missing root keys: {listed(missing, 2)}"
-        advice = "Copy server/keystore from a server to the folder of --keystore"
+        advice = "Copy server/keystore from a server to the --keystore directory"
         yield Problem("keys", cluster.name, message, advice, backup.file, lasting=backup is cluster.newest_good)
-    elif bad and backup.verdict == "ok":
-        yield Problem("finding", cluster.name, f"{backup.file}: {bad[0].message}", bad[0].advice, backup.file)
+    elif failing and backup.verdict == "ok":
+        yield Problem("finding", cluster.name, f"{backup.file}: {failing[0].message}", failing[0].advice, backup.file)
     if from_future(backup, cluster.now):
-        message = f"{backup.file} says that it was taken on {moment(backup):%Y-%m-%d}"
+        message = f"{backup.file} has a timestamp in the future: {moment(backup):%Y-%m-%d}"
         yield Problem("clock", cluster.name, message, "Check the clocks of the servers", backup.file)
 
 
 def _key_notes(clusters: Sequence[Cluster], keys: Collection[str] | None) -> Iterator[str]:
-    """Yield what is unknown about the root keys of the newest good backups."""
+    """Yield notes about the unverified root keys of the newest good backups."""
     for cluster in clusters:
         if (good := cluster.newest_good) is None:
             continue
         if keys is None and _lacks_keys(cluster, keys):
             yield (
-                f"{cluster.name}: {good.name} lacks the root keys of its variables. Nobody can read them after a "
-                "restore without a copy of server/keystore. To check your copy, add --keystore FOLDER."
+                f"{cluster.name}: {good.name} lacks the root keys of its variables. They can't be decrypted after a "
+                "restore without a copy of server/keystore. To check your copy, add --keystore DIR."
             )
         elif keys is not None and has_unlisted_keys(good):
-            yield f"{cluster.name}: Not all root keys were checked. Run `snapkit verify {good.file} --keystore FOLDER`."
+            yield f"{cluster.name}: Not all root keys were checked. Run `snapkit verify {good.file} --keystore DIR`."
         if needs_kms(good):
-            yield f"{cluster.name}: Only your KMS can decrypt the variables of {good.name}, which was not tried."
+            yield f"{cluster.name}: Only your KMS can decrypt the variables of {good.name}. Decryption was not tested."
 
 
 def _archive_notes(clusters: Sequence[Cluster], catalog: Catalog) -> Iterator[str]:
@@ -280,26 +282,26 @@ def _archive_notes(clusters: Sequence[Cluster], catalog: Catalog) -> Iterator[st
         if not archived:
             continue
         text = f"{cluster.name}: {counted(len(archived), 'backup')} in an archive storage class, and not read again."
-        if never := sum(backup.verdict == "unread" for backup in archived):
-            text += f" Never verified, and not pruned: {never:,}."
+        if unverified := sum(backup.verdict == "unread" for backup in archived):
+            text += f" Never verified, and not pruned: {unverified:,}."
         if cluster.newest_good in archived:
             text += " The newest good backup is among them, and retrieving it can take hours."
         yield text
 
 
 def _notes(clusters: Sequence[Cluster], max_age: timedelta | None, foreign: Sequence[str]) -> Iterator[str]:
-    if foreign:  # these files may be the only backups of a cluster of Consul
+    if foreign:  # these files may be the only backups of a Consul cluster
         yield f"{counted(len(foreign), 'snapshot')} of Consul or Vault, not counted here: {listed(foreign, LISTED)}."
-    unknown = [c.name for c in clusters if max_age is None and c.listed and c.newest_good and c.interval is None]
-    if unknown:
-        names = ", ".join(unknown[:LISTED])
-        yield f"No age is too old for {names}, as there is no schedule to compare with. To set one, add --max-age 26h."
+    unscheduled = [c.name for c in clusters if max_age is None and c.listed and c.newest_good and c.interval is None]
+    if unscheduled:
+        names = ", ".join(unscheduled[:LISTED])
+        yield f"No age limit applies to {names}: no backup schedule was detected. To set one, add --max-age 26h."
     older = Counter(b.snapkit for cluster in clusters for b in cluster.listed if b.snapkit != __version__)
     for version, count in sorted(older.items()):
-        yield f"{counted(count, 'backup')} checked by snapkit {version}. To check them by {__version__}, add --again."
+        yield f"{counted(count, 'backup')} checked by snapkit {version}. To check them with {__version__}, add --again."
     for cluster in clusters:
-        for folders in filter(None, (series.mixed_folders for series in cluster.series)):
-            yield f"{' and '.join(folders)} have the same ClusterID, and count as one cluster: {cluster.name}."
+        for directories in filter(None, (series.mixed_folders for series in cluster.series)):
+            yield f"{' and '.join(directories)} have the same ClusterID, and count as one cluster: {cluster.name}."
         if len(ids := sorted({backup.cluster_id[:SHORT_ID] for backup in cluster.listed} - {""})) > 1:
             yield (
                 f"{cluster.name} is the name of several clusters ({', '.join(ids)}). Each keeps its own backups, but "
@@ -307,4 +309,4 @@ def _notes(clusters: Sequence[Cluster], max_age: timedelta | None, foreign: Sequ
             )
         growth, good = cluster.weekly_growth, cluster.newest_good
         if growth and good is not None and growth > FAST_GROWTH * (good.state_bytes or 0):
-            yield f"{cluster.name} grows fast. To see why: `snapkit fleet growth … --by job --cluster {cluster.name}`"
+            yield f"{cluster.name} is growing fast. Details: `snapkit fleet growth … --by job --cluster {cluster.name}`"

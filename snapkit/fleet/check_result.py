@@ -1,4 +1,4 @@
-"""Presents the result of the nightly check: as a mail, JSON, JUnit XML and metrics. `check` finds it."""
+"""Formats the result of the nightly check as a text report, JSON, JUnit XML or Prometheus metrics."""
 
 from __future__ import annotations
 
@@ -26,18 +26,18 @@ from snapkit.report.text import aligned, counted, duration_text, listed, shorten
 if TYPE_CHECKING:
     import pandas as pd
 
-WIDTH = 100  # columns of the mail
-LISTED = 5  # problems of one kind of one cluster that the mail lists
+WIDTH = 100  # columns of the text report
+LISTED = 5  # problems that the text report lists per kind and cluster
 REPORTED = "reported.json"  # in the store: the problems that earlier checks reported
 
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """Something to act on."""
+    """A problem that requires action."""
 
     kind: str  # gone, too-old, missing, damaged, finding, keys, wrong-folder, clock or index
     cluster: str
-    message: str  # what happened, as a sentence
+    message: str  # a description, as a sentence
     advice: str = ""
     file: str = ""  # empty if it is about the cluster
     lasting: bool = False  # whether it counts each night, also if it was reported before
@@ -50,8 +50,8 @@ class Problem:
     def key(self) -> str:
         """An identifier that stays the same for as long as the problem lasts."""
         # `About 3 backups missing between 2026-12-01 03:00 and 2026-12-05 03:00`: how many are missing may change.
-        about = self.message.partition(" between ")[2]
-        return f"{self.kind} {self.cluster} {self.file or about}"
+        period = self.message.partition(" between ")[2]
+        return f"{self.kind} {self.cluster} {self.file or period}"
 
 
 @with_old_attributes
@@ -62,18 +62,18 @@ class FleetCheck:
     now: datetime
     clusters: Sequence[Cluster]
     problems: Sequence[Problem]
-    errors: Sequence[str]  # what could not be done
+    errors: Sequence[str]  # the operations that failed
     notes: Sequence[str]
-    decisions: Sequence[Decision]  # of the retention rule
+    decisions: Sequence[Decision]  # the decisions of the retention rule
     pruned: frozenset[str]  # paths of the backups that were removed
-    read: int  # backups that were read now
+    read: int  # the number of backups that this check read
     known: frozenset[str]  # keys of problems that don't count, since an earlier check reported them
-    folder: Path  # of the store
+    folder: Path  # the directory of the store
     without_keys: Sequence[str] = ()  # clusters whose newest good backup needs root keys that were not found
 
     @property
     def status(self) -> int:
-        """The exit status: 2 if something could not be done, 1 if there is something to act on, else 0."""
+        """The exit status: 2 if the check is incomplete, 1 if a problem requires action, else 0."""
         if self.errors:
             return 2
         return int(any(p.lasting or p.key not in self.known for p in self.problems))
@@ -85,21 +85,21 @@ class FleetCheck:
             file.write(json.dumps(document).encode())
 
     def to_text(self) -> str:
-        """Return the mail: a row for each cluster, then the problems, in 100 columns."""
+        """Return the text report: a row for each cluster, then the problems, in 100 columns."""
         lines = list(self._verdict())
         if self.clusters:
             lines += ["", *_table(self.clusters)]
-        texts = {"Not done": self.errors, "Problems": list(self._problem_texts()), "Notes": self.notes}
-        for title in (title for title in texts if texts[title]):
-            lines += ["", f"{title}:", *(line for text in texts[title] for line in wrapped(plain(text)))]
+        sections = {"Errors": self.errors, "Problems": list(self._problem_messages()), "Notes": self.notes}
+        for title in (title for title in sections if sections[title]):
+            lines += ["", f"{title}:", *(line for text in sections[title] for line in wrapped(plain(text)))]
         return "\n".join([*lines, "", *wrapped(plain(self._counts()))]) + "\n"
 
     def _verdict(self) -> Iterator[str]:
-        """Return the first lines of the mail: the most urgent first."""
+        """Return the first lines of the report: the most urgent first."""
         urgent = {problem.cluster for problem in self.problems if problem.lasting}
         others = {problem.cluster for problem in self.problems} - urgent
         if self.errors and self.clusters:
-            yield "The check is not complete."
+            yield "The check is incomplete."
         elif self.errors:
             yield "No backup could be checked."
         elif not urgent and self.without_keys:
@@ -111,7 +111,7 @@ class FleetCheck:
             if names:
                 yield textwrap.shorten(plain(f"{title}: {', '.join(sorted(names))}"), WIDTH)
 
-    def _problem_texts(self) -> Iterator[str]:
+    def _problem_messages(self) -> Iterator[str]:
         for (cluster, kind), group in groupby(self.problems, key=lambda problem: (problem.cluster, problem.kind)):
             problems = list(group)
             for number, problem in enumerate(problems[:LISTED], 1):
@@ -122,19 +122,20 @@ class FleetCheck:
                 yield f"{cluster}: {len(problems) - LISTED:,} more of this kind ({kind}). --json lists them."
 
     def _counts(self) -> str:
-        text = f"{counted(sum(len(cluster.listed) for cluster in self.clusters), 'backup')}, {self.read:,} read now."
-        going = [decision.backup for decision in self.decisions if not decision.keep]
-        if going:
-            named = [backup for backup in going if backup.path in self.pruned] or going
-            done = f"({size_text(sum(backup.size or 0 for backup in named))}) would go with --prune"
+        total = sum(len(cluster.listed) for cluster in self.clusters)
+        text = f"{counted(total, 'backup')}, {self.read:,} read in this run."
+        to_remove = [decision.backup for decision in self.decisions if not decision.keep]
+        if to_remove:
+            reported = [backup for backup in to_remove if backup.path in self.pruned] or to_remove
+            outcome = f"({size_text(sum(backup.size or 0 for backup in reported))}) would be removed by --prune"
             if self.pruned:
-                done = "removed"
-            files = listed([backup.file for backup in named], LISTED)
-            text += f" Retention: {len(self.decisions) - len(going):,} stay, {len(named):,} {done}: {files}."
+                outcome = "removed"
+            files = listed([backup.file for backup in reported], LISTED)
+            text += f" Retention: {len(self.decisions) - len(to_remove):,} kept, {len(reported):,} {outcome}: {files}."
         return text
 
     def to_json(self) -> dict[str, Any]:
-        """Return plain data for json."""
+        """Return JSON-serializable data."""
         names = ("kind", "cluster", "file", "message", "advice")
         problems = [{name: plain(getattr(problem, name)) for name in names} for problem in self.problems]
         return {
@@ -175,7 +176,9 @@ class FleetCheck:
             return Gauge(f"snapkit_fleet_{name}", help_, labels, registry=registry)
 
         gauge("check_timestamp_seconds", "When the check ran.").set(self.now.timestamp())
-        status = replace(self, known=frozenset()).status  # --only-new is about mails: a known problem is still one
+        status = replace(
+            self, known=frozenset()
+        ).status  # --only-new affects only notifications: a known problem still counts
         gauge("check_status", "2 if not all was done, 1 if there is something to act on, else 0.").set(status)
         newest = gauge("newest_good_timestamp_seconds", "When the newest good backup was taken.", "cluster")
         counts = gauge("backups", "Backups by verdict.", "cluster", "verdict")
@@ -187,7 +190,7 @@ class FleetCheck:
                 counts.labels(cluster.name, verdict).set(sum(backup.verdict == verdict for backup in cluster.listed))
             missing.labels(cluster.name).set(cluster.missing)
             size.labels(cluster.name).set(sum(backup.size or 0 for backup in cluster.listed))
-            if (good := cluster.newest_good) is not None:  # also of a cluster whose backups are gone: its age must grow
+            if (good := cluster.newest_good) is not None:  # also if all backups were deleted, so that age alerts fire
                 newest.labels(cluster.name).set(moment(good).timestamp())
                 for table in good.tables:
                     tables.labels(cluster.name, table.name).set(table.bytes)
@@ -210,7 +213,7 @@ class FleetCheck:
 
 def _summary(cluster: Cluster) -> dict[str, Any]:
     """Return the row of a cluster in the JSON."""
-    about: dict[str, Any] = {
+    summary: dict[str, Any] = {
         "name": plain(cluster.name),
         "newest_good": None,
         "created": None,
@@ -223,9 +226,9 @@ def _summary(cluster: Cluster) -> dict[str, Any]:
     }
     good, age = cluster.newest_good, cluster.age
     if good is not None and age is not None:
-        about |= {"newest_good": plain(good.file), "created": moment(good).isoformat()}
-        about |= {"age_seconds": round(age.total_seconds()), "state_bytes": good.state_bytes}
-    return about
+        summary |= {"newest_good": plain(good.file), "created": moment(good).isoformat()}
+        summary |= {"age_seconds": round(age.total_seconds()), "state_bytes": good.state_bytes}
+    return summary
 
 
 def _table(clusters: Iterable[Cluster]) -> list[str]:
@@ -239,7 +242,7 @@ def _table(clusters: Iterable[Cluster]) -> list[str]:
             label = ""
             if good.gone:
                 label = "gone: "
-            file = label + shortened(plain(good.name), 30 - len(label), 0)  # dates stand at the end
+            file = label + shortened(plain(good.name), 30 - len(label), 0)  # names end with the date
             age, state = duration_text(cluster.age), size_text(good.state_bytes or 0)
         if (growth := cluster.weekly_growth) is not None:
             change = size_text(growth)

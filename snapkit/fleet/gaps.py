@@ -1,4 +1,4 @@
-"""Finds the times in which a cluster has no backups, although its schedule expects some."""
+"""Finds the periods in which a cluster has no backups, although its schedule expects some."""
 
 from __future__ import annotations
 
@@ -14,22 +14,22 @@ from snapkit.errors import SnapshotError
 from snapkit.fleet.backup import Backup, day_in_name, day_of, moment
 from snapkit.fleet.retention import Keep, reasons
 
-RECENT_INTERVALS = 10  # the usual interval between backups is the median of so many
-MIN_INTERVAL = timedelta(minutes=5)  # of a schedule; backups in quick succession have none
-MIN_GAP = 1.5  # usual intervals; a longer time without a backup is a gap
-MAX_TIMES = 10_000  # missing backups of one gap whose times are calculated, so that a wrong clock can't fill the memory
+RECENT_INTERVALS = 10  # the usual interval between backups is the median of this many
+MIN_INTERVAL = timedelta(minutes=5)  # backups at shorter intervals don't count as a schedule
+MIN_GAP = 1.5  # in usual intervals; a longer period without a backup is a gap
+MAX_TIMES = 10_000  # maximum expected times per gap, so that a wrong clock can't exhaust the memory
 
 
 @dataclass(frozen=True, slots=True)
 class Gap:
-    """A time without backups."""
+    """A period without backups."""
 
     start: datetime  # when the last backup before the gap was taken
     end: datetime  # when the next backup was taken; now, if the gap is open
-    missing: int  # about how many backups are missing
+    missing: int  # the estimated number of missing backups
     open: bool  # whether no backup was taken since
-    times: tuple[datetime, ...] = ()  # about when each of them should have been taken; none if they are too many
-    taken: tuple[datetime, ...] = ()  # about when the undated files inside were taken
+    times: tuple[datetime, ...] = ()  # the estimated times of the missing backups; empty if there are too many
+    taken: tuple[datetime, ...] = ()  # the estimated times of the undated files in the gap
 
 
 def parse_interval(text: str, name: str) -> timedelta:
@@ -39,9 +39,9 @@ def parse_interval(text: str, name: str) -> timedelta:
         length = pd.Timedelta(units)
     except ValueError:
         length = pd.Timedelta(0)
-    # pandas takes "1,5h" for 15 hours, and "5" for 5 nanoseconds.
+    # pandas parses "1,5h" as 15 hours, and "5" as 5 nanoseconds.
     if "," in text or text.strip().isdigit() or not length > pd.Timedelta(0):
-        raise SnapshotError(f"{name} {text!r:.40} is no duration", "", f"Example: {name} 26h, or 3.5d")
+        raise SnapshotError(f"{name} {text!r:.40} is not a valid duration", "", f"Example: {name} 26h, or 3.5d")
     return length.to_pytimedelta()
 
 
@@ -55,16 +55,16 @@ def usual_interval(dated: Sequence[Backup]) -> timedelta | None:
 
 
 def find_gaps(dated: Sequence[Backup], undated: Sequence[Backup], now: datetime, keep: Keep | None) -> list[Gap]:
-    """Return the times without backups. What the retention rule has removed is not missing.
+    """Return the periods without backups. Backups that the retention rule has removed don't count as missing.
 
-    `dated` are the backups by time. `undated` are files without a plausible time, most of them damaged. They are no
-    gap, because they are reported as what they are.
+    `dated` are the backups, sorted by time. `undated` are files without a plausible timestamp, most of them damaged.
+    They don't cause a gap, because they are reported separately.
     """
     interval = usual_interval(dated)
     if interval is None:
         return []
     pairs = list(pairwise(dated))
-    if keep is None:  # somebody may have thinned out the oldest backups, so begin where the schedule is kept
+    if keep is None:  # the oldest backups may have been pruned, so start where the intervals become regular
         pairs = list(dropwhile(lambda pair: moment(pair[1]) - moment(pair[0]) > MIN_GAP * interval, pairs))
     gaps = []
     for before, after in [*pairs, (dated[-1], None)]:
@@ -88,7 +88,7 @@ def _is_between(undated: Backup, before: Backup, after: Backup | None) -> bool:
 
 
 def _gap(start: datetime, end: datetime, interval: timedelta, inside: Sequence[Backup], *, is_open: bool) -> Gap:
-    """Return the gap between two times. Each of the undated files inside takes the place of one missing backup.
+    """Return the gap between two times. Each undated file in it accounts for one expected backup.
 
     Example: Monday's and Friday's backups are good, Wednesday's is damaged. Tuesday's and Thursday's are missing.
     """
@@ -97,7 +97,7 @@ def _gap(start: datetime, end: datetime, interval: timedelta, inside: Sequence[B
     if expected > MAX_TIMES:
         return Gap(start, end, missing, is_open)
     times = [start + n * interval for n in range(1, expected + 1)]
-    days = {day_of(backup) for backup in inside}  # as their names say
+    days = {day_of(backup) for backup in inside}  # from their filenames
     times.sort(key=lambda time: time.date() in days)  # Tuesday, Thursday, Wednesday
     return Gap(start, end, missing, is_open, tuple(times[:missing]), tuple(times[missing:]))
 
@@ -105,19 +105,19 @@ def _gap(start: datetime, end: datetime, interval: timedelta, inside: Sequence[B
 def _without_removed(gaps: Sequence[Gap], existing: Sequence[datetime], keep: Keep) -> list[Gap]:
     """Return the gaps with only those backups as missing that the retention rule would have kept.
 
-    So it is applied to a complete series: the existing backups, also the damaged ones, and the missing ones.
+    The rule is applied to a complete series: the existing backups, also the damaged ones, and the missing ones.
 
     Example: `weekly=4` keeps the last backup of each week, which is Sunday's. If Friday's is missing, the rule would
-    have removed it anyway. If Sunday's is missing, the rule has kept Saturday's in its place. So neither is missing.
+    have removed it anyway. If Sunday's is missing, the rule has kept Saturday's instead. So neither is missing.
     """
     complete = sorted({*existing, *(time for gap in gaps for time in gap.times + gap.taken)}, reverse=True)
-    kept = {time for time, why in zip(complete, reasons(complete, keep), strict=True) if why}
-    left = []
+    kept = {time for time, rules in zip(complete, reasons(complete, keep), strict=True) if rules}
+    remaining = []
     for gap in gaps:
         if gap.times and not gap.open:
             times = [time for time in gap.times if time in kept]
             if gap.start not in kept:  # this is Saturday's backup, and the first missing one is Sunday's
                 times = times[1:]
             gap = replace(gap, missing=len(times), times=tuple(times))
-        left.append(gap)
-    return left
+        remaining.append(gap)
+    return remaining

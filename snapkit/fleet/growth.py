@@ -1,4 +1,4 @@
-"""Answers why the state grows: the sizes of jobs and tables over time, the largest growth first."""
+"""Computes the growth of the state: the sizes of jobs and tables over time, the largest growth first."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def table_sizes(backups: Iterable[tuple[Backup, str]], measure: Measure) -> pd.D
 def job_sizes(connection: Connection, measure: Measure, *, with_runs: bool = True) -> pd.DataFrame:
     """Return the sizes of all records of each job in the selected snapshots: Cluster, Created, Name, Size.
 
-    `with_runs`: dispatched and periodic runs count for their job. They come and go, and each one is small.
+    `with_runs`: dispatched and periodic runs count towards their parent job. Each is short-lived and small.
     """
     size = {"bytes": "sum(r.record_bytes)", "count": "count(*)"}[measure]
     # `first` and `until` number the snapshots of a cluster that have the records: see the table `spans` of the store.
@@ -63,7 +63,9 @@ def growth(sizes: pd.DataFrame) -> pd.DataFrame:
         over_time = chart_data(group)
         weeks = (over_time.index[-1] - over_time.index[0]) / pd.Timedelta(weeks=1)
         for name, first, last in zip(over_time, over_time.iloc[0], over_time.iloc[-1], strict=True):
-            per_week = round((last - first) / weeks) if weeks > 1 / 7 else None  # less than a day says nothing
+            per_week = (
+                round((last - first) / weeks) if weeks > 1 / 7 else None
+            )  # less than a day is too short to extrapolate
             rows.append((cluster, name, first, last, last - first, per_week))
     types = {"Cluster": "str", "Name": "str", "First": "Int64", "Last": "Int64", "Growth": "Int64", "PerWeek": "Int64"}
     order = ["Growth", "Last", "Name"]

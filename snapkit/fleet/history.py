@@ -22,7 +22,7 @@ from snapkit.analysis.diff.changed_object import ChangedObject
 from snapkit.analysis.diff.result import field_html, field_lines, text_diff
 from snapkit.errors import NotInSnapshotError, suggest
 from snapkit.fleet.masked_values import comparable
-from snapkit.fleet.old_masks import with_equal_texts
+from snapkit.fleet.old_masks import with_recovered_strings
 from snapkit.fleet.schema import require_table
 from snapkit.report.frames import TIME, typed_frame
 from snapkit.report.html import plain, render
@@ -62,7 +62,7 @@ _PERIODS = {
 class Point:
     """A snapshot in the series of a cluster."""
 
-    file: str  # the file to restore it from
+    file: str  # the snapshot file
     cluster: str  # the name of the cluster
     created: datetime | None  # when it was taken; None if unknown
 
@@ -91,10 +91,10 @@ class State:
 
 
 class History:
-    """All states that an object had."""
+    """All states of an object."""
 
     def __init__(self, name: str, states: Sequence[State], noise: bool) -> None:
-        """`noise`: show also what nobody did, such as heartbeats."""
+        """`noise`: include routine updates, such as heartbeats."""
         self.name = name  #: The table and the key of the object
         self.state_list = tuple(states)  #: The states, ordered by cluster and time
         self._noise = noise
@@ -169,7 +169,7 @@ class History:
         return render("history.html", history=self, states=states)
 
     def to_json(self) -> dict[str, Any]:
-        """Return the history as plain data for `json.dump()`."""
+        """Return the history as JSON-serializable data for `json.dump()`."""
         from snapkit.snapshot.export import records
 
         return {
@@ -185,18 +185,18 @@ class History:
 
 
 def _value(packed: bytes | None) -> Any:
-    """Return a packed value of Nomad's JSON."""
+    """Unpack a msgpack-encoded JSON value."""
     if packed is None:
         return None
     return msgpack.unpackb(packed, strict_map_key=False)
 
 
 def find_history(connection: Connection, name: str, key: Sequence[Any], mask: Mask, *, noise: bool = False) -> History:
-    """Return all states that an object had: see `Catalog.history()`."""
+    """Return all states of an object: see `Catalog.history()`."""
     kind = require_table(name)
-    found, series = _find(connection, kind, key, mask)
+    full_key, series = _find(connection, kind, key, mask)
     states = [state for versions in series for state in _states(kind, versions, noise)]
-    return History(f"{name} {'/'.join(found)}".strip(), states, noise)
+    return History(f"{name} {'/'.join(full_key)}".strip(), states, noise)
 
 
 def _states(kind: RecordType, versions: Versions, noise: bool) -> list[State]:
@@ -250,33 +250,35 @@ def find_periods(
 def _find(
     connection: Connection, kind: RecordType, key: Sequence[Any], mask: Mask
 ) -> tuple[tuple[str, ...], list[Versions]]:
-    """Return the whole key of an object, and its versions in each cluster whose selected snapshots have it."""
-    parts = _whole_key(connection, kind, key)
+    """Return the full key of an object, and its versions in each cluster whose selected snapshots have it."""
+    parts = _full_key(connection, kind, key)
     matching = " AND ".join(f'"{name}"::VARCHAR = ?' for name in kind.key) or "true"
     values = [part.encode("utf-8", "backslashreplace").decode() for part in parts]
     table = connection.sql(f'SELECT * FROM records."{kind.table}" WHERE {matching}', params=values).to_arrow_table()
-    objects = with_equal_texts(kind, (_object(kind, row) for row in table.to_pylist()), mask)
+    objects = with_recovered_strings(kind, (_object(kind, row) for row in table.to_pylist()), mask)
     records = dict(zip(table["record_id"].to_pylist(), objects, strict=True))
-    # A row for each snapshot that the question is about, with the ID of its record of the object, if it has one. A span
-    # says that the snapshots from the number `first` up to, not including, `until` have a record.
-    answer = connection.sql(
+    # A row for each snapshot that the query covers, with the ID of its record of the object, if it has one. A span
+    # is the half-open range of snapshot numbers, from `first` to `until`, that contain a record.
+    result = connection.sql(
         'SELECT s.series, s.number, s."File", s."Cluster", s."Created", max(p.record_id) FROM selected s '
         'LEFT JOIN spans p ON p.series = s.series AND s.number >= p.first AND s.number < p.until AND p."table" = $t '
         "AND p.record_id IN (SELECT unnest($ids::UBIGINT[])) WHERE list_contains(s.tables, $t) "
         "GROUP BY ALL ORDER BY ALL",
         params={"t": kind.table, "ids": list(records)},
     ).to_arrow_table()  # before DuckDB 2, fetchall() needs pytz for times
-    snapshots = zip(*(column.to_pylist() for column in answer.columns), strict=True)
-    found: list[Versions] = []
+    snapshots = zip(*(column.to_pylist() for column in result.columns), strict=True)
+    series: list[Versions] = []
     for _, rows in groupby(snapshots, key=itemgetter(0)):
-        versions = [(Point(*about), records.get(record_id)) for _, _, *about, record_id in rows]
+        versions = [
+            (Point(file, cluster, created), records.get(record_id)) for _, _, file, cluster, created, record_id in rows
+        ]
         if any(record is not None for _, record in versions):
-            found.append(versions)
-    if not found:
+            series.append(versions)
+    if not series:
         known = sorted(key_text(each) for each in _all_keys(connection, kind))
         message = f"No snapshot has {'/'.join(parts)!r:.100} in {kind.table}"
         raise NotInSnapshotError(message, "", suggest("/".join(parts), known))
-    return parts, found
+    return parts, series
 
 
 def _all_keys(connection: Connection, kind: RecordType) -> list[tuple[str, ...]]:
@@ -284,8 +286,8 @@ def _all_keys(connection: Connection, kind: RecordType) -> list[tuple[str, ...]]
     return connection.execute(f'SELECT DISTINCT {columns} FROM records."{kind.table}"').fetchall()
 
 
-def _whole_key(connection: Connection, kind: RecordType, key: Sequence[Any]) -> tuple[str, ...]:
-    """Return the parts of a key, which may also be given as a tuple, or as it is printed. Complete short IDs."""
+def _full_key(connection: Connection, kind: RecordType, key: Sequence[Any]) -> tuple[str, ...]:
+    """Return the parts of a key, which may also be given as a tuple, or in its printed form. Expand ID prefixes."""
     parts = tuple(map(str, key[0] if len(key) == 1 and isinstance(key[0], tuple) else key))
     if len(parts) == 1:
         parts = split_key(kind.table, parts[0])
@@ -299,16 +301,16 @@ def _whole_key(connection: Connection, kind: RecordType, key: Sequence[Any]) -> 
 
 
 def _object(kind: RecordType, row: Mapping[str, Any]) -> Record:
-    """Return a row of the store as Nomad's JSON has the object."""
-    known = fields(kind.struct)
+    """Return a row of the store as an object in the format of Nomad's JSON API."""
+    definitions = fields(kind.struct)
     record = json.loads(row[OTHER]) if row.get(OTHER) else {}
     for name, value in row.items():
-        if name not in known or value is None:
+        if name not in definitions or value is None:
             continue
-        type_ = known[name].type
+        type_ = definitions[name].type
         if type_.nested:
             record[name] = json.loads(value)
-        elif known[name].time_unit or type_.kind == "time":
+        elif definitions[name].time_unit or type_.kind == "time":
             record[name] = str(GoTime(*divmod(value, 10**9)))
         elif isinstance(value, bytes):
             record[name] = base64.b64encode(value).decode()

@@ -1,4 +1,4 @@
-"""Finds out what the backups are that some sources name: from the store, or by reading them in several processes."""
+"""Collects the metadata of the backups that some sources match: from the store, or by reading the files."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ from snapkit.fleet.store import Store, StoreError
 from snapkit.fleet.writer import Writer
 from snapkit.workers import Workers, run
 
-FAILURES = 3  # of the storage in a row that end a run
+MAX_FAILURES = 3  # consecutive storage errors that abort a run
 
 
 class Inventory:
-    """The files that some sources name, and what is known of them.
+    """The files that some sources match, and their metadata.
 
-    Call `load()`, then `update()`. After an error, the inventory still has what was known until then.
+    Call `load()`, then `update()`. After an error, the inventory still has the metadata collected so far.
     """
 
     def __init__(
@@ -35,10 +35,10 @@ class Inventory:
         progress: Progress | None = None,
     ) -> None:
         """`names` are those that the user gives to clusters, and `target` is the release to verify for, if any."""
-        self.known = Known({}, {}, {})  #: The content of the store, with what was found out since
-        self.by_path: dict[str, Location] = {}  #: The files. One that is deleted meanwhile is removed here
-        self.read_now: set[str] = set()  #: The paths of the files that were read, or given up
-        self.errors: list[str] = []  #: What could not be done, as sentences
+        self.known = Known({}, {}, {})  #: The content of the store, plus the results of later reads
+        self.by_path: dict[str, Location] = {}  #: The files. A file that is deleted during the run is removed
+        self.read_now: set[str] = set()  #: The paths of the files that were read, or skipped after errors
+        self.errors: list[str] = []  #: The error messages
         self._sources = sources
         self._names = names
         self._target = target
@@ -47,15 +47,15 @@ class Inventory:
 
     @property
     def backups(self) -> list[Backup]:
-        """The known backups that the sources name, by path, whether their files exist or not."""
+        """The known backups that the sources match, sorted by path, whether their files exist or not."""
         known = self.known.backups
         return [known[path] for path in sorted(known) if path in self.by_path or covers(self._sources, path)]
 
     def load(self, store: Store, access: BackupAccess) -> None:
-        """Load what the store knows, and list the files.
+        """Load the store's metadata, and list the files.
 
         Raises:
-            SourceError: The files can't be listed, or there are none and never were.
+            SourceError: The files can't be listed, or neither the sources nor the store has any.
         """
         self.known = store.load()
         self.by_path = {file.path: file for file in list_backups(self._sources, access)}
@@ -66,7 +66,7 @@ class Inventory:
     def to_read(self, tables: Collection[str] = (), again: bool = False) -> list[Location]:
         """Return the files that are new or changed, or whose records of some tables are not stored; `again`: all.
 
-        Those that were read are not among them.
+        Files in `read_now` are excluded.
         """
         files = []
         for path, file in self.by_path.items():
@@ -77,27 +77,27 @@ class Inventory:
         return files
 
     def update(
-        self, store: Store, tables: Collection[str], timeout: float, *, again: bool = False, for_question: bool = False
+        self, store: Store, tables: Collection[str], timeout: float, *, again: bool = False, for_query: bool = False
     ) -> None:
-        """Read the files to read, and forget removed ones. The store gets the records of some tables, if there are any.
+        """Read the files from `to_read()`, and forget removed ones. Store the records of `tables`, if any.
 
-        If the store can't be written within the timeout, it depends on who asks:
+        If the store can't be written within the timeout, the behaviour depends on the caller:
 
-        - A check still reads the files, to find out whether they are good.
-        - A question is about their records, which only the store can have. So it leaves the files out.
+        - A check still reads the files, to verify them.
+        - A query needs their records in the store, so it omits the files.
         """
         has_removed = any(backup.path not in self.by_path and not backup.gone for backup in self.backups)
         if self._names or has_removed or self.to_read(tables, again):
             if not tables:
                 self._refresh(again)
             elif not self._refresh_with_store(store, tables, timeout, again):
-                if for_question:
-                    self._leave_out_new()
+                if for_query:
+                    self._omit_new_files()
                 else:
                     self._refresh(again)
         for path, file in self.by_path.items():
             if (backup := self.known.backups.get(path)) is not None and backup.file != file.file:
-                self.known.backups[path] = replace(backup, file=file.file)  # as the sources call it now
+                self.known.backups[path] = replace(backup, file=file.file)  # the path as the sources now spell it
 
     def _refresh_with_store(self, store: Store, tables: Collection[str], timeout: float, again: bool) -> bool:
         """Do the same as `_refresh()`, and store the records of some tables. Return whether that was possible."""
@@ -107,37 +107,37 @@ class Inventory:
                 self._refresh(again, tables, writer)
         except StoreError as error:
             self.errors.append(str(error))
-            # Some files may have been read before the error. What was found out about them is right, but only the store
-            # itself says whose records it has.
+            # Some files may have been read before the error. Their metadata is valid, but only the store
+            # records which tables were extracted.
             self.known = replace(store.load(), backups=self.known.backups)
             return False
         return True
 
     def _refresh(self, again: bool, tables: Collection[str] = (), writer: Writer | None = None) -> None:
-        """Read the files to read, and forget removed ones. A writer stores the records of some tables."""
+        """Read the files from `to_read()`, and forget removed ones. A writer stores the records of `tables`."""
         self._read(self.to_read(tables, again), tables, writer, again)
         self._forget_removed()
         self.known.names.update(parse_names(self._names, self.known.backups.values()))
 
-    def _leave_out_new(self) -> None:
-        """Forget what is known about new, changed and removed files, so that questions are about the others.
+    def _omit_new_files(self) -> None:
+        """Drop the metadata of new, changed and removed files, so that queries cover only the others.
 
-        Files that were read before the store failed stay. Questions leave them out if it lacks their records.
+        Files that were read before the store failed are retained. Queries omit them if it lacks their records.
         """
-        left_out = self.to_read()
-        for file in left_out:
+        omitted = self.to_read()
+        for file in omitted:
             self.known.backups.pop(file.path, None)
         self._forget_removed()
         for name in self._names:
             try:
                 self.known.names.update(parse_names([name], self.known.backups.values()))
             except SnapshotError as error:
-                if not left_out:
+                if not omitted:
                     raise
-                self.errors.append(str(error))  # all backups of this cluster may be among those left out
+                self.errors.append(str(error))  # all backups of this cluster may be among the omitted ones
 
     def _forget_removed(self) -> None:
-        """Forget removed backups. Of a cluster without any other, the last good one is kept as gone."""
+        """Forget removed backups. If a cluster has no other, retain its last good one, marked `gone`."""
         backups = self.known.backups
         removed = [each for each in self.backups if each.path not in self.by_path]
         for backup in removed:
@@ -150,7 +150,7 @@ class Inventory:
                 backups[backup.path] = replace(backup, gone=True)
 
     def _read(self, files: Sequence[Location], tables: Collection[str], writer: Writer | None, again: bool) -> None:
-        """Find out what some files are. A writer stores their records of some tables."""
+        """Verify some files. A writer stores their records of `tables`."""
         backups = self.known.backups
         clusters = {backup.folder: backup.cluster_id for backup in backups.values() if backup.cluster_id}
         done, total = 0, sum(file.size or 0 for file in files)
@@ -160,7 +160,7 @@ class Inventory:
             self._progress(done + bytes_read, total)
 
         def task(file: Location) -> Task:
-            """Return the task of reading a file. `run()` asks for it when a process is free.
+            """Return the task of reading a file. `run()` requests it when a process is free.
 
             Backups of one cluster share most records. Those of its newest backup in the store are not decoded again.
             """
@@ -170,9 +170,9 @@ class Inventory:
             on_bytes = report if self._workers == 1 else None  # other processes can't call it
             return Task(file, self._target, missing, ids, on_bytes)
 
-        failures = 0  # of the storage in a row
+        failures = 0  # consecutive storage errors
         readings = run(read_backup, map(task, files), failed=unread, workers=self._workers)
-        with closing(readings):  # this ends the processes
+        with closing(readings):  # this stops the worker processes
             for reading in readings:
                 backup = reading.backup
                 done += backup.size or 0
@@ -190,8 +190,8 @@ class Inventory:
                     writer.add(reading)
                     writer.save_progress()
                 failures = failures + 1 if reading.storage_failed else 0
-                if failures == FAILURES:
-                    self._give_up([file for file in files if file.path not in self.read_now], backup.error)
+                if failures == MAX_FAILURES:
+                    self._abort([file for file in files if file.path not in self.read_now], backup.error)
                     break
 
     def _missing_tables(self, file: Location, tables: Collection[str]) -> tuple[str, ...]:
@@ -203,15 +203,15 @@ class Inventory:
         return tuple(table for table in tables if table not in stored)
 
     def _keeps_verdict(self, path: str) -> bool:
-        """Note that a file is in an archive storage class. Return whether it was read before it was moved there."""
+        """Mark a file as being in an archive storage class. Return whether it was read before it was moved there."""
         file = self.by_path[path] = replace(self.by_path[path], archived=True)
         known = self.known.backups.get(path)
         return known is not None and known.describes(file, self._target)
 
-    def _give_up(self, files: Sequence[Location], reason: str) -> None:
-        """Note that the last files were not read: they are neither damaged nor missing."""
+    def _abort(self, files: Sequence[Location], reason: str) -> None:
+        """Mark the remaining files as unread: they are neither damaged nor missing."""
         for file in files:
             self.read_now.add(file.path)
             self.known.backups.setdefault(file.path, unread(Task(file), "The storage fails").backup)
-        message = f"The storage failed {FAILURES} times in a row, and {len(files):,} more backups were not read"
-        self.errors.append(str(SnapshotError(message, "", f"The last error: {reason}")))
+        message = f"The storage failed {MAX_FAILURES} times in a row, and {len(files):,} more backups were not read"
+        self.errors.append(str(SnapshotError(message, "", f"Last error: {reason}")))

@@ -1,4 +1,4 @@
-"""Finds out whether the root keys exist that the variables of a backup need, if the backup does not contain them."""
+"""Checks that the root keys of a backup's variables are available, if the backup does not contain them."""
 
 from __future__ import annotations
 
@@ -13,21 +13,21 @@ from snapkit.report.findings import MORE_FINDINGS, Finding
 from snapkit.snapshot.root_keys import AEAD, SUFFIX, key_in_file
 
 VARIABLE_KEY = "refs.variable-key"
-KEY_CHECKS = (VARIABLE_KEY, "refs.identity-key")  # the places of their findings end with the ID of a root key
+KEY_CHECKS = (VARIABLE_KEY, "refs.identity-key")  # the `place` of their findings ends with the ID of a root key
 
 
 def keys_in(keystore: str | os.PathLike[str]) -> frozenset[str]:
-    """Return the IDs of the intact root keys in a folder and its subfolders. Keys that need a KMS are not decrypted."""
+    """Return the IDs of the intact root keys in a directory tree. Keys that need a KMS are not decrypted."""
     if not Path(keystore).is_dir():
-        advice = "Name a folder with copies of server/keystore."
-        raise SourceError("The keystore is not a folder.", os.fspath(keystore), advice)
-    found = set()
+        advice = "Specify a directory with copies of server/keystore."
+        raise SourceError("The keystore is not a directory.", os.fspath(keystore), advice)
+    key_ids = set()
     for file in Path(keystore).rglob(f"*{SUFFIX}"):
         with suppress(SnapshotError):  # another copy may be intact. If not, the key is reported as missing
             key = key_in_file(file)
             if key.provider != AEAD or key.data_key():
-                found.add(key.key_id)
-    return frozenset(found)
+                key_ids.add(key.key_id)
+    return frozenset(key_ids)
 
 
 def key_of(finding: Finding) -> str:

@@ -1,4 +1,4 @@
-"""Makes conditions and SQL work on the masks in a store: they give the true result, or an error.
+"""Evaluates conditions and SQL on the masked values in a store. The result is correct, or an error is raised.
 
 Equal values have equal masks, so a value can be tested for equality. No other comparison is possible.
 """
@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from snapkit.fleet.old_masks import changed_texts
+from snapkit.fleet.old_masks import map_strings
 from snapkit.schema.credentials import MASKED, Mask
 from snapkit.schema.masking import entry_type, is_shown
 from snapkit.schema.types import ANY, BY_TABLE, RecordType, Type, fields
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 _EQUALITIES = ("COMPARE_EQUAL", "COMPARE_NOTEQUAL", "COMPARE_IN", "COMPARE_NOT_IN", "COMPARE_DISTINCT_FROM",
                "COMPARE_NOT_DISTINCT_FROM")  # fmt: skip
 _EXTRACTS = ("->>", "json_extract", "json_extract_string", "json_extract_path", "json_extract_path_text")
-#: The functions behind LIKE and its relatives, and others that look into a text.
+#: The functions behind LIKE and its relatives, and others that search a string.
 _SEARCHES = re.compile(r"!?~~[~*]?|\^@|regexp_\w+|contains|starts_with|ends_with|prefix|suffix|i?like_escape")
 
 
@@ -33,16 +33,14 @@ def comparable(kind: RecordType, record: Mapping[str, Any], names: Sequence[str]
         return MaskedText(text, mask, type_, secret) if MASKED.search(text) else text
 
     wanted = {name.casefold() for name in names}
-    return changed_texts(
-        {name: value for name, value in record.items() if name.casefold() in wanted}, kind.type, marked
-    )
+    return map_strings({name: value for name, value in record.items() if name.casefold() in wanted}, kind.type, marked)
 
 
 def with_masked_literals(connection: Connection, query: str, tables: Sequence[str], mask: Mask) -> str:
-    """Return a SELECT in which each text that is compared with a masked field is masked too.
+    """Return a SELECT in which each string literal that is compared with a masked field is masked too.
 
     Raises:
-        ConditionError: The query compares a masked field in another way than for equality.
+        ConditionError: The query compares a masked field with an operator other than equality.
     """
     [(serialized,)] = connection.execute("SELECT json_serialize_sql(?)", [query]).fetchall()
     tree, has_changed = json.loads(serialized), False
@@ -59,8 +57,8 @@ def with_masked_literals(connection: Connection, query: str, tables: Sequence[st
             if node["type"] not in _EQUALITIES or _path(operand) != path:
                 raise masked_error(".".join(path))
             for literal in literals:
-                holder, key = _place_of_text(literal)
-                holder[key] = mask(holder[key].encode())
+                container, key = _value_location(literal)
+                container[key] = mask(container[key].encode())
             has_changed = True
             break
     if not has_changed:
@@ -70,7 +68,7 @@ def with_masked_literals(connection: Connection, query: str, tables: Sequence[st
 
 
 def _nodes(tree: Any) -> Iterator[dict[str, Any]]:
-    """Yield the nodes of a syntax tree, each before those below it."""
+    """Yield the nodes of a syntax tree, in pre-order."""
     if isinstance(tree, dict):
         yield tree
         tree = list(tree.values())
@@ -85,15 +83,15 @@ def _operands(node: dict[str, Any]) -> list[dict[str, Any]]:
 
 
 def _text(node: dict[str, Any]) -> str:
-    """Return the text of a literal. Empty for other nodes."""
+    """Return the value of a string literal. Empty for other nodes."""
     if node.get("class") != "CONSTANT":
         return ""
-    holder, key = _place_of_text(node)
-    return holder[key] if isinstance(holder.get(key), str) and holder.get("kind", "STRING") == "STRING" else ""
+    container, key = _value_location(node)
+    return container[key] if isinstance(container.get(key), str) and container.get("kind", "STRING") == "STRING" else ""
 
 
-def _place_of_text(literal: dict[str, Any]) -> tuple[dict[str, Any], str]:
-    """Return where a literal has its text, which differs between DuckDB 2 and DuckDB 1."""
+def _value_location(literal: dict[str, Any]) -> tuple[dict[str, Any], str]:
+    """Return the dict and the key with a literal's value. They differ between DuckDB 2 and DuckDB 1."""
     return (literal["literal"], "text") if "literal" in literal else (literal.get("value", {}), "value")
 
 
@@ -113,13 +111,13 @@ def _path(node: dict[str, Any]) -> list[str]:
 
 
 def _is_masked(path: Sequence[str], tables: Sequence[str]) -> bool:
-    """Whether a path leads to masked text, in all of the tables that have its column."""
-    found = [_follow(BY_TABLE[table].type, path) for table in tables if path]
-    return any(found) and False not in found
+    """Whether a path refers to a masked string, in all of the tables that have its column."""
+    results = [_follow(BY_TABLE[table].type, path) for table in tables if path]
+    return any(results) and False not in results
 
 
 def _follow(type_: Type, path: Sequence[str]) -> bool | None:
-    """Whether a path in a record leads to masked text. None: there is no such field."""
+    """Whether a path in a record refers to a masked string. None: there is no such field."""
     secret = False
     for name in path:
         while type_.kind == "list":

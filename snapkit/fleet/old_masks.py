@@ -1,7 +1,7 @@
-"""Brings the records that an earlier release stored up to today's masks, so that equal values stay equal.
+"""Migrates the records that an earlier release stored to the current masking, so that equal values stay equal.
 
-Earlier releases left metadata and some credentials unmasked: `masked_again()` masks them. They also masked images,
-commands and templates as a whole, which can't be undone: `with_equal_texts()` takes these from later versions.
+Earlier releases left metadata and some credentials unmasked: `remask()` masks them. They also masked images,
+commands and templates as a whole, which can't be undone: `with_recovered_strings()` takes them from later versions.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from snapkit.schema.types import ANY, Field, RecordType, Type, fields
 from snapkit.snapshot.extract import OTHER
 from snapkit.snapshot.tables import MAX_CACHED_JSON
 
-#: Returns the new text, given a text, its type, and whether its field is sensitive.
+#: Returns the new value, given a string, its type, and whether its field is sensitive.
 _Change: TypeAlias = Callable[[str, Type, bool], Any]
 
 
@@ -29,8 +29,8 @@ class _PartlyMaskedError(Exception):
     """A part of a value is masked, so the mask of the whole value is unknown."""
 
 
-def masked_again(kind: RecordType, rows: pa.Table, mask: Mask) -> tuple[pa.Table, set[int]]:
-    """Return stored records with today's masks, and the IDs of those that only their backups can bring up to date."""
+def remask(kind: RecordType, rows: pa.Table, mask: Mask) -> tuple[pa.Table, set[int]]:
+    """Return stored records with the current masks, and the IDs of those that must be read from their backups again."""
     known = {**fields(kind.struct), OTHER: Field(OTHER, ANY, OTHER, secret=True)}
     outdated = set()
     for number, name in enumerate(rows.column_names):
@@ -52,7 +52,7 @@ def _masked_cell(field: Field, mask: Mask, cell: str) -> Any:
     change = partial(_masked_text, mask)
     if not field.type.nested:
         return change(cell, field.type, field.secret)
-    return json.dumps(changed_texts(json.loads(cell), field.type, change, field.secret), ensure_ascii=False)
+    return json.dumps(map_strings(json.loads(cell), field.type, change, field.secret), ensure_ascii=False)
 
 
 def _masked_text(mask: Mask, text: str, type_: Type, secret: bool) -> Any:
@@ -64,10 +64,10 @@ def _masked_text(mask: Mask, text: str, type_: Type, secret: bool) -> Any:
     return to_json(value, type_, mask, secret)
 
 
-def with_equal_texts(kind: RecordType, versions: Iterable[Any], mask: Mask) -> list[Any]:
-    """Return versions of an object. An image, a command or a template that any version shows replaces its old mask."""
+def with_recovered_strings(kind: RecordType, versions: Iterable[Any], mask: Mask) -> list[Any]:
+    """Return versions of an object. An old mask is replaced if another version shows its image, command or template."""
     versions = list(versions)
-    shown: dict[str, str] = {}  # by the mask of the whole text
+    shown: dict[str, str] = {}  # by the mask of the whole string
 
     def collect(text: str, type_: Type, _: bool) -> str:
         if mask is not None and type_.content in ("image", "command", "template") and not MASKED.fullmatch(text):
@@ -79,25 +79,25 @@ def with_equal_texts(kind: RecordType, versions: Iterable[Any], mask: Mask) -> l
         return shown.get(text, text) if type_.content in ("image", "command", "template") else text
 
     for version in versions:
-        changed_texts(version, kind.type, collect)
-    return [changed_texts(version, kind.type, restore) for version in versions]
+        map_strings(version, kind.type, collect)
+    return [map_strings(version, kind.type, restore) for version in versions]
 
 
-def changed_texts(value: Any, type_: Type, change: _Change, secret: bool = False) -> Any:
-    """Return a value in Nomad's JSON with each text changed."""
+def map_strings(value: Any, type_: Type, change: _Change, secret: bool = False) -> Any:
+    """Return a value in Nomad's JSON with `change` applied to each string."""
     if isinstance(value, str):
         return change(value, type_, secret)
     if isinstance(value, list):
         secret = secret or hides_items(type_, "list")
-        return [changed_texts(item, type_.element or ANY, change, secret) for item in value]
+        return [map_strings(item, type_.element or ANY, change, secret) for item in value]
     if not isinstance(value, dict):
         return value
     known, changed = _by_json_name(type_.struct), {}
     for name, item in value.items():
         if field := known.get(name):
-            changed[name] = changed_texts(item, field.type, change, secret or field.secret)
+            changed[name] = map_strings(item, field.type, change, secret or field.secret)
         else:
-            changed[name] = changed_texts(item, entry_type(type_, name), change, secret or hides_items(type_, "map"))
+            changed[name] = map_strings(item, entry_type(type_, name), change, secret or hides_items(type_, "map"))
     return changed
 
 

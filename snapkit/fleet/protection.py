@@ -1,4 +1,4 @@
-"""Judges the backups of one cluster: its newest good one, gaps and growth, and what a retention rule keeps."""
+"""Evaluates the backups of one cluster: the newest good one, gaps, growth and retention."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ class Cluster:
     """The backups of one cluster."""
 
     name: str  # its name
-    backups: tuple[Backup, ...]  # its backups by time; first those whose time is unknown
+    backups: tuple[Backup, ...]  # its backups, sorted by time; undated ones come first
     now: datetime  # the time of the check
-    keep: Keep | None = None  # the retention rule: what it would have removed is not missing
-    misplaced: bool = False  # whether all its backups are in the folders of other clusters. Then they all stay
+    keep: Keep | None = None  # the retention rule: backups that it would have removed don't count as missing
+    misplaced: bool = False  # whether all its backups are in the directories of other clusters. Then none is pruned
 
     @property
     def listed(self) -> list[Backup]:
@@ -46,18 +46,18 @@ class Cluster:
 
     @property
     def mixed_folders(self) -> list[str]:
-        """The folders, if they have backups of the same time: copies, or a cluster that was restored from another."""
+        """The directories, if their backups overlap in time: copies, or a cluster that was restored from another."""
         times = defaultdict(list)
         for backup in self.dated:
             times[backup.folder].append(moment(backup))
-        spans = sorted((found[0], found[-1]) for found in times.values())
+        spans = sorted((created[0], created[-1]) for created in times.values())
         if any(later_start <= earlier_end for (_, earlier_end), (later_start, _) in pairwise(spans)):
             return sorted(times)
         return []
 
     @property
     def newest_good(self) -> Backup | None:
-        """The newest backup that can be restored; also one that is gone, if the cluster has no other."""
+        """The newest backup that can be restored; it may be a deleted one if the cluster has no other."""
         return next((backup for backup in reversed(self.dated) if backup.verdict == "ok"), None)
 
     @property
@@ -88,29 +88,30 @@ class Cluster:
 
     @property
     def missing(self) -> int:
-        """How many backups are missing between others. Those since the newest one show in its age."""
+        """The number of backups missing between others. Those after the newest one are reflected in `age`."""
         return sum(gap.missing for gap in self.gaps if not gap.open)
 
     @property
     def gaps(self) -> list[Gap]:
-        """The times without backups."""
+        """The periods without backups."""
         undated = [backup for backup in self.listed if not backup.created or from_future(backup, self.now)]
         return find_gaps(self.dated, undated, self.now, self.keep)
 
 
 class Decision(NamedTuple):
-    """The decision of a rule about one backup."""
+    """The retention decision for one backup."""
 
     backup: Backup  # the backup
-    keep: bool  # whether it stays
-    reason: str  # why
+    keep: bool  # whether it is retained
+    reason: str  # the reason for the decision
 
 
 def decide(cluster: Cluster, keep: Keep, links: Collection[str] = ()) -> list[Decision]:
-    """Return what the rule decides about each backup of a cluster.
+    """Return the retention decision for each backup of a cluster.
 
-    It is applied to each ClusterID by itself, and to the good backups as if there were no others. A damaged one goes if
-    the rule would not keep it if it were good, and stays if the cluster has no good one. What can't be judged stays.
+    The rule applies to each ClusterID separately, and to the good backups as if there were no others. A damaged backup
+    is removed if the rule would not keep it if it were good, unless the cluster has no good one. Backups that can't
+    be evaluated are retained.
     """
     decisions = {each.backup.path: each for series in cluster.series for each in _decide(series, keep, links)}
     return [decisions[backup.path] for backup in cluster.listed]
@@ -118,14 +119,14 @@ def decide(cluster: Cluster, keep: Keep, links: Collection[str] = ()) -> list[De
 
 def _decide(cluster: Cluster, keep: Keep, links: Collection[str]) -> list[Decision]:
     """Return the decisions about the backups of one ClusterID."""
-    spared = {backup.path: _reason_to_spare(backup, cluster, links) for backup in cluster.listed}
-    judged = [backup for backup in reversed(cluster.listed) if not spared[backup.path]]  # the newest first
-    good = [backup for backup in judged if backup.verdict == "ok"]
-    kept_by = _kept_by(judged, keep) | _kept_by(good, keep)
+    exemptions = {backup.path: _exemption(backup, cluster, links) for backup in cluster.listed}
+    candidates = [backup for backup in reversed(cluster.listed) if not exemptions[backup.path]]  # the newest first
+    good = [backup for backup in candidates if backup.verdict == "ok"]
+    kept_by = _kept_by(candidates, keep) | _kept_by(good, keep)
     decisions = []
     for backup in cluster.listed:
-        if spared[backup.path]:
-            decisions.append(Decision(backup, True, spared[backup.path]))
+        if exemptions[backup.path]:
+            decisions.append(Decision(backup, True, exemptions[backup.path]))
             continue
         parts = kept_by[backup.path]
         if not good:
@@ -139,16 +140,16 @@ def _decide(cluster: Cluster, keep: Keep, links: Collection[str]) -> list[Decisi
     return decisions
 
 
-def _reason_to_spare(backup: Backup, cluster: Cluster, links: Collection[str]) -> str:
-    """Return why a backup stays without asking the rule, or ""."""
+def _exemption(backup: Backup, cluster: Cluster, links: Collection[str]) -> str:
+    """Return why a backup is exempt from the rule, or ""."""
     if backup.path in links:
-        return "it leads to another backup"
+        return "it is a link to another backup"
     if cluster.misplaced:
-        return "it is in the folder of another cluster"
+        return "it is in the directory of another cluster"
     if backup.verdict == "unread":
         return "it could not be read"
     if not backup.created or not backup.cluster_id or from_future(backup, cluster.now):
-        return "its time or its cluster is not certain"
+        return "its timestamp or its cluster is uncertain"
     if backup.is_only_wrong_for_target:
         return "only the target release can't restore it"
     return ""
@@ -157,4 +158,4 @@ def _reason_to_spare(backup: Backup, cluster: Cluster, links: Collection[str]) -
 def _kept_by(backups: Sequence[Backup], keep: Keep) -> dict[str, list[str]]:
     """Return the parts of the rule that keep each backup, by path. The newest backup comes first."""
     parts = reasons([moment(backup) for backup in backups], keep)
-    return {backup.path: why for backup, why in zip(backups, parts, strict=True)}
+    return {backup.path: matched for backup, matched in zip(backups, parts, strict=True)}

@@ -1,4 +1,4 @@
-"""Answers SQL over the records of many snapshots."""
+"""Runs SQL on the records of many snapshots."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pyarrow as pa
 
 from snapkit.errors import SnapshotError, suggest
 from snapkit.fleet.masked_values import with_masked_literals
-from snapkit.fleet.schema import OF_SNAPSHOT, require_table, view
+from snapkit.fleet.schema import SNAPSHOT_COLUMNS, require_table, view
 from snapkit.schema.credentials import Mask
 from snapkit.schema.types import TYPES
 from snapkit.snapshot.arrow_frames import to_frame, with_usual_types
@@ -20,7 +20,7 @@ from snapkit.snapshot.extract import EXTRACTED
 if TYPE_CHECKING:
     from duckdb import DuckDBPyConnection as Connection
 
-MORE = ("ClusterID", "Snapshot")  # the last columns of each view. Snapshot is a deprecated name of File
+EXTRA_COLUMNS = ("ClusterID", "Snapshot")  # the last columns of each view. Snapshot is a deprecated name of File
 
 
 def tables_in(query: str) -> list[str]:
@@ -30,28 +30,30 @@ def tables_in(query: str) -> list[str]:
 
 
 def run_query(connection: Connection, query: str, tables: Sequence[str], mask: Mask) -> pd.DataFrame:
-    """Answer one SELECT about the snapshots in the table `selected`: see `select_snapshots()`.
+    """Run one SELECT on the snapshots in the table `selected`: see `select_snapshots()`.
 
     It can read nothing but the store, and write nothing.
     """
     import duckdb
 
     for table in tables:
-        connection.execute(f'CREATE TEMP VIEW "{table}" AS {view(require_table(table), "selected", MORE)}')
-    columns = ", ".join(f'"{name}"' for name in (*OF_SNAPSHOT, *MORE))
+        connection.execute(f'CREATE TEMP VIEW "{table}" AS {view(require_table(table), "selected", EXTRA_COLUMNS)}')
+    columns = ", ".join(f'"{name}"' for name in (*SNAPSHOT_COLUMNS, *EXTRA_COLUMNS))
     connection.execute(f"CREATE TEMP VIEW snapshots AS SELECT {columns} FROM selected")
     connection.execute("SET search_path = 'main'; SET enable_external_access = false; SET lock_configuration = true")
     try:
-        query.encode()  # DuckDB raises a TypeError for half characters
+        query.encode()  # DuckDB raises a TypeError for lone surrogates
         statements = connection.extract_statements(query)
         if [statement.type for statement in statements] != [duckdb.StatementType.SELECT]:
             raise SnapshotError(
-                "The query is not one SELECT", "", 'Example: "SELECT File, count(*) FROM jobs GROUP BY ALL"'
+                "The query must be a single SELECT statement",
+                "",
+                'Example: "SELECT File, count(*) FROM jobs GROUP BY ALL"',
             )
         query = with_masked_literals(connection, query, tables, mask)
         return to_frame(with_usual_types(connection.sql(query).to_arrow_table()))
     except UnicodeEncodeError as error:
-        raise SnapshotError("The query is not valid text", "", "Write it in UTF-8") from error
+        raise SnapshotError("The query is not valid UTF-8", "", "Encode it as UTF-8") from error
     except (duckdb.Error, pa.ArrowException, OverflowError) as error:
         reason = " ".join(str(error).split())
         message, advice = f"DuckDB can't run the query ({reason:.500})", "`DESCRIBE jobs` lists the columns of jobs"

@@ -4,13 +4,13 @@
 | --- | --- |
 | `snapshots`, `jobs`, … | each snapshot, and each record of each snapshot: views of the tables below |
 | `internal.backups` | each file |
-| `internal.snapshots` | each distinct content of files, numbered by time within its cluster |
+| `internal.snapshots` | each distinct file content, numbered by time within its cluster |
 | `internal.listed` | each snapshot with the name of one of its files, for the other views |
 | `internal.spans` | in which snapshots a record is: from the number `first` up to, not including, the number `until` |
 | `records.jobs`, … | each distinct record |
 
-Statements find a name without a schema in `internal`, and else in `main`, which has the views.
-A question reads `selected` in place of `listed`: a temporary table with only those snapshots that it is about.
+Unqualified names resolve to the schema `internal`, then to `main`, which has the views.
+A query reads `selected` instead of `listed`: a temporary table with only the snapshots that it covers.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ from snapkit.version import __version__
 if TYPE_CHECKING:
     from duckdb import DuckDBPyConnection as Connection
 
-#: The types of those fields of `Backup` that are no text.
+#: The types of those fields of `Backup` that are not strings.
 _TYPES: Mapping[str, pa.DataType] = {
     "size": pa.int64(),
     "modified": pa.int64(),
@@ -88,13 +88,13 @@ def attach(connection: Connection, path: Path, options: str = "READ_ONLY") -> No
 
 
 def damaged(path: Path, error: Exception) -> SourceError:
-    """Return DuckDB's error about a store as one that says what to do."""
+    """Wrap a DuckDB error about a store in an error with advice."""
     reason = " ".join(str(error).split())[:200]
-    advice = f"Move {path} away: the next check reads all backups again"
+    advice = f"Move or delete {path}: the next check reads all backups again"
     return SourceError(f"The store can't be read ({reason})", str(path), advice)
 
 
-def require_ours(connection: Connection, path: Path, key_check: str) -> None:
+def require_compatible(connection: Connection, path: Path, key_check: str) -> None:
     """Raise an error if an open store has another format or another key."""
     import duckdb
 
@@ -104,11 +104,13 @@ def require_ours(connection: Connection, path: Path, key_check: str) -> None:
         raise damaged(path, error) from error
     STORE.require_known(version, str(path))
     if not hmac.compare_digest(known_check, key_check):
-        raise SnapshotError("The store has another key", str(path), "Give the key that it was created with")
+        raise SnapshotError(
+            "The store was created with a different key", str(path), "Use the key that it was created with"
+        )
 
 
 def load(connection: Connection) -> Known:
-    """Return what an open store knows of backups."""
+    """Return the backup metadata in an open store."""
     names_of_fields = {field.name for field in fields(Backup)}  # an older store lacks some
     backups = {}
     for stored in connection.sql("FROM backups").to_arrow_table().to_pylist():
@@ -121,7 +123,7 @@ def load(connection: Connection) -> Known:
     return Known(backups, dict(names), {sha256: frozenset(tables) for sha256, tables in extracted})
 
 
-#: Milliseconds as a time. Those of a hostile snapshot may be beyond what a time can hold.
+#: Milliseconds as a timestamp. In a malicious snapshot, they may be out of range.
 _CREATED = 'make_timestamptz(CASE WHEN created < 253402300800000 THEN created * 1000 END) AS "Created"'
 SEARCH_PATH = "SET search_path = 'internal,main'"
 #: `series` is the number of a cluster, and `number` that of a snapshot in its series.
@@ -159,7 +161,7 @@ def create(connection: Connection, key_check: str) -> None:
 
 
 def update(connection: Connection) -> None:
-    """Add the tables, columns and views that the snapkit which wrote the store did not know."""
+    """Add the tables, columns and views that a store of an older snapkit lacks."""
     _add_columns(connection, "internal.backups", BACKUPS)
     [(written_by,)] = connection.execute("SELECT max(snapkit) FROM backups").fetchall()
     has_views = connection.execute("FROM duckdb_views() WHERE view_name = 'listed'").fetchall()
@@ -168,7 +170,7 @@ def update(connection: Connection) -> None:
 
 
 def _create_records(connection: Connection) -> None:
-    """Create what is missing of the tables of records, and all views."""
+    """Create the missing record tables and columns, and all views."""
     connection.execute(_VIEWS)
     for kind in (kind for kind in TYPES if kind.table != "time_table"):  # which is never extracted
         table = f'records."{kind.table}"'
@@ -186,27 +188,27 @@ def _add_columns(connection: Connection, table: str, schema: pa.Schema) -> None:
     connection.unregister("new")
 
 
-#: The columns of a view that say which snapshot a record is from.
-OF_SNAPSHOT = ("File", "Cluster", "Created", "Index")
+#: The columns of a view that identify the snapshot of a record.
+SNAPSHOT_COLUMNS = ("File", "Cluster", "Created", "Index")
 
 
 @cache
-def view(kind: RecordType, listed: str = "internal.listed", more: tuple[str, ...] = ()) -> str:
-    """Return the SELECT of a view with a row for each record of each snapshot: the key first, times as times.
+def view(kind: RecordType, listed: str = "internal.listed", extra: tuple[str, ...] = ()) -> str:
+    """Return the SELECT of a view with a row for each record of each snapshot: the key first, times as timestamps.
 
-    `more` are further columns of `listed`, which come last.
+    `extra` are additional columns of `listed`, which come last.
     """
-    known = schema_fields(kind.struct)
-    columns = [f'l."{name}"' for name in OF_SNAPSHOT if name not in known]
-    for name in dict.fromkeys([*kind.key, *known, "Other", "record_id", "record_bytes"]):
+    definitions = schema_fields(kind.struct)
+    columns = [f'l."{name}"' for name in SNAPSHOT_COLUMNS if name not in definitions]
+    for name in dict.fromkeys([*kind.key, *definitions, "Other", "record_id", "record_bytes"]):
         column = f'r."{name}"'
-        field = known.get(name)
+        field = definitions.get(name)
         if field is not None and (field.time_unit or field.type.kind == "time"):
             column = f"make_timestamptz({column} // 1000)"
         elif field is not None and field.type.kind == "duration":
             column = f"to_microseconds({column} // 1000)"
         columns.append(f'{column} AS "{name}"')
-    columns += [f'l."{name}"' for name in more if name not in known]
+    columns += [f'l."{name}"' for name in extra if name not in definitions]
     return (
         f'SELECT {", ".join(columns)} FROM records."{kind.table}" r '
         f"JOIN internal.spans s ON s.record_id = r.record_id AND s.\"table\" = '{kind.table}' "

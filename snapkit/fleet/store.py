@@ -1,9 +1,9 @@
-"""Keeps backups and their records in one DuckDB file, each distinct record once.
+"""Stores backups and their records in one DuckDB file, each distinct record once.
 
     $ duckdb -readonly store/fleet.duckdb "SELECT File, count(*) FROM jobs GROUP BY ALL"
 
-A writer changes a copy of the file, which then replaces it. So questions are answered while another process writes, and
-a process that is killed loses what it did since the last replacement, and nothing else.
+A writer changes a copy of the file, which then replaces it. So queries can run while another process writes, and
+a killed process loses only its work since the last replacement.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING
 from snapkit.errors import SourceError, TargetExistsError, requires
 from snapkit.files import atomic, lock, temporary_folder
 from snapkit.fleet import upgrade
-from snapkit.fleet.schema import Known, attach, connect, create, damaged, load, require_ours
+from snapkit.fleet.schema import Known, attach, connect, create, damaged, load, require_compatible
 from snapkit.fleet.writer import Writer
 from snapkit.formats import STORE
 from snapkit.snapshot.secrets import masker
@@ -29,12 +29,12 @@ from snapkit.snapshot.secrets import masker
 if TYPE_CHECKING:
     from duckdb import DuckDBPyConnection as Connection
 
-FILE, KEY, LOCK = "fleet.duckdb", "key", "lock"  # the files in the folder
-TIMEOUT = 600.0  # seconds that a writer waits for another
+FILE, KEY, LOCK = "fleet.duckdb", "key", "lock"  # the files in the directory
+TIMEOUT = 600.0  # seconds that a writer waits for the lock
 
 
 class StoreError(SourceError):
-    """The store can't be written now: the disk is full, or another process writes to it."""
+    """The store can't be written now: the disk is full, or another process is writing to it."""
 
 
 @contextmanager
@@ -49,26 +49,26 @@ def _interruptible() -> Iterator[None]:
 
 
 class Store:
-    """The DuckDB file in a folder."""
+    """The DuckDB file in a directory."""
 
-    def __init__(self, folder: Path, key: bytes | None = None) -> None:
-        """Open a store, or prepare a new one. `key` is for the fingerprints that stand for secrets."""
-        self.folder = folder
-        self.path = folder / FILE
+    def __init__(self, directory: Path, key: bytes | None = None) -> None:
+        """Open a store, or prepare a new one. `key` is for the fingerprints of masked secrets."""
+        self.folder = directory
+        self.path = directory / FILE
         try:
-            folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+            directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         except OSError as error:
-            raise SourceError(f"The folder can't be created ({error.strerror})", str(folder)) from error
-        self.key = key if key is not None else _own_key(folder / KEY)
+            raise SourceError(f"The directory can't be created ({error.strerror})", str(directory)) from error
+        self.key = key if key is not None else _load_key(directory / KEY)
         self.mask = masker(self.key)
-        # A store keeps this of its key, so that it can refuse another one.
+        # The store saves this key check value, so that it can reject a different key.
         self._key_check = hmac.new(self.key, b"snapkit.fleet", hashlib.sha256).hexdigest()
 
     # -- reading
 
     @contextmanager
     def reader(self) -> Iterator[Connection]:
-        """Connect to the store as it is now; the tables of an empty one exist, too."""
+        """Connect to the current version of the store. An empty store also has all tables."""
         with self._connected() as connection:
             if not _is_outdated(connection):
                 yield connection
@@ -82,7 +82,7 @@ class Store:
         """Connect to the store, whatever its format."""
         with requires("A fleet command", "duckdb"):
             from duckdb import CatalogException, FatalException, IOException, SerializationException
-        with _interruptible(), connect() as connection, ExitStack() as until_read:
+        with _interruptible(), connect() as connection, ExitStack() as cleanup:
             if not self.path.exists():
                 create(connection, self._key_check)
                 yield connection
@@ -93,16 +93,16 @@ class Store:
                 except IOException as error:
                     if "lock" not in str(error):  # `Could not set lock on file …`
                         raise
-                    copy = until_read.enter_context(temporary_folder(self.folder)) / FILE
-                    shutil.copyfile(self.path, copy)  # somebody has the store open in a shell
+                    copy = cleanup.enter_context(temporary_folder(self.folder)) / FILE
+                    shutil.copyfile(self.path, copy)  # the store is open in a DuckDB shell
                     attach(connection, copy)
-                require_ours(connection, self.path, self._key_check)
+                require_compatible(connection, self.path, self._key_check)
                 yield connection
             except (CatalogException, FatalException, IOException, SerializationException) as error:
                 raise damaged(self.path, error) from error
 
     def load(self) -> Known:
-        """Return what the store knows of backups."""
+        """Return the backup metadata in the store."""
         if not self.path.exists():
             return Known({}, {}, {})
         with suppress(StoreError), self.reader() as connection:
@@ -111,27 +111,27 @@ class Store:
             return load(connection)
 
     def _upgrade(self, timeout: float) -> None:
-        """Replace a store of an earlier format by a copy with today's masks."""
-        with _interruptible(), self._write_errors(), self._locked(timeout), self._work_folder() as folder:
+        """Replace a store of an earlier format with a copy that has the current masks."""
+        with _interruptible(), self._write_errors(), self._locked(timeout), self._work_directory() as directory:
             with self._connected() as old:
                 if not _is_outdated(old):  # another process was faster
                     return
-                with closing(Writer(folder / "upgraded.duckdb", folder / FILE, self._key_check)) as writer:
+                with closing(Writer(directory / "upgraded.duckdb", directory / FILE, self._key_check)) as writer:
                     upgrade.copy_masked(old, writer, self.mask)
                     writer.publish()
-            (folder / "upgraded.duckdb").replace(self.path)
+            (directory / "upgraded.duckdb").replace(self.path)
 
     # -- writing
 
     @contextmanager
     def writer(self, timeout: float = TIMEOUT) -> Iterator[Writer]:
-        """Change the store. If the block ends by an error, what it had committed is kept."""
+        """Open the store for writing. If the block raises an exception, its committed changes are still saved."""
         with (
             _interruptible(),
             self._write_errors(),
             self._locked(timeout),
-            self._work_folder() as folder,
-            closing(Writer(self.path, folder / FILE, self._key_check)) as writer,
+            self._work_directory() as directory,
+            closing(Writer(self.path, directory / FILE, self._key_check)) as writer,
         ):
             was_converted = not self.path.exists() and upgrade.convert(self.folder, writer, self.mask)
             try:
@@ -145,25 +145,25 @@ class Store:
                     upgrade.remove(self.folder)
 
     @contextmanager
-    def _work_folder(self) -> Iterator[Path]:
-        """Create the folder for the copy that a writer changes."""
+    def _work_directory(self) -> Iterator[Path]:
+        """Create the directory for the copy that a writer changes."""
         with ExitStack() as stack:
             try:
-                folder = stack.enter_context(temporary_folder(self.folder))
+                directory = stack.enter_context(temporary_folder(self.folder))
             except SourceError as error:
-                raise StoreError(error.message, error.place, "Make room on the disk, or use another store") from error
-            yield folder
+                raise StoreError(error.message, error.place, "Free up disk space, or use another store") from error
+            yield directory
 
     @contextmanager
     def _write_errors(self) -> Iterator[None]:
-        """Raise a StoreError if the disk is full, say."""
+        """Raise a StoreError for write errors, such as a full disk."""
         with requires("A fleet command", "duckdb"):
             import duckdb
         try:
             yield
         except (duckdb.Error, OSError) as error:
             reason = " ".join(str(getattr(error, "strerror", None) or error).split())[:200]
-            advice = "Make room on the disk, or use another store"
+            advice = "Free up disk space, or use another store"
             raise StoreError(f"The store can't be written ({reason})", str(self.path), advice) from error
 
     @contextmanager
@@ -171,8 +171,8 @@ class Store:
         handle = os.open(self.folder / LOCK, os.O_RDWR | os.O_CREAT, 0o600)
         try:
             if not lock(handle, timeout):
-                advice = "Wait for it to end, then run this again"
-                raise StoreError("Another process writes to the store", str(self.folder), advice)
+                advice = "Wait for it to finish, then retry"
+                raise StoreError("Another process is writing to the store", str(self.folder), advice)
             yield
         finally:
             os.close(handle)
@@ -183,11 +183,11 @@ def _is_outdated(connection: Connection) -> bool:
     return bool(connection.execute("FROM snapkit WHERE version < ?", [STORE.number]).fetchall())
 
 
-def _own_key(path: Path) -> bytes:
-    """Return the key of a store, which is created with it."""
+def _load_key(path: Path) -> bytes:
+    """Return the key of a store. Create it on first use."""
     with suppress(TargetExistsError), atomic(path) as file:
         file.write(secrets.token_bytes(32))
     try:
         return path.read_bytes()
     except OSError as error:
-        raise SourceError(f"The key can't be read ({error.strerror})", str(path), "Check its mode") from error
+        raise SourceError(f"The key can't be read ({error.strerror})", str(path), "Check its permissions") from error

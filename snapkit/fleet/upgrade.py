@@ -1,13 +1,13 @@
-"""Converts the stores of earlier releases, so that their backups need not be read again.
+"""Migrates the stores of earlier releases, so that their backups need not be read again.
 
-A DuckDB file of number 1 is copied with new masks. The first release had Parquet files:
+A DuckDB file of format 1 is copied with new masks. The first release had Parquet files:
 
 | file | rows |
 | --- | --- |
 | `catalog.parquet` | the backups |
 | `dataset/records/table=jobs/cluster=…/1.parquet` | records, each with its hash and the ID that members name |
 | `dataset/members/cluster=…/2.parquet` | members: which snapshots have a record |
-| `dataset/snapshots.json` | the snapshots, and the files of records and members, called pieces |
+| `dataset/snapshots.json` | the snapshots, and the files of records and members, under the key `pieces` |
 
 Example of `snapshots.json`, with the pieces above:
 
@@ -34,7 +34,7 @@ import pyarrow.parquet as pq
 
 from snapkit.fleet.backup import Backup, TableSize
 from snapkit.fleet.backup_reader import Reading
-from snapkit.fleet.old_masks import masked_again
+from snapkit.fleet.old_masks import remask
 from snapkit.fleet.schema import load, run_with
 from snapkit.report.findings import Finding
 from snapkit.schema.credentials import Mask
@@ -46,13 +46,24 @@ if TYPE_CHECKING:
 
     from snapkit.fleet.writer import Writer
 
-_SAME = ("size", "modified", "etag", "cluster_id", "created", "index", "version", "state_bytes", "error", "sha256")
+_UNCHANGED_FIELDS = (
+    "size",
+    "modified",
+    "etag",
+    "cluster_id",
+    "created",
+    "index",
+    "version",
+    "state_bytes",
+    "error",
+    "sha256",
+)
 BATCH = 10_000  # records that are masked at once
-CATALOG, RECORDS = "catalog.parquet", "dataset"  # the backups, and the folder with their records
+CATALOG, RECORDS = "catalog.parquet", "dataset"  # the backups, and the directory with their records
 
 
 def copy_masked(old: Connection, writer: Writer, mask: Mask) -> None:
-    """Copy a store of number 1 into an empty one. Changing it in place would leave unmasked values in the file."""
+    """Copy a store of format 1 into an empty one. Changing it in place would leave unmasked values in the file."""
     known = load(old)
     writer.known.backups.update(known.backups)
     writer.known.names.update(known.names)
@@ -67,22 +78,22 @@ def copy_masked(old: Connection, writer: Writer, mask: Mask) -> None:
             writer.forget_records(table, outdated)
 
 
-def remove(folder: Path) -> None:
+def remove(directory: Path) -> None:
     """Delete the Parquet files."""
-    (folder / CATALOG).unlink(missing_ok=True)
-    shutil.rmtree(folder / RECORDS, ignore_errors=True)
+    (directory / CATALOG).unlink(missing_ok=True)
+    shutil.rmtree(directory / RECORDS, ignore_errors=True)
 
 
-def convert(folder: Path, writer: Writer, mask: Mask) -> bool:
-    """Add what the Parquet files of an old store have. Return False if there are none, or if they can't be read."""
-    if not (folder / CATALOG).exists():
+def convert(directory: Path, writer: Writer, mask: Mask) -> bool:
+    """Import the Parquet files of an old store. Return False if there are none, or if they can't be read."""
+    if not (directory / CATALOG).exists():
         return False
     try:
-        backups = _backups(pq.read_table(folder / CATALOG))
+        backups = _backups(pq.read_table(directory / CATALOG))
         writer.known.backups.update({backup.path: backup for backup in backups})
-        if (folder / RECORDS / "snapshots.json").exists():
-            _add_snapshots(folder / RECORDS, backups, writer, mask)
-    except (pa.ArrowException, OSError, KeyError, TypeError, ValueError):  # a file is damaged or missing, say
+        if (directory / RECORDS / "snapshots.json").exists():
+            _add_snapshots(directory / RECORDS, backups, writer, mask)
+    except (pa.ArrowException, OSError, KeyError, TypeError, ValueError):  # such as a damaged or missing file
         return False  # backups whose records are not in the new store are read again
     return True
 
@@ -94,7 +105,7 @@ def _backups(catalog: pa.Table) -> list[Backup]:
         Backup(
             path=row["location"],
             file=row["source"],
-            **{name: row[name] for name in _SAME},
+            **{name: row[name] for name in _UNCHANGED_FIELDS},
             verdict="ok" if row["verdict"] == "ok" else "damaged",
             tables=tuple(TableSize(**table) for table in row["tables"]),
             findings=tuple(Finding(**finding) for finding in row["found"]),
@@ -106,14 +117,14 @@ def _backups(catalog: pa.Table) -> list[Backup]:
     ]
 
 
-def _add_snapshots(folder: Path, backups: list[Backup], writer: Writer, mask: Mask) -> None:
-    """Add the records, and say which snapshots have them."""
-    about = json.loads((folder / "snapshots.json").read_bytes())
-    pieces_of_records = [piece for piece in about["pieces"] if piece["table"]]
-    pieces_of_members = [piece for piece in about["pieces"] if not piece["table"]]
+def _add_snapshots(directory: Path, backups: list[Backup], writer: Writer, mask: Mask) -> None:
+    """Add the records, and their membership in snapshots."""
+    manifest = json.loads((directory / "snapshots.json").read_bytes())
+    pieces_of_records = [piece for piece in manifest["pieces"] if piece["table"]]
+    pieces_of_members = [piece for piece in manifest["pieces"] if not piece["table"]]
 
     def rows(kind: str, piece: Mapping[str, Any]) -> pa.Table:
-        path = folder / kind / f"cluster={piece['cluster']}" / f"{piece['number']}.parquet"
+        path = directory / kind / f"cluster={piece['cluster']}" / f"{piece['number']}.parquet"
         return pq.read_table(path, partitioning=None)
 
     new_ids: dict[str, dict[int, int]] = defaultdict(dict)  # by table and old ID, which no two clusters share
@@ -128,27 +139,27 @@ def _add_snapshots(folder: Path, backups: list[Backup], writer: Writer, mask: Ma
         for name, table, members in _members(rows("members", piece), piece["snapshots"], new_ids):
             ids[name, table].append(members)
     by_hash = {backup.sha256[:16]: backup for backup in backups}
-    for name, snapshot in sorted(about["snapshots"].items()):
-        # The name ends in the beginning of the hash: `20261123T220836Z-96-40f53b075d5573fb`
+    for name, snapshot in sorted(manifest["snapshots"].items()):
+        # The name ends with a prefix of the hash: `20261123T220836Z-96-40f53b075d5573fb`
         if backup := by_hash.get(name.rpartition("-")[2]):
-            found = {table: np.unique(np.concatenate(ids[name, table])) for table in snapshot["tables"]}
-            writer.add(Reading(backup, found))
+            ids_by_table = {table: np.unique(np.concatenate(ids[name, table])) for table in snapshot["tables"]}
+            writer.add(Reading(backup, ids_by_table))
     for table, record_ids in outdated.items():
         if record_ids:
             writer.forget_records(table, record_ids)
 
 
 def _add_masked(writer: Writer, table: str, records: pa.Table, mask: Mask) -> set[int]:
-    """Add records with today's masks. Return the IDs of those that have to be read again."""
-    records, outdated = masked_again(BY_TABLE[table], records, mask)
+    """Add records with the current masks. Return the IDs of those that have to be read again."""
+    records, outdated = remask(BY_TABLE[table], records, mask)
     writer.add_records(table, records)
     return outdated
 
 
 def _with_new_ids(table: str, rows: pa.Table) -> tuple[pa.Table, dict[int, int]]:
-    """Return the records of a piece with today's columns and IDs, and the new ID of each by its old one."""
+    """Return the records of a piece with the current columns and IDs, and the new ID of each by its old one."""
     halves = np.frombuffer(b"".join(rows["record_hash"].to_pylist()), "<u8")
-    new = halves[::2]  # the first 8 of the 16 bytes of each hash: as `Extractor` makes IDs
+    new = halves[::2]  # the first 8 of the 16 bytes of each hash: as `Extractor` computes IDs
     schema = pa.schema([field for field in record_schema(BY_TABLE[table]) if field.name in rows.column_names])
     records = rows.set_column(rows.column_names.index("record_id"), "record_id", pa.array(new))
     by_old_id = dict(zip(rows["record_id"].to_pylist(), new.tolist(), strict=True))
@@ -158,8 +169,8 @@ def _with_new_ids(table: str, rows: pa.Table) -> tuple[pa.Table, dict[int, int]]
 def _members(rows: pa.Table, snapshots: list[str], ids: dict[str, dict[int, int]]) -> Iterator[tuple[str, str, Ids]]:
     """Yield each snapshot of a piece with each table, and the new IDs of its records."""
     for table in rows["table"].unique().to_pylist():
-        mine = rows.filter(pa.compute.equal(rows["table"], table))
-        new = np.array([ids[table][old] for old in mine["record_id"].to_pylist()], "u8")
-        first, last = mine["first"].to_numpy(), mine["last"].to_numpy()
-        for at, name in enumerate(snapshots):
-            yield name, table, new[(first <= at) & (at <= last)]
+        table_rows = rows.filter(pa.compute.equal(rows["table"], table))
+        new = np.array([ids[table][old] for old in table_rows["record_id"].to_pylist()], "u8")
+        first, last = table_rows["first"].to_numpy(), table_rows["last"].to_numpy()
+        for position, name in enumerate(snapshots):
+            yield name, table, new[(first <= position) & (position <= last)]

@@ -1,13 +1,13 @@
-"""Changes a store: adds snapshots, each distinct record once, and says which snapshots have which records.
+"""Writes to a store: adds snapshots, each distinct record once, and the membership of records in snapshots.
 
-The snapshots of a cluster are a series. They are numbered by time, so an older one that arrives late moves the later
-ones on. A span says that the snapshots from the number `first` up to, not including, `until` have a record. If the
+The snapshots of a cluster are a series. They are numbered by time, so an older one that arrives late shifts the later
+ones. A span is the half-open range of snapshot numbers, from `first` to `until`, that contain a record. If the
 newest snapshot has it, the span is open: `until` is `FOREVER`. So a record that never changes has one span, for any
 number of snapshots. The top of `fleet/schema.py` lists all tables.
 
 `add()` adds a snapshot in two steps:
 
-1. `_insert_snapshot()` gives it a number. The spans that go on over this number now include it, so it seems to have the
+1. `_insert_snapshot()` gives it a number. The spans that cross this number now include it, so it seems to have the
    records that both its neighbours have. The newest snapshot seems to have all those of the one before it.
 2. `_set_ids()` corrects this for each table, with the IDs of the records that it really has.
 """
@@ -29,21 +29,31 @@ import pyarrow as pa
 from snapkit.fleet.backup import Backup
 from snapkit.fleet.backup_reader import Reading
 from snapkit.fleet.clusters import cluster_names
-from snapkit.fleet.schema import BACKUPS, SEARCH_PATH, attach, connect, create, load, require_ours, run_with, update
+from snapkit.fleet.schema import (
+    BACKUPS,
+    SEARCH_PATH,
+    attach,
+    connect,
+    create,
+    load,
+    require_compatible,
+    run_with,
+    update,
+)
 from snapkit.schema.types import BY_TABLE
 from snapkit.snapshot.extract import Ids, is_in
 
 FOREVER = 2**31 - 1  # `until` of an open span
-PUBLISHED_EVERY = 60.0  # seconds of work that are lost if the process is killed
-MEMORY = "512MB"  # that DuckDB may take while it writes, before it writes temporary files
-UNCOMMITTED = 64 << 20  # bytes of records that DuckDB keeps in memory until they are committed
-ROWS = 2048  # that DuckDB compresses and writes at once. By default 60 times as many: they need a gigabyte of memory
+PUBLISH_INTERVAL = 60.0  # seconds of work that are lost if the process is killed
+MEMORY_LIMIT = "512MB"  # while DuckDB writes. Beyond it, DuckDB spills to temporary files
+MAX_UNCOMMITTED_BYTES = 64 << 20  # bytes of records that DuckDB keeps in memory until they are committed
+ROW_GROUP_SIZE = 2048  # DuckDB's default is 60 times as large, and needs a gigabyte of memory
 
 
 class Writer:
-    """Changes a copy of the store, and replaces the file by it from time to time.
+    """Changes a copy of the store, and periodically replaces the file with it.
 
-    `Store.writer()` makes it and publishes the last changes. After each `add()`, the caller can save the progress.
+    `Store.writer()` creates it and publishes the last changes. After each `add()`, the caller can save the progress.
     """
 
     def __init__(self, path: Path, copy: Path, key_check: str) -> None:
@@ -55,8 +65,8 @@ class Writer:
         # the same at first, because the spans are open.
         self._newest_ids: dict[tuple[int, str], Ids] = {}
         self.open()
-        require_ours(self.connection, path, key_check)
-        #: What the store knows of backups. The catalog changes `backups` and `names`, and `publish()` writes them
+        require_compatible(self.connection, path, key_check)
+        #: The store's backup metadata. The catalog changes `backups` and `names`, and `publish()` writes them
         self.known = load(self.connection)
 
     def open(self) -> None:
@@ -64,9 +74,9 @@ class Writer:
         if self._path.exists():
             shutil.copyfile(self._path, self._copy)
         self.connection = connect()
-        attach(self.connection, self._copy, f"STORAGE_VERSION 'v1.2.0', ROW_GROUP_SIZE {ROWS}")
+        attach(self.connection, self._copy, f"STORAGE_VERSION 'v1.2.0', ROW_GROUP_SIZE {ROW_GROUP_SIZE}")
         self.connection.execute("SET force_compression = 'zstd'")  # a ninth of the size, and quicker
-        self.connection.execute(f"SET memory_limit = '{MEMORY}'")
+        self.connection.execute(f"SET memory_limit = '{MEMORY_LIMIT}'")
         self._copy.chmod(0o600)
         if self._path.exists():
             self.connection.execute(SEARCH_PATH)
@@ -77,7 +87,7 @@ class Writer:
         self._published, self._uncommitted = time.monotonic(), 0
 
     def publish(self) -> None:
-        """Replace the file by the copy, and close the connection."""
+        """Replace the file with the copy, and close the connection."""
         backups, names = self.known.backups, self.known.names
         clusters = cluster_names(backups.values(), names)
         rows = [asdict(backup) | {"cluster": clusters[path]} for path, backup in backups.items()]
@@ -93,8 +103,8 @@ class Writer:
         self._copy.replace(self._path)
 
     def save_progress(self) -> None:
-        """Keep what was done so far, also if the rest fails. From time to time, publish it."""
-        if time.monotonic() - self._published > PUBLISHED_EVERY:
+        """Commit the changes so far, so that they survive a later error. Publish them periodically."""
+        if time.monotonic() - self._published > PUBLISH_INTERVAL:
             self.publish()
             self.open()
         else:
@@ -106,8 +116,8 @@ class Writer:
         self._uncommitted = 0
 
     def roll_back(self) -> None:
-        """Undo what was done since the last commit, which may be half a snapshot."""
-        with suppress(Exception):  # of a full disk: publish() raises it again
+        """Roll back to the last commit, which discards a partially added snapshot."""
+        with suppress(Exception):  # a full disk: publish() raises it again
             self.connection.rollback()
             self.connection.begin()
 
@@ -124,7 +134,7 @@ class Writer:
             "FROM snapshots, unnest(tables) AS each(name) WHERE cluster_id = $c GROUP BY name, series",
             {"c": cluster_id},
         ).fetchall()
-        return {table: self._ids(_SeriesPlace(*place), table) for table, *place in rows if table in tables}
+        return {table: self._ids(_SeriesPosition(*position), table) for table, *position in rows if table in tables}
 
     def add_records(self, table: str, rows: pa.Table) -> None:
         """Add those records that are new. No view has them until a snapshot does, so they can be committed before."""
@@ -132,18 +142,18 @@ class Writer:
         insert = f'INSERT INTO records."{table}" BY NAME SELECT * FROM new WHERE record_id NOT IN {known}'
         run_with(self.connection, rows, insert)
         self._uncommitted += rows.nbytes
-        if self._uncommitted > UNCOMMITTED:
+        if self._uncommitted > MAX_UNCOMMITTED_BYTES:
             self._commit()
 
     def forget_records(self, table: str, ids: Collection[int]) -> None:
         """Delete some records. The snapshots that had them lack the table then, so their backups are read again."""
         rows, values = pa.table({"record_id": pa.array(list(ids), pa.uint64())}), {"t": table}
-        theirs = 'p."table" = $t AND p.record_id IN (FROM new)'
+        matching = 'p."table" = $t AND p.record_id IN (FROM new)'
         in_span = "p.series = snapshots.series AND snapshots.number >= p.first AND snapshots.number < p.until"
         others = "ARRAY(SELECT name FROM unnest(tables) AS each(name) WHERE name != $t)"
         for statement in (
-            f"UPDATE snapshots SET tables = {others} WHERE EXISTS (FROM spans p WHERE {theirs} AND {in_span})",
-            f"DELETE FROM spans p WHERE {theirs}",
+            f"UPDATE snapshots SET tables = {others} WHERE EXISTS (FROM spans p WHERE {matching} AND {in_span})",
+            f"DELETE FROM spans p WHERE {matching}",
         ):
             run_with(self.connection, rows, statement, values)
         run_with(self.connection, rows, f'DELETE FROM records."{table}" WHERE record_id IN (FROM new)')
@@ -166,46 +176,46 @@ class Writer:
             "FROM snapshots s WHERE sha256 = ?",
             [sha256],
         ).fetchall()
-        place = _SeriesPlace(*row)
+        position = _SeriesPosition(*row)
         for table, members in ids.items():
-            self._set_ids(place, table, members)
+            self._set_ids(position, table, members)
         extracted = self.known.extracted.get(sha256, frozenset()) | {*reading.ids}
         self.known.extracted[sha256] = extracted
         self.connection.execute("UPDATE snapshots SET tables = ? WHERE sha256 = ?", [sorted(extracted), sha256])
 
     def _insert_snapshot(self, backup: Backup) -> None:
-        """Insert a new snapshot by its time, and move the later ones on by one."""
+        """Insert a new snapshot by its time, and increment the numbers of the later ones."""
         execute = self.connection.execute
         rows = execute("SELECT series FROM snapshots WHERE cluster_id = ?", [backup.cluster_id]).fetchall()
         [series] = rows[0] if rows else execute("SELECT coalesce(max(series), 0) + 1 FROM snapshots").fetchall()[0]
-        moment = [series, backup.created or 0, backup.index or 0]
+        sort_key = [series, backup.created or 0, backup.index or 0]
         earlier = 'series = ? AND (coalesce(created, 0), coalesce("index", 0)) <= (?::BIGINT, ?::UBIGINT)'
-        [(number,)] = execute(f"SELECT count(*) + 1 FROM snapshots WHERE {earlier}", moment).fetchall()
+        [(number,)] = execute(f"SELECT count(*) + 1 FROM snapshots WHERE {earlier}", sort_key).fetchall()
         # With a new snapshot 3, the span 2 to 5 becomes 2 to 6, and 4 to 5 becomes 5 to 6.
-        for table, column, moved in (
+        for table, column, condition in (
             ("snapshots", "number", "number >= $n"),
             ("spans", "first", "first >= $n"),
             ("spans", "until", f"until > $n AND until < {FOREVER}"),
         ):
-            move = f"UPDATE {table} SET {column} = {column} + 1 WHERE series = $s AND {moved}"
+            move = f"UPDATE {table} SET {column} = {column} + 1 WHERE series = $s AND {condition}"
             execute(move, {"s": series, "n": number})
         execute(
             "INSERT INTO snapshots VALUES (?, ?, ?, ?, ?, ?, [])",
             [series, number, backup.cluster_id, backup.created, backup.index, backup.sha256],
         )
 
-    def _ids(self, place: _SeriesPlace, table: str) -> Ids:
+    def _ids(self, position: _SeriesPosition, table: str) -> Ids:
         """Return the sorted IDs of a table's records that a snapshot has."""
-        if place.is_newest and (place.series, table) in self._newest_ids:
-            return self._newest_ids[place.series, table]  # which is faster than a query
+        if position.is_newest and (position.series, table) in self._newest_ids:
+            return self._newest_ids[position.series, table]  # which is faster than a query
         rows = self.connection.execute(
             'SELECT record_id FROM spans WHERE series = ? AND "table" = ? AND first <= ? AND until > ? ORDER BY ALL',
-            [place.series, table, place.number, place.number],
+            [position.series, table, position.number, position.number],
         ).fetchnumpy()
         return np.asarray(rows["record_id"], dtype="u8")
 
-    def _set_ids(self, place: _SeriesPlace, table: str, ids: Ids) -> None:
-        """Make the spans say that a snapshot has these records of a table, and no others.
+    def _set_ids(self, position: _SeriesPosition, table: str, ids: Ids) -> None:
+        """Update the spans so that a snapshot has exactly these records of a table.
 
         | a record that snapshot 3 | its span | becomes |
         | --- | --- | --- |
@@ -215,19 +225,21 @@ class Writer:
         | has | 1 to 3 | 1 to 4 |
         | has, if 3 is the newest | none | 3 to `FOREVER` |
         """
-        before = self._ids(place, table)
-        lacking, new = before[~is_in(before, ids)], ids[~is_in(ids, before)]
-        values = {"s": place.series, "t": table, "n": place.number}
-        if len(lacking):
-            rows = pa.table({"record_id": lacking})
-            theirs = 'series = $s AND "table" = $t AND first <= $n AND until > $n AND record_id IN (FROM new)'
-            if not place.is_newest:  # first copy the part after this snapshot: 4 to 5
-                later = f'SELECT series, "table", record_id, $n + 1, until FROM spans WHERE {theirs} AND until > $n + 1'
+        before = self._ids(position, table)
+        removed, new = before[~is_in(before, ids)], ids[~is_in(ids, before)]
+        values = {"s": position.series, "t": table, "n": position.number}
+        if len(removed):
+            rows = pa.table({"record_id": removed})
+            matching = 'series = $s AND "table" = $t AND first <= $n AND until > $n AND record_id IN (FROM new)'
+            if not position.is_newest:  # first copy the part after this snapshot: 4 to 5
+                later = (
+                    f'SELECT series, "table", record_id, $n + 1, until FROM spans WHERE {matching} AND until > $n + 1'
+                )
                 run_with(self.connection, rows, f"INSERT INTO spans {later}", values)
-            run_with(self.connection, rows, f"UPDATE spans SET until = $n WHERE {theirs}", values)
+            run_with(self.connection, rows, f"UPDATE spans SET until = $n WHERE {matching}", values)
         if len(new):
             rows = pa.table({"record_id": new})
-            values["u"] = FOREVER if place.is_newest else place.number + 1
+            values["u"] = FOREVER if position.is_newest else position.number + 1
             # Without extending spans, a table that is extracted later would get a span per record and snapshot.
             adjacent = 'series = $s AND "table" = $t AND first < $n AND until = $n'
             unseen = f"record_id NOT IN (SELECT record_id FROM spans WHERE {adjacent})"
@@ -236,12 +248,12 @@ class Writer:
                 f"UPDATE spans SET until = $u WHERE {adjacent} AND record_id IN (FROM new)",
             ):
                 run_with(self.connection, rows, statement, values)
-        if place.is_newest:
-            self._newest_ids[place.series, table] = ids
+        if position.is_newest:
+            self._newest_ids[position.series, table] = ids
 
 
-class _SeriesPlace(NamedTuple):
-    """The place of a snapshot in the series of its cluster."""
+class _SeriesPosition(NamedTuple):
+    """The position of a snapshot in the series of its cluster."""
 
     series: int
     number: int

@@ -43,18 +43,18 @@ class RecordRedactor:
     def __init__(self, profile: Profile, key: bytes, known: KnownSecrets, algorithm: int) -> None:
         self._arguments = pickle.dumps((profile, key, known, algorithm))
         self._known = known
-        # The text in front keeps the key apart from other hashes of it. Another text would change all pseudonyms.
+        # The prefix provides domain separation from other hashes of the key. Changing it would change all pseudonyms.
         pseudonym_key = hashlib.sha256(b"snapkit redact\0" + key).digest()
         self.names = Pseudonyms(pseudonym_key, algorithm, renames_claims=profile == "strict")
         self.values = ValueRedactor(profile, self.names)
         self._structs = StructRedactor(self.values)
 
     def __reduce__(self) -> tuple[Callable[[bytes], RecordRedactor], tuple[bytes]]:
-        # A worker gets this with each batch. It makes only one redactor, because the packed arguments are the same.
+        # A worker gets this with each batch. It creates only one redactor, because the packed arguments are the same.
         return _redactor_in_worker, (self._arguments,)
 
     def redact(self, batch: Batch | Redacted) -> Redacted:
-        """Redact a batch, unless that is done already."""
+        """Redact a batch, unless it is already redacted."""
         if isinstance(batch, Redacted):
             return batch
         return self.redact_with(partial(self._structs.record, batch.byte), batch)
@@ -71,11 +71,11 @@ class RecordRedactor:
         if self._known.find(content):
             content = type_byte.join([b"", *map(self._without_copies, records)])
         table = BY_BYTE[batch.byte].table
-        counts = tuple(((table, place), count) for place, count in self.values.counts.items())
+        counts = tuple(((table, qualname), count) for qualname, count in self.values.counts.items())
         return Redacted(content, sum(map(len, batch.records)) + len(records), counts, self.values.unknown)
 
     def _without_copies(self, packed: Buffer) -> Buffer:
-        """Return a packed record without the known secrets, which may be copied into any text."""
+        """Return a packed record without the known secrets, which may be copied into any string."""
         if self._known.find(packed):
             return pack(self.replace_copies(unpack(packed)))
         return packed

@@ -67,8 +67,8 @@ class EncryptedRecordRedactor:
         if size < len("{}") or not isinstance(key_id, bytes):
             return self._names.derive_bytes("data", data, len(data))
         nonce = self._names.derive_bytes("nonce", data, NONCE)
-        sealed = AESGCM(self._new_key(key_id, "dek")).encrypt(nonce, self._dummy(items, data, size), key_id)
-        return nonce + sealed
+        ciphertext = AESGCM(self._new_key(key_id, "dek")).encrypt(nonce, self._dummy(items, data, size), key_id)
+        return nonce + ciphertext
 
     def _dummy(self, items: dict[str, str] | None, data: bytes, size: int) -> bytes:
         """Return JSON with dummy items in `size` bytes.
@@ -77,9 +77,9 @@ class EncryptedRecordRedactor:
         """
         if items is not None:
             dummy = {self._names.rename(name): self._names.secret_text(value) for name, value in items.items()}
-            plain = json.dumps(dummy, ensure_ascii=False, separators=(",", ":")).encode()
-            if len(plain) <= size:
-                return plain.ljust(size)  # JSON can end with spaces
+            plaintext = json.dumps(dummy, ensure_ascii=False, separators=(",", ":")).encode()
+            if len(plaintext) <= size:
+                return plaintext.ljust(size)  # JSON can end with spaces
         empty = b'{"value":""}'
         if size < len(empty):
             return b"{}".ljust(size)
@@ -87,14 +87,14 @@ class EncryptedRecordRedactor:
         return empty.replace(b'""', b'"' + filler + b'"')
 
     def _new_key(self, key_id: bytes, purpose: str) -> bytes:
-        """Return a new key in place of a root key: "dek" encrypts data, and "kek" encrypts the "dek"."""
+        """Return a new key that replaces a root key: "dek" encrypts data, and "kek" encrypts the "dek"."""
         return self._names.derive_letters(purpose, key_id, 32, "hex")
 
     def _wrapped_key(self, key_id: bytes) -> Any:
         """Return a new data key, encrypted with a new key encryption key, as Nomad stores it."""
         kek, nonce = self._new_key(key_id, "kek"), self._names.derive_bytes("kek nonce", key_id, NONCE)
-        sealed = nonce + AESGCM(kek).encrypt(nonce, self._new_key(key_id, "dek"), None)
-        blob = {"ciphertext": b64encode(sealed).decode(), "key_info": {"key_id": text(key_id)}}
+        ciphertext = nonce + AESGCM(kek).encrypt(nonce, self._new_key(key_id, "dek"), None)
+        blob = {"ciphertext": b64encode(ciphertext).decode(), "key_info": {"key_id": text(key_id)}}
         key = {
             "Provider": AEAD,
             "ProviderID": AEAD,

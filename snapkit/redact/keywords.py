@@ -1,4 +1,4 @@
-"""Knows the parts of values that Nomad parses. They stay, because a job is not valid without them."""
+"""Defines the keywords in values that Nomad parses. They are preserved, because a job is invalid without them."""
 
 from __future__ import annotations
 
@@ -34,21 +34,21 @@ _CRON = (
     r"(?i)\b(?:\d{0,2}(?:LW|L|W)|(?:mon|tues|wednes|thurs|fri|satur|sun)day|january|february|march|april|june"
     r"|july|august|september|october|november|december)\b"
 )
-#: Escapes, ranges of characters, flags and named groups in a regular expression, and the `v` before a version.
+#: Escapes, character ranges, flags and named groups in a regular expression, and the `v` before a version.
 _SYNTAX = (
     r"\\[pPx]\{\w{1,20}\}|\\x\w\w|\\[pP]\w|\\\w|\[:\^?[a-z]{4,6}:\]|\[\^?(?:\\?[^\]\\]){0,12}?\w-\w(?:\\?[^\]\\]){0,12}\]"
     r"|\(\?[imsU-]{1,5}[:)]|\(\?P|\bv(?=\d+(?:\.\d|\s*(?:,|$)))"
 )
-#: `Struct.Field` -> the parts of its value that stay, other than the words in `nomad_words.txt`.
+#: `Struct.Field` -> the parts of its value that are preserved, other than the words in `nomad_words.txt`.
 KEYWORDS = {
-    place: re.compile(pattern, re.ASCII)
-    for places, pattern in {
-        **{places: rf"\A(?:{words})\Z" for places, words in _WORDS.items()},
+    qualname: re.compile(pattern, re.ASCII)
+    for qualnames, pattern in {
+        **{qualnames: rf"\A(?:{words})\Z" for qualnames, words in _WORDS.items()},
         "PeriodicConfig.Spec PeriodicConfig.Specs TaskScheduleCron.Start TaskScheduleCron.End": _CRON,
         "Constraint.RTarget Affinity.RTarget": _SYNTAX,
         "Task.Kind Service.Kind": r"\A(?:ingress|terminating|mesh)-gateway\b",
     }.items()
-    for place in places.split()
+    for qualname in qualnames.split()
 }
 #: The type and the digits of an artifact's checksum.
 CHECKSUM = re.compile(rb"(\s*(?:md5|sha1|sha256|sha512):)([0-9a-fA-F]+\s*)|(file:)(.*)", re.DOTALL)
@@ -59,9 +59,9 @@ DEFAULTS = re.compile(
 )
 
 
-def around_keywords(value: bytes, place: str, replace: Callable[[bytes], bytes]) -> bytes:
+def around_keywords(value: bytes, qualname: str, replace: Callable[[bytes], bytes]) -> bytes:
     """Return the value of a field with the text between its keywords replaced."""
-    pattern = KEYWORDS.get(place)
+    pattern = KEYWORDS.get(qualname)
     if pattern is None:
         return replace(value)
     parts, position = [], 0

@@ -24,20 +24,20 @@ SHORTEST = 8  # bytes; shorter secrets would also match unrelated text
 #: These are long, different in each allocation, and never copied. Searching for them would only take time.
 _NOT_COPIED = "Allocation.SignedIdentities"
 _encode = msgspec.msgpack.Encoder().encode
-_SECRETS = frozenset(place for place, kind in SENSITIVE.items() if kind == "always") - {_NOT_COPIED}
+_SECRETS = frozenset(qualname for qualname, kind in SENSITIVE.items() if kind == "always") - {_NOT_COPIED}
 
 
 class KnownSecrets:
     """Finds secrets in packed records and replaces them.
 
-    It ignores upper and lower case, because Nomad accepts a token in capitals. It also finds UUIDs without hyphens.
+    The search is case-insensitive, because Nomad accepts uppercase tokens. It also finds UUIDs without hyphens.
     """
 
     def __init__(self, values: Iterable[bytes]) -> None:
         self.values = sorted(set(values))
-        forms = {form: number for number, value in enumerate(self.values) for form in _forms(value.lower())}
-        self._numbers = [*forms.values()]
-        self._search = BytesAhoCorasick([*forms], matchkind=MatchKind.LeftmostLongest) if forms else None
+        variants = {variant: number for number, value in enumerate(self.values) for variant in _variants(value.lower())}
+        self._numbers = [*variants.values()]
+        self._search = BytesAhoCorasick([*variants], matchkind=MatchKind.LeftmostLongest) if variants else None
 
     def __reduce__(self) -> tuple[type[KnownSecrets], tuple[list[bytes]]]:
         return KnownSecrets, (self.values,)  # for worker processes
@@ -47,21 +47,21 @@ class KnownSecrets:
         if self._search is None:
             return []
         matches = self._search.find_matches_as_indexes(bytes(data).lower())
-        return [(self._numbers[form], start, end) for form, start, end in matches]
+        return [(self._numbers[variant], start, end) for variant, start, end in matches]
 
     def replace(self, value: Any, replacement: Callable[[bytes], bytes]) -> Any:
-        """Return an unpacked value with all secrets in its texts and map keys replaced."""
+        """Return an unpacked value with all secrets in its strings and map keys replaced."""
         if isinstance(value, dict):
             return {self.replace(key, replacement): self.replace(item, replacement) for key, item in value.items()}
         if isinstance(value, list):
             return [self.replace(item, replacement) for item in value]
         if isinstance(value, bytes):
-            for _, start, end in reversed(self.find(value)):  # from the end, so that the other positions stay valid
+            for _, start, end in reversed(self.find(value)):  # from the end, so that the other offsets stay valid
                 value = value[:start] + replacement(value[start:end]) + value[end:]
         return value
 
 
-def _forms(value: bytes) -> tuple[bytes, ...]:
+def _variants(value: bytes) -> tuple[bytes, ...]:
     """Return a secret, and a UUID also without its hyphens."""
     if UUID.fullmatch(text(value)):
         return (value, value.replace(b"-", b""))
@@ -69,7 +69,7 @@ def _forms(value: bytes) -> tuple[bytes, ...]:
 
 
 def decode_peers(peers: Any) -> bytes:
-    """Return the addresses in the field Peers of meta.json, which are packed in raft's old format."""
+    """Return the addresses in the field Peers of meta.json, which are packed in Raft's legacy format."""
     try:
         return base64.b64decode(str(peers))
     except ValueError:
@@ -86,7 +86,7 @@ def collect_secrets(snapshot: Snapshot) -> KnownSecrets:
             continue
         record: Buffer
         try:
-            record = _encode(_decoders()[byte].decode(packed))  # only the secrets: looking through them takes less time
+            record = _encode(_decoders()[byte].decode(packed))  # only the secret fields, which are faster to scan
             if record in seen:  # such as the secrets of all allocations of a job
                 continue
             seen.add(record)

@@ -1,4 +1,4 @@
-"""Finds secrets in a snapshot before somebody shares it.
+"""Finds secrets in a snapshot before it is shared.
 
 It reports three things: secret fields whose values are not pseudonyms, text in other fields that looks like a secret,
 and copies of the secrets of another snapshot. It also searches the keys of maps, and meta.json.
@@ -108,7 +108,7 @@ def _without_secrets(value: Any, known: KnownSecrets, mask: Callable[[bytes], st
 
 
 def _secrets_in(plan: Plan, value: bytes, known: KnownSecrets) -> Iterator[tuple[str, bytes]]:
-    """Yield each secret in the text of a field, with its detector."""
+    """Yield each secret in a string, with its detector."""
     if plan.type.kind == "time" and is_time(value):
         return
     if plan.field == "Job.Payload":
@@ -124,5 +124,5 @@ def _secrets_in(plan: Plan, value: bytes, known: KnownSecrets) -> Iterator[tuple
         # Short pseudonyms are recognisable only in fields that always contain secrets. Elsewhere they look like text.
         if SENSITIVE.get(plan.field) == "always" or sum(map(str.isalnum, string)) >= LONG:
             yield SECRET_FIELD, value
-    elif plan.type.kind != "bytes":  # fields of bytes have hashes and ciphertexts
+    elif plan.type.kind != "bytes":  # binary fields contain hashes and ciphertexts
         yield from secrets_by_form(text(value))

@@ -1,4 +1,4 @@
-"""Replaces short texts and numbers so that different ones stay different, as in format-preserving encryption."""
+"""Replaces short strings and numbers without collisions, as in format-preserving encryption."""
 
 from __future__ import annotations
 
@@ -16,37 +16,37 @@ _CLASSES = (
 
 
 class Permutations:
-    """Replaces texts and numbers. `derive_bytes` is the method of `Pseudonyms`."""
+    """Replaces strings and numbers. `derive_bytes` is the method of `Pseudonyms`."""
 
     def __init__(self, derive_bytes: Callable[[str, bytes, int], bytes]) -> None:
         self._derive_bytes = derive_bytes
 
-    def replace_characters(self, text: str, places: Sequence[int], label: str) -> str:
-        """Replace the characters at some places with others of the same class.
+    def replace_characters(self, text: str, positions: Sequence[int], label: str) -> str:
+        """Replace the characters at some positions with others of the same class.
 
         For example, `ab1` has the characters number 0, 1 and 1 of classes of 26, 26 and 10. So it has the number
-        (0 * 26 + 1) * 10 + 1 = 11 among the 26 * 26 * 10 = 6760 words of this form. If the permutation turns 11 into
+        (0 * 26 + 1) * 10 + 1 = 11 among the 26 * 26 * 10 = 6760 words of this format. If the permutation turns 11 into
         3364 = (12 * 26 + 24) * 10 + 4, the new characters are number 12, 24 and 4, which is `my4`.
         """
-        classes = [_class(text[place]) for place in places]
+        classes = [_class(text[position]) for position in positions]
         if text.isdigit() and text.isascii() and text[0] != "0":
             classes[0] = (0x31, 9)  # 1 to 9, so that a number keeps its number of digits
         new = list(text)
-        for place in places:
-            new[place] = "\0"  # the rest is the form of the text. Each form has its own permutation
-        words = prod(size for _, size in classes)  # how many words have this form
+        for position in positions:
+            new[position] = "\0"  # the rest is the format of the string. Each format has its own permutation
+        words = prod(size for _, size in classes)  # how many words have this format
         if words < 1 << 64:
             number = 0
-            for place, (first, size) in zip(places, classes, strict=True):
-                number = number * size + ord(text[place]) - first
+            for position, (first, size) in zip(positions, classes, strict=True):
+                number = number * size + ord(text[position]) - first
             number = self.replace_number(number, words, f"{label} {''.join(new)} {classes}")
-            for place, (first, size) in reversed([*zip(places, classes, strict=True)]):
+            for position, (first, size) in reversed([*zip(positions, classes, strict=True)]):
                 number, offset = divmod(number, size)
-                new[place] = chr(first + offset)
-        else:  # so many that equal hashes are negligible
+                new[position] = chr(first + offset)
+        else:  # so many that hash collisions are negligible
             stream = self._derive_bytes(label, text.encode(), 4 * len(classes))
-            for i, (place, (first, size)) in enumerate(zip(places, classes, strict=True)):
-                new[place] = chr(first + int.from_bytes(stream[4 * i : 4 * i + 4], "big") % size)
+            for i, (position, (first, size)) in enumerate(zip(positions, classes, strict=True)):
+                new[position] = chr(first + int.from_bytes(stream[4 * i : 4 * i + 4], "big") % size)
         return "".join(new)
 
     def replace_number(self, number: int, size: int, tweak: str) -> int:
@@ -59,8 +59,8 @@ class Permutations:
         key = self._derive_bytes("feistel", tweak.encode(), 32)
         while True:
             left, right = number >> half, number & mask
-            for turn in range(8):
-                digest = blake2b(right.to_bytes(8, "big"), key=key, digest_size=8, salt=bytes([turn])).digest()
+            for round_number in range(8):
+                digest = blake2b(right.to_bytes(8, "big"), key=key, digest_size=8, salt=bytes([round_number])).digest()
                 left, right = right, left ^ (int.from_bytes(digest, "big") & mask)
             number = left << half | right
             if number < size:  # the network permutes all numbers of `2 * half` bits, so it can leave the range

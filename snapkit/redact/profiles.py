@@ -18,7 +18,7 @@ Profile: TypeAlias = Literal["share", "training", "strict"]
 #: - `free_text`: the same, and addresses.
 #: - `attributes`, `constraints`, `constraint_keys`: replace only what names a single host, such as
 #:   `${attr.unique.hostname} = web1`. It is in Node.Attributes, in lists of constraints, and in keys of maps.
-#: - `encrypted`: leave it as it is. `EncryptedRecordRedactor` replaces it.
+#: - `encrypted`: leave it unchanged. `EncryptedRecordRedactor` replaces it.
 FieldAction: TypeAlias = Literal[
     "keep", "secret", "name", "hash", "url", "free_text", "attributes", "constraints", "constraint_keys", "encrypted"
 ]
@@ -32,9 +32,9 @@ class FieldRule(NamedTuple):
     """The action for one field."""
 
     name: str  # the field's name
-    place: str  # `Struct.Field`
+    qualname: str  # `Struct.Field`
     type: Type  # the type in the schema
-    action: FieldAction  # what to do with the field's text
+    action: FieldAction  # the action for the field's strings
 
 
 #: The action of each profile for each sensitivity in the schema.
@@ -45,25 +45,25 @@ _ACTIONS: Mapping[Profile, Mapping[str, FieldAction]] = {
 }
 
 
-def _action_for(struct: str, known: Field, profile: Profile) -> FieldAction:
-    place = f"{struct}.{known.name}"
-    if place in _ENCRYPTED_FIELDS:
+def _action_for(struct: str, field: Field, profile: Profile) -> FieldAction:
+    qualname = f"{struct}.{field.name}"
+    if qualname in _ENCRYPTED_FIELDS:
         return "encrypted"
-    if known.name == "Hash" and known.type.kind == "bytes":
+    if field.name == "Hash" and field.type.kind == "bytes":
         return "hash"  # it may be the hash of a secret
-    action = _ACTIONS[profile].get(known.sensitivity)
+    action = _ACTIONS[profile].get(field.sensitivity)
     if action is not None:
         return action
     if profile == "strict":
         return "name"
     if profile == "training":
-        if place == "Node.Attributes":
+        if qualname == "Node.Attributes":
             return "attributes"
-        if place == "AllocMetric.ConstraintFiltered":
+        if qualname == "AllocMetric.ConstraintFiltered":
             return "constraint_keys"
-        if (known.type.element or ANY).struct in _HOST_STRUCTS:
+        if (field.type.element or ANY).struct in _HOST_STRUCTS:
             return "constraints"
-    if known.sensitivity == "free":
+    if field.sensitivity == "free":
         return "url"
     return "keep"
 
@@ -72,8 +72,8 @@ def _action_for(struct: str, known: Field, profile: Profile) -> FieldAction:
 def field_rules(struct: str, profile: Profile) -> Mapping[bytes, FieldRule]:
     """Return the rule for each field of a struct."""
     return {
-        name.encode(): FieldRule(name, f"{struct}.{name}", known.type, _action_for(struct, known, profile))
-        for name, known in fields(struct).items()
+        name.encode(): FieldRule(name, f"{struct}.{name}", field.type, _action_for(struct, field, profile))
+        for name, field in fields(struct).items()
     }
 
 
@@ -88,11 +88,11 @@ def kept_fields(kind: RecordType, profile: Profile) -> dict[str, str]:
         return rule.action not in ("secret", "name", "hash", "encrypted")
 
     # The structs in a replaced field have nothing that is kept.
-    for struct, rule in _rules_below(kind.struct, profile, is_kept):
+    for struct, rule in _nested_rules(kind.struct, profile, is_kept):
         if rule.action == "secret" and profile != "strict" and _has_entry_names(rule.type):
-            kept[f"{rule.place} (names)"] = "free"
+            kept[f"{rule.qualname} (names)"] = "free"
         if is_kept(rule) and _has_text(rule.type):
-            kept[rule.place] = fields(struct)[rule.name].sensitivity
+            kept[rule.qualname] = fields(struct)[rule.name].sensitivity
     if kind.table == "variables" and profile != "strict":
         kept["VariableEncrypted.Data (names)"] = "free"
     return kept
@@ -111,34 +111,34 @@ def _has_text(type_: Type) -> bool:
     return type_.kind in ("string", "bytes", "any")
 
 
-def nested_action(outer: FieldAction, own: FieldAction) -> FieldAction:
+def nested_action(outer: FieldAction, inner: FieldAction) -> FieldAction:
     """Return the action for a field inside a replaced struct: the outer action, unless the field itself is a secret."""
-    if outer == "secret" or (outer == "name" and own != "secret"):
+    if outer == "secret" or (outer == "name" and inner != "secret"):
         return outer
-    return own
+    return inner
 
 
 def all_fields(struct: str) -> frozenset[str]:
-    """Return the names of all fields of a struct and of the structs below it."""
-    return frozenset(rule.name for _, rule in _rules_below(struct))
+    """Return the names of all fields of a struct and of its nested structs."""
+    return frozenset(rule.name for _, rule in _nested_rules(struct))
 
 
-def _rules_below(
-    struct: str, profile: Profile = "share", enters: Callable[[FieldRule], bool] = lambda rule: True
+def _nested_rules(
+    struct: str, profile: Profile = "share", descend: Callable[[FieldRule], bool] = lambda rule: True
 ) -> Iterator[tuple[str, FieldRule]]:
-    """Yield the rules for the fields of a struct and of the structs below it, each with the name of its struct.
+    """Yield the rules for the fields of a struct and of its nested structs, each with the name of its struct.
 
-    Each struct is visited once. The structs in a field are left out if `enters` returns False for its rule.
+    Each struct is visited once. The structs in a field are skipped if `descend` returns False for its rule.
     """
-    waiting, seen = [struct], {struct}
-    while waiting:
-        struct = waiting.pop()
+    pending, seen = [struct], {struct}
+    while pending:
+        struct = pending.pop()
         for rule in field_rules(struct, profile).values():
             yield struct, rule
-            below = struct_of(rule.type)
-            if below and below not in seen and enters(rule):
-                seen.add(below)
-                waiting.append(below)
+            nested = struct_of(rule.type)
+            if nested and nested not in seen and descend(rule):
+                seen.add(nested)
+                pending.append(nested)
 
 
 def struct_of(type_: Type) -> str:

@@ -1,9 +1,9 @@
 """Creates pseudonyms for secrets and names. With the same key, equal values get equal pseudonyms.
 
-A pseudonym has the length and form of the original. Names are replaced word by word, and the characters between words
+A pseudonym has the length and format of the original. Names are replaced word by word, and the characters between words
 are kept. So `web.front[0]`, `_nomad-task-<alloc id>-…` and `nightly/periodic-1795471701` still refer to the same
-objects. Long words and secrets are replaced by hashes, which differ in practice (`letters.py`). For short ones, a
-permutation makes sure that they differ (`permutations.py`).
+objects. Long words and secrets are replaced with hashes, whose collisions are negligible (`letters.py`). For short
+ones, a permutation rules out collisions (`permutations.py`).
 """
 
 from __future__ import annotations
@@ -25,9 +25,9 @@ from snapkit.redact.letters import LONG, TABLES, looks_replaced, random_bytes_fo
 from snapkit.redact.permutations import Permutations
 from snapkit.schema.credentials import SETTINGS, URL
 
-_CACHE_ENTRIES = 500_000  # entries of a cache
+_CACHE_ENTRIES = 500_000  # maximum entries per cache
 
-#: Words that Nomad itself uses in states, messages, policies and attributes. They are kept, in upper and lower case.
+#: Words that Nomad itself uses in states, messages, policies and attributes. They are kept, in any letter case.
 WORDS = frozenset(files("snapkit.redact").joinpath("nomad_words.txt").read_text().split())
 _NUMBER_OR_DURATION = re.compile(r"\d{1,4}|(?:\d{1,4}(?:h|ms|m|s|us|ns|d))+", re.ASCII)
 
@@ -55,7 +55,7 @@ _ADDRESS = re.compile(rf"(?P<email>(?<![\w.+-])[\w.+-]+@[\w-]+(?:\.[\w-]+)+)|{_N
 class Pseudonyms:
     """Creates pseudonyms.
 
-    | method | for | takes |
+    | method | replaces | input |
     | --- | --- | --- |
     | `secret()`, `secret_text()` | secrets | bytes, text |
     | `name()`, `name_text()` | names, which are replaced word by word | bytes, text |
@@ -64,11 +64,10 @@ class Pseudonyms:
     | `redact_free_text()` | the addresses and the secrets in a string | bytes |
 
     Args:
-        key: The key. Whoever has it can check whether a pseudonym belongs to a guessed secret, but can't compute the
-            secret.
-        algorithm: The number of the algorithm. With the same key and number, each release creates the same pseudonyms.
+        key: The key. It allows testing a guessed secret against a pseudonym, but not computing the secret.
+        algorithm: The algorithm version. With the same key and version, each release creates the same pseudonyms.
             `redact --check` does not recognise the UUIDs and keys of algorithm 1.
-        renames_claims: Whether to replace also the names of claims and the key ID in a JWT, and the names of items in a
+        renames_claims: Whether to also replace the names of claims and the key ID in a JWT, and the names of items in a
             variable.
     """
 
@@ -94,12 +93,12 @@ class Pseudonyms:
         return shake_256(seed).digest(size)
 
     def derive_letters(self, label: str, value: bytes, size: int, alphabet: str) -> bytes:
-        """Return pseudorandom letters of an alphabet in `letters.py`. Algorithm 1 has any bytes in their place."""
+        """Return pseudorandom letters of an alphabet in `letters.py`. Algorithm 1 returns arbitrary bytes instead."""
         derived = self.derive_bytes(label, value, size)
         return derived if self._algorithm == 1 else derived.translate(TABLES[alphabet])
 
     def _replace_letters(self, text: str) -> str:
-        """Replace the letters and digits of a string by those of the alphabets in `letters.py`."""
+        """Replace the letters and digits of a string with those of the alphabets in `letters.py`."""
         return replace_letters(text, self.derive_bytes("secret", text.encode(), random_bytes_for(text)))
 
     def _uuid(self, text: str) -> str:
@@ -114,14 +113,14 @@ class Pseudonyms:
     # -- secrets
 
     def secret(self, value: bytes, *, recognisable: bool = False) -> bytes:
-        """Replace a secret with the method in the first row that fits.
+        """Replace a secret with the method in the first matching row.
 
         | secret | example | method |
         | --- | --- | --- |
-        | bytes that are no text | the key of a cipher | `derive_letters()` |
+        | bytes that are not UTF-8 | an encryption key | `derive_letters()` |
         | UUID | the secret of an ACL token | `_uuid()` |
         | JSON Web Token | `eyJhbGciOiJS….eyJhdWQiOiJ….pN4xV…` | `_jwt()` |
-        | long text, or text beyond ASCII | `Tr0ub4dor-and-3-horses` | `_replace_letters()`: `Hm5mh7nhh-mhn-5-knnnmg` |
+        | long or non-ASCII text | `Tr0ub4dor-and-3-horses` | `_replace_letters()`: `Hm5mh7nhh-mhn-5-knnnmg` |
         | all others | `ab-1` | `replace_characters()`: `my-4` |
 
         `redact --check` recognises all but the last. With `recognisable`, short text is treated as long text.
@@ -136,8 +135,8 @@ class Pseudonyms:
             return token
         if recognisable or not text.isascii() or sum(map(str.isalnum, text)) >= LONG:
             return self._replace_letters(text).encode()
-        places = [match.start() for match in _LETTER.finditer(text) if match["letter"]]
-        return self._permutations.replace_characters(text, places, "secret").encode()
+        positions = [match.start() for match in _LETTER.finditer(text) if match["letter"]]
+        return self._permutations.replace_characters(text, positions, "secret").encode()
 
     def _replace_secret_text(self, text: str) -> str:
         return self.secret(text.encode("utf-8", "replace")).decode()
@@ -160,7 +159,7 @@ class Pseudonyms:
         return b".".join((*parts, self.derive_bytes("signature", value, len(signature)).translate(TABLES["lower"])))
 
     def _header_field(self, name: str, value: Any) -> Any:
-        """Replace a field in the header of a JWT. The algorithm and the type stay, and the key ID is a name."""
+        """Replace a field in the header of a JWT. The algorithm and the type are kept, and the key ID is a name."""
         if isinstance(value, str) and name in ("alg", "typ"):
             return value
         if isinstance(value, str) and name == "kid":
@@ -188,7 +187,7 @@ class Pseudonyms:
         return self._cached_settings(value)
 
     def _replace_settings(self, value: bytes) -> bytes:
-        """Replace the credentials in settings and headers where they stand: a short one can also be a word."""
+        """Replace the credentials in settings and headers by position: a short one may also be an ordinary word."""
 
         def replace(secret: str) -> str:
             if looks_replaced(secret):
@@ -203,7 +202,7 @@ class Pseudonyms:
     # -- names
 
     def name(self, value: bytes) -> bytes:
-        """Replace a name, an address, an ID or free text word by word. Nomad's own words and separators stay."""
+        """Replace a name, an address, an ID or free text word by word. Nomad's own words and separators are kept."""
         try:
             text = value.decode()
         except UnicodeDecodeError:  # not as in secret(), because `redact --check` only has to recognise secrets
@@ -227,10 +226,10 @@ class Pseudonyms:
     def _replace_name(self, text: str) -> bytes:
         return _PARTS.sub(self._replace_part, text).encode()
 
-    def _replace_part(self, found: re.Match[str]) -> str:
+    def _replace_part(self, part: re.Match[str]) -> str:
         """Return the replacement of a part that `_PARTS` or `_ADDRESS` found."""
-        text = found[0]
-        match found.lastgroup:
+        text = part[0]
+        match part.lastgroup:
             case "word":
                 return self._cached_word(text)
             case "uuid":
@@ -245,11 +244,11 @@ class Pseudonyms:
             case "ip6":
                 return self._ip6(text)
             case "ip4":
-                return self._ip4(text, found["dot"])
+                return self._ip4(text, part["dot"])
         return self._replace_each_word(text)  # an e-mail address
 
     def _ip4(self, text: str, dot: str) -> str:
-        """Replace an IPv4 address. Loopback, multicast and reserved addresses stay."""
+        """Replace an IPv4 address. Loopback, multicast and reserved addresses are kept."""
         octets = [int(part) for part in text.split(dot)]
         if max(octets) > 255:
             return self._replace_each_word(text)
@@ -257,7 +256,7 @@ class Pseudonyms:
         if octets[0] in reserved:
             return text
         number = int.from_bytes(octets, "big")
-        while True:  # until it is not reserved: those addresses stand for themselves
+        while True:  # cycle walking: reserved addresses map to themselves
             number = self._permutations.replace_number(number, 1 << 32, "ip4")
             octets = [*number.to_bytes(4, "big")]
             if octets[0] not in reserved:
@@ -277,7 +276,7 @@ class Pseudonyms:
         return _WORD.sub(lambda match: self._cached_word(match[0]), text)
 
     def _replace_word(self, word: str) -> str:
-        """Replace a word with the method in the first row that fits.
+        """Replace a word with the method in the first matching row.
 
         | word | example | method |
         | --- | --- | --- |
@@ -292,7 +291,7 @@ class Pseudonyms:
             return word
         if 16 <= len(word) < 32 and re.fullmatch(r"\d*[a-f][0-9a-f]*", word, re.ASCII):
             return self.derive_bytes("hex", word.encode(), len(word)).hex()[: len(word)]
-        while True:  # until it is not one that is kept: those words stand for themselves
+        while True:  # cycle walking: kept words map to themselves
             if len(word) >= 20 and word.isascii():
                 word = self._replace_letters(word)
             else:

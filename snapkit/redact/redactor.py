@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     import pandas as pd
 
 _BATCH_BYTES = 1 << 20  # bytes of records that are redacted at once
-_MIN_PARALLEL_BYTES = 64 << 20  # bytes of a state; for smaller ones, worker processes save no time
+_MIN_PARALLEL_BYTES = 64 << 20  # state size; for smaller states, worker processes save no time
 _MAX_PROCESSES = 8  # more would wait for the one process that reads and writes the archive
 _TOKEN = BY_TABLE["acl_tokens"].byte
 _VARIABLE = BY_TABLE["variables"].byte
@@ -83,7 +83,7 @@ class Redaction:
         Returns:
             Table, Field (str), Count (Int64; the number of replaced values).
         """
-        rows = [(table, place, count) for (table, place), count in sorted(self.counts.items())]
+        rows = [(table, qualname, count) for (table, qualname), count in sorted(self.counts.items())]
         return typed_frame({"Table": "str", "Field": "str", "Count": "Int64"}, rows)
 
     @property
@@ -116,19 +116,19 @@ def redact(
     """Write a copy of a snapshot in which secrets are replaced, and with some profiles also names.
 
     Args:
-        src: Anything that `open()` takes, or an open snapshot. A damaged or salvaged snapshot is refused.
-        target: The new file, with mode 0600. It appears only when it is complete.
-        profile: `share` replaces secrets. `training` also replaces the names of people and hosts. `strict` replaces all
+        src: Anything that `open()` takes, or an open snapshot. A damaged or salvaged snapshot is rejected.
+        target: The new file, with permissions 0600. It appears only when it is complete.
+        profile: `share` replaces secrets. `training` also replaces user names and hostnames. `strict` replaces all
             text except Nomad's own words.
         key: With the same key, equal values get equal pseudonyms, also in several snapshots. The default is a random
             key that is not saved.
         token: Add a management token: True for a random one, or its secret (a UUID).
         overwrite: Whether to replace an existing `target`.
-        progress: Called with the bytes of the state that are done, and the total.
+        progress: Called with the bytes of the state processed so far, and the total.
         workers: The number of processes that redact records; 1 means only this process. The default is one for each
             core if the state is large. The result is always the same.
-        algorithm: The algorithm of the pseudonyms. Use 1 to compare the copy with one of the first release. The
-            UUIDs of 1 look random, so `leaks()` reports them.
+        algorithm: The version of the pseudonym algorithm. Use 1 to compare the copy with one from the first release.
+            Its UUIDs look random, so `leaks()` reports them.
 
     Raises:
         TargetExistsError: `target` exists and `overwrite` is false.
@@ -152,7 +152,7 @@ def redact(
         if gc.isenabled():
             stack.callback(gc.enable)
         gc.disable()  # there are no reference cycles here, and garbage collection would take a tenth of the time
-        archive.write(target, redactor.meta(), redactor.pieces(new_token, progress), overwrite=overwrite)
+        archive.write(target, redactor.meta(), redactor.chunks(new_token, progress), overwrite=overwrite)
         return redactor.result(str(target), new_token)
 
 
@@ -203,8 +203,8 @@ class Redactor:
 
     # -- state.bin
 
-    def pieces(self, token: AddedToken | None = None, progress: Progress | None = None) -> Iterator[bytes]:
-        """Yield the new state.bin in pieces. After the last one, `result()` has all counts."""
+    def chunks(self, token: AddedToken | None = None, progress: Progress | None = None) -> Iterator[bytes]:
+        """Yield the new state.bin in chunks. After the last one, `result()` has all counts."""
         done, total = 0, self._snapshot.meta.size
         with closing(run(self.records.redact, self._batches(token), _report_killed, self._workers)) as parts:
             for part in parts:
@@ -247,7 +247,7 @@ class Redactor:
             index = int(indexes.max())
         name = "planted by snapkit redact"
         hashed = f"{name}managementglobal".encode()  # name, type and scope, as Nomad's ACLToken.SetHash()
-        about = {
+        token_json = {
             "AccessorID": token.accessor_id,
             "SecretID": token.secret_id,
             "Name": name,
@@ -258,8 +258,8 @@ class Redactor:
             "CreateIndex": index,
             "ModifyIndex": index,
         }
-        record = from_json(about, BY_BYTE[_TOKEN].type)
-        if len(indexes):  # the fields that tokens have in this release
+        record = from_json(token_json, BY_BYTE[_TOKEN].type)
+        if len(indexes):  # keep only the fields that tokens have in this release
             columns = {name for token in self._snapshot.objects("acl_tokens") for name in token}
             record = {name: value for name, value in record.items() if name.decode() in columns}
         return _TOKEN.to_bytes() + pack(record)
@@ -276,7 +276,7 @@ class Redactor:
         servers = (original.get("Configuration") or {}).get("Servers") or ()
         meta["Configuration"] = {"Servers": [self._server(server) for server in servers]}
         if "Peers" in meta and (self._profile != "share" or self._known.find(decode_peers(meta["Peers"]))):
-            meta["Peers"] = "kA=="  # an empty list, in raft's old format
+            meta["Peers"] = "kA=="  # an empty list, in Raft's legacy format
         redacted: dict[str, Any] = json.loads(self.records.replace_copies(json.dumps(meta).encode()))
         return redacted
 
@@ -293,10 +293,10 @@ class Redactor:
         """Return the result, with counts and notes."""
         notes = []
         for byte, count in sorted(self._dropped.items()):
-            why = "snapkit does not know this type, so it can't tell which fields are secret"
-            notes.append(f"{count:,} records of type {type_name(byte)} were left out: {why}")
+            reason = "the type is unknown, so snapkit can't identify its secret fields"
+            notes.append(f"{count:,} records of type {type_name(byte)} were omitted: {reason}")
         for struct, name in sorted(self.records.values.unknown):
-            notes.append(f"the field {struct}.{name} is not known; all text values in it were replaced as secrets")
+            notes.append(f"the field {struct}.{name} is unknown; all strings in it were replaced as secrets")
         tables = [BY_BYTE[byte] for byte in sorted(set(self._snapshot.type_bytes)) if byte in BY_BYTE]
         kept = [(kind.table, *item) for kind in tables for item in kept_fields(kind, self._profile).items()]
         return Redaction(path, self._profile, dict(self._counts), tuple(kept), tuple(notes), token)
@@ -310,10 +310,10 @@ def _report_killed(batch: Batch | Redacted, reason: str) -> Redacted:
 
 
 def _count_processes(requested: int | None, size: int) -> int:
-    """Return how many processes to use."""
+    """Return the number of processes to use."""
     if requested is not None:
         if requested < 1:
-            raise SnapshotError(f"{requested} is not a number of workers.", "workers", "Use 1 or more.")
+            raise SnapshotError(f"{requested} is not a valid number of workers.", "workers", "Use 1 or more.")
         return requested
     if hasattr(os, "sched_getaffinity"):
         cores = len(os.sched_getaffinity(0))

@@ -1,17 +1,17 @@
 """Redacts packed records fast: msgspec decodes a struct, and encodes it again.
 
-This table says what happens to a field:
+Fields are handled as follows:
 
-| field | example | what happens |
+| field | example | handling |
 | --- | --- | --- |
-| numbers, and text that stays | `Job.Priority` | it is decoded, to make sure that it is a number or text |
+| numbers, and strings that are kept | `Job.Priority` | it is decoded, to validate its type |
 | structs, and lists and maps of them | `Allocation.Job` | their fields follow this table |
 | all others | `ACLToken.SecretID` | `ValueRedactor` redacts them |
 
-`ValueRedactor` takes 4 to 5 times as long. It also redacts what does not match the schema. Each result is kept, because
-many values are equal. A record is redacted like a field that contains it.
+`ValueRedactor` takes 4 to 5 times as long. It also redacts values that do not match the schema. Results are cached,
+because many values are equal. A record is redacted like a field that contains it.
 
-msgspec packs some text as str8, and the fields in the order of the schema. Nomad writes neither, and reads both.
+msgspec packs some strings as str8, and the fields in the order of the schema. Nomad writes neither, and reads both.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from snapkit.redact.values import ValueRedactor
 from snapkit.schema.codec import FIELDS, ITEMS, MSGSPEC_ERRORS, Buffer, is_list, is_map, pack, unpack
 from snapkit.schema.types import BY_BYTE, Type, fields
 
-_CACHE_BYTES = 64 << 20  # bytes of values that are kept with their results
+_CACHE_BYTES = 64 << 20  # maximum size of the cached values and their results
 #: The kinds of types that can have text. All others are numbers.
 _WITH_TEXT = ("string", "bytes", "time", "any", "list", "map", "struct")
 #: First bytes of packed values without text: numbers, nil, booleans and empty values.
@@ -39,24 +39,24 @@ _NO_TEXT = frozenset({*range(0x81), 0x90, 0xA0, 0xC0, 0xC2, 0xC3, *range(0xCA, 0
 _encode = msgspec.msgpack.Encoder().encode
 
 
-#: A redacted value, and the number of texts that were replaced in each field.
+#: A redacted value, and the number of strings that were replaced in each field.
 _Result: TypeAlias = tuple[Buffer, Sequence[tuple[str, int]]]
 
 
 class _Field(NamedTuple):
     """A field, the items of its list or map, or a record."""
 
-    place: str  # `Struct.Field`
+    qualname: str  # `Struct.Field`
     type: Type
     action: FieldAction
-    #: How to redact the value fast. If both are None, `ValueRedactor` does it.
+    #: The fast path. If both are None, `ValueRedactor` does it.
     struct: _Struct | None  # for a struct
     items: _Field | None  # for a list or map of structs
-    results: dict[Any, _Result]  # those of all its values so far
+    results: dict[Any, _Result]  # the cache, by value
 
 
 class _Struct(NamedTuple):
-    decode: Callable[[Buffer], Any]  # refuses unknown fields, and values of a wrong type
+    decode: Callable[[Buffer], Any]  # rejects unknown fields, and values of a wrong type
     fields: Mapping[str, _Field]  # those that may change
 
 
@@ -66,7 +66,7 @@ class StructRedactor:
     def __init__(self, values: ValueRedactor) -> None:
         self._values = values
         self._fields: list[_Field] = []
-        self._room = _CACHE_BYTES  # for more results
+        self._free_bytes = _CACHE_BYTES  # the remaining capacity of the cache
         self._struct = cache(self._new_struct)
         self._record = cache(self._new_record)
 
@@ -76,14 +76,14 @@ class StructRedactor:
         kind = BY_BYTE[byte]
         return self._new_field(kind.struct, kind.type, "keep")
 
-    def _new_field(self, place: str, type_: Type, action: FieldAction) -> _Field:
+    def _new_field(self, qualname: str, type_: Type, action: FieldAction) -> _Field:
         struct = items = None
         if action in ("keep", "name") and struct_of(type_):  # the fields of the struct have their own actions
             if type_.element is None:
                 struct = self._struct(type_.struct, action)
             else:
-                items = self._new_field(place, type_.element, action)
-        self._fields.append(_Field(place, type_, action, struct, items, {}))
+                items = self._new_field(qualname, type_.element, action)
+        self._fields.append(_Field(qualname, type_, action, struct, items, {}))
         return self._fields[-1]
 
     def _new_struct(self, name: str, action: FieldAction) -> _Struct:
@@ -93,8 +93,8 @@ class StructRedactor:
         type_ = msgspec.defstruct(name, members, forbid_unknown_fields=True, gc=False)
         changing = {}
         for rule in rules:
-            field = self._new_field(rule.place, rule.type, nested_action(action, rule.action))
-            # A hostile record can have anything in place of a time.
+            field = self._new_field(rule.qualname, rule.type, nested_action(action, rule.action))
+            # A malicious record can have any value in a time field.
             may_change = field.action != "keep" or struct_of(rule.type) or rule.type.kind == "time"
             if may_change and rule.type.kind in _WITH_TEXT:
                 changing[rule.name] = field
@@ -105,20 +105,20 @@ class StructRedactor:
     def record(self, byte: int, packed: Buffer) -> Buffer:
         """Redact a record with this type byte."""
         record = self._record(byte)
-        has_right_type = is_list if record.type.kind == "list" else is_map
-        if not has_right_type(memoryview(packed)[0]):
+        has_expected_type = is_list if record.type.kind == "list" else is_map
+        if not has_expected_type(memoryview(packed)[0]):
             raise RecordError(f"The record is a {type(unpack(packed)).__name__} and not a map of fields")
         return self._redact(packed, record)
 
     def _redact(self, packed: Buffer, field: _Field) -> Buffer:
-        """Redact the value of a field, with the method in the first row that fits.
+        """Redact the value of a field, with the method in the first matching row.
 
         | value | method |
         | --- | --- |
         | a struct | `_redact_struct()`, which redacts each field that may change |
         | a list or map of structs | `_redact_items()`, which redacts each item |
-        | a struct with unknown fields | `_redact_slowly()` for these fields, and `_redact_struct()` for the others |
-        | all others | `_redact_slowly()` |
+        | a struct with unknown fields | `_redact_unpacked()` for these fields, and `_redact_struct()` for the others |
+        | all others | `_redact_unpacked()` |
         """
         try:
             if field.struct is not None:
@@ -127,12 +127,12 @@ class StructRedactor:
                 return self._redact_items(packed, field, field.items)
         except MSGSPEC_ERRORS:  # it does not match the schema
             if field.struct is not None and (parts := _split_unknown_fields(packed, field.type)):
-                known, unknown = self._redact(parts[0], field), self._redact_slowly(parts[1], field)
+                known, unknown = self._redact(parts[0], field), self._redact_unpacked(parts[1], field)
                 return _encode(FIELDS.decode(known) | FIELDS.decode(unknown))
-        return self._redact_slowly(packed, field)
+        return self._redact_unpacked(packed, field)
 
-    def _redact_slowly(self, packed: Buffer, field: _Field) -> Buffer:
-        return pack(self._values.value(unpack(packed), field.type, field.action, field.place))
+    def _redact_unpacked(self, packed: Buffer, field: _Field) -> Buffer:
+        return pack(self._values.value(unpack(packed), field.type, field.action, field.qualname))
 
     def _redact_items(self, packed: Buffer, field: _Field, items: _Field) -> Buffer:
         if field.type.kind == "list":
@@ -153,35 +153,35 @@ class StructRedactor:
             if value:  # neither empty nor missing
                 result, counts = field.results.get(value) or self._new_result(field, value)
                 setattr(decoded, name, Raw(result))
-                for place, count in counts:
-                    self._values.counts[place] += count
+                for qualname, count in counts:
+                    self._values.counts[qualname] += count
         return _encode(decoded)
 
     def _new_result(self, field: _Field, value: str | bytes) -> _Result:
-        """Redact the value of a field, which is text or packed, and keep the result for equal values."""
+        """Redact the value of a field, which is a string or packed, and cache the result."""
         packed = pack(value) if isinstance(value, str) else value
         result = self._redact_and_count(packed, field)
-        self._room -= 2 * len(packed) + 300  # the value, its result, and the Python objects around them
-        if self._room < 0:
+        self._free_bytes -= 2 * len(packed) + 300  # the value, its result, and the Python objects around them
+        if self._free_bytes < 0:
             for each in self._fields:
                 each.results.clear()
-            self._room = _CACHE_BYTES
+            self._free_bytes = _CACHE_BYTES
         field.results[value] = result
         return result
 
     def _redact_and_count(self, packed: Buffer, field: _Field) -> _Result:
-        """Redact the value of a field, and return the counts of this value apart from those of all others."""
-        others, self._values.counts = self._values.counts, defaultdict(int)
+        """Redact the value of a field, and return the counts for this value alone."""
+        totals, self._values.counts = self._values.counts, defaultdict(int)
         try:
             return self._redact(packed, field), [*self._values.counts.items()]
         finally:
-            self._values.counts = others
+            self._values.counts = totals
 
 
 def _split_unknown_fields(packed: Buffer, type_: Type) -> tuple[Buffer, Buffer] | None:
-    """Return the known and the unknown fields of a struct apart; None if it has no unknown ones.
+    """Return the known and the unknown fields of a struct separately; None if it has no unknown ones.
 
-    A newer Nomad may write an unknown field into each record, so the others must stay fast.
+    A newer Nomad may write an unknown field into each record, so the known fields must stay on the fast path.
     """
     try:
         known = FIELDS.decode(packed)
@@ -192,7 +192,7 @@ def _split_unknown_fields(packed: Buffer, type_: Type) -> tuple[Buffer, Buffer] 
 
 
 def _decoded_type(type_: Type) -> Any:
-    """Return what msgspec decodes a field as: text, a number, or a value that stays packed."""
+    """Return the msgspec type of a field: a string, a number, or a value that stays packed."""
     if type_.kind == "string":
         return str | None
     if type_.kind in _WITH_TEXT:

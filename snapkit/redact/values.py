@@ -1,6 +1,6 @@
 """Redacts unpacked values of any type, even if they do not match the schema.
 
-This is slower than `snapkit.redact.structs`, which uses it for all that has no struct of the schema.
+This is slower than `snapkit.redact.structs`, which uses it for all values that are not structs of the schema.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from snapkit.redact.pseudonyms import Pseudonyms
 from snapkit.schema.codec import MAX_DEPTH, compress_payload, decompress_payload, go_time, pack
 from snapkit.schema.types import ANY, SENSITIVE, Type, fields
 
-MAX_UNKNOWN = 1000  # unknown fields that are remembered; nobody reads more
+MAX_UNKNOWN = 1000  # maximum number of unknown fields to report
 #: The fields of constraints, affinities and spreads with the values of an attribute.
 _TARGETS = {b"RTarget": ANY, b"SpreadTarget": Type("list", Type("struct", struct="SpreadTarget"))}
 
@@ -26,7 +26,7 @@ _TARGETS = {b"RTarget": ANY, b"SpreadTarget": Type("list", Type("struct", struct
 class ValueRedactor:
     """Redacts unpacked values.
 
-    In all methods, `action` and `place` are those of the field that has the value. `FieldAction` explains all actions.
+    In all methods, `action` and `qualname` (`Struct.Field`) describe the field that contains the value.
     """
 
     def __init__(self, profile: Profile, names: Pseudonyms) -> None:
@@ -36,33 +36,33 @@ class ValueRedactor:
         #: The fields that the schema lacks, such as `("Job", "NewField")`. A newer or commercial Nomad writes them.
         self.unknown: set[tuple[str, str]] = set()
 
-    def value(self, value: Any, type_: Type, action: FieldAction, place: str, depth: int = MAX_DEPTH) -> Any:
+    def value(self, value: Any, type_: Type, action: FieldAction, qualname: str, depth: int = MAX_DEPTH) -> Any:
         """Return an unpacked value with its text replaced. A value of the wrong type is treated as a secret."""
         if action == "encrypted":
             return value
         if action != "name" and not matches_type(value, type_):  # "name" replaces all text anyway
-            return self._value(value, ANY, "secret", place, depth)
-        return self._value(value, type_, action, place, depth)
+            return self._value(value, ANY, "secret", qualname, depth)
+        return self._value(value, type_, action, qualname, depth)
 
-    def _value(self, value: Any, type_: Type, action: FieldAction, place: str, depth: int) -> Any:
+    def _value(self, value: Any, type_: Type, action: FieldAction, qualname: str, depth: int) -> Any:
         if isinstance(value, dict | list) and depth == 0:
             raise RecordError(f"The value is nested more than {MAX_DEPTH} deep")
         match value:
             case bytes():
-                new = self._text(value, type_, action, place)
+                new = self._text(value, type_, action, qualname)
                 if new != value:
-                    self.counts[place] += 1
+                    self.counts[qualname] += 1
                 return new
             case dict() if type_.kind == "struct" and fields(type_.struct):
                 return self._struct(value, type_.struct, action, depth - 1)
             case dict():
-                return self._map(value, type_.element or ANY, action, place, depth - 1)
+                return self._map(value, type_.element or ANY, action, qualname, depth - 1)
             case list():
-                return self._list(value, type_.element or ANY, action, place, depth - 1)
+                return self._list(value, type_.element or ANY, action, qualname, depth - 1)
             case msgpack.ExtType() if action != "keep":
-                self.counts[place] += 1
+                self.counts[qualname] += 1
                 return msgpack.ExtType(value.code, self.names.secret(value.data))
-            case int() | float() if self.profile == "strict" and SENSITIVE.get(place) == "may":
+            case int() | float() if self.profile == "strict" and SENSITIVE.get(qualname) == "may":
                 return self._number(value)  # such as the ID of an account in driver settings
         return value
 
@@ -73,7 +73,7 @@ class ValueRedactor:
         known = field_rules(struct, self.profile)
         for name, item in value.items():
             if rule := known.get(name):
-                redacted[name] = self.value(item, rule.type, nested_action(action, rule.action), rule.place, depth)
+                redacted[name] = self.value(item, rule.type, nested_action(action, rule.action), rule.qualname, depth)
                 continue
             text = name.decode("utf-8", "replace") if isinstance(name, bytes) else str(name)
             if len(self.unknown) < MAX_UNKNOWN:
@@ -82,11 +82,13 @@ class ValueRedactor:
             redacted[new_name] = self.value(item, ANY, "secret", f"{struct}.{text}", depth)
         return redacted
 
-    def _map(self, value: dict[Any, Any], element: Type, action: FieldAction, place: str, depth: int) -> dict[Any, Any]:
+    def _map(
+        self, value: dict[Any, Any], element: Type, action: FieldAction, qualname: str, depth: int
+    ) -> dict[Any, Any]:
         if action == "attributes":
             actions: dict[Any, FieldAction] = {key: "name" if _is_unique(key) else "free_text" for key in value}
-            return {key: self.value(item, element, actions[key], place, depth) for key, item in value.items()}
-        redacted = {key: self.value(item, element, action, place, depth) for key, item in value.items()}
+            return {key: self.value(item, element, actions[key], qualname, depth) for key, item in value.items()}
+        redacted = {key: self.value(item, element, action, qualname, depth) for key, item in value.items()}
         if action == "constraint_keys":
             return {self._key(key) if _is_unique(key) else key: item for key, item in redacted.items()}
         if action == "name" or self.profile == "strict":
@@ -97,14 +99,14 @@ class ValueRedactor:
         """Return the replacement of a map key or an unknown field's name, if it is text."""
         return self.names.name(key) if isinstance(key, bytes) else key
 
-    def _list(self, value: list[Any], element: Type, action: FieldAction, place: str, depth: int) -> list[Any]:
+    def _list(self, value: list[Any], element: Type, action: FieldAction, qualname: str, depth: int) -> list[Any]:
         if action == "constraints":
-            return [self._constraint(item, element, place, depth) for item in value]
-        return [self.value(item, element, action, place, depth) for item in value]
+            return [self._constraint(item, element, qualname, depth) for item in value]
+        return [self.value(item, element, action, qualname, depth) for item in value]
 
-    def _constraint(self, item: Any, type_: Type, place: str, depth: int) -> Any:
+    def _constraint(self, item: Any, type_: Type, qualname: str, depth: int) -> Any:
         """Redact a constraint, affinity or spread. Its targets name hosts if its attribute is unique to each host."""
-        # Packed, because a hostile record can have any type there. Spreads have `Attribute` in place of `LTarget`.
+        # Packed, because a malicious record can have any type there. Spreads have `Attribute` instead of `LTarget`.
         if isinstance(item, dict) and _is_unique(pack([item.get(b"LTarget"), item.get(b"Attribute")])):
             targets = {
                 name: self.value(item[name], target, "name", f"{type_.struct}.{name.decode()}", depth)
@@ -112,25 +114,25 @@ class ValueRedactor:
                 if name in item
             }
             item = item | targets
-        return self.value(item, type_, "keep", place, depth)  # the other fields follow their own rules
+        return self.value(item, type_, "keep", qualname, depth)  # the other fields follow their own rules
 
     # -- text and numbers
 
-    def _text(self, value: bytes, type_: Type, action: FieldAction, place: str) -> bytes:
+    def _text(self, value: bytes, type_: Type, action: FieldAction, qualname: str) -> bytes:
         if not value or (type_.kind == "time" and is_time(value)):
             return value
         match action:
-            case "secret" if place == "Job.Payload":
+            case "secret" if qualname == "Job.Payload":
                 return self._payload(value)
-            case "secret" if place == "TaskArtifact.GetterOptions" and self.names.keeps_keywords:
-                return self._option_of_artifact(value)
+            case "secret" if qualname == "TaskArtifact.GetterOptions" and self.names.keeps_keywords:
+                return self._artifact_option(value)
             case "secret":
-                return self.names.secret(value, recognisable=SENSITIVE.get(place) == "always")
+                return self.names.secret(value, recognisable=SENSITIVE.get(qualname) == "always")
             case "name" if type_.kind == "bytes":
                 return self.names.secret(value)
             case "name":
                 # name() keeps Nomad's own words, even if one is a password in a URL.
-                name = around_keywords(value, place if self.names.keeps_keywords else "", self.names.name)
+                name = around_keywords(value, qualname if self.names.keeps_keywords else "", self.names.name)
                 return self.names.url(name)
             case "url":
                 return self.names.url(value)
@@ -140,7 +142,7 @@ class ValueRedactor:
                 return self.names.derive_bytes("hash", value, len(value))
         return value
 
-    def _option_of_artifact(self, value: bytes) -> bytes:
+    def _artifact_option(self, value: bytes) -> bytes:
         """Redact an option of an artifact. A checksum keeps its type, and its digits stay hexadecimal."""
         checksum = CHECKSUM.fullmatch(value)
         if checksum is None:
@@ -150,13 +152,13 @@ class ValueRedactor:
 
     def _payload(self, value: bytes) -> bytes:
         """Redact the payload of a dispatched job. If it is compressed with Snappy, the result is compressed too."""
-        plain = decompress_payload(value)
-        if plain is None:
+        decompressed = decompress_payload(value)
+        if decompressed is None:
             return self.names.secret(value)
-        return compress_payload(self.names.secret(plain))
+        return compress_payload(self.names.secret(decompressed))
 
     def _number(self, value: int | float) -> int | float:
-        """Return the replacement of a number. One of up to four digits stays, as in text."""
+        """Return the replacement of a number. Numbers of up to four digits are kept, as in strings."""
         if not 10_000 <= abs(value) < math.inf:
             return value
         if isinstance(value, float):
@@ -172,7 +174,7 @@ def _is_unique(attribute: Any) -> bool:
 
 
 def matches_type(value: Any, type_: Type) -> bool:
-    """Whether a value has the shape of its type. Text and numbers can stand for each other."""
+    """Whether a value has the shape of its type. Strings and numbers are interchangeable."""
     if isinstance(value, dict):
         return type_.kind in ("map", "struct", "any")
     if isinstance(value, list):
@@ -183,7 +185,7 @@ def matches_type(value: Any, type_: Type) -> bool:
 
 
 def is_time(value: bytes) -> bool:
-    """Whether a text is a time in Go's or msgpack's encoding."""
+    """Whether a string is a time in Go's or msgpack's encoding."""
     try:
         return go_time(value) is not None
     except RecordError:

@@ -23,7 +23,7 @@ from snapkit.snapshot.tables import SCALARS, TEXT, Rows
 Ids: TypeAlias = npt.NDArray[np.uint64]
 
 OTHER = "Other"  # the column with the fields that the schema lacks, as JSON
-CHUNK = 2 << 20  # bytes of records that are decoded at once. More take more memory, and no less time
+CHUNK = 2 << 20  # bytes of records that are decoded at once. Larger chunks use more memory, and are no faster
 #: All tables except two: the Index table changes with every write, and the time table is one record without a key.
 EXTRACTED = tuple(kind.table for kind in TYPES if kind.table not in ("indexes", "time_table"))
 
@@ -39,12 +39,12 @@ class Extractor:
         self._mask = masker(key)
         self._known = known
         self._ids: dict[str, list[Ids]] = {table: [] for table in tables}  # of all records
-        self._waiting: dict[RecordType, list[tuple[int, bytes]]] = {}  # new records with their IDs
+        self._pending: dict[RecordType, list[tuple[int, bytes]]] = {}  # new records with their IDs
         self._writers: dict[str, tuple[io.BytesIO, pa.ipc.RecordBatchStreamWriter]] = {}  # by table
         self._error: SnapshotError | None = None
 
     def take(self, byte: int, records: Sequence[memoryview]) -> None:
-        """Take some records of one type. New ones are converted when there are enough."""
+        """Buffer the new records of one type, and convert them when a chunk is full."""
         kind = BY_BYTE.get(byte)
         if kind is None or kind.table not in self._ids or self._error is not None:
             return
@@ -52,15 +52,15 @@ class Extractor:
         ids = np.frombuffer(digests, "<u8")[::2]  # the first half of each hash, as in existing stores
         self._ids[kind.table].append(ids)
         new = np.flatnonzero(~is_in(ids, self._known.get(kind.table)))
-        waiting = self._waiting.setdefault(kind, [])
-        waiting += [(int(ids[at]), bytes(records[at])) for at in new.tolist()]
-        if sum(len(record) for _, record in waiting) >= CHUNK:
+        pending = self._pending.setdefault(kind, [])
+        pending += [(int(ids[index]), bytes(records[index])) for index in new.tolist()]
+        if sum(len(record) for _, record in pending) >= CHUNK:
             self._decode(kind)
 
     def _decode(self, kind: RecordType) -> None:
-        """Convert the waiting records of a type. An error is kept for `finish()`, after the last record."""
+        """Convert the buffered records of a type. An error is deferred to `finish()`, after the last record."""
         try:
-            table = _decode_records(kind, self._waiting.pop(kind), self._mask)
+            table = _decode_records(kind, self._pending.pop(kind), self._mask)
         except SnapshotError as error:
             self._error = error
             return
@@ -72,7 +72,7 @@ class Extractor:
 
     def finish(self) -> tuple[dict[str, Ids], dict[str, bytes]]:
         """Return the IDs of all records, and the new records as Arrow streams. Both are by table."""
-        for kind in [kind for kind, waiting in self._waiting.items() if waiting]:
+        for kind in [kind for kind, pending in self._pending.items() if pending]:
             self._decode(kind)
         for _, writer in self._writers.values():
             writer.close()
@@ -87,8 +87,8 @@ def is_in(ids: Ids, known: Ids | None) -> npt.NDArray[np.bool_]:
     """Return for each ID whether it is known. The known IDs are sorted, and `np.isin()` would sort them again."""
     if known is None or not len(known):
         return np.zeros(len(ids), bool)
-    at = np.minimum(np.searchsorted(known, ids), len(known) - 1)
-    result: npt.NDArray[np.bool_] = known[at] == ids
+    index = np.minimum(np.searchsorted(known, ids), len(known) - 1)
+    result: npt.NDArray[np.bool_] = known[index] == ids
     return result
 
 
@@ -118,8 +118,8 @@ def _decode_records(kind: RecordType, records: Sequence[tuple[int, bytes]], mask
             columns[name] = columns[name].cast(pa.int64())
     others = {name: rows.objects(name, mask) for name in rows.fields if name not in known}
     rest: list[str | None] = [None] * rows.count
-    for at in range(rows.count):
-        if other := {name: values[at] for name, values in others.items() if values[at] is not None}:
-            rest[at] = json.dumps(other, ensure_ascii=False)
+    for index in range(rows.count):
+        if other := {name: values[index] for name, values in others.items() if values[index] is not None}:
+            rest[index] = json.dumps(other, ensure_ascii=False)
     columns[OTHER] = pa.array(rest, TEXT)
     return pa.table(columns, schema=record_schema(kind))

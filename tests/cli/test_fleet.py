@@ -67,7 +67,7 @@ def test_check_writes_metrics_junit_and_json(tmp_path: Path) -> None:
         "--max-age",
         "1d",
     )
-    assert fine(*line).splitlines()[-1] == "3 backups, 3 read now."
+    assert fine(*line).splitlines()[-1] == "3 backups, 3 read in this run."
     assert {s.value for f in parser.text_string_to_metric_families((out / "m.prom").read_text()) for s in f.samples}
     assert (out / "j.xml").read_text().count("<testcase ") == 4  # one for each backup, and one for the cluster
     assert [stat.S_IMODE((out / name).stat().st_mode) for name in ("m.prom", "j.xml")] == [0o644, 0o600]
@@ -80,21 +80,21 @@ def test_check_writes_metrics_junit_and_json(tmp_path: Path) -> None:
     ("arguments", "message"),
     [
         (["check", "{}", "--prune"], "--prune requires a retention policy. Example: --keep"),
-        (["check", "{}", "--keep", "dayly=1"], "The retention rule has a mistake at 'dayly=1'. Example:"),
-        (["check", "{}", "--max-age", "26"], "--max-age '26' is no duration. Example: --max-age 26h"),
+        (["check", "{}", "--keep", "dayly=1"], "The retention rule is invalid at 'dayly=1'. Example:"),
+        (["check", "{}", "--max-age", "26"], "--max-age '26' is not a valid duration. Example: --max-age 26h"),
         (["check", "{}", "--now", "soon"], "soon"),
         (["check", "{}", "--target", "x"], "x"),
-        (["check", "{}", "--forget", "x"], "'x' is no cluster whose backups are all gone"),
+        (["check", "{}", "--forget", "x"], "'x' is not a cluster whose backups were all deleted"),
         (["list", "{}/none*"], "There are no backups. Check the pattern."),
         (["list", "{}/none.snap"], "can't be read (No such file or directory)"),
         (["list", "{}", "--workers", "nonsense://x"], "The Dask cluster does not respond"),
-        (["list", "{}", "--workers", "0"], "The number of workers is 0. Give 1 or more."),
+        (["list", "{}", "--workers", "0"], "The number of workers is 0. Use 1 or more."),
         (["list", "nonsense://bucket/*.snap"], "nonsense://bucket/*.snap: The file can't be listed"),
         (["history", PATTERN, "jobs", "shop", "wob"], "Did you mean shop/web"),
         (["history", DATA / "v2.0.5/monday.snap", DATA / "v2.0.5/friday.snap", "web"], "Quote the pattern"),
         (["when", PATTERN, "acl_policies", "anonymous", "Ruls ~ 'write'"], "Did you mean Rules"),
         (["sql", PATTERN, "SELECT * FROM read_text('/etc/hostname')"], "DuckDB can't run the query"),
-        (["sql", PATTERN, "DROP VIEW jobs"], "The query is not one SELECT"),
+        (["sql", PATTERN, "DROP VIEW jobs"], "The query must be a single SELECT statement"),
         (["growth", PATTERN, "--cluster", "x"], "There is no cluster 'x'. Choose one of: v2.0.5"),
     ],
 )
@@ -168,7 +168,7 @@ def test_several_damaged_backups_are_one_note(tmp_path: Path) -> None:
         written(tmp_path, f"bad{number}.snap", damaged(made()))
     done = run("fleet", "sql", tmp_path, "FROM snapshots")
     assert (done.status, len(done.err.splitlines())) == (0, 1)
-    assert "note: 3 backups are left out. The first: " in done.err
+    assert "note: 3 backups are omitted. First reason: " in done.err
 
 
 def test_without_duckdb_the_error_says_how_to_install_it(

@@ -113,7 +113,7 @@ def test_a_missing_cluster_is_reported_until_it_is_forgotten(tmp_path: Path) -> 
     for _ in range(2):
         result = checked(folder, store, only_new=True, max_age=timedelta(days=1))
         assert (result.status, kinds(result)) == (1, ["gone"])
-        assert "All backups are gone. The last one was" in result.to_text()
+        assert "All backups were deleted. The last one was" in result.to_text()
         assert b'newest_good_timestamp_seconds{cluster="old",cluster_id=' in result.to_prometheus()
         result.remember()
     Catalog(str(folder), store=store).forget("old")
@@ -144,7 +144,7 @@ def test_a_raft_index_that_went_back_is_reported(tmp_path: Path) -> None:
     written(tmp_path, "9.snap", made(created=START + timedelta(hours=3), index=7))
     result = checked(tmp_path, max_age=timedelta(days=1))
     assert kinds(result) == ["index"]
-    assert "Raft's index went back from 102 in 0002.snap to 7 in 9.snap." in result.to_text()
+    assert "The Raft index decreased from 102 in 0002.snap to 7 in 9.snap." in result.to_text()
 
 
 def test_a_place_without_backups_is_not_fine_because_of_another_place(tmp_path: Path) -> None:
@@ -223,7 +223,7 @@ def test_a_storage_failure_ends_the_check_and_is_not_reported_as_damage(
         result = checked(folder, store, now=START + timedelta(hours=23), max_age=timedelta(days=2))
         unread = checked(folder, tmp_path / "new", now=NOW)
     assert "\nsnaps    not read" in unread.to_text()
-    assert unread.to_text().endswith(" backups, 0 read now.\n")
+    assert unread.to_text().endswith(" backups, 0 read in this run.\n")
     assert len(tried) == 2 * 3
     assert (result.status, kinds(result)) == (2, [])
     assert result.errors[0].startswith("The storage failed 3 times in a row, and 17 more backups were not read.")
@@ -296,7 +296,7 @@ def test_a_folder_with_other_snapshots_only_has_no_backup(tmp_path: Path) -> Non
     written(tmp_path / "prod", "consul.snap", CONSUL)
     result = checked(tmp_path)
     assert result.status == 2
-    assert "None of the files is a backup of Nomad." in result.to_text()
+    assert "None of the files is a Nomad snapshot." in result.to_text()
 
 
 def test_a_wrapped_backup_that_is_damaged_is_called_damaged(tmp_path: Path) -> None:
@@ -313,6 +313,6 @@ def test_a_wrapped_backup_gets_the_command_for_a_clean_copy(tmp_path: Path) -> N
     hourly(tmp_path / "prod", 10)
     written(tmp_path / "prod", "twice.snap", gzip.compress(made(HERE, START + timedelta(hours=9.5), 110)))
     (problem,) = checked(tmp_path, max_age=timedelta(hours=4)).problems
-    assert "Nomad refuses it" in problem.message
+    assert "Nomad rejects it" in problem.message
     assert "--salvage OUT" in problem.advice
     assert "Delete" not in problem.advice

@@ -8,7 +8,7 @@ import pytest
 
 import snapkit
 from snapkit import Catalog, SnapshotError
-from snapkit.fleet.old_masks import with_equal_texts
+from snapkit.fleet.old_masks import with_recovered_strings
 from snapkit.fleet.store import FILE, Store
 from snapkit.schema.types import BY_TABLE
 from snapkit.snapshot.conditions import parse_condition
@@ -74,7 +74,7 @@ def test_an_earlier_store_has_the_same_records_as_a_new_one(release, tmp_path):
             {"Meta": json.loads(meta or "null"), "TaskGroups": json.loads(groups)}
             for meta, groups in (cells, new_cells)
         ]
-        before, after = with_equal_texts(BY_TABLE["jobs"], versions, store.mask)
+        before, after = with_recovered_strings(BY_TABLE["jobs"], versions, store.mask)
         assert before == after == versions[1]
 
 

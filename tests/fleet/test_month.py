@@ -131,7 +131,7 @@ def test_a_month_with_every_failure(tmp_path: Path) -> None:
     path = month.backup("prod-eu", EU, created=START.replace(year=2031))
     night = month.check()
     assert night.status == 1
-    assert f"prod-eu: {path} says that it was taken on 2031-11-01. Check the clocks" in night.problems[-1]
+    assert f"prod-eu: {path} has a timestamp in the future: 2031-11-01. Check the clocks" in night.problems[-1]
     assert newest(night, "prod-eu") == 11
     assert month.night().status == 0
 
@@ -152,7 +152,7 @@ def test_a_month_with_every_failure(tmp_path: Path) -> None:
         night = month.night("prod-us")
         assert night.status == 1
         [problem] = [problem for problem in night.problems if problem.startswith("prod-us")]
-        assert problem.startswith("prod-us: All backups are gone. The last one was")
+        assert problem.startswith("prod-us: All backups were deleted. The last one was")
         assert newest(night, "prod-us") == 15
     (tmp_path / "away").rename(month.folder / "prod-us")
     assert month.night().status == 1
@@ -191,7 +191,7 @@ def test_a_full_disk_is_reported(tmp_path: Path, full_disk: Callable[[Path], Non
     assert night.status == 2
     mail = " ".join(night.mail.split())
     assert "The store can't be written" in mail
-    assert "Make room on the disk" in mail
+    assert "Free up disk space" in mail
     assert newest(night, "prod-eu") == 2  # The metrics are still correct.
     assert len(list(month.folder.glob("*/*.snap"))) == 4
 

@@ -236,5 +236,5 @@ def test_the_command_uses_environment_variables(s3: Storage, tmp_path: Path) -> 
     done = subprocess.run(line, env=variables, capture_output=True, text=True, timeout=120, check=False)
     assert (done.returncode, done.stderr) == (0, "")
     assert s3.names() == ["nomad/2.snap"]
-    assert "Retention: 1 stay, 2 removed: " in done.stdout
+    assert "Retention: 1 kept, 2 removed: " in done.stdout
     clean(done.stdout)

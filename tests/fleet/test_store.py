@@ -160,10 +160,10 @@ def test_queries_work_while_another_process_writes(tmp_path: Path) -> None:
     written(folder, "9.snap", made(created=START.replace(hour=9), index=109))
     catalog = Catalog(str(folder), store=store)
     with Store(store).writer(), pytest.MonkeyPatch.context() as impatient:
-        impatient.setattr("snapkit.fleet.catalog.SOON", 0.1)
-        with pytest.warns(LeftOutWarning, match="Another process writes"):
+        impatient.setattr("snapkit.fleet.catalog.QUERY_TIMEOUT", 0.1)
+        with pytest.warns(LeftOutWarning, match="Another process is writing"):
             assert catalog.sql("SELECT count(*) AS n FROM snapshots")["n"].tolist() == [3]
-        with pytest.raises(StoreError, match="Another process writes"), Store(store).writer(timeout=0.1):
+        with pytest.raises(StoreError, match="Another process is writing"), Store(store).writer(timeout=0.1):
             pass
     assert catalog.sql("SELECT count(*) AS n FROM snapshots")["n"].tolist() == [4]
 
@@ -272,14 +272,14 @@ def test_clusters_get_their_names_while_another_process_writes(tmp_path: Path, m
     folder, store = tmp_path / "snaps", tmp_path / "store"
     hourly(folder / "one", 2)
     Catalog(str(folder), store=store).refresh()
-    monkeypatch.setattr("snapkit.fleet.catalog.SOON", 0.1)
+    monkeypatch.setattr("snapkit.fleet.catalog.QUERY_TIMEOUT", 0.1)
     with Store(store).writer():
         assert set(Catalog(str(folder), store=store, names=[f"{HERE[:8]}=prod"]).backups["Cluster"]) == {"prod"}
-        with pytest.raises(SnapshotError, match="fits no cluster"):
+        with pytest.raises(SnapshotError, match="matches no cluster"):
             _ = Catalog(str(folder), store=store, names=[f"{THERE[:8]}=stage"]).backups
         hourly(folder / "two", 1, cluster=THERE)  # a new cluster, which the store does not know yet
         catalog = Catalog(str(folder), store=store, names=[f"{THERE[:8]}=stage", f"{HERE[:8]}=prod"])
-        with pytest.warns(LeftOutWarning, match=r"Another process writes .*=stage' fits no cluster"):
+        with pytest.warns(LeftOutWarning, match=r"Another process is writing .*=stage' matches no cluster"):
             assert set(catalog.backups["Cluster"]) == {"prod"}
 
 
@@ -304,23 +304,25 @@ def test_a_store_with_another_key_or_format_is_refused(tmp_path: Path) -> None:
     hourly(tmp_path / "snaps", 1)
     store = tmp_path / "store"
     Catalog(str(tmp_path / "snaps"), store=store, key="one").refresh()
-    with pytest.raises(SnapshotError, match="another key"):
+    with pytest.raises(SnapshotError, match="a different key"):
         Catalog(str(tmp_path / "snaps"), store=store, key="two").refresh()
     with duckdb.connect(str(store / FILE)) as connection:
         connection.execute("UPDATE internal.snapkit SET version = 99")
     with pytest.raises(SnapshotError, match="A newer snapkit wrote this store"):
         Catalog(str(tmp_path / "snaps"), store=store, key="one").refresh()
     (store / FILE).write_bytes(b"no database" * 1000)
-    with pytest.raises(SnapshotError, match=r"can't be read .* away: the next check reads all backups again"):
+    with pytest.raises(
+        SnapshotError, match=r"can't be read .* Move or delete .*: the next check reads all backups again"
+    ):
         Catalog(str(tmp_path / "snaps"), store=store, key="one").refresh()
 
 
 def test_a_damaged_backup_is_left_out_with_a_warning(tmp_path: Path) -> None:
     hourly(tmp_path, 2)
     written(tmp_path, "9.snap", damaged(made(index=9)))
-    with pytest.warns(LeftOutWarning, match=r"1 backup is left out. The first: .*9\.snap"):
+    with pytest.warns(LeftOutWarning, match=r"1 backup is omitted. First reason: .*9\.snap"):
         assert len(Catalog(str(tmp_path)).sql("FROM snapshots")) == 2
-    with pytest.raises(SnapshotError, match=r"No backup can be read\. The first: .*9\.snap"):
+    with pytest.raises(SnapshotError, match=r"No backup can be read\. First error: .*9\.snap"):
         Catalog(str(tmp_path / "9.snap")).sql("FROM snapshots")
 
 

@@ -603,7 +603,7 @@ def test_unknown_types_are_removed_and_unknown_fields_replaced(tmp_path: Path) -
         assert b"canary" not in forge.untar(target.read_bytes())[1][0].name.encode()
         assert b"canary" not in forge.untar(target.read_bytes())[1][1]
         notes = " ".join(done.notes)
-        assert "1 records of type Unknown(70) were left out" in notes
+        assert "1 records of type Unknown(70) were omitted" in notes
         assert "Node.NewSecret" in notes
         assert "Node.class" in notes
         assert "Resources.NewThing" in notes

@@ -52,7 +52,7 @@ def evals(*odd: bytes) -> bytes:
 
 def test_notes_and_counts_of_all_processes_are_combined(tmp_path: Path) -> None:
     done = redact(evals(), tmp_path / "a.snap", workers=2)
-    assert any("Evaluation.Zorro is not known" in note for note in done.notes)
+    assert any("Evaluation.Zorro is unknown" in note for note in done.notes)
     assert done.counts["evals", "Evaluation.Zorro"] == 3
     with snapkit.open(tmp_path / "a.snap") as snap:
         assert b"zorro" not in b"".join(packed for _, packed in snap.raw())

@@ -18,7 +18,7 @@ from snapkit.errors import SnapshotError
 from snapkit.fleet.backup import Backup
 from snapkit.fleet.catalog import Catalog
 from snapkit.fleet.growth import By, Measure, chart_data
-from snapkit.fleet.history import History, _whole_key
+from snapkit.fleet.history import History, _full_key
 from snapkit.fleet.schema import require_table
 from snapkit.report.frames import typed_frame
 from snapkit.snapshot import Snapshot, open_snapshot
@@ -39,8 +39,8 @@ def table(catalog: Catalog, table: str) -> pd.DataFrame:
 
 def find(catalog: Catalog, table: str, *key: Any) -> tuple[str, ...]:
     """Return the key of an object with complete IDs."""
-    with catalog._ask(table) as connection:
-        return _whole_key(connection, require_table(table), key)
+    with catalog._query_connection(table) as connection:
+        return _full_key(connection, require_table(table), key)
 
 
 #: For each selected snapshot: its records of the tables `$t`, and how many of them no earlier snapshot has.
@@ -60,7 +60,7 @@ def extract(catalog: Catalog, tables: Sequence[str] | None = None, *, progress: 
     before = catalog._store.load()
     catalog._queried |= {require_table(name).table for name in names}
     catalog.refresh(progress=progress)
-    with catalog._ask(*names) as connection:
+    with catalog._query_connection(*names) as connection:
         counts = {file: numbers for file, *numbers in connection.execute(_COUNTS, {"t": names}).fetchall()}
     rows: list[tuple[Any, ...]] = []
     for backup in ordered(catalog.mine):
