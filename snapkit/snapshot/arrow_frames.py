@@ -36,7 +36,8 @@ def from_frame(frame: pd.DataFrame) -> pa.Table:
 def json_values(column: pd.Series[Any]) -> list[Any]:
     """Return `json_value()` of each value in a column."""
     if isinstance(column.dtype, pd.StringDtype) or column.dtype.kind in "biu":
-        return column.to_numpy(dtype=object, na_value=None).tolist()  # type: ignore[no-any-return]
+        missing: Any = None
+        return list(column.to_numpy(dtype=object, na_value=missing))
     return [json_value(value) for value in column.array]
 
 

@@ -103,7 +103,7 @@ class Keyring:
                 return ExternalKeyError(f"The key is wrapped by {key.provider}.", place, advice)
         if key_id in self._invalid:
             return self._invalid[key_id]
-        advice = "Copy server/keystore from a server's data directory, and add `--keystore FOLDER`."
+        advice = "Copy server/keystore from a server's data directory, and add `--keystore DIR`."
         if self._ignored:
             names = ", ".join(self._ignored[:MAX_SHOWN_FILES])
             advice = f"In the keystore, {names} was ignored: the name of a key ends in {SUFFIX}."

@@ -719,3 +719,9 @@ def test_a_filter_is_copied_as_pandas(opened):
     names = {}
     exec("\n".join(setup), names)
     assert len(eval(last, names)) == len(browser.grid.positions) > 0
+
+
+def test_the_permissions_table_also_has_its_released_name():
+    browser = snapkit.browse(path_of("v2.0.5/thursday"))
+    browser.show("Rights")
+    assert browser.place == Place("Permissions")
