@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from functools import cached_property
-from itertools import chain, islice
+from itertools import chain, islice, repeat
 from typing import TYPE_CHECKING, Any, Self
 
 from snapkit import archive
@@ -665,8 +665,11 @@ class Snapshot:
 
     # -- raw bytes
 
-    def raw(self) -> Iterator[tuple[int, memoryview]]:
-        """Return the type byte and the msgpack value of each record, in the order of state.bin."""
+    def raw(self, table: str | None = None) -> Iterator[tuple[int, memoryview]]:
+        """Return the type byte and the msgpack value of each record, or of those of a table, in state.bin order."""
+        if table is not None:
+            kind = self._kind(table)
+            return zip(repeat(kind.byte), self._packed_records(kind))
         state = memoryview(self._store.bytes)
         return zip(self._index.types, map(state.__getitem__, self._index.values()), strict=True)
 

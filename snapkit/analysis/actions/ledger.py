@@ -245,16 +245,17 @@ def _mark_reverts(actions: Sequence[Action]) -> list[Action]:
         if len(positions) == 1:
             continue
         previous = content_of(actions[positions[0]].before)  # None if unknown
-        earlier: dict[int, list[Any]] = defaultdict(list)  # the contents before `previous`, by hash
+        earlier: dict[int, list[Any]] = defaultdict(list)  # the contents before `previous`, by bucket
+        bucket = _hash if len(positions) > 10 else len  # comparing a few contents is faster than hashing them
         for position in positions:
             action = actions[position]
             content = None if action.was_overwritten else content_of(action.after)
             if content == previous:
                 continue
-            if content is not None and earlier and content in earlier.get(_hash(content), ()):
+            if content is not None and earlier and content in earlier.get(bucket(content), ()):
                 marked[position] = replace(action, put_back=action.action in ("changed", "registered"))
             if previous is not None and position != positions[-1]:
-                earlier[_hash(previous)].append(previous)
+                earlier[bucket(previous)].append(previous)
             previous = content
     return marked
 

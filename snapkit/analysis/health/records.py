@@ -14,7 +14,6 @@ import msgspec
 
 from snapkit.errors import RecordError
 from snapkit.schema.codec import MSGSPEC_ERRORS, Buffer, moment_field, pack, unpack
-from snapkit.schema.types import BY_TABLE
 from snapkit.snapshot import Snapshot
 
 NIL = msgspec.Raw(b"\xc0")  # msgpack's null: the field is missing or empty
@@ -392,10 +391,9 @@ class Node(msgspec.Struct, gc=False):
 
 def read(snapshot: Snapshot, table: str, kind: type[T]) -> list[T]:
     """Return the records of a table."""
-    byte = BY_TABLE[table].byte
     decode = msgspec.msgpack.Decoder(kind).decode
     try:
-        return [decode(value) for type_byte, value in snapshot.raw() if type_byte == byte]
+        return [decode(value) for _, value in snapshot.raw(table)]
     except MSGSPEC_ERRORS as error:
         raise RecordError(f"A record can't be decoded ({error}).", f"{table} records") from error
 

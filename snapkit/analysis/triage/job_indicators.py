@@ -36,6 +36,7 @@ MIN_SAMPLES = 3  # versions or runs of a job that establish a pattern
 FLOOD_VERSIONS = 5  # without a change, of the six that Nomad keeps
 MIN_LENGTH = 4  # characters of a value that is searched for in job files and other jobs
 HIGH_COUNT = 10  # of a task group
+_HAS_SERVICES = re.compile(rb"Services[\x91-\x9f\xdc\xdd]")  # the key, then the header of a non-empty msgpack array
 
 
 class JobIndicators:
@@ -329,6 +330,8 @@ def _cron_fields(schedule: Any) -> list[str]:
 
 def _services(job: Key, record: bytes | None) -> Iterator[str]:
     """Yield the discovery names of a job's services. Those of the Nomad provider are scoped to the namespace."""
+    if record is None or not _HAS_SERVICES.search(record):  # much faster than decoding the job
+        return
     for service in services(json_of("jobs", record)):
         if "${" in str(service.get("Name")):
             continue  # The name differs from job to job.

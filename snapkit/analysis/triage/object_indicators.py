@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping
-from functools import cache, cached_property
+from functools import cache, cached_property, lru_cache
 from typing import NamedTuple
 
 from snapkit.analysis.access.acl import Acl
@@ -235,6 +235,7 @@ def _expires(token: bytes | None) -> bool:
     return token is None or bool(json_of("acl_tokens", token).get("ExpirationTime"))
 
 
+@lru_cache(maxsize=10_000)
 def _token_profile(packed: bytes | None) -> TokenProfile:
     token = json_of("acl_tokens", packed)
     roles = [str(role.get("ID")) for role in maps(token, "Roles")]
