@@ -168,7 +168,7 @@ def _finite(number: str) -> float:
 def _replace_surrogates(value: Any, depth: int = MAX_META_DEPTH) -> Any:
     """Replace each lone surrogate with U+FFFD, as Go does. Files can't contain them."""
     if depth == 0:
-        raise ValueError(f"it is nested more than {MAX_META_DEPTH} deep")
+        raise ValueError(f"it is nested more than {MAX_META_DEPTH} levels deep")
     if isinstance(value, str):
         if value.isascii():
             return value

@@ -190,7 +190,7 @@ def storage_errors(
             advice = "Check the address, the network and your credentials."
             # For HTTP, fsspec raises the same error if it can't connect.
             if isinstance(error, FileNotFoundError) and not address.startswith(("http://", "https://")):
-                advice = "Nothing is stored there. Check the bucket and the path."
+                advice = "No such object. Check the bucket and the path."
         if re.fullmatch(r"https?://[^/?]+(/|/ui\b.*)?", address):  # no file, but a server
             advice = "To save a snapshot of the cluster at NOMAD_ADDR, run `snapkit save`."
         # Not `from error`: a traceback would show credentials.

@@ -105,7 +105,9 @@ class DirectoryCheck:
                 self._report("directory.state", state.path, state.damage, "yes", "", "error" if is_newer else "warning")
         if self._loaded is None:
             if any(state.meta for state in self.states):
-                self._report("directory.state", self._directory.raft, "Nomad can load none of its saved states", "no")
+                self._report(
+                    "directory.state", self._directory.raft, "Nomad can't load any of its Raft snapshots", "no"
+                )
             return
         errors = {finding.check for finding in loaded.finding_list if finding.severity == "error"}
         oldest = loaded.version_range.partition(",")[0]

@@ -186,7 +186,7 @@ def list_(
 def history(
     backups: OnePattern,
     table: Table,
-    key: Annotated[list[str] | None, argument("The object's key; for a job, NAMESPACE ID.")] = None,
+    key: Annotated[list[str] | None, argument("The object's key, such as shop/web for a job.")] = None,
     noise: Annotated[bool, option("Include routine updates, such as heartbeats.")] = False,
     store: Store = None,
     name: Names = None,
@@ -194,7 +194,7 @@ def history(
     identity: Identity = None,
     json_: Json = False,
 ) -> None:
-    """Show all versions of an object: when it changed, what changed, and which file to restore it from."""
+    """Show all versions of an object: when it changed, what changed, and which backup contains it."""
     with catalog_of([backups], store, workers, name, identity) as catalog:
         result = catalog.history(table, *(key or ()), noise=noise)
     _show(result, json_)
@@ -251,7 +251,7 @@ def growth(
     backups: Backups,
     by: Annotated[
         Literal["table", "job", "run"],
-        option("job: all records of a job, with its dispatched and periodic runs. run: each run separately."),
+        option("job: all records of a job and its child jobs (dispatched or periodic). run: each child job."),
     ] = "table",
     measure: Annotated[Literal["bytes", "count"], option("Bytes of state, or records.")] = "bytes",
     cluster: Annotated[str, option("Only this cluster.", "NAME")] = "",
@@ -261,7 +261,7 @@ def growth(
     name: Names = None,
     workers: Workers = "1",
     identity: Identity = None,
-    limit: Limit = 10,
+    limit: Annotated[int, option("Rows to show; 0 for all.", "ROWS", min=0)] = 10,
     json_: Json = False,
 ) -> None:
     """Show state growth by job or table, largest first."""
@@ -272,7 +272,7 @@ def growth(
     with catalog_of(backups, store, workers, name, identity) as catalog:
         sizes = catalog.sizes(by, measure=measure, cluster=cluster)
         if by == "job" and len(catalog.sql("SELECT 1 FROM jobs WHERE ParentID != '' LIMIT 1")):
-            note("Dispatched and periodic runs count towards their parent job. --by run lists them separately.")
+            note("Child jobs (dispatched or periodic) count towards their parent. --by run lists them separately.")
     if output is not None:
         from snapkit.charts.frames import growth_chart
 

@@ -61,12 +61,15 @@ def restore(
     journal: Annotated[
         Path | None, option("A new file that records every step. Default: restore-<time>.jsonl.")
     ] = None,
-    safety: Annotated[Path | None, option("Save the current state here. Default: next to the journal.", "FILE")] = None,
+    safety: Annotated[
+        Path | None,
+        option("Save the safety snapshot (the state before the restore) here. Default: next to the journal.", "FILE"),
+    ] = None,
     skip_safety_save: Annotated[
         bool, option("Don't save the current state. This makes a rollback impossible.")
     ] = False,
     allow_changes: Annotated[
-        bool, option("Restore even if the cluster has changed since the plan. The saved state includes these writes.")
+        bool, option("Restore even if the cluster has changed since the plan. The safety snapshot has these writes.")
     ] = False,
     restart_lost: Annotated[
         bool, option("Restart service and system jobs whose processes have exited, and that Nomad does not reschedule.")

@@ -47,7 +47,7 @@ def triage(
 ) -> None:
     """List suspicious changes by priority, with the evidence and the next command.
 
-    Exits 1 if there is hard evidence, which is listed as an error.
+    Exits 1 if a finding has the severity error, such as anonymous write access or a reverse shell.
     """
     from snapkit.analysis.health.workload import Workload, headline
     from snapkit.analysis.triage import triage as run_triage
@@ -68,7 +68,7 @@ def triage(
         print_prose(report.to_text(details=all_, hint="--all lists them"))
         echo("", *jobs, f"For job health, run `snapkit {shlex.quote(newest.meta.source)}`.")
         if log is None and any("unknown" in finding.who for finding in report.finding_list):
-            echo("", "Some actors are unknown. A server's Raft log records the token of each action: add --log DIR.")
+            echo("", "Some authors are unknown. A server's Raft log records the token of each action: add --log DIR.")
         if report.finding_list and not reveal:
             echo("", "--reveal shows the values that changed, secrets included.")
     if not report.ok:
@@ -194,7 +194,7 @@ def history(
 ) -> None:
     """Show every version of a job, policy or other object: when, by which token, and what changed.
 
-    The runs of a dispatched or periodic job are in the history of that job. More snapshots show more versions. A
+    The history of a parameterized or periodic job includes its child jobs. More snapshots show more versions. A
     Raft log adds every version that it retains, with exact times and authors.
     """
     from snapkit.analysis.diff.history import history as history_of

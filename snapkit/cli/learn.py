@@ -75,11 +75,11 @@ def lab(
     context: typer.Context,
     folder: Annotated[
         Path | None,
-        option("The directory for your copy. Default: snapkit-lab, or snapkit-training for the course.", "PATH"),
+        option("The directory for your copy. Default: snapkit-lab, or snapkit-training for the course.", "DIR"),
     ] = None,
     training: Annotated[bool, option("Open the course: six exercises that check your answers.")] = False,
     reset: Annotated[
-        str | None, option("With --training: reset this exercise, or `all`. Your work moves to old/.", "TEXT")
+        str | None, option("With --training: reset this exercise, or `all`. Your work moves to old/.", "NUMBER")
     ] = None,
 ) -> None:
     """Open JupyterLab with your own copy of the notebooks.

@@ -33,7 +33,7 @@ def report(
     identity: Identity = None,
     json_: Json = False,
 ) -> None:
-    """Write an HTML report: verdict, tables, sizes, timeline. For several snapshots, it includes user actions.
+    """Write an HTML report: verification, tables, sizes, timeline. For several snapshots, it includes user actions.
 
     The report is self-contained and masks secrets. Exits 1 if verify finds an error. Exits 2 if a snapshot is damaged;
     the report then covers the readable part.
@@ -85,7 +85,7 @@ def case(
     case_file: Annotated[Path, argument("The case file. It is created if necessary.", "CASE")],
     file: Annotated[str | None, argument(FILE)] = None,
     table: Annotated[str | None, argument("The table of an object, such as jobs.")] = None,
-    key: Annotated[list[str] | None, argument("Its key, such as `shop web` for a job. Short IDs work.")] = None,
+    key: Annotated[list[str] | None, argument("Its key, such as `shop/web` for a job. Short IDs work.")] = None,
     note_: Annotated[str, option("A note.", "TEXT")] = "",
     output: Output = None,
     overwrite: Overwrite = False,

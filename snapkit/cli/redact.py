@@ -28,7 +28,7 @@ KEY, TOKEN = "SNAPKIT_REDACT_KEY", "SNAPKIT_REDACT_TOKEN"
 MAX_FIELDS = 4  # fields to print for each sensitivity
 MAX_NOTES = 20  # notes to print. A hostile snapshot can have thousands of unknown fields
 #: The sensitivity of fields that were not replaced -> their description.
-KEPT = {"identifies": "names of people and machines", "url": "addresses", "free": "free text"}
+KEPT = {"identifies": "user and host names", "url": "addresses", "free": "free text"}
 #: A profile -> how to replace more. `strict` refields everything that `KEPT` describes.
 STRICTER = {"share": "To replace names too: --profile training", "training": "To replace all text: --profile strict"}
 

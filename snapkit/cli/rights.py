@@ -174,7 +174,7 @@ def _show_did(frame: pd.DataFrame, tokens: Mapping[str, str], json_: bool, limit
     short.insert(0, "Time", frame["Time"].dt.floor("s"))
     _show(frame, short, json_, limit)
     if not json_:
-        echo("Snapshots record the token for these two actions only. A Raft log has all: see `snapkit log`")
+        echo("Snapshots record the token for these two actions only. For others, see `snapkit log`")
 
 
 def _show(frame: pd.DataFrame, short: pd.DataFrame, json_: bool, limit: int | None) -> None:

@@ -53,10 +53,10 @@ def find_nomad(binary: str | os.PathLike[str] | None = None) -> str:
     name = os.fspath(binary or os.environ.get("NOMAD_BIN") or "")
     path = shutil.which(name or "nomad")
     if path is None:
-        message = "This needs a Nomad binary, and PATH has none"
+        message = "No Nomad binary was found in PATH"
         if name:
             message = f"The Nomad binary {name} does not exist"
-        raise SnapshotError(message, "", "Set NOMAD_BIN to the path of one, such as /usr/local/bin/nomad")
+        raise SnapshotError(message, "", "Set NOMAD_BIN to its path, such as /usr/local/bin/nomad")
     return path
 
 

@@ -354,7 +354,7 @@ def check_object_absent(system: Any, path: str, shown: str) -> bool:
             raise
         return False
     if exists:
-        raise TargetExistsError("The file exists already.", shown, HOW_TO_REPLACE)
+        raise TargetExistsError("The file already exists.", shown, HOW_TO_REPLACE)
     return True
 
 
@@ -365,7 +365,7 @@ def put_object(system: Any, path: str, shown: str, file: IO[bytes], size: int, o
         upload(system, path, file, exclusive=exclusive)
     except OSError as error:
         if exclusive and (isinstance(error, FileExistsError) or re.search("pre-?condition", str(error), re.IGNORECASE)):
-            raise TargetExistsError("The file exists already.", shown, HOW_TO_REPLACE) from None
+            raise TargetExistsError("The file already exists.", shown, HOW_TO_REPLACE) from None
         raise
     try:
         stored = system.size(path)

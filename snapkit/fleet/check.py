@@ -218,7 +218,7 @@ def _problems(
     for gap in gaps:
         if not gap.open:
             between = f"between {format_time(gap.start, seconds=False)} and {format_time(gap.end, seconds=False)}"
-            advice = "If retention removed them, add its rule: --keep daily=14,monthly=12"
+            advice = "If they were pruned, specify the retention policy: --keep daily=14,monthly=12"
             if cluster.keep:
                 advice = ""
             yield Problem("missing", name, f"About {counted(gap.missing, 'backup')} missing {between}", advice)

@@ -179,10 +179,10 @@ class FleetCheck:
         status = replace(
             self, known=frozenset()
         ).status  # --only-new affects only notifications: a known problem still counts
-        gauge("check_status", "2 if not all was done, 1 if there is something to act on, else 0.").set(status)
+        gauge("check_status", "Exit status of the check: 0 success, 1 problems found, 2 incomplete.").set(status)
         newest = gauge("newest_good_timestamp_seconds", "When the newest good backup was taken.", "cluster")
         counts = gauge("backups", "Backups by verdict.", "cluster", "verdict")
-        missing = gauge("missing_backups", "Backups that are missing in the series.", "cluster")
+        missing = gauge("missing_backups", "Number of expected backups that are missing.", "cluster")
         size = gauge("backup_bytes", "Bytes of all backups.", "cluster")
         tables = gauge("table_bytes", "Bytes of state by table in the newest good backup.", "cluster", "table")
         for cluster in self.clusters:

@@ -213,5 +213,7 @@ class Inventory:
         for file in files:
             self.read_now.add(file.path)
             self.known.backups.setdefault(file.path, unread(Task(file), "The storage fails").backup)
-        message = f"The storage failed {MAX_FAILURES} times in a row, and {len(files):,} more backups were not read"
+        message = (
+            f"Storage requests failed {MAX_FAILURES} times in a row, and {len(files):,} more backups were not read"
+        )
         self.errors.append(str(SnapshotError(message, "", f"Last error: {reason}")))

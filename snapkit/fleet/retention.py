@@ -34,10 +34,10 @@ def parse_rule(text: str) -> dict[str, int]:
         match = re.fullmatch(r"\s*([a-z]+)\s*=\s*(\d{1,9})\s*", part.lower(), re.ASCII)
         if match is None or match[1] in rule or match[1] not in _PERIODS:
             advice = f"Example: hourly=24,daily=14,monthly=12. Valid periods: {', '.join(_PERIODS)}"
-            raise SnapshotError(f"The retention rule is invalid at {part!r:.40}", "", advice)
+            raise SnapshotError(f"The retention policy is invalid at {part!r:.40}", "", advice)
         rule[match[1]] = int(match[2])
     if not any(rule.values()):
-        raise SnapshotError("The retention rule keeps nothing", "", "Example: hourly=24,daily=14,monthly=12")
+        raise SnapshotError("The retention policy keeps nothing", "", "Example: hourly=24,daily=14,monthly=12")
     return rule
 
 

@@ -236,7 +236,7 @@ def _fields(rows: pd.DataFrame) -> str:
         change = row["Change"] if row["Change"] in SIGNS else "changed"
         cells.append([_change_label(change), _code(brief(row["Path"]), "break-word"), _values(row)])
     shown = table(cells, ("Change", "Field", f"Before {ARROW} after"))
-    return shown + rest(len(rows), MAX_ROWS, ". changes.readable() returns all.")
+    return shown + rest(len(rows), MAX_ROWS, ". changes.readable() returns all of them.")
 
 
 def _values(row: dict[Any, Any]) -> str:

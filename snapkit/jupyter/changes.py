@@ -286,7 +286,7 @@ class ChangesBrowser(Browser):
         if plan.steps["Action"].isin(["same", "blocked"]).all():
             return page
         confirmation = (live.meta.cluster_id or "")[:CONFIRMATION_LENGTH]  # the first eight characters
-        typed = field(f"To write this to {client.address}, type {confirmation}, the start of its ClusterID:")
+        typed = field(f"To write this to {client.address}, type {confirmation}, the prefix of its cluster ID:")
 
         def write() -> None:
             page.children = [result, message]
@@ -374,5 +374,5 @@ def _head(changes: Changes, actions: ActionTable | None) -> str:
         f"<p>{label(f.severity, COLOURS[f.severity])} {escaped(brief(f.located))}</p>"
         for f in changes.finding_list[:MAX_FINDINGS]
     )
-    more = rest(len(changes.finding_list), MAX_FINDINGS, ". changes.findings has all.")
+    more = rest(len(changes.finding_list), MAX_FINDINGS, ". changes.findings lists all of them.")
     return f"<p><b>{action_count}{escaped(changes.headline)}</b><br><small>{sides}</small></p>{findings}{more}"

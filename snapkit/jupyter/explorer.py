@@ -78,7 +78,7 @@ class SnapshotBrowser(Browser):
         self.head = widgets.prose(self._heading())
         self.back_button = widgets.button("Back", self.back, icon="arrow-left")
         self.forward_button = widgets.button("Forward", self.forward, icon="arrow-right")
-        self.search_field = widgets.field("Search", "text in any table, then Enter", continuous_update=False)
+        self.search_field = widgets.field("Search", "search all tables (Enter)", continuous_update=False)
         self.search_field.observe(self._search_for, "value")
         self.message = ipywidgets.HTML()
         controls = [self.back_button, self.forward_button, self.search_field]

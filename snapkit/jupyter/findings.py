@@ -38,7 +38,7 @@ class ReportBrowser(Browser):
         self._all = sorted(report.finding_list, key=lambda finding: SEVERITIES.index(finding.severity))
         self._kinds = by_kind(self._all)
         options = [
-            (f"one row for each kind ({len(self._kinds):,})", "kind"),
+            (f"grouped by check ({len(self._kinds):,})", "kind"),
             (f"every finding ({len(self._all):,})", "every"),
         ]
         self.view = choice("Show", options)

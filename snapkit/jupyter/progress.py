@@ -77,5 +77,7 @@ def _render(status: Status) -> dict[str, str]:
     bar = ""
     if status.fraction is not None:
         bar = f'<progress max="1" value="{status.fraction}" style="width:20em;vertical-align:middle"></progress> '
-    html = f"<label>{escape(status.title)}: {bar}{status.figures}</label> <small>(the stop button cancels)</small>"
+    html = (
+        f"<label>{escape(status.title)}: {bar}{status.figures}</label> <small>(interrupt the kernel to cancel)</small>"
+    )
     return {"text/html": html, "text/plain": f"{status.title}: {status.figures}"}

@@ -238,7 +238,7 @@ class TreeBuilder:
     def _nodes(self, value: dict[str, Any] | list[Any], spec: Spec, namespace: str, depth: int) -> list[Node]:
         """Return a node for each entry of a list or map. The empty entries of a map are in one node at the end."""
         if depth == 0:
-            return [_note(f"nested more than {MAX_DEPTH} levels deep. snapshot.get() returns all.")]
+            return [_note(f"nested more than {MAX_DEPTH} levels deep. snapshot.get() returns the full object.")]
         element = spec.type.element or ANY
         entries: Iterable[tuple[Any, Any]] = value.items() if isinstance(value, dict) else enumerate(value)
         shown = list(islice(entries, min(MAX_CHILDREN, self._entries_left)))
@@ -254,7 +254,7 @@ class TreeBuilder:
                 node = self._node(name, each, known.get(name) or Spec(element, name), namespace, depth)
                 (empty if each in EMPTY else full).append(node)
         if len(shown) < len(value):
-            full.append(_note(f"{len(shown):,} of {len(value):,} are shown. snapshot.get() returns all."))
+            full.append(_note(f"{len(shown):,} of {len(value):,} are shown. snapshot.get() returns the full object."))
         if empty:
             full.append({"name": f"Empty ({len(empty)})", "text": "", "aside": True, "nodes": empty})
         return full

@@ -49,9 +49,9 @@ PROGRESS = {
     "restart-lost": "Restarting jobs that are not running…",
     "rollback": "Rolling back…",
     "rollback-save": "Saving the current state…",
-    "rollback-upload": "Uploading the saved state…",
+    "rollback-upload": "Uploading the safety snapshot…",
     "rollback-read-back": "Reading back the cluster's state…",
-    "rollback-check": "Waiting for a leader, then comparing the cluster with the saved state…",
+    "rollback-check": "Waiting for a leader, then comparing the cluster with the safety snapshot…",
 }
 POLL = 0.3  # seconds between two polls of the journal
 
@@ -444,7 +444,7 @@ def require_confirmation(action: str, live: Snapshot, confirm: str | float = "")
             confirm = input("ClusterID: ")
         except (NotImplementedError, EOFError) as error:  # a notebook that runs unattended
             advice = f'Run the notebook interactively, or set the parameter confirm = "{expected}"'
-            raise ConfirmationError("Nobody can confirm this write. Nothing was written", "", advice) from error
+            raise ConfirmationError("Can't prompt for confirmation. Nothing was written", "", advice) from error
     if not expected or not confirms(confirm, cluster_id):
         message = f"The confirmation does not match the ClusterID {cluster_id}. Nothing was written"
         raise ConfirmationError(message, "", "Run the cell again and type its first eight characters")

@@ -303,7 +303,7 @@ def privileged_holders(
             holder = holders.setdefault((kind, id, actor.Name), new)
             permission = explain(scope, capability)
             if actor.Could != "yes":
-                permission = f"maybe {permission} (its rules are not understood)"
+                permission = f"maybe {permission} (its rules can't be parsed)"
             if not holder.is_management:  # management comes first, and includes all other permissions
                 holder.permissions.append(permission)
     return list(holders.values())

@@ -101,7 +101,7 @@ class Scanner(Generic[Match]):
         kind = type(value)
         matches: list[tuple[Steps, Match]] = []
         if depth == 1 and kind in (dict, list) and value:
-            raise RecordError(f"The value is nested more than {MAX_DEPTH} deep")
+            raise RecordError(f"The value is nested more than {MAX_DEPTH} levels deep")
         if kind is dict:  # this loop runs for each value of a state, so it avoids calls
             members, detect = plan.members, self._detect
             for key, item in value.items():

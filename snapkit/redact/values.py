@@ -46,7 +46,7 @@ class ValueRedactor:
 
     def _value(self, value: Any, type_: Type, action: FieldAction, qualname: str, depth: int) -> Any:
         if isinstance(value, dict | list) and depth == 0:
-            raise RecordError(f"The value is nested more than {MAX_DEPTH} deep")
+            raise RecordError(f"The value is nested more than {MAX_DEPTH} levels deep")
         match value:
             case bytes():
                 new = self._text(value, type_, action, qualname)

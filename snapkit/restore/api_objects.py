@@ -171,7 +171,7 @@ def _other_object(snapshot: Snapshot, table: str, key: tuple[str, ...], options:
         body.pop("NodeIdentityTTL", None)  # a pool from before an upgrade has 0, which the server rejects
     elif table == "acl_binding_rules":
         needs = [("acl_auth_methods", str(body["AuthMethod"]))]
-        notes = ["gets a new ID unless it is live"]
+        notes = ["gets a new ID unless it still exists"]
     elif table == "acl_tokens":
         body["Roles"] = [{"Name": _role_name(snapshot, link)} for link in _not_none(body.get("Roles"))]
         needs = [("acl_policies", str(policy)) for policy in _not_none(body["Policies"])]

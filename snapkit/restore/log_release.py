@@ -64,7 +64,7 @@ def require_applicable(nomad: str, version: str, entries: Sequence[Entry]) -> No
 def _release_of(nomad: str) -> str:
     match = re.search(r"v(\d+\.\d+\.\d+)", read_version(nomad))
     if match is None:
-        raise SnapshotError("This is not a Nomad binary", nomad, "Set NOMAD_BIN to the path of one")
+        raise SnapshotError("This is not a Nomad binary", nomad, "Set NOMAD_BIN to the path of the nomad binary")
     return match[1]
 
 

@@ -36,8 +36,8 @@ class PreflightError(RestoreError):
 def restore_as_planned(run: RestoreRun, backup: RereadableSource) -> Outcome:
     """Start or resume the restore, and check the cluster."""
     if backup.sha256 != run.begun.archive:
-        message = "This is not the file that was planned."
-        raise PlanChangedError(message, backup.name, "Use the backup that the plan was created for.")
+        message = "The plan was created for a different file."
+        raise PlanChangedError(message, backup.name, "Use that file, or create a new plan.")
     replacement = Replacement(run, backup)
     match run.journal.state:
         case "preparing":

@@ -191,7 +191,7 @@ def _newest_intact_state(
                 reason = "Its meta.json has a different index."
             except (ArchiveError, RecordError) as error:
                 reason = as_sentence(error.message, capital=False)
-            notes.append(f"The saved state {path.name} is damaged and was skipped: {reason}")
+            notes.append(f"The Raft snapshot {path.name} is damaged and was skipped: {reason}")
     return None
 
 
@@ -204,7 +204,7 @@ def _require_reachable(log: Entries, start: int, coverage: Continuity, last: int
     if 0 < last <= coverage.reached:
         return
     if not log.entries:
-        message = "The Raft log has no intact entries, and no intact saved state matches."
+        message = "The Raft log has no intact entries, and no intact Raft snapshot matches."
         raise SnapshotError(message, place, "Use the directory of another server, or a backup.")
     if is_requested and all(entry.index != last for entry in log.entries):
         advice = f"It has the entries {log.entries[0].index:,} to {log.entries[-1].index:,}."

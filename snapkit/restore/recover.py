@@ -142,7 +142,7 @@ def _compare_all(
 def _compare(client: Client, obj: ApiObject, snapshot: Snapshot, overwrite: bool, options: ObjectOptions) -> Step:
     """Return the step that recovers an object, or a blocked step with the reason."""
     if obj.table == "acl_tokens" and obj.body and find_live(client, obj):  # even if it has expired
-        obj = replace(obj, notes=("the token is live and has the same secret",), problem="")
+        obj = replace(obj, notes=("the token still exists and has the same secret",), problem="")
     if obj.table == "variables" and obj.problem and obj.body and (lock := find_live(client, obj)) is not None:
         obj = replace(obj, problem=obj.problem if lock.get("Items") else "")  # both are only a lock
     if obj.problem:
@@ -153,7 +153,9 @@ def _compare(client: Client, obj: ApiObject, snapshot: Snapshot, overwrite: bool
     fields, note = list(differences(obj, live, snapshot.mask)), joined(*obj.notes)
     if live is None:
         if obj.table == "acl_roles" and (tokens := _tokens_with(snapshot, obj.key[0])):
-            note = joined(note, f"gets a new ID, so then recover its tokens with --overwrite: {listed(tokens, most=5)}")
+            note = joined(
+                note, f"gets a new ID; afterwards, recover its tokens with --overwrite: {listed(tokens, most=5)}"
+            )
         return Step(obj, "create", fields=fields, note=note)
     index = int(live.get(LAST_WRITE.get(obj.table, "ModifyIndex")) or 0)
     if not fields:
@@ -191,7 +193,7 @@ def _block_incomplete(client: Client, steps: Sequence[Step]) -> None:
         missing = next((need for need in step.obj.needs if need not in recovered and not is_needed_live(*need)), None)
         if missing is not None:
             step.action = "blocked"
-            step.note = joined(f"needs {' '.join(missing)}, which is not live: recover that, too", step.note)
+            step.note = joined(f"needs {' '.join(missing)}, which is not in the cluster: recover it too", step.note)
             recovered.discard(step.obj.live_key)  # others may need this one
 
 
@@ -267,7 +269,7 @@ def _write(client: Client, step: Step, snapshot: Snapshot, recovery: Recovery) -
             message = f"The cluster did not accept it ({error.message})"
             step.result, step.note = "failed", joined(message, error.advice, step.note)
         elif _is_response_lost(error) and _is_written(client, step.obj, snapshot):
-            note = "the server's response was lost, but the object is live"
+            note = "the server's response was lost, but the object exists"
             step.result, step.note = "written", joined(step.note, note)
         else:
             step.result, message = "failed", f"The cluster did not accept it ({error.message})"
@@ -320,4 +322,4 @@ def _read_back(client: Client, step: Step) -> None:
         step.result, step.note = "failed", joined(message, step.note)
     elif added:
         paths = dict.fromkeys(re.sub(r"\[\d+\]$", "", path) for path in added)
-        step.note = joined(step.note, f"the server added to {listed(list(paths), most=3)}")
+        step.note = joined(step.note, f"the server added values to {listed(list(paths), most=3)}")

@@ -98,7 +98,9 @@ def apply(
         raise ConfirmationError(message, "", f"Type the {CONFIRMATION_LENGTH} characters that the plan shows.")
     with RereadableSource(src) as source:
         if source.sha256 != plan.archive["sha256"]:
-            raise PlanChangedError("This is not the file that was planned. Nothing was sent.", source.name, NEW_PLAN)
+            raise PlanChangedError(
+                "The plan was created for a different file. Nothing was sent.", source.name, NEW_PLAN
+            )
         with _open_journal(Path(journal), options.get("who")) as log:
             is_new = not log.entries
             before: Path | None = None

@@ -50,8 +50,8 @@ class SafetySave:
             details["verified"] = report.summary
             if not report.ok:
                 first = next(str(finding) for finding in report.finding_list if finding.severity == "error")
-                message = f"The saved state would not restore, so nothing was sent. The first error is: {first}"
-                advice = "To restore without a save, add --skip-safety-save. The restore can't be undone then."
+                message = f"The safety snapshot would not restore, so nothing was sent. First error: {first}"
+                advice = "To restore without one, add --skip-safety-save. The restore can't be undone then."
                 raise SafetySaveError(message, path, advice)
 
     def save_again(self, client: Client) -> None:

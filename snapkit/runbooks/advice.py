@@ -19,7 +19,7 @@ _IN_RUNBOOK = {
     r"and create a new plan": "and run all cells again",
     r"with --server\b": "in the parameter `servers`",
     r"Specify a file on another disk with --safety": "Set `work` to a directory on another disk",
-    r"To restore without a save, add --skip-safety-save": "Only `snapkit restore --skip-safety-save` omits the save",
+    r"To restore without one, add --skip-safety-save": "Only `snapkit restore --skip-safety-save` omits it",
     r"See the fields with --dry-run, and replace it with --overwrite": "To replace it, set `overwrite = True`",
     r"add --allow-changes": "set `allow_changes = True`",
     r"with --overwrite(?![^`]*`(?:[^`]*`[^`]*`)*[^`]*$)": "with `overwrite = True`",

@@ -59,7 +59,7 @@ def _reason(error: Exception) -> str:
     """Return the message of a decoding error. Some of msgpack's errors have none."""
     return str(error).rstrip(".") or {
         "FormatError": "a byte that msgpack does not use",
-        "StackError": "nested more than 1,024 deep",
+        "StackError": "nested more than 1,024 levels deep",
     }.get(type(error).__name__, type(error).__name__)
 
 
@@ -347,7 +347,7 @@ class JsonPlan:
     def _map(self, value: dict[Any, Any], mask: Mask, depth: int) -> dict[str, Any]:
         """Convert a struct or a map. The loop sees nearly every value, so it has shortcuts around `convert()`."""
         if depth <= 0 and value:
-            raise RecordError(f"The value is nested more than {MAX_DEPTH} deep")
+            raise RecordError(f"The value is nested more than {MAX_DEPTH} levels deep")
         result = {}
         cached_entry = self._entries.get
         for key, item in value.items():
@@ -384,7 +384,7 @@ class JsonPlan:
         if self.type.kind == "bytes" and all(isinstance(item, int) and 0 <= item < 256 for item in value):
             return base64.b64encode(bytes(value)).decode()  # a Go slice of a named byte type, such as numalib's
         if depth <= 0 and value:
-            raise RecordError(f"The value is nested more than {MAX_DEPTH} deep")
+            raise RecordError(f"The value is nested more than {MAX_DEPTH} levels deep")
         convert = self.list_item.convert
         return [convert(item, mask, depth) for item in value]
 
@@ -570,7 +570,7 @@ def walk(value: Any, type_: Type, path: str = "", secret: bool = False) -> Itera
 def _walk(value: Any, type_: Type, path: str, secret: bool, field: str, depth: int, leaves: list[Leaf]) -> None:
     """Append the leaves of a value."""
     if depth == 0:
-        raise RecordError(f"The value is nested more than {MAX_DEPTH} deep")
+        raise RecordError(f"The value is nested more than {MAX_DEPTH} levels deep")
     if isinstance(value, dict):
         known = fields(type_.struct)
         hidden = secret or hides_items(type_, "map")

@@ -159,12 +159,12 @@ class FieldComparison:
             return np.zeros(len(column), dtype=bool)
         if types.is_bool_dtype(column.dtype):
             if not isinstance(self.value, bool) or self.sign != "=":
-                raise self._type_error("true or false, by =")
+                raise self._type_error("true or false, using =")
             equal: RowMask = column.fillna(not self.value).to_numpy(dtype=bool) == self.value
             return equal
         if types.is_string_dtype(column.dtype):
             if not isinstance(self.value, str):
-                raise self._type_error("text in quotes")
+                raise self._type_error("a quoted string")
             if self.sign == "~":
                 return search(column, self.value)
             if self.sign == "=" and self.moment is None:

@@ -234,7 +234,7 @@ class _ConditionParser:
     def _negation(self, depth: int) -> _Node:
         """Parse `not`, parentheses or a comparison."""
         if depth > MAX_DEPTH:
-            raise self._error(f"The condition is nested more than {MAX_DEPTH} deep", len(self._text))
+            raise self._error(f"The condition is nested more than {MAX_DEPTH} levels deep", len(self._text))
         if self._accept("not"):
             return _Junction("not", [self._negation(depth + 1)])
         if self._accept("("):
@@ -300,7 +300,7 @@ class _ConditionParser:
             return _CONSTANTS[token.text.lower()]
         advice = ADVICE
         if token.category == "word":
-            advice = f"Put text in quotes: '{token.text}'"
+            advice = f"Quote strings: '{token.text}'"
         raise self._error(f"A value is expected, not {token.text:.40}", token.offset, advice)
 
     def _path(self, token: _Token) -> tuple[str, Type]:

@@ -216,7 +216,7 @@ def _run(root: _Node, records: Iterable[Buffer]) -> None:
 def _with_text_keys(value: Any, depth: int = MAX_DEPTH) -> Any:
     """Return an unpacked value whose keys are all valid UTF-8, as msgspec requires."""
     if depth == 0:
-        raise RecordError(f"The value is nested more than {MAX_DEPTH} deep")
+        raise RecordError(f"The value is nested more than {MAX_DEPTH} levels deep")
     if isinstance(value, list):
         return [_with_text_keys(item, depth - 1) for item in value]
     if isinstance(value, dict):

@@ -33,7 +33,7 @@ def resolve(root: Type, text: str) -> Path:
     """Resolve a path from a struct, or raise NotInSnapshotError. The syntax is that of a field in a condition."""
     if not _PATH.fullmatch(text):
         advice = 'Write it like Job.Version, Meta["a key"] or TaskGroups[0].Name.'
-        raise NotInSnapshotError(f"{text!r:.100} is not the name of a column", advice=advice)
+        raise NotInSnapshotError(f"{text!r:.100} is not a valid column name", advice=advice)
     steps = STEP.findall(text)
     keys: list[str] = []
     container = type_ = root

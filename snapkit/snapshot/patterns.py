@@ -60,7 +60,7 @@ def compile_query(pattern: str | bytes | Pattern, *, regex: bool = False, ignore
     else:
         compiled, tree = _compile(re.escape(_as_bytes(pattern)), flags)
     if tree.getwidth()[0] == 0:
-        message = "The regular expression matches the empty string, which is everywhere."
+        message = "The regular expression matches the empty string."
         raise SnapshotError(message, f"{compiled.pattern!r:.60}", "Add a literal that every match must contain.")
     is_str = isinstance(compiled.pattern, str)
     literal = max(_literals(tree, compiled.flags, is_str), key=len)

@@ -38,7 +38,7 @@ class DrillTimer:
             return f"start() starts the clock. The limit is {LIMIT} minutes, but you may take longer."
         seconds = round(self.minutes * 60)
         if seconds < JUST_STARTED and self.ended is None:
-            return f"The clock runs: {LIMIT} minutes from now."
+            return f"The clock is running: {LIMIT} minutes from now."
         time = f"{seconds // 60} min {seconds % 60:02} s of {LIMIT} min"
         over = ""
         if self.minutes > LIMIT:

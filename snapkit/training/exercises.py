@@ -64,11 +64,11 @@ def _read_one(exercise: Any) -> Iterator[Solution]:
     yield Solution("a", float((allocs["ClientStatus"] == "running").sum()), {"all": len(allocs), "meant": desired})
     # b: With which exit code did the failed task end?
     yield Solution("b", float(snapshot.table("task_states").query("Failed")["LastExitCode"].max()))
-    # c: Which client gets no new work?
+    # c: Which client gets no new allocations?
     nodes = snapshot.nodes
     ineligible = nodes["Name"][nodes["SchedulingEligibility"] == "ineligible"]
     yield Solution("c", [name(id) | name(node) for id, node in ineligible.items()])
-    # d: How many copies of front should run?
+    # d: How many allocations of front should run?
     counts = {group["Name"]: group["Count"] for group in snapshot.get("jobs", *WEB)["TaskGroups"]}
     monday = snapshot.get("job_versions", *WEB, 0)["TaskGroups"][0]["Count"]
     yield Solution("d", counts["front"], {"both": sum(counts.values()), "monday": monday})

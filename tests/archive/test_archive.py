@@ -487,7 +487,7 @@ def test_a_wrong_size_in_meta_json_is_refused(size: int) -> None:
         (b"[" * 100_000, "not JSON"),
         (b'{"Index": ' + b"9" * 5_000 + b"}", "not JSON"),
         (b'{"Newer": 1e999}', "out of range"),
-        (b'{"Newer": ' + b"[" * 150 + b"]" * 150 + b"}", "more than 100 deep"),
+        (b'{"Newer": ' + b"[" * 150 + b"]" * 150 + b"}", "more than 100 levels deep"),
         (b'{"ID": 5}', "ID has the invalid value 5"),
         (b'{"Index": "5"}', "Index has the invalid value '5'"),
         (b'{"Index": null}', "Index has the invalid value None"),

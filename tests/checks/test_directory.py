@@ -221,7 +221,7 @@ def test_peers_json_is_refused_for_servers_that_cannot_form_a_cluster(three: lis
     assert "not one of the directories" in said(three[0], "--address", "nowhere=10.0.0.1:4647")
     assert "no valid RPC address" in said(three[0], "--address", f"{three[0]}=10.0.0.1")
     DAMAGES["freelist"](three[1])
-    assert "Leave this server out" in said(*three)
+    assert "Omit this server" in said(*three)
 
 
 @pytest.mark.parametrize(

@@ -80,7 +80,7 @@ def test_check_writes_metrics_junit_and_json(tmp_path: Path) -> None:
     ("arguments", "message"),
     [
         (["check", "{}", "--prune"], "--prune requires a retention policy. Example: --keep"),
-        (["check", "{}", "--keep", "dayly=1"], "The retention rule is invalid at 'dayly=1'. Example:"),
+        (["check", "{}", "--keep", "dayly=1"], "The retention policy is invalid at 'dayly=1'. Example:"),
         (["check", "{}", "--max-age", "26"], "--max-age '26' is not a valid duration. Example: --max-age 26h"),
         (["check", "{}", "--now", "soon"], "soon"),
         (["check", "{}", "--target", "x"], "x"),

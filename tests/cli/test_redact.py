@@ -25,7 +25,7 @@ def test_it_writes_an_archive_and_lists_replaced_and_remaining_fields(tmp_path: 
     said = fine("redact", FRIDAY, out)
     assert stat.S_IMODE(out.stat().st_mode) == 0o600
     assert re.match(rf"{re.escape(str(out))}: \d+ secrets replaced \(profile share\)\n", said)
-    assert re.search(r"names of people and machines: ACLBindingRule\.Selector, .* and \d+ more fields\n", said)
+    assert re.search(r"user and host names: ACLBindingRule\.Selector, .* and \d+ more fields\n", said)
     with snapkit.open(out) as snap, snapkit.open(FRIDAY) as was:
         assert list(snap.nodes.index) == list(was.nodes.index)
 

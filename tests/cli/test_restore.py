@@ -88,7 +88,9 @@ def test_a_plan_for_another_state_is_refused(friday: ServedCluster, tmp_path: Pa
     line = failed(restore(THURSDAY, "--apply", "plan.json", "--confirm", CONFIRM))
     assert f"The cluster changed since the plan: acl_tokens {token}" in line
     assert not is_(friday, THURSDAY)
-    assert "not the file that was planned" in failed(restore(FRIDAY, "--apply", "plan.json", "--confirm", CONFIRM))
+    assert "plan was created for a different file" in failed(
+        restore(FRIDAY, "--apply", "plan.json", "--confirm", CONFIRM)
+    )
     assert files(tmp_path) == ["plan.json"]
 
 

@@ -67,7 +67,7 @@ def test_hits_in_payloads_are_masked_by_default() -> None:
     ("arguments", "said"),
     [
         (["(", "--regex"], "'(': The regular expression is not valid (missing )"),
-        (["a*", "--regex"], "'a*': The regular expression matches the empty string, which is everywhere. Add text"),
+        (["a*", "--regex"], "'a*': The regular expression matches the empty string. Add a literal"),
         (["", "--regex"], "The text to search for is empty"),
         (["x", "--table", "jbos"], "Did you mean jobs"),
     ],

@@ -34,7 +34,7 @@ def test_a_missing_binary_is_explained(monkeypatch: pytest.MonkeyPatch, tmp_path
     with pytest.raises(snapkit.SnapshotError) as error:
         find_nomad()
     assert str(error.value) == (
-        "This needs a Nomad binary, and PATH has none. Set NOMAD_BIN to the path of one, such as /usr/local/bin/nomad."
+        "No Nomad binary was found in PATH. Set NOMAD_BIN to its path, such as /usr/local/bin/nomad."
     )
     with pytest.raises(snapkit.SnapshotError, match=r"The Nomad binary .*/nomad does not exist"):
         IsolatedServer(tmp_path / "nomad")

@@ -226,7 +226,7 @@ def test_a_storage_failure_ends_the_check_and_is_not_reported_as_damage(
     assert unread.to_text().endswith(" backups, 0 read in this run.\n")
     assert len(tried) == 2 * 3
     assert (result.status, kinds(result)) == (2, [])
-    assert result.errors[0].startswith("The storage failed 3 times in a row, and 17 more backups were not read.")
+    assert result.errors[0].startswith("Storage requests failed 3 times in a row, and 17 more backups were not read.")
     assert result.clusters[0].newest_good.name == "0002.snap"  # type: ignore[union-attr]
     again = checked(folder, store, now=START + timedelta(hours=23))
     assert (again.status, again.read) == (0, 20)

@@ -61,7 +61,7 @@ def test_rules_are_parsed(text: str, rule: dict[str, int]) -> None:
     ],
 )
 def test_invalid_rules_are_refused(text: str) -> None:
-    with pytest.raises(SnapshotError, match=r"The retention rule (is invalid|keeps nothing)"):
+    with pytest.raises(SnapshotError, match=r"The retention policy (is invalid|keeps nothing)"):
         parse_rule(text)
 
 

@@ -226,7 +226,7 @@ def test_the_details_of_a_huge_object_are_shortened() -> None:
     with snapkit.open(job("a"), limits=limits) as one, snapkit.open(job("b"), limits=limits) as other:
         browser = ChangesBrowser(Comparison(snapkit.compare(one, other)))
         browser._open(0)
-        assert "and 500 more. changes.readable() returns all." in browser.detail.value
+        assert "and 500 more. changes.readable() returns all of them." in browser.detail.value
         assert len(browser.detail.value) < 1_000_000
         assert len(browser.to_html()) < 5_000
 

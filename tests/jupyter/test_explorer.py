@@ -533,7 +533,7 @@ def test_unusual_values_are_shown(open_: Open) -> None:
     assert node(browser, "bidi")["text"] == "a\N{REPLACEMENT CHARACTER}b"
     assert len(node(browser, "Events")["nodes"]) == MAX_CHILDREN + 1
     rest = node(browser, "Events")["nodes"][-1]["text"]
-    assert rest == f"{MAX_CHILDREN} of {MAX_CHILDREN + 5} are shown. snapshot.get() returns all."
+    assert rest == f"{MAX_CHILDREN} of {MAX_CHILDREN + 5} are shown. snapshot.get() returns the full object."
     assert node(browser, "Timestamp")["text"] == "2026-11-23T22:08:21Z"
     assert node(browser, "StatusUpdatedAt")["hint"] == "2026-11-23T22:08:21Z"
     assert node(browser, "StatusUpdatedAt")["moment"] == 1_795_471_701_000

@@ -277,5 +277,7 @@ def test_an_error_names_the_record_also_if_its_secrets_have_another_type() -> No
     for _ in range(250):
         deep = [deep]
     record = samples.struct("RootKey") | {"WrappedKeys": 7, "Zorro": deep}
-    with pytest.raises(SnapshotError, match=r"record 1 \(WrappedRootKeys\): The value is nested more than 200 deep"):
+    with pytest.raises(
+        SnapshotError, match=r"record 1 \(WrappedRootKeys\): The value is nested more than 200 levels deep"
+    ):
         module.leaks(forge.archive(forge.state(forge.record(30, record))))

@@ -227,7 +227,7 @@ def test_after_a_lost_answer_the_object_is_read_again(
     if arrives:
         done = recover(client_of(friday), THURSDAY, LOST)
         assert done.steps["Result"].tolist() == ["written", "written"]
-        assert done.steps["Note"].iloc[0] == "the server's response was lost, but the object is live"
+        assert done.steps["Note"].iloc[0] == "the server's response was lost, but the object exists"
         return
     with pytest.raises(RecoverError, match="it may have been written") as caught:
         recover(client_of(friday), THURSDAY, LOST)
@@ -493,7 +493,7 @@ def test_objects_of_older_releases_are_recovered(archive: str, count: int, tmp_p
 def test_a_missing_dependency_is_an_error_unless_it_is_recovered_too(tmp_path: Path) -> None:
     with snapkit.serve(without(["namespaces", "acl_policies", "jobs"], tmp_path)) as cluster:
         client = client_of(cluster)
-        with pytest.raises(RecoverError, match="needs namespaces shop, which is not live: recover that, too"):
+        with pytest.raises(RecoverError, match="needs namespaces shop, which is not in the cluster: recover it too"):
             recover(client, FRIDAY, [("jobs", "shop", "web")])
         both = [("jobs", "shop", "web"), ("namespaces", "shop")]
         assert recover(client, FRIDAY, both).steps["Table"].tolist() == ["namespaces", "jobs"]

@@ -600,7 +600,7 @@ def test_a_live_state_that_changes_during_the_safety_backup_is_refused(runs: Run
 
 
 def test_another_archive_or_cluster_than_planned_is_refused(runs: Runs) -> None:
-    with pytest.raises(PlanChangedError, match="not the file that was planned"):
+    with pytest.raises(PlanChangedError, match="plan was created for a different file"):
         runs.apply(path_of("v2.0.5/wednesday"))
     with snapkit.serve(TUESDAY_1_8) as other, pytest.raises(PlanChangedError, match="another cluster"):
         runs.apply(client=client_of(other))

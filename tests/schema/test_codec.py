@@ -379,7 +379,7 @@ def test_the_nesting_depth_is_limited_for_any_key(key: bytes, depth: int) -> Non
         nested = {key: nested}
     for shown in (lambda: to_json(nested, ANY), lambda: list(walk(nested, ANY))):
         if depth > 200:
-            with pytest.raises(RecordError, match="nested more than 200 deep"):
+            with pytest.raises(RecordError, match="nested more than 200 levels deep"):
                 shown()
         elif key != b"a.b[c":
             assert shown()

@@ -169,9 +169,9 @@ def test_a_missing_value_matches_only_null() -> None:
     [
         ("Priority > '50'", "Compare Priority with a number."),
         ("Priority ~ '5'", "Compare Priority with a number."),
-        ("Stop = 'true'", "Compare Stop with true or false, by =."),
+        ("Stop = 'true'", "Compare Stop with true or false, using =."),
         ("SubmitTime > 5", "Compare SubmitTime with a time, such as '2026-11-23 22:00'."),
-        ("ID = 5", "Compare ID with text in quotes."),
+        ("ID = 5", "Compare ID with a quoted string."),
     ],
 )
 def test_comparing_with_the_wrong_type_is_an_error(text: str, advice: str, opened: Callable[..., Any]) -> None:

@@ -463,7 +463,7 @@ def test_a_pattern_that_matches_the_empty_string_is_refused(wanted: str, ignore_
     snap = open_(forge.archive(forge.LITTLE))
     patterns: list[Any] = [re.compile(wanted), re.compile(wanted.encode())]
     for given_ in patterns:
-        with pytest.raises(SnapshotError, match=r"matches the empty string, which is everywhere\. Add text"):
+        with pytest.raises(SnapshotError, match=r"matches the empty string\. Add a literal"):
             snap.search(given_, ignore_case=ignore_case)
     with pytest.raises(SnapshotError, match="empty"):
         snap.search(wanted, regex=True, ignore_case=ignore_case)
@@ -496,7 +496,9 @@ def test_a_matching_record_that_can_not_be_decoded_is_an_error(open_: Open) -> N
         deep = [deep]
     snap = open_(forge.archive(forge.state(forge.record(2, {"Key": "a"}), forge.record(0, {"ID": "n", "Meta": deep}))))
     for wanted in ("needle", re.compile("need.*")):
-        with pytest.raises(RecordError, match=r"record 2 \(Node\), byte 9: The value is nested more than 200 deep"):
+        with pytest.raises(
+            RecordError, match=r"record 2 \(Node\), byte 9: The value is nested more than 200 levels deep"
+        ):
             snap.search(wanted)
     assert found(snap, "other") == []
 

@@ -246,11 +246,11 @@ def test_an_object_that_can_not_be_decoded_is_named(open_: Open) -> None:
     snap = open_(forge.archive(forge.state(forge.record(2, {"Key": "a"}), forge.record(0, {"ID": "n", "Meta": deep}))))
     place = "state.bin record 2 (Node), byte 9"
     for ask in (lambda: snap.get("nodes", "n"), lambda: list(snap.objects("nodes")), lambda: snap.search("needle")):
-        with pytest.raises(RecordError, match="nested more than 200 deep") as caught:
+        with pytest.raises(RecordError, match="nested more than 200 levels deep") as caught:
             ask()
         assert caught.value.place == place
     for table in (lambda: snap.table("nodes", ["Meta"]), lambda: snap.arrow("nodes", nested=True)):
-        with pytest.raises(RecordError, match="nested more than 200 deep") as caught:
+        with pytest.raises(RecordError, match="nested more than 200 levels deep") as caught:
             table()
         assert caught.value.place == "Node records, field Meta"
     assert len(snap.nodes) == 1

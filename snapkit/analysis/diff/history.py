@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 def history(name: str, *snapshots: Source | Snapshot, log: Log | None = None, reveal: bool = False) -> ActionTable:
     """Return every version of an object, with its time, its author and all changed fields.
 
-    The runs of a dispatched or periodic job are in the history of that job.
+    The history of a parameterized or periodic job includes its child jobs.
 
     Args:
         name: The table and the key of the object, such as `jobs/shop/web`. Short IDs work.

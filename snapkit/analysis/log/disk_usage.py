@@ -24,14 +24,14 @@ from snapkit.report.text import key_text
 _COMPACT = "BoltDB reuses this space but never releases it. Stop the server and run `bbolt compact`."
 #: How to shrink each part.
 REMEDIES = {
-    "log: entries in a saved state": "Lower raft_trailing_logs. Nomad then frees their space after its next snapshot.",
+    "log: entries in a snapshot": "Lower raft_trailing_logs. Nomad then frees their space after its next snapshot.",
     "log: newer entries": "Lower raft_snapshot_threshold and raft_trailing_logs, so that Nomad deletes them sooner.",
     "log: free pages": _COMPACT,
     "log: preallocated": "BoltDB grows in steps, and uses this space next. `bbolt compact` removes it too.",
     "log: page overhead": "It shrinks with the entries.",
-    "log: preallocated or deleted": "Nothing: a WAL has segments of 64 MiB, and deletes only whole ones.",
-    "saved states": "Delete objects, and run `nomad system gc`. Nomad retains the two newest snapshots.",
-    "unfinished states": "Stop the server, and delete the directories raft/snapshots/*.tmp.",
+    "log: preallocated or deleted": "No action: a WAL has segments of 64 MiB, and deletes only whole ones.",
+    "snapshots": "Delete objects, and run `nomad system gc`. Nomad retains the two newest snapshots.",
+    "unfinished snapshots": "Stop the server, and delete the directories raft/snapshots/*.tmp.",
     "other files": "Delete a raft.db.migrated.* once the server runs on its WAL. Nomad needs the rest.",
 }
 
@@ -73,7 +73,7 @@ def disk_usage(directory: DataDirectory) -> DiskUsage:
     for log in directory.logs[:1]:
         for entry in scan.entries(log):
             size, request = len(entry.data), request_type_of(entry)
-            parts["log: newer entries" if entry.index > saved_index else "log: entries in a saved state"] += size
+            parts["log: newer entries" if entry.index > saved_index else "log: entries in a snapshot"] += size
             types.add((request.name if request else entry.log_type,), size)
             writes = _writes(entry, request)
             for number, write in enumerate(writes):
@@ -83,7 +83,7 @@ def disk_usage(directory: DataDirectory) -> DiskUsage:
                     deleted[group] = write.action in DELETIONS
         parts.update(_unused(log, parts.total()))
     unfinished = sum(map(_size, states.glob("*.tmp")))
-    parts.update({"saved states": _size(states) - unfinished, "unfinished states": unfinished})
+    parts.update({"snapshots": _size(states) - unfinished, "unfinished snapshots": unfinished})
     is_complete = directory.raft.name == "raft" and (directory.server / "node-id").exists()
     parts["other files"] = _size(directory.server if is_complete else directory.raft) - parts.total()
     rows = [(part, size, size / parts.total(), REMEDIES[part]) for part, size in parts.most_common() if size > 0]

@@ -103,7 +103,7 @@ def _compare(before: Buffer | None, after: Buffer | None, location: _Location) -
     elif _certainly_equal(was, now, location.depth):
         return  # Most values with different bytes are equal. This check is faster than a full comparison.
     elif location.depth == 0:
-        raise RecordError(f"The record is nested more than {MAX_DEPTH} deep.")
+        raise RecordError(f"The record is nested more than {MAX_DEPTH} levels deep.")
     elif is_map(was[0]) and is_map(now[0]):
         yield from _compare_maps(was, now, location)
     elif is_list(was[0]) and is_list(now[0]):
@@ -210,7 +210,7 @@ def _canonical(packed: bytes) -> bytes:
 
 def _sort_maps(value: Any, depth: int) -> Any:
     if depth == 0:
-        raise RecordError(f"The record is nested more than {MAX_DEPTH} deep.")
+        raise RecordError(f"The record is nested more than {MAX_DEPTH} levels deep.")
     if isinstance(value, dict):
         return dict(sorted(((k, _sort_maps(v, depth - 1)) for k, v in value.items()), key=lambda item: repr(item[0])))
     if isinstance(value, list):

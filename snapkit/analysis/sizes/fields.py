@@ -148,7 +148,7 @@ class _Measure:
         if not column.values:
             return 0
         if depth < 0:
-            raise RecordError(f"A value is nested more than {MAX_DEPTH} deep")
+            raise RecordError(f"A value is nested more than {MAX_DEPTH} levels deep")
         size = column.bytes_before + sum(map(len, column.values))
         self.count[column.path] += len(column.values)
         self.bytes[column.path] += size

@@ -185,7 +185,7 @@ def test_records_nested_too_deep_are_an_error() -> None:
         return leaf if depth == 0 else {"a": nested(depth - 1, leaf)}
 
     assert len(list(differences(pack(nested(150, 1)), pack(nested(150, 2)), ANY))) == 1
-    with pytest.raises(RecordError, match="nested more than 200 deep"):
+    with pytest.raises(RecordError, match="nested more than 200 levels deep"):
         list(differences(pack(nested(250, 1)), pack(nested(250, 2)), ANY))
 
 

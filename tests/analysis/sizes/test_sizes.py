@@ -291,7 +291,7 @@ def test_a_record_nested_too_deep_is_an_error(open_: Open) -> None:
     for _ in range(250):
         deep = [deep]
     snap = open_(forge.archive(forge.state(forge.record(0, {"ID": "n", "Meta": {"m": deep}, "Odd": deep}))))
-    with pytest.raises(RecordError, match="Node records: A value is nested more than 200 deep"):
+    with pytest.raises(RecordError, match="Node records: A value is nested more than 200 levels deep"):
         sizes(snap, "field")
 
 
