@@ -241,7 +241,7 @@ def options(command: Any, known: dict[str, list[object]]) -> Iterator[list[objec
         if not isinstance(param, TyperArgument) and param.name not in ("reveal", "metadata", "overwrite"):
             if param.is_flag:
                 yield [param.opts[0]]
-            elif param.metavar in ("DIR", "EARLIER", "TABLE"):
+            elif param.metavar in ("EARLIER", "TABLE") or param.opts[0] in ("--log", "--from-log"):
                 yield [param.opts[0], known[param.metavar][0]]
 
 
