@@ -13,8 +13,8 @@ _FIRST = (URL, *TOKENS, *PASSWORDS, *RANDOM)
 #: The names of the forms other than URLs.
 PATTERNS = tuple(dict.fromkeys(form.name for form in (*_FIRST, *SETTINGS) if form.name != URL.name))
 _PUBLIC_KEY = re.compile(r"-----BEGIN (?:[A-Z ]{0,20}PUBLIC KEY|CERTIFICATE)-----[^-]*")
-#: No form matches a string without this. Beyond `HINT`, it covers random strings and ``Header(`Token`,`…`)``.
-_CANDIDATE = re.compile(HINT + r"|[A-Za-z0-9]{20}|,")
+#: No form matches a string without this. Beyond `HINT`, it covers random strings.
+_CANDIDATE = re.compile(HINT + r"|[A-Za-z0-9]{20}")
 
 
 @lru_cache(maxsize=50_000)  # most strings occur in many records

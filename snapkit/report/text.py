@@ -91,8 +91,8 @@ def wrapped(text: str) -> list[str]:
     return textwrap.wrap(text, 100, subsequent_indent="    ", break_long_words=False, break_on_hyphens=False)
 
 
-def printable_json(value: Any, **options: Any) -> str:
-    """Return a value as JSON that is safe to print in a terminal. `options` are passed to `json.dumps()`."""
-    text = json.dumps(value, **{"ensure_ascii": False, **options})
+def printable_json(value: Any, **kwargs: Any) -> str:
+    """Return a value as JSON that is safe to print in a terminal. `kwargs` are passed to `json.dumps()`."""
+    text = json.dumps(value, **{"ensure_ascii": False, **kwargs})
     # json.dumps() escapes no control characters beyond ASCII.
     return re.sub("[^ -~\n]", lambda match: match[0] if match[0].isprintable() else json.dumps(match[0])[1:-1], text)

@@ -357,6 +357,8 @@ class JsonPlan:
             item_type = type(item)
             if item_type in plan._unchanged:
                 result[name] = item
+            elif item_type is bytes and not item:
+                result[name] = ""
             elif item_type is bytes and len(item) <= MAX_CACHED_STRING:
                 result[name] = _cached_string(plan, item, mask)
             else:
