@@ -39,7 +39,7 @@ class Status(NamedTuple):
 
     title: str
     fraction: float | None  # None if there is no bar
-    figures: str  # such as "75%, 12 s"
+    counters: str  # such as "75%, 12 s"
 
 
 class Indicator:

@@ -95,7 +95,7 @@ def test_there_is_a_bar_only_while_known_work_is_left(indicator: Recorder, count
         update(*count)
         status = indicator.status()
     assert status.fraction == fraction
-    assert status.figures.rstrip("0123456789 s") == prefix.rstrip()
+    assert status.counters.rstrip("0123456789 s") == prefix.rstrip()
 
 
 def test_the_title_is_the_innermost_and_the_bar_the_outermost(indicator: Recorder) -> None:

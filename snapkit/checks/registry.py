@@ -60,10 +60,10 @@ def check(check_id: str, columns: Columns | None = None, *, level: str = "") -> 
     """Register the function of a check. See `Check` for the columns. The default of `level` is that of the section."""
     if check_id not in CHECKS:
         raise LookupError(f"checks.toml has no entry for the check {check_id}.")
-    known = CHECKS[check_id]
+    registered = CHECKS[check_id]
 
     def register(run: Run) -> Run:
-        CHECKS[check_id] = replace(known, run=run, columns=columns or {}, level=level or known.level)
+        CHECKS[check_id] = replace(registered, run=run, columns=columns or {}, level=level or registered.level)
         return run
 
     return register
@@ -72,8 +72,8 @@ def check(check_id: str, columns: Columns | None = None, *, level: str = "") -> 
 def columns_of(levels: Sequence[str]) -> dict[str, set[str]]:
     """Return the columns that the checks of some levels read, by table."""
     columns: dict[str, set[str]] = {}
-    for known in CHECKS.values():
-        if known.level in levels:
-            for table, names in known.columns.items():
+    for registered in CHECKS.values():
+        if registered.level in levels:
+            for table, names in registered.columns.items():
                 columns.setdefault(table, set()).update(names)
     return columns

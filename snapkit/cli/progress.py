@@ -69,11 +69,11 @@ def _draw(status: Status | None) -> None:
 
 def _line(status: Status, columns: int) -> str:
     """Return the status as one line. It must not wrap, or `ERASE_LINE` would erase only its end."""
-    figures = f": {status.figures}"
+    counters = f": {status.counters}"
     if status.fraction is not None and columns > 3 * BAR_WIDTH:
         bar = "#" * int(status.fraction * BAR_WIDTH)
-        figures = f" [{bar:-<{BAR_WIDTH}}] {status.figures}"
+        counters = f" [{bar:-<{BAR_WIDTH}}] {status.counters}"
     title = "".join(character if character.isprintable() else "?" for character in status.title)
     maybe_wide = sum(not character.isascii() for character in title)  # these can take two columns
-    title_width = max(0, columns - 1 - len(figures) - maybe_wide)
-    return f"{title[:title_width]}{figures}"[: columns - 1]
+    title_width = max(0, columns - 1 - len(counters) - maybe_wide)
+    return f"{title[:title_width]}{counters}"[: columns - 1]

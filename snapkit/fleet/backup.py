@@ -89,7 +89,7 @@ _DATE = re.compile(r"(?<!\d)(20\d\d)-?([01]\d)-?([0-3]\d)")
 _UNIX_TIME = re.compile(r"(?<!\d)(1[4-9]\d{8})(?:\d{3}){0,3}(?!\d)")
 
 
-def moment(backup: Backup) -> datetime:
+def created_at(backup: Backup) -> datetime:
     """Return when a backup was taken; the year 1970 if unknown, and 9999 if its timestamp is later."""
     try:
         return EPOCH + timedelta(milliseconds=backup.created or 0)
@@ -99,8 +99,8 @@ def moment(backup: Backup) -> datetime:
 
 def day_of(backup: Backup) -> date | None:
     """Return the day on which a backup was taken. For a damaged file, this is the date in its name. None: unknown."""
-    if backup.created and moment(backup).year < date.max.year:
-        return moment(backup).date()
+    if backup.created and created_at(backup).year < date.max.year:
+        return created_at(backup).date()
     return day_in_name(backup)
 
 
@@ -116,4 +116,4 @@ def day_in_name(backup: Backup) -> date | None:
 
 def from_future(backup: Backup, now: datetime) -> bool:
     """Whether the backup's timestamp is more than a day in the future: the server's clock was wrong."""
-    return moment(backup) > now + timedelta(days=1)
+    return created_at(backup) > now + timedelta(days=1)

@@ -31,7 +31,7 @@ from snapkit.fleet.clusters import cluster_names, clusters_of
 from snapkit.fleet.inventory import Inventory
 from snapkit.fleet.protection import Cluster
 from snapkit.fleet.retention import Keep
-from snapkit.fleet.schema import Known, require_table, select_snapshots
+from snapkit.fleet.schema import StoreMetadata, require_table, select_snapshots
 from snapkit.fleet.store import TIMEOUT, Store
 from snapkit.progress import with_progress
 from snapkit.report.findings import findings_frame
@@ -197,7 +197,7 @@ class Catalog:
         return self._inventory
 
     @property
-    def known(self) -> Known:
+    def known(self) -> StoreMetadata:
         """The content of the store, including the backups that the sources do not match."""
         return self._current().known
 

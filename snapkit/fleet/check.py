@@ -11,7 +11,7 @@ from itertools import pairwise
 from typing import Any
 
 from snapkit.errors import SnapshotError
-from snapkit.fleet.backup import Backup, from_future, moment
+from snapkit.fleet.backup import Backup, created_at, from_future
 from snapkit.fleet.backup_reader import Task, read_backup
 from snapkit.fleet.catalog import Catalog
 from snapkit.fleet.check_result import LISTED, REPORTED, FleetCheck, Problem, reported_problems
@@ -203,7 +203,7 @@ def _problems(
     if not cluster.listed:
         last = cluster.newest_good or cluster.backups[-1]
         advice = f"If the cluster was retired, run `snapkit fleet check … --forget {name}`"
-        message = f"All backups were deleted. The last one was {last.file} from {moment(last):%Y-%m-%d}"
+        message = f"All backups were deleted. The last one was {last.file} from {created_at(last):%Y-%m-%d}"
         yield Problem("gone", name, message, advice, lasting=True)
         return
     is_late = any(gap.open for gap in gaps)
@@ -256,7 +256,7 @@ def _problems_of_backup(
     elif failing and backup.verdict == "ok":
         yield Problem("finding", cluster.name, f"{backup.file}: {failing[0].message}", failing[0].advice, backup.file)
     if from_future(backup, cluster.now):
-        message = f"{backup.file} has a timestamp in the future: {moment(backup):%Y-%m-%d}"
+        message = f"{backup.file} has a timestamp in the future: {created_at(backup):%Y-%m-%d}"
         yield Problem("clock", cluster.name, message, "Check the clocks of the servers", backup.file)
 
 

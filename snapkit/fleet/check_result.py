@@ -16,7 +16,7 @@ from snapkit import formats
 from snapkit.compat import with_old_attributes
 from snapkit.errors import as_sentence, requires
 from snapkit.files import atomic
-from snapkit.fleet.backup import VERDICTS, moment
+from snapkit.fleet.backup import VERDICTS, created_at
 from snapkit.fleet.protection import Cluster, Decision
 from snapkit.report.findings import Finding, Report, junit
 from snapkit.report.frames import typed_frame
@@ -191,7 +191,7 @@ class FleetCheck:
             missing.labels(cluster.name).set(cluster.missing)
             size.labels(cluster.name).set(sum(backup.size or 0 for backup in cluster.listed))
             if (good := cluster.newest_good) is not None:  # also if all backups were deleted, so that age alerts fire
-                newest.labels(cluster.name).set(moment(good).timestamp())
+                newest.labels(cluster.name).set(created_at(good).timestamp())
                 for table in good.tables:
                     tables.labels(cluster.name, table.name).set(table.bytes)
         return bytes(generate_latest(registry))
@@ -226,7 +226,7 @@ def _summary(cluster: Cluster) -> dict[str, Any]:
     }
     good, age = cluster.newest_good, cluster.age
     if good is not None and age is not None:
-        summary |= {"newest_good": plain(good.file), "created": moment(good).isoformat()}
+        summary |= {"newest_good": plain(good.file), "created": created_at(good).isoformat()}
         summary |= {"age_seconds": round(age.total_seconds()), "state_bytes": good.state_bytes}
     return summary
 

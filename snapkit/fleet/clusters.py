@@ -12,7 +12,7 @@ from datetime import datetime
 from itertools import pairwise
 
 from snapkit.errors import SnapshotError
-from snapkit.fleet.backup import Backup, moment
+from snapkit.fleet.backup import Backup, created_at
 from snapkit.fleet.protection import Cluster
 from snapkit.fleet.retention import Keep
 
@@ -30,7 +30,7 @@ def clusters_of(
     misplaced_paths = {backup.path for backup, _ in misplaced(backups, names)}
     groups: dict[str, list[Backup]] = defaultdict(list)
     misplaced_groups: dict[str, list[Backup]] = defaultdict(list)
-    for backup in sorted(backups, key=lambda b: (moment(b), b.index or 0, b.path)):
+    for backup in sorted(backups, key=lambda b: (created_at(b), b.index or 0, b.path)):
         if backup.path in chosen:
             (misplaced_groups if backup.path in misplaced_paths else groups)[by_path[backup.path]].append(backup)
     all_groups = misplaced_groups | groups

@@ -11,7 +11,7 @@ from statistics import median_high
 import pandas as pd
 
 from snapkit.errors import SnapshotError
-from snapkit.fleet.backup import Backup, day_in_name, day_of, moment
+from snapkit.fleet.backup import Backup, created_at, day_in_name, day_of
 from snapkit.fleet.retention import Keep, reasons
 
 RECENT_INTERVALS = 10  # the usual interval between backups is the median of this many
@@ -47,7 +47,7 @@ def parse_interval(text: str, name: str) -> timedelta:
 
 def usual_interval(dated: Sequence[Backup]) -> timedelta | None:
     """Return the usual time from one backup to the next; None if there are too few, or all are taken at once."""
-    times = sorted({moment(backup) for backup in dated})
+    times = sorted({created_at(backup) for backup in dated})
     steps = [after - before for before, after in pairwise(times)][-RECENT_INTERVALS:]
     if len(steps) < 2 or median_high(steps) < MIN_INTERVAL:
         return None
@@ -65,15 +65,15 @@ def find_gaps(dated: Sequence[Backup], undated: Sequence[Backup], now: datetime,
         return []
     pairs = list(pairwise(dated))
     if keep is None:  # the oldest backups may have been pruned, so start where the intervals become regular
-        pairs = list(dropwhile(lambda pair: moment(pair[1]) - moment(pair[0]) > MIN_GAP * interval, pairs))
+        pairs = list(dropwhile(lambda pair: created_at(pair[1]) - created_at(pair[0]) > MIN_GAP * interval, pairs))
     gaps = []
     for before, after in [*pairs, (dated[-1], None)]:
-        end = now if after is None else moment(after)
-        if end - moment(before) > MIN_GAP * interval:
+        end = now if after is None else created_at(after)
+        if end - created_at(before) > MIN_GAP * interval:
             inside = [backup for backup in undated if _is_between(backup, before, after)]
-            gaps.append(_gap(moment(before), end, interval, inside, is_open=after is None))
+            gaps.append(_gap(created_at(before), end, interval, inside, is_open=after is None))
     if keep is not None:
-        gaps = _without_removed(gaps, [moment(backup) for backup in dated], keep)
+        gaps = _without_removed(gaps, [created_at(backup) for backup in dated], keep)
     return [gap for gap in gaps if gap.missing > 0]
 
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Literal, TypeAlias
 import pandas as pd
 
 from snapkit.analysis.sizes.parts import job_field
-from snapkit.fleet.backup import Backup, moment
+from snapkit.fleet.backup import Backup, created_at
 from snapkit.report.frames import own_frame, typed_frame
 from snapkit.schema.types import TYPES
 from snapkit.snapshot.ids import RUN
@@ -26,7 +26,7 @@ JOB_TABLES = {kind.table: field for kind in TYPES if (field := job_field(kind))}
 def table_sizes(backups: Iterable[tuple[Backup, str]], measure: Measure) -> pd.DataFrame:
     """Return the sizes of the tables in backups, given with the names of their clusters."""
     rows = [
-        (cluster, moment(backup), table.name, getattr(table, measure))
+        (cluster, created_at(backup), table.name, getattr(table, measure))
         for backup, cluster in backups
         for table in backup.tables
     ]

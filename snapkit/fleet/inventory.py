@@ -9,10 +9,10 @@ from dataclasses import replace
 from snapkit.archive import Progress
 from snapkit.archive.locations import BackupAccess, Location, covers, list_backups
 from snapkit.errors import SnapshotError, SourceError
-from snapkit.fleet.backup import Backup, moment
+from snapkit.fleet.backup import Backup, created_at
 from snapkit.fleet.backup_reader import Task, read_backup, unread
 from snapkit.fleet.clusters import parse_names
-from snapkit.fleet.schema import Known
+from snapkit.fleet.schema import StoreMetadata
 from snapkit.fleet.store import Store, StoreError
 from snapkit.fleet.writer import Writer
 from snapkit.workers import Workers, run
@@ -35,7 +35,7 @@ class Inventory:
         progress: Progress | None = None,
     ) -> None:
         """`names` are those that the user gives to clusters, and `target` is the release to verify for, if any."""
-        self.known = Known({}, {}, {})  #: The content of the store, plus the results of later reads
+        self.known = StoreMetadata({}, {}, {})  #: The content of the store, plus the results of later reads
         self.by_path: dict[str, Location] = {}  #: The files. A file that is deleted during the run is removed
         self.read_now: set[str] = set()  #: The paths of the files that were read, or skipped after errors
         self.errors: list[str] = []  #: The error messages
@@ -143,7 +143,7 @@ class Inventory:
         for backup in removed:
             del backups[backup.path]
         alive = {backup.cluster_id for backup in self.backups}
-        removed.sort(key=lambda backup: (backup.verdict == "ok", moment(backup)))
+        removed.sort(key=lambda backup: (backup.verdict == "ok", created_at(backup)))
         last = {backup.cluster_id: backup for backup in removed}
         for cluster_id, backup in last.items():
             if cluster_id and cluster_id not in alive:

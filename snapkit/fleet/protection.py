@@ -9,7 +9,7 @@ from datetime import datetime, timedelta
 from itertools import pairwise
 from typing import NamedTuple
 
-from snapkit.fleet.backup import Backup, from_future, moment
+from snapkit.fleet.backup import Backup, created_at, from_future
 from snapkit.fleet.gaps import Gap, find_gaps, usual_interval
 from snapkit.fleet.retention import Keep, reasons
 
@@ -49,7 +49,7 @@ class Cluster:
         """The directories, if their backups overlap in time: copies, or a cluster that was restored from another."""
         times = defaultdict(list)
         for backup in self.dated:
-            times[backup.folder].append(moment(backup))
+            times[backup.folder].append(created_at(backup))
         spans = sorted((created[0], created[-1]) for created in times.values())
         if any(later_start <= earlier_end for (_, earlier_end), (later_start, _) in pairwise(spans)):
             return sorted(times)
@@ -64,7 +64,7 @@ class Cluster:
     def age(self) -> timedelta | None:
         """The age of the newest good backup."""
         if (newest := self.newest_good) is not None:
-            return self.now - moment(newest)
+            return self.now - created_at(newest)
         return None
 
     @property
@@ -80,8 +80,8 @@ class Cluster:
             return None
         last = good[-1]
         # The newest one that is at least a week older, or else the oldest of all
-        first = next((b for b in reversed(good) if moment(last) - moment(b) >= WEEK), good[0])
-        elapsed = moment(last) - moment(first)
+        first = next((b for b in reversed(good) if created_at(last) - created_at(b) >= WEEK), good[0])
+        elapsed = created_at(last) - created_at(first)
         if elapsed < timedelta(days=1):
             return None
         return round(((last.state_bytes or 0) - (first.state_bytes or 0)) * (WEEK / elapsed))
@@ -157,5 +157,5 @@ def _exemption(backup: Backup, cluster: Cluster, links: Collection[str]) -> str:
 
 def _kept_by(backups: Sequence[Backup], keep: Keep) -> dict[str, list[str]]:
     """Return the parts of the rule that keep each backup, by path. The newest backup comes first."""
-    parts = reasons([moment(backup) for backup in backups], keep)
+    parts = reasons([created_at(backup) for backup in backups], keep)
     return {backup.path: matched for backup, matched in zip(backups, parts, strict=True)}

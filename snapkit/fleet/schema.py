@@ -56,8 +56,8 @@ BACKUPS = pa.schema([(name, _TYPES.get(name, pa.string())) for name in (*(f.name
 
 
 @dataclass(frozen=True, slots=True)
-class Known:
-    """The content of a store."""
+class StoreMetadata:
+    """The backups, cluster names and extracted tables that a store records."""
 
     backups: dict[str, Backup]  # the backups by path
     names: dict[str, str]  # the names that the user gave to ClusterIDs
@@ -109,7 +109,7 @@ def require_compatible(connection: Connection, path: Path, key_check: str) -> No
         )
 
 
-def load(connection: Connection) -> Known:
+def load(connection: Connection) -> StoreMetadata:
     """Return the backup metadata in an open store."""
     names_of_fields = {field.name for field in fields(Backup)}  # an older store lacks some
     backups = {}
@@ -120,7 +120,7 @@ def load(connection: Connection) -> Known:
         backups[row["path"]] = Backup(**row)
     names = connection.execute("SELECT cluster_id, name FROM names").fetchall()
     extracted = connection.execute("SELECT sha256, tables FROM snapshots").fetchall()
-    return Known(backups, dict(names), {sha256: frozenset(tables) for sha256, tables in extracted})
+    return StoreMetadata(backups, dict(names), {sha256: frozenset(tables) for sha256, tables in extracted})
 
 
 #: Milliseconds as a timestamp. In a malicious snapshot, they may be out of range.

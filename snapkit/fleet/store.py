@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING
 from snapkit.errors import SourceError, TargetExistsError, requires
 from snapkit.files import atomic, lock, temporary_folder
 from snapkit.fleet import upgrade
-from snapkit.fleet.schema import Known, attach, connect, create, damaged, load, require_compatible
+from snapkit.fleet.schema import StoreMetadata, attach, connect, create, damaged, load, require_compatible
 from snapkit.fleet.writer import Writer
 from snapkit.formats import STORE
 from snapkit.snapshot.secrets import masker
@@ -101,10 +101,10 @@ class Store:
             except (CatalogException, FatalException, IOException, SerializationException) as error:
                 raise damaged(self.path, error) from error
 
-    def load(self) -> Known:
+    def load(self) -> StoreMetadata:
         """Return the backup metadata in the store."""
         if not self.path.exists():
-            return Known({}, {}, {})
+            return StoreMetadata({}, {}, {})
         with suppress(StoreError), self.reader() as connection:
             return load(connection)
         with self._connected() as connection:  # it can't be upgraded now. A check needs no records

@@ -13,12 +13,12 @@ from typing import NamedTuple
 
 import pandas as pd
 
-from snapkit.fleet.backup import Backup, day_of, moment
+from snapkit.fleet.backup import Backup, created_at, day_of
 from snapkit.fleet.catalog import Catalog
 from snapkit.fleet.clusters import cluster_names
 from snapkit.fleet.retention import Keep
 from snapkit.jupyter.browser import Browser
-from snapkit.jupyter.grid import Grid, rest
+from snapkit.jupyter.grid import Grid, omitted_rows_note
 from snapkit.jupyter.widgets import prose
 from snapkit.overview.case import Examined, Mark
 from snapkit.report.html import COLOURS, RED, brief, escaped, label, plain, table
@@ -52,8 +52,8 @@ class BackupCalendar(Browser):
         self._pair: Sequence[Night] = ()  # the two good nights that the button compares
         self._calendar = pd.DataFrame(self._weeks(), columns=["Cluster", "Week of", *DAYS], dtype="str")
         self._calendar = self._calendar.set_index(["Cluster", "Week of"])
-        self.grid = Grid(self._calendar, on_select=self._choose, label="Backups by day", by_cell=True)
-        self._lay_out([prose(self._head())], [self.grid.widget], {"Compare": self._compare})
+        self.grid = Grid(self._calendar, on_select=self._on_select, label="Backups by day", by_cell=True)
+        self._lay_out([prose(self._header())], [self.grid.widget], {"Compare": self._compare})
         (self.compare_button,) = self.object_buttons
 
     def _weeks(self) -> Iterator[list[str]]:
@@ -71,7 +71,7 @@ class BackupCalendar(Browser):
             return worst
         return f"{worst} {counts[worst]:,} of {counts.total():,}"
 
-    def _choose(self, position: int) -> None:
+    def _on_select(self, position: int) -> None:
         """Show the backups of the clicked night. If one is good, let the button compare it."""
         cluster, monday = self._calendar.index[position]
         day = date.fromisoformat(monday) + timedelta(days=max(self.grid.column - 2, 0))  # after the columns of the key
@@ -82,18 +82,18 @@ class BackupCalendar(Browser):
             return
         other = None
         if self._good_file(night):
-            other = self._partner(night)
+            other = self._night_to_compare(night)
             self._good_night = night
         if other is not None:
             self._pair = first, last = sorted([night, other])
             self.compare_button.description = f"Compare {first.day} with {last.day}"
-        self.tell(f"{title}</p>{_listed(self._backups[night])}", leads_on=other is not None)
+        self.tell(f"{title}</p>{_backups_table(self._backups[night])}", leads_on=other is not None)
 
     def _good_file(self, night: Night) -> str:
         """Return the last good backup of a night. Empty if there is none."""
         return next((backup.file for backup in reversed(self._backups[night]) if backup.verdict == "ok"), "")
 
-    def _partner(self, night: Night) -> Night | None:
+    def _night_to_compare(self, night: Night) -> Night | None:
         """Return the night to compare with, if any: the one selected before, or the previous one with a good backup."""
         before = self._good_night
         if before is not None and before.cluster == night.cluster and before != night:
@@ -112,7 +112,7 @@ class BackupCalendar(Browser):
         title = f"Backups of {self._night.cluster} on {self._night.day}"
         return Mark(title, facts, [Examined(each.file, "") for each in backups])
 
-    def _head(self) -> str:
+    def _header(self) -> str:
         """Return how many backups have each state, and those whose time is unknown, as HTML."""
         backups = [*self._undated, *(backup for night in self._backups.values() for backup in night)]
         counts = Counter(each.verdict for each in backups) + Counter(missing=self._missing_total)
@@ -128,14 +128,14 @@ class BackupCalendar(Browser):
         for index, *states in self._calendar.head(MAX_STATIC).itertuples():
             labels = [label(state, COLOURS.get(state.partition(" ")[0], RED)) if state else "" for state in states]
             rows.append([*map(escaped, index), *labels])
-        return self._head() + table(rows, ("Cluster", "Week of", *DAYS))
+        return self._header() + table(rows, ("Cluster", "Week of", *DAYS))
 
 
 def _by_night(catalog: Catalog) -> tuple[dict[Night, list[Backup]], list[Backup]]:
     """Return the backups of each night, the earliest first, and those whose time is unknown."""
     names, links = cluster_names(catalog.known.backups.values(), catalog.known.names), catalog.links
     # Omit deleted files, and symlinks such as `latest.snap`.
-    backups = [each for each in sorted(catalog.mine, key=moment) if not each.gone and each.path not in links]
+    backups = [each for each in sorted(catalog.mine, key=created_at) if not each.gone and each.path not in links]
     dated: dict[Night, list[Backup]] = {}
     for backup in backups:
         if day := day_of(backup):
@@ -152,11 +152,11 @@ def _mondays(days: Iterable[date]) -> list[date]:
     return sorted(mondays, reverse=True)
 
 
-def _listed(backups: list[Backup]) -> str:
+def _backups_table(backups: list[Backup]) -> str:
     """Return the backups of a night as an HTML table."""
     rows = []
     for each in backups[:MAX_LISTED]:
-        taken = f"{moment(each):%H:%M:%S}" if each.created else ""
+        taken = f"{created_at(each):%H:%M:%S}" if each.created else ""
         file = f'<span title="{escaped(each.file)}">{escaped(each.name)}</span>'
         rows.append([taken, escaped(each.verdict), file, escaped(brief(each.error))])
-    return table(rows, ("Time (UTC)", "State", "File", "Problem")) + rest(len(backups), MAX_LISTED)
+    return table(rows, ("Time (UTC)", "State", "File", "Problem")) + omitted_rows_note(len(backups), MAX_LISTED)

@@ -17,7 +17,7 @@ from snapkit.analysis.diff.history import ActionTable
 from snapkit.analysis.diff.result import Changes
 from snapkit.analysis.records.changed_fields import noun
 from snapkit.analysis.triage.findings import Triage
-from snapkit.jupyter.grid import first_rows, rest
+from snapkit.jupyter.grid import first_rows, omitted_rows_note
 from snapkit.jupyter.grid_columns import truncate
 from snapkit.jupyter.tree import Node, TreeBuilder, record_kind
 from snapkit.jupyter.widgets import sentences
@@ -81,7 +81,7 @@ class ActionRows(ChangeRows):
         parts.append(_fields(pd.DataFrame(self._actions.changes(action))))
         if results := self._actions.results(action, self._changes):
             cells = [[label(o.kind.table), _change_label(o.change), _object_label(o.key)] for o in results[:MAX_ROWS]]
-            objects = table(cells, ("Table", "Change", "Object")) + rest(len(results), MAX_ROWS)
+            objects = table(cells, ("Table", "Change", "Object")) + omitted_rows_note(len(results), MAX_ROWS)
             parts.append(_collapsed(f"{counted(len(results), 'object')} changed as a result", objects))
         if (record := self._actions.record(action)) is not None:
             parts.append(_collapsed("The whole object", _record(self.objects[position][0], record)))
@@ -102,7 +102,7 @@ class ActionRows(ChangeRows):
         names = ["When (UTC)", "Token", "What"]
         lines = self.frame.iloc[positions][names].to_numpy().tolist()
         rows = [[escaped(brief(text)) for text in line] for line in lines[:MAX_STATIC]]  # longer than a grid cell
-        return table(rows, names) + rest(len(lines), MAX_STATIC)
+        return table(rows, names) + omitted_rows_note(len(lines), MAX_STATIC)
 
 
 class ObjectRows(ChangeRows):
@@ -145,7 +145,7 @@ class ObjectRows(ChangeRows):
         rows = [[label(name), _change_label(change), "<br>".join(some)] for (name, change), some in groups.items()]
         if not rows:
             return ""
-        return table(rows, ("Table", "Change", "Objects")) + rest(len(objects), len(shown))
+        return table(rows, ("Table", "Change", "Objects")) + omitted_rows_note(len(objects), len(shown))
 
 
 class LeadRows(ChangeRows):
@@ -236,7 +236,7 @@ def _fields(rows: pd.DataFrame) -> str:
         change = row["Change"] if row["Change"] in SIGNS else "changed"
         cells.append([_change_label(change), _code(brief(row["Path"]), "break-word"), _values(row)])
     shown = table(cells, ("Change", "Field", f"Before {ARROW} after"))
-    return shown + rest(len(rows), MAX_ROWS, ". changes.readable() returns all of them.")
+    return shown + omitted_rows_note(len(rows), MAX_ROWS, ". changes.readable() returns all of them.")
 
 
 def _values(row: dict[Any, Any]) -> str:

@@ -30,10 +30,10 @@ from snapkit.jupyter.browser import (
 )
 from snapkit.jupyter.change_rows import SIGNS, ActionRows, ChangeRows, LeadRows, ObjectRows
 from snapkit.jupyter.events import TimelineBrowser
-from snapkit.jupyter.grid import Grid, rest
+from snapkit.jupyter.grid import Grid, omitted_rows_note
 from snapkit.jupyter.widgets import button, choice, errors_in, field, ipywidgets, prose, set_visible, stack, strip
 from snapkit.overview.case import Examined, Mark
-from snapkit.report.html import COLOURS, brief, escaped, label, moment, plain
+from snapkit.report.html import COLOURS, brief, escaped, label, plain, time_element
 from snapkit.report.text import counted
 from snapkit.restore.plan import CONFIRMATION_LENGTH
 from snapkit.restore.recover import recover
@@ -97,7 +97,7 @@ class ChangesBrowser(Browser):
         self.noise = ipywidgets().Checkbox(indent=False, layout={"width": "max-content"})
         self.again_button = button("Compare again", self.again, icon="refresh")
         self.message = prose()
-        self._head = prose()
+        self._header = prose()
         self.grid = Grid(pd.DataFrame(), on_select=self._open, label="Changes")
         controls = [self.view, *self._dropdowns.values(), self.noise]
         controls.append(button("Timeline", lambda: self.answer(self._timeline)))
@@ -113,7 +113,7 @@ class ChangesBrowser(Browser):
             "Who could have changed it": self._possible_actors,
             recover_label: self._recover,
         }
-        self._lay_out([self._head, strip(controls)], [self.grid.widget], steps)
+        self._lay_out([self._header, strip(controls)], [self.grid.widget], steps)
         buttons = dict(zip(steps, self.object_buttons, strict=True))
         self._show_button, self._recover_button = buttons["Show the object"], buttons[recover_label]
         for control in (self.view, *self._dropdowns.values()):
@@ -136,7 +136,7 @@ class ChangesBrowser(Browser):
     def _show(self, comparison: Comparison) -> None:
         """Show a comparison, beginning with the user actions."""
         self._comparison = comparison
-        self._head.value = _head(comparison.changes, comparison.actions)
+        self._header.value = _header(comparison.changes, comparison.actions)
         self._objects = _objects(comparison.changes)
         routine = int(self._objects["Routine"].sum())
         views = [(f"all changed objects ({len(self._objects) - routine:,})", "objects")]
@@ -307,7 +307,7 @@ class ChangesBrowser(Browser):
         return plain(f"<ChangesBrowser {self.changes.a.source} to {self.changes.b.source}: {self.changes.headline}>")
 
     def to_html(self) -> str:
-        rows = f"{self._head.value}{self._rows.to_html(self.grid.positions.tolist())}"
+        rows = f"{self._header.value}{self._rows.to_html(self.grid.positions.tolist())}"
         return rows if self.grid.selected is None else f"{rows}{self.detail.value}"
 
 
@@ -358,21 +358,21 @@ def _taken(snapshot: Snapshot) -> str:
     """Return when a snapshot was taken as HTML, or its name if that is unknown."""
     if snapshot.meta.created is None:
         return escaped(snapshot.meta.source)
-    return moment(snapshot.meta.created)
+    return time_element(snapshot.meta.created)
 
 
-def _head(changes: Changes, actions: ActionTable | None) -> str:
+def _header(changes: Changes, actions: ActionTable | None) -> str:
     """Return the number of changes, the two snapshots, and the findings about this pair, as HTML."""
     action_count = ""
     if actions is not None:
         action_count = f"{counted(len(actions.frame), 'user action')}. Objects: "
     sides = " \N{RIGHTWARDS ARROW} ".join(
-        escaped(side.source) + (f", {moment(side.created)}" if side.created is not None else "")
+        escaped(side.source) + (f", {time_element(side.created)}" if side.created is not None else "")
         for side in (changes.a, changes.b)
     )
     findings = "".join(
         f"<p>{label(f.severity, COLOURS[f.severity])} {escaped(brief(f.located))}</p>"
         for f in changes.finding_list[:MAX_FINDINGS]
     )
-    more = rest(len(changes.finding_list), MAX_FINDINGS, ". changes.findings lists all of them.")
+    more = omitted_rows_note(len(changes.finding_list), MAX_FINDINGS, ". changes.findings lists all of them.")
     return f"<p><b>{action_count}{escaped(changes.headline)}</b><br><small>{sides}</small></p>{findings}{more}"

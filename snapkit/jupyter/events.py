@@ -27,7 +27,7 @@ from snapkit.jupyter.grid_columns import Mask, text_of
 from snapkit.jupyter.widgets import choice, create_widget, strip
 from snapkit.overview.case import Mark, examined, source_code
 from snapkit.overview.timeline_svg import timeline_svg
-from snapkit.report.html import brief, escaped, moment, plain, render
+from snapkit.report.html import brief, escaped, plain, render, time_element
 from snapkit.report.text import format_time
 from snapkit.snapshot import Snapshot
 
@@ -226,9 +226,9 @@ class TimelineBrowser(Browser):
         facts = _facts(event, ("Kind", "Table", "Key", "Namespace", "Job", "Node", "Index"))
         shown = render("facts.html", pairs=[(name, brief(text, MAX_LENGTH)) for name, text in facts.items()])
         first, last = (pd.Timestamp(end, unit="us") for end in self._times.span(position))
-        when = moment(first.floor("s"))
+        when = time_element(first.floor("s"))
         if not self._times.known[position]:
-            when = f"sometime between {when} and {moment(last.ceil('s'))}"
+            when = f"sometime between {when} and {time_element(last.ceil('s'))}"
         message = escaped(brief(str(event["Message"]), MAX_LENGTH))
         self.tell(f"<p><b>{message}</b><br><small>{when}</small></p>{shown}", leads_on=bool(self._snapshots))
 

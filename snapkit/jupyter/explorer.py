@@ -34,7 +34,7 @@ from snapkit.jupyter.tree import Record, RecordReader, key_parts
 from snapkit.overview.case import Mark, examined, mark_object
 from snapkit.overview.overview import Overview, overview
 from snapkit.overview.pictures import overview_charts
-from snapkit.report.html import AMBER, RED, brief, escaped, moment, plain
+from snapkit.report.html import AMBER, RED, brief, escaped, plain, time_element
 from snapkit.report.text import counted, listed, size_text
 from snapkit.schema.types import TYPES, format_version_range, table_type
 from snapkit.snapshot import Snapshot, open_snapshot
@@ -436,7 +436,7 @@ class SnapshotBrowser(Browser):
 
     def _heading(self) -> str:
         meta = self._snapshot.meta
-        taken = moment(meta.created) if meta.created is not None else "unknown"
+        taken = time_element(meta.created) if meta.created is not None else "unknown"
         parts = [
             f"<b>{escaped(meta.source)}</b>",
             f"taken {taken}",

@@ -10,7 +10,7 @@ from typing import Any
 import pandas as pd
 
 from snapkit.jupyter.browser import Browser, snapshot_stem, write_new
-from snapkit.jupyter.grid import Grid, rest
+from snapkit.jupyter.grid import Grid, omitted_rows_note
 from snapkit.jupyter.widgets import button, choice, hide_static, prose, set_visible, strip
 from snapkit.overview.case import Examined, Mark
 from snapkit.report.findings import SEVERITIES, Finding, Report, Severity, by_kind
@@ -47,7 +47,7 @@ class ReportBrowser(Browser):
         rows = [strip([self.view]), self.grid.widget]
         if not self._all:
             rows = [prose("<p>No findings.</p>"), hide_static()]  # as a grid does
-        head = [prose(_head(report))]
+        head = [prose(_header(report))]
         if not report.ok and Path(report.source).is_file() and not NOT_SALVAGED & {each.check for each in self._all}:
             head.append(button("Salvage intact records", lambda: self.answer(self._salvaged)))
         self._lay_out(head, rows, {"Show the object": self._snapshot_at_object})
@@ -99,7 +99,7 @@ class ReportBrowser(Browser):
         return plain(f"<ReportBrowser {self.report.source}: {self.report.summary}>")
 
     def to_html(self) -> str:
-        parts = [_head(self.report)]
+        parts = [_header(self.report)]
         for severity in SEVERITIES:
             findings = [finding for finding in self._all if finding.severity == severity]
             if findings:
@@ -107,11 +107,11 @@ class ReportBrowser(Browser):
                 name = label(counted(len(findings), severity), COLOURS[severity])
                 parts.append(f"<p>{name}: {MEANINGS[severity]}</p>")
                 parts += [_finding(first, others) for first, *others in kinds[:MAX_STATIC]]
-                parts.append(rest(len(kinds), MAX_STATIC, " kinds"))
+                parts.append(omitted_rows_note(len(kinds), MAX_STATIC, " kinds"))
         return "".join(parts)
 
 
-def _head(report: Report) -> str:
+def _header(report: Report) -> str:
     """Return the verdict, and what was checked."""
     facts = render("facts.html", pairs=report.facts())
     return f"{render('verdict.html', report=report)}<details><summary>What was checked</summary>{facts}</details>"

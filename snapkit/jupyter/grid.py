@@ -29,7 +29,7 @@ from snapkit.jupyter.grid_columns import (
 )
 from snapkit.jupyter.widgets import create_widget
 from snapkit.report.html import brief, escaped, plain, table
-from snapkit.report.spreadsheets import harmless_text
+from snapkit.report.spreadsheets import sanitize_cell
 
 FIRST = 100  # rows that are sent with a new view. PAGE in grid.js has to be the same
 STATIC_ROWS, STATIC_COLUMNS = 10, 8  # rows and columns in the static HTML
@@ -249,10 +249,10 @@ def first_rows(frame: pd.DataFrame) -> str:
     cells = zip(*(column.cells(np.arange(len(column.series))) for column in shown), strict=True)
     rows = [[escaped(cell if isinstance(cell, str) else cell[0]) for cell in row] for row in cells]
     numbers = [position for position, column in enumerate(shown) if column.right]
-    return table(rows, [escaped(column.name) for column in shown], numbers) + rest(len(frame), STATIC_ROWS)
+    return table(rows, [escaped(column.name) for column in shown], numbers) + omitted_rows_note(len(frame), STATIC_ROWS)
 
 
-def rest(count: int, shown: int, ending: str = "") -> str:
+def omitted_rows_note(count: int, shown: int, ending: str = "") -> str:
     """Return the number of omitted rows, as HTML with an `ending` such as ` kinds`."""
     return f"<p>and {count - shown:,} more{ending}</p>" if count > shown else ""
 
@@ -265,8 +265,8 @@ def filter_rows(frame: pd.DataFrame, filter: str) -> pd.DataFrame:
 def _exported(value: Any) -> str:
     """Return an untruncated value as a string, escaped against formula injection."""
     if isinstance(value, str):
-        return harmless_text(value)
+        return sanitize_cell(value)
     if isinstance(value, pd.Timestamp):
         return value.isoformat()
     text = text_of(value)
-    return harmless_text(text) if isinstance(value, bytes | list | tuple) else text
+    return sanitize_cell(text) if isinstance(value, bytes | list | tuple) else text

@@ -78,6 +78,6 @@ def _render(status: Status) -> dict[str, str]:
     if status.fraction is not None:
         bar = f'<progress max="1" value="{status.fraction}" style="width:20em;vertical-align:middle"></progress> '
     html = (
-        f"<label>{escape(status.title)}: {bar}{status.figures}</label> <small>(interrupt the kernel to cancel)</small>"
+        f"<label>{escape(status.title)}: {bar}{status.counters}</label> <small>(interrupt the kernel to cancel)</small>"
     )
-    return {"text/html": html, "text/plain": f"{status.title}: {status.figures}"}
+    return {"text/html": html, "text/plain": f"{status.title}: {status.counters}"}

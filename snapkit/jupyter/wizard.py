@@ -174,7 +174,7 @@ class RestoreWizard(Browser):
         stage = self.stage
         self.plan_button.description = "Check" if stage == "new" else "Check again"
         self.go_on_button.description = "Check again" if stage == "ended" else "Continue"
-        self.head.value = self._head(STEP_OF[stage])
+        self.head.value = self._header(STEP_OF[stage])
         self._set_status(self._status(stage))
         needs_token = self.plan is not None and any(e.check == "preflight.token-lost" for e in self.plan.errors())
         workloads = self.outcome.workloads if self.outcome is not None else None
@@ -198,7 +198,7 @@ class RestoreWizard(Browser):
         self.plan_view.value = self._details("The plan", self.plan, stage == "planned")
         self.outcome_view.value = self._details("Details of the result", self.outcome, False)
 
-    def _head(self, current: str) -> str:
+    def _header(self, current: str) -> str:
         """Return the source, the target and the four steps, as HTML. `current` is one of `STEPS`."""
         source, cluster = describe(self._src).rpartition("/")[2], self._client.address
         description = self._description
@@ -325,7 +325,7 @@ class RestoreWizard(Browser):
 
     def _restore(self) -> None:
         assert self.plan is not None
-        self.head.value = self._head("Restore")
+        self.head.value = self._header("Restore")
         options = self._options | self._run_options
         confirm = self.confirm.value.strip()
         self.outcome = apply(self._client, self.plan, self._src, journal=self._journal, confirm=confirm, **options)

@@ -25,8 +25,8 @@ class Permutations:
         """Replace the characters at some positions with others of the same class.
 
         For example, `ab1` has the characters number 0, 1 and 1 of classes of 26, 26 and 10. So it has the number
-        (0 * 26 + 1) * 10 + 1 = 11 among the 26 * 26 * 10 = 6760 words of this format. If the permutation turns 11 into
-        3364 = (12 * 26 + 24) * 10 + 4, the new characters are number 12, 24 and 4, which is `my4`.
+        (0 * 26 + 1) * 10 + 1 = 11 among the 26 * 26 * 10 = 6760 strings of this format. If the permutation turns 11
+        into 3364 = (12 * 26 + 24) * 10 + 4, the new characters are number 12, 24 and 4, which is `my4`.
         """
         classes = [_class(text[position]) for position in positions]
         if text.isdigit() and text.isascii() and text[0] != "0":
@@ -34,12 +34,12 @@ class Permutations:
         new = list(text)
         for position in positions:
             new[position] = "\0"  # the rest is the format of the string. Each format has its own permutation
-        words = prod(size for _, size in classes)  # how many words have this format
-        if words < 1 << 64:
+        domain_size = prod(size for _, size in classes)  # the number of strings with this format
+        if domain_size < 1 << 64:
             number = 0
             for position, (first, size) in zip(positions, classes, strict=True):
                 number = number * size + ord(text[position]) - first
-            number = self.replace_number(number, words, f"{label} {''.join(new)} {classes}")
+            number = self.replace_number(number, domain_size, f"{label} {''.join(new)} {classes}")
             for position, (first, size) in reversed([*zip(positions, classes, strict=True)]):
                 number, offset = divmod(number, size)
                 new[position] = chr(first + offset)

@@ -13,7 +13,7 @@ import pandas as pd
 import pyarrow as pa
 
 from snapkit.report.frame_html import to_html
-from snapkit.report.spreadsheets import harmless_text
+from snapkit.report.spreadsheets import sanitize_cell
 from snapkit.report.text import key_text
 from snapkit.schema.types import TYPES, fields
 
@@ -191,5 +191,5 @@ def _for_sheet(value: Any) -> Any:
     if isinstance(value, pd.Timestamp) and value.tzinfo is not None:
         return value.tz_convert(None)
     if isinstance(value, str | tuple | list | dict | bytes):
-        return harmless_text(_text(value))
+        return sanitize_cell(_text(value))
     return value

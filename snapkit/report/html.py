@@ -89,7 +89,7 @@ def label(text: str, colour: str = "") -> str:
     return f'<span style="white-space:nowrap">{escaped(text)}</span>'
 
 
-def moment(when: datetime) -> str:
+def time_element(when: datetime) -> str:
     """Return a UTC time as HTML. A script may add the reader's local time (jupyter/front.js, the viewer)."""
     shown = f"{format_time(when)} UTC"
     return f'<time datetime="{when:%Y-%m-%dT%H:%M:%SZ}" style="white-space:nowrap">{shown}</time>'

@@ -24,7 +24,7 @@ _REPLACEMENTS = (
 )
 
 
-def harmless(strings: pa.Array | pa.ChunkedArray) -> Any:
+def sanitize_strings(strings: pa.Array | pa.ChunkedArray) -> Any:
     """Escape an array of strings against formula injection."""
     is_printable = pc.all(pc.ascii_is_printable(strings)).as_py()  # true of most columns, and much faster to check
     for pattern, replacement in _REPLACEMENTS[:1] if is_printable else _REPLACEMENTS:
@@ -32,16 +32,16 @@ def harmless(strings: pa.Array | pa.ChunkedArray) -> Any:
     return strings
 
 
-def harmless_text(text: str) -> str:
+def sanitize_cell(text: str) -> str:
     """Escape a string against formula injection."""
     if re.fullmatch(r"[\w .,:/]*", text):  # fast path for most strings
         return text
-    return str(harmless(pa.array([text]))[0].as_py())
+    return str(sanitize_strings(pa.array([text]))[0].as_py())
 
 
-def harmless_table(table: pa.Table) -> pa.Table:
+def sanitize_table(table: pa.Table) -> pa.Table:
     """Escape the strings and column names of a table against formula injection."""
     for number, field in enumerate(table.schema):
         if pa.types.is_string(field.type) or pa.types.is_large_string(field.type):
-            table = table.set_column(number, field.name, harmless(table.column(number)))
-    return table.rename_columns([harmless_text(name) for name in table.column_names])
+            table = table.set_column(number, field.name, sanitize_strings(table.column(number)))
+    return table.rename_columns([sanitize_cell(name) for name in table.column_names])

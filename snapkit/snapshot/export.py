@@ -21,7 +21,7 @@ from snapkit.errors import SnapshotError, requires
 from snapkit.files import publish, refuse_existing, temporary_folder, temporary_name
 from snapkit.progress import phase
 from snapkit.report.frames import KEY_TEXT
-from snapkit.report.spreadsheets import harmless_table
+from snapkit.report.spreadsheets import sanitize_table
 from snapkit.report.text import printable_json
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.arrow_frames import json_values, to_frame
@@ -227,7 +227,7 @@ def _csv(snapshot: Snapshot, table: str, path: Path, shown: Shown) -> int:
     rows = 0
     with path.open("wb") as file:
         for number, batch in enumerate(snapshot.arrow_batches(table, **shown)):
-            escaped = _portable(harmless_table(batch))  # in this order, so that base64 keeps a leading +
+            escaped = _portable(sanitize_table(batch))  # in this order, so that base64 keeps a leading +
             pyarrow.csv.write_csv(escaped, file, pyarrow.csv.WriteOptions(include_header=number == 0))
             rows += batch.num_rows
     return rows

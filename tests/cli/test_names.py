@@ -2,7 +2,7 @@
 
 from snapkit.archive.other_files import quoted
 from snapkit.report.html import plain
-from snapkit.report.spreadsheets import harmless_text
+from snapkit.report.spreadsheets import sanitize_cell
 from tests.cli import fine, run
 from tests.conftest import path_of
 
@@ -20,12 +20,12 @@ def test_ids_can_be_in_capitals():
 
 
 def test_an_emoji_keeps_its_joiner():
-    for shown in (plain, harmless_text):
+    for shown in (plain, sanitize_cell):
         assert shown("\U0001f469\u200d\U0001f4bb a\u200db") == "\U0001f469\u200d\U0001f4bb a\ufffdb"
 
 
 def test_csv_has_no_carriage_returns():
-    assert harmless_text("a\r\nb\rc\td") == "a\nb c\td"
+    assert sanitize_cell("a\r\nb\rc\td") == "a\nb c\td"
 
 
 def test_text_from_other_files_is_quoted_without_credentials():

@@ -232,7 +232,7 @@ def _from_log(row: LogWrite, period: tuple[int, int], jobs: Mapping[Key, bytes])
 
 
 def _mark_reverts(actions: Sequence[Action]) -> list[Action]:
-    """Return the actions, with `put_back` set on those that reverted a job or an ACL object to an earlier content.
+    """Return the actions, with `is_revert` set on those that reverted a job or an ACL object to an earlier content.
 
     Example: a policy was `read`, then `write`, and now it is `read` again.
     """
@@ -253,7 +253,7 @@ def _mark_reverts(actions: Sequence[Action]) -> list[Action]:
             if content == previous:
                 continue
             if content is not None and earlier and content in earlier.get(bucket(content), ()):
-                marked[position] = replace(action, put_back=action.action in ("changed", "registered"))
+                marked[position] = replace(action, is_revert=action.action in ("changed", "registered"))
             if previous is not None and position != positions[-1]:
                 earlier[bucket(previous)].append(previous)
             previous = content
@@ -285,7 +285,7 @@ def _merge_scalings(actions: Sequence[Action]) -> list[Action]:
                     accessor=action.accessor or version.accessor,
                     before=version.before,
                     after=version.after,
-                    put_back=version.put_back,
+                    is_revert=version.is_revert,
                     consequences=action.consequences + version.consequences,
                 )
     return [action for action in merged if action is not None]

@@ -68,7 +68,7 @@ class Action:
     accessor: str = ""  # the AccessorID of the token that was used, if a record or the log has it
     before: bytes | None = None  # the packed object
     after: bytes | None = None
-    put_back: bool = False  # whether the action reverted the object to an earlier content
+    is_revert: bool = False  # whether the action reverted the object to an earlier content
     consequences: int = 0  # the number of evaluations and allocations that followed from the action
     is_unclear: bool = False  # whether Nomad itself may have done it, or it may have had no effect
     is_upper_bound: bool = False  # whether `index` is only an upper bound, as for a deletion without a log

@@ -17,7 +17,7 @@ from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.selection import ALL, Selection
 from snapkit.analysis.diff.changed_object import ChangedObject
 from snapkit.analysis.diff.result import Changes, field_html, field_lines, object_json, text_diff
-from snapkit.analysis.records.changed_fields import changes_of, programs_of
+from snapkit.analysis.records.changed_fields import changes_of, task_settings
 from snapkit.analysis.records.one_cluster import require_one_cluster
 from snapkit.analysis.records.packed import Key
 from snapkit.archive import Source
@@ -254,7 +254,7 @@ def _changes(action: Action, variables: VariableReader, mask: Mask) -> Iterator[
             else:
                 yield _row(field.path, before, after, field.change)
     elif action.table == "jobs" and action.after is not None:
-        yield from (_row(path, None, value) for path, value in programs_of(action.after, mask))
+        yield from (_row(path, None, value) for path, value in task_settings(action.after, mask))
 
 
 def _leaves(path: str, value: Any) -> Iterator[tuple[str, Any]]:

@@ -120,7 +120,7 @@ def _decompressed(payload: bytes) -> bytes:
     return payload if text is None else pack(text)
 
 
-def programs_of(job: bytes, mask: Mask) -> Iterator[tuple[str, str]]:
+def task_settings(job: bytes, mask: Mask) -> Iterator[tuple[str, str]]:
     """Yield the path and value of each image, command, argument list and environment variable in a job.
 
     With a mask, yield only images and commands, because the other values would be fully masked.
@@ -158,7 +158,7 @@ def describe_programs(job: bytes) -> str:
     """Return the programs of a job's tasks as one line, with secrets revealed: `image redis:7, args --port 6379`."""
     parts = [
         f"{_label(path)} {shortened(' '.join(value.split()), MAX_PART_LENGTH)}"
-        for path, value in programs_of(job, None)
+        for path, value in task_settings(job, None)
     ]
     return listed(parts, MAX_PARTS)
 

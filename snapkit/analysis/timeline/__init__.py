@@ -29,7 +29,7 @@ from snapkit.errors import SnapshotError
 from snapkit.files import publish, refuse_existing, temporary_name
 from snapkit.progress import with_progress
 from snapkit.report.frames import KEY_TEXT, own_frame
-from snapkit.report.spreadsheets import harmless_table
+from snapkit.report.spreadsheets import sanitize_table
 from snapkit.report.text import printable_json
 from snapkit.snapshot import Snapshot, enter_snapshot
 
@@ -272,7 +272,7 @@ def _arrow(frame: pd.DataFrame) -> pa.Table:
 def _write_csv(events: pa.Table, path: Path) -> None:
     keys = pa.array([json.dumps(key, ensure_ascii=False) for key in events["Key"].to_pylist()], pa.large_string())
     events = events.set_column(events.column_names.index("Key"), "Key", keys)
-    pyarrow.csv.write_csv(harmless_table(events), path)
+    pyarrow.csv.write_csv(sanitize_table(events), path)
 
 
 def _write_jsonl(events: pa.Table, path: Path) -> None:

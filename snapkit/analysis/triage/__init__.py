@@ -175,7 +175,7 @@ def _finding(finder: FactFinder, texts: ActionTexts, severity: Severity, group: 
     reverts = [
         each
         for each in actions
-        if each.put_back or any(indicator.id in _REVERTS for indicator in finder.indicators(each))
+        if each.is_revert or any(indicator.id in _REVERTS for indicator in finder.indicators(each))
     ]
     actions += filter(None, map(cluster.undone_by, reverts))
     actions = sorted(dict.fromkeys(actions), key=lambda each: each.latest_index)

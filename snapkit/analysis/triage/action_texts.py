@@ -12,7 +12,7 @@ from itertools import takewhile
 from snapkit.analysis.access.scopes import explain_acl
 from snapkit.analysis.actions import Action, ActionTimes, name_of, summary, time_text
 from snapkit.analysis.actions.objects import capabilities_of
-from snapkit.analysis.records.changed_fields import changes_of, programs_of
+from snapkit.analysis.records.changed_fields import changes_of, task_settings
 from snapkit.analysis.records.field_diff import FieldChange
 from snapkit.analysis.records.packed import Key, index_of, job_of, number, time_of
 from snapkit.analysis.triage.indicators import SELF_EVIDENT
@@ -201,7 +201,7 @@ class ActionTexts:
         if action.doubt:
             yield f"It may have had no effect: {action.doubt}"
         yield self._where_it_ran(action)
-        if action.put_back:
+        if action.is_revert:
             yield "It was reverted to an earlier version."
         if self._cluster.deletion_after(action, action.table, action.key) is not None:
             yield "It was deleted later."
@@ -244,7 +244,7 @@ class ActionTexts:
         """Return the images and commands of a new job."""
         if job is None:
             return []
-        return [f"{_short(path)}: {brief(value, MAX_LENGTH)}" for path, value in programs_of(job, self._cluster.mask)]
+        return [f"{_short(path)}: {brief(value, MAX_LENGTH)}" for path, value in task_settings(job, self._cluster.mask)]
 
     def _initial_values(self, table: str, record: bytes) -> Iterator[str]:
         """Yield the fields of a new object as `Description: for tests`."""

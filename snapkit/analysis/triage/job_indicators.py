@@ -15,7 +15,7 @@ from typing import Any
 from snapkit.analysis.actions import Action
 from snapkit.analysis.actions.jobs import ALREADY_COLLECTED
 from snapkit.analysis.health.schedule import NAMED_SCHEDULES
-from snapkit.analysis.records.changed_fields import programs_of, split_path
+from snapkit.analysis.records.changed_fields import split_path, task_settings
 from snapkit.analysis.records.packed import Key, index_of, job_of, json_of, number
 from snapkit.analysis.triage.changed_values import (
     changed_tenfold,
@@ -49,16 +49,16 @@ class JobIndicators:
         """Yield the indicators of an action on a job."""
         match action.action:
             case "registered":
-                yield from self._of_version(action)
-                yield from self._of_changes(action)
+                yield from self._version_indicators(action)
+                yield from self._change_indicators(action)
             case "dispatched":
-                yield from self._of_run(action)
+                yield from self._dispatch_indicators(action)
             case "scaled":
-                yield from _of_scaling(action)
+                yield from _scaling_indicators(action)
             case "purged" if action.detail == ALREADY_COLLECTED:
                 yield Indicator("already-ended")
 
-    def _of_version(self, action: Action) -> Iterator[Indicator]:
+    def _version_indicators(self, action: Action) -> Iterator[Indicator]:
         """Yield the indicators of a version of a job as a whole."""
         if is_first_version(action):
             yield Indicator("first-version")
@@ -75,14 +75,14 @@ class JobIndicators:
         if self._is_noop(action) and self._noop_versions[action.key, action.between] >= FLOOD_VERSIONS:
             yield Indicator("history-flooded")
 
-    def _of_changes(self, action: Action) -> Iterator[Indicator]:
+    def _change_indicators(self, action: Action) -> Iterator[Indicator]:
         """Yield the indicators of the fields that a version changed."""
         changes, unusual = changed_settings(action), self.unusual_settings(action)
         is_release = any(change.is_release for change in changes)
         for change in changes:
-            yield from (Indicator(id_, change.path) for id_ in _of_field(change))
+            yield from (Indicator(id_, change.path) for id_ in _field_indicators(change))
             if change.is_text and not change.is_ordinary and not self._is_routine(action, change):
-                yield from (Indicator(id_, change.path) for id_ in self._of_string(action, change, is_release))
+                yield from (Indicator(id_, change.path) for id_ in self._string_indicators(action, change, is_release))
         for change in unusual:
             yield Indicator("setting-changed", change.path)
             if change.field in (f"{TASKS}.Config.command", f"{TASKS}.Config.entrypoint"):
@@ -94,7 +94,7 @@ class JobIndicators:
         if unusual and not is_release and action in self._by_unusual_authors:
             yield Indicator("unusual-author")
 
-    def _of_string(self, action: Action, change: ChangedSetting, is_release: bool) -> Iterator[str]:
+    def _string_indicators(self, action: Action, change: ChangedSetting, is_release: bool) -> Iterator[str]:
         """Yield the IDs of the indicators of a changed string. `is_release`: the version deploys a new release."""
         path, _, key, was, now = change
         if (action, path) in self._reverts and not is_release and not is_tuning(key, was, now):
@@ -182,7 +182,7 @@ class JobIndicators:
         is_update = action.action == "registered" and action.before is not None
         return is_update and all(change.is_metadata for change in changed_settings(action))
 
-    def _of_run(self, action: Action) -> Iterator[Indicator]:
+    def _dispatch_indicators(self, action: Action) -> Iterator[Indicator]:
         """Yield an indicator for each dispatch parameter that is at least ten times the median."""
         for name, value in _numeric_parameters(action):
             if value >= 10 * self._parameter_medians.get((action.key, name), 0) > 0:
@@ -269,12 +269,12 @@ class JobIndicators:
         }
         jobs = defaultdict(set)
         for (key, _), record in versions.items():
-            for path, value in programs_of(bytes(record), None):
+            for path, value in task_settings(bytes(record), None):
                 jobs[path.rpartition(".Env.")[2], value].add(key)
         return jobs
 
 
-def _of_field(change: ChangedSetting) -> Iterator[str]:
+def _field_indicators(change: ChangedSetting) -> Iterator[str]:
     """Yield the IDs of the indicators that depend only on the change itself."""
     _, field, key, was, now = change
     if field == TASKS and was is None:
@@ -294,7 +294,7 @@ def _of_field(change: ChangedSetting) -> Iterator[str]:
             yield "sparser-schedule"
 
 
-def _of_scaling(action: Action) -> Iterator[Indicator]:
+def _scaling_indicators(action: Action) -> Iterator[Indicator]:
     """Yield the indicators of a scaling action. One from a Raft log has two job versions instead of counts."""
     changed = (each.values(None) for each in action.changes if split_path("jobs", each.path)[0] == "TaskGroups.Count")
     for was, now in [action.counts] if action.counts else changed:

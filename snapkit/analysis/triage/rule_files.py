@@ -67,7 +67,7 @@ FACTS: Mapping[str, Callable[[Action, FactFinder], Any]] = {
     "Detail": lambda action, _: action.detail,
     "Allows": lambda action, _: capabilities_of(action.after) if action.table == "acl_policies" else "",
     "Allowed": lambda action, _: capabilities_of(action.before) if action.table == "acl_policies" else "",
-    "PutBack": lambda action, _: action.put_back,
+    "PutBack": lambda action, _: action.is_revert,
     "OneOfSeveral": lambda action, find: find.jobs.is_one_of_several(action),
     "Unseen": lambda action, _: not action.key or (action.before is None and action.after is None),
     "IsNew": lambda action, find: (action.table, action.key) in find.cluster.created,

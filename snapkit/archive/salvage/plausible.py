@@ -38,7 +38,7 @@ def is_plausible(byte: int, packed: memoryview, *, strict: bool = False) -> bool
     return True
 
 
-def is_plausible_begin(byte: int, packed: memoryview, missing: int) -> bool:
+def is_plausible_prefix(byte: int, packed: memoryview, missing: int) -> bool:
     """Whether bytes are a plausible prefix of a record of this type. At most `missing` bytes are truncated.
 
     To read the fields before the end, pad with nils. For example,

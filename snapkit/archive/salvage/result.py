@@ -15,7 +15,7 @@ from snapkit.errors import RecordError
 from snapkit.schema.codec import unpack
 from snapkit.schema.types import BY_BYTE, BY_TABLE, STREAM_ORDER, index_row, record_type
 
-TABLES_SHOWN = 6  # the others are counted
+TABLES_SHOWN = 6  # affected tables that the summary names; it only counts the others
 
 INDEX = BY_TABLE["indexes"].byte
 
@@ -127,7 +127,7 @@ def lost_ranges(damaged: DamagedState, header_end: int, runs: Sequence[RecordRun
         # The types next to the gap are in use, even if the Index table is damaged and omits them.
         types = [byte for byte in _types_between(gap) if byte in (gap.before, gap.after) or byte not in unused]
         tables = tuple(record_type(byte).table for byte in types)
-        ranges.append(LostRange(gap.offset, gap.length, _probable_records(gap.length, types, tallies), tables))
+        ranges.append(LostRange(gap.offset, gap.length, _estimate_records(gap.length, types, tallies), tables))
     return tuple(ranges)
 
 
@@ -193,7 +193,7 @@ def _unused_types(state: memoryview, runs: Sequence[RecordRun]) -> set[int]:
     return {byte for byte in STREAM_ORDER if index_row(BY_BYTE[byte].table) not in written}
 
 
-def _probable_records(length: int, types: Sequence[int], tallies: Mapping[int, TypeCount]) -> int:
+def _estimate_records(length: int, types: Sequence[int], tallies: Mapping[int, TypeCount]) -> int:
     """Estimate the number of records in a gap, from the average size of the recovered records of these types."""
     if not types or length < 2:
         return 0

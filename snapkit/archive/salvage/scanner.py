@@ -12,7 +12,7 @@ import msgpack
 
 from snapkit.archive.model import STATE, Limits
 from snapkit.archive.records import RecordOffsets, has_more_values
-from snapkit.archive.salvage.plausible import is_plausible, is_plausible_begin, record_start_pattern
+from snapkit.archive.salvage.plausible import is_plausible, is_plausible_prefix, record_start_pattern
 from snapkit.errors import LimitError
 
 READ_BYTES = 1024  # bytes fed to msgpack at once
@@ -67,7 +67,7 @@ class Scanner:
         runs = [RecordRun()]  # if the header is damaged
         if header_end := self._header_end():
             runs = [self._run(header_end)]
-        while runs[-1].ending == "damage" and (following := self._next_certain_record(runs[-1].end + 1)) is not None:
+        while runs[-1].ending == "damage" and (following := self._resynchronize(runs[-1].end + 1)) is not None:
             runs.append(self._run(following))
         return runs
 
@@ -98,8 +98,8 @@ class Scanner:
             run.ending = "end"
         except msgpack.OutOfData:
             rest = self._state[run.end + 1 :]
-            self._reader.count += len(rest)  # is_plausible_begin() reads it, too
-            if not self._has_too_many_values(rest) and is_plausible_begin(self._state[run.end], rest, self._missing):
+            self._reader.count += len(rest)  # is_plausible_prefix() reads it, too
+            if not self._has_too_many_values(rest) and is_plausible_prefix(self._state[run.end], rest, self._missing):
                 run.ending = "cut"
         except _DAMAGE:
             pass
@@ -108,33 +108,33 @@ class Scanner:
     def _record_ends(self, offset: int) -> Iterator[int]:
         """Yield the end offset of each record, starting at an offset. Raises one of `_DAMAGE` on damage."""
         unpacker = self._unpacker(offset)
-        begin = offset
+        start = offset
         while unpacker.read_bytes(1):  # the type byte
             unpacker.skip()
             end = offset + unpacker.tell()
-            if end - begin > self._limits.record:
+            if end - start > self._limits.record:
                 raise ValueError("too long")
-            if self._has_too_many_values(self._state[begin + 1 : end]):
+            if self._has_too_many_values(self._state[start + 1 : end]):
                 raise ValueError("too many values")
             yield end
-            begin = end
+            start = end
 
     def _has_too_many_values(self, packed: memoryview) -> bool:
         return len(packed) > self._limits.values and has_more_values(packed, self._limits.values)
 
-    def _next_certain_record(self, offset: int) -> int | None:
-        """Return the next offset at which a record certainly begins: it and the next one pass the strict check."""
+    def _resynchronize(self, offset: int) -> int | None:
+        """Return the next record boundary after damage: two records in a row pass the strict check there."""
         pattern = record_start_pattern()
         # A hostile file can look as if a long record began everywhere. Real damage needs far fewer attempts.
         max_read = 8 * len(self._state) + (64 << 20)
         while self._reader.count < max_read and (match := pattern.search(self._state, offset)):
             offset = match.start()
-            if self._is_certain(offset):
+            if self._is_record_boundary(offset):
                 return offset
             offset += 1
         return None
 
-    def _is_certain(self, offset: int) -> bool:
+    def _is_record_boundary(self, offset: int) -> bool:
         """Whether the next two records pass the strict check, or one up to the end of the state."""
         with suppress(*_DAMAGE):
             for end in islice(self._record_ends(offset), 2):
@@ -146,7 +146,7 @@ class Scanner:
 
     def _unpacker(self, offset: int) -> msgpack.Unpacker:
         """Return a decoder that starts at an offset. Only the most recent one is valid."""
-        self._reader.at = offset
+        self._reader.offset = offset
         max_size = max(self._limits.record, READ_BYTES)
         return msgpack.Unpacker(
             self._reader, read_size=READ_BYTES, raw=True, strict_map_key=False, max_buffer_size=max_size
@@ -158,11 +158,11 @@ class _Reader:
 
     def __init__(self, state: memoryview) -> None:
         self._state = state
-        self.at = 0
+        self.offset = 0
         self.count = 0
 
     def read(self, size: int) -> bytes:
-        chunk = bytes(self._state[self.at : self.at + size])
-        self.at += size
+        chunk = bytes(self._state[self.offset : self.offset + size])
+        self.offset += size
         self.count += size
         return chunk

@@ -11,7 +11,7 @@ from typing import Any
 
 import pandas as pd
 
-from snapkit.fleet.backup import Backup, moment
+from snapkit.fleet.backup import Backup, created_at
 from snapkit.fleet.catalog import Catalog
 from snapkit.fleet.check import check
 from snapkit.fleet.gaps import MAX_TIMES, MIN_GAP, RECENT_INTERVALS, parse_interval
@@ -171,9 +171,9 @@ def gaps_in(
 ) -> pd.DataFrame:
     """Return `gaps()` of some backups."""
     rows = []
-    for cluster_id, dated in series(backup for backup in backups if moment(backup).year < pd.Timestamp.max.year):
+    for cluster_id, dated in series(backup for backup in backups if created_at(backup).year < pd.Timestamp.max.year):
         interval = expected or _interval(dated)
-        good = [(moment(backup), backup.file) for backup in dated if backup.verdict == "ok"]
+        good = [(created_at(backup), backup.file) for backup in dated if backup.verdict == "ok"]
         if interval is None or not good:
             continue
         ends = good if now is None else [*good, (now, "")]
@@ -183,7 +183,7 @@ def gaps_in(
             missing = _not_removed(missing, [time for time, _ in good], interval, keep)
         for (start, before), (end, after) in holes:
             if start in missing:
-                damaged = sum(start < moment(backup) < end for backup in dated)
+                damaged = sum(start < created_at(backup) < end for backup in dated)
                 rows.append((cluster_id, start, end, end - start, interval, missing[start], damaged, before, after))
     return typed_frame(GAPS, rows)
 
@@ -200,7 +200,7 @@ def _not_removed(
 
 
 def _interval(dated: Sequence[Backup]) -> timedelta | None:
-    steps = [after - before for before, after in pairwise(sorted(set(map(moment, dated))))][-RECENT_INTERVALS:]
+    steps = [after - before for before, after in pairwise(sorted(set(map(created_at, dated))))][-RECENT_INTERVALS:]
     return median_high(steps) if len(steps) > 1 else None
 
 

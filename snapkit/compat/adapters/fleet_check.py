@@ -16,7 +16,7 @@ from snapkit.compat.adapters.backups import (
     index_steps_back,
     is_outdated,
 )
-from snapkit.fleet.backup import Backup, moment
+from snapkit.fleet.backup import Backup, created_at
 from snapkit.fleet.check_result import FleetCheck
 from snapkit.fleet.protection import Cluster
 from snapkit.report.findings import SEVERITIES, Report
@@ -96,7 +96,7 @@ def _add_old_keys(lists: dict[str, list[dict[str, Any]]], result: FleetCheck) ->
 
 
 def _gap_rows(cluster: Cluster) -> Iterator[tuple[Any, ...]]:
-    files = {moment(backup): backup.file for backup in cluster.dated}
+    files = {created_at(backup): backup.file for backup in cluster.dated}
     for gap in (gap for gap in cluster.gaps if not gap.open):
         lengths = gap.end - gap.start, cluster.interval
         ends = files.get(gap.start, ""), files.get(gap.end, "")
@@ -141,7 +141,7 @@ def _samples(result: FleetCheck) -> Iterator[tuple[str, Sequence[str], float]]:
         yield "gaps", [cluster_id], gaps[cluster_id]
         cluster = Cluster(cluster_id, tuple(backups), result.now)
         if cluster.dated:
-            yield "newest_timestamp_seconds", [cluster_id], max(map(moment, cluster.dated)).timestamp()
+            yield "newest_timestamp_seconds", [cluster_id], max(map(created_at, cluster.dated)).timestamp()
         if good := cluster.newest_good:
             findings = Counter(finding.severity for finding in good.findings)
             yield from (("newest_good_findings", [cluster_id, level], findings[level]) for level in SEVERITIES)
