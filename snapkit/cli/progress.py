@@ -41,9 +41,16 @@ def writing_to(stream: TextIO, text: str) -> Iterator[None]:
         with paused():
             yield
     else:
-        if stream.isatty() or _is_pipe(stream.fileno()):  # `head` or `less` may print the text at any time
+        if stream.isatty() or _writes_to_pipe(stream):  # `head` or `less` may print the text at any time
             Indicator.current.stop()
         yield
+
+
+def _writes_to_pipe(stream: TextIO) -> bool:
+    try:
+        return _is_pipe(stream.fileno())
+    except OSError:  # a stream without a file descriptor, such as StringIO
+        return False
 
 
 def _is_pipe(descriptor: int) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import os
 import pty
 import select
@@ -9,12 +10,13 @@ import signal
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, redirect_stdout
 
 import pytest
 
+from snapkit.cli.output import echo
 from snapkit.cli.progress import ERASE_LINE, _line
-from snapkit.progress import Status
+from snapkit.progress import Indicator, Status
 
 from ..conftest import ROOT, path_of
 
@@ -86,3 +88,16 @@ def test_the_line_never_wraps(columns: int) -> None:
 
     for title in ("x" * 200, "Reading " + "\N{HIRAGANA LETTER A}" * 30):
         assert cell_len(_line(Status(title, 0.5, "50%, 3 s"), columns)) < columns
+
+
+def test_output_can_be_redirected_to_a_stream_without_a_descriptor() -> None:
+    """A program in a terminal can run a command under `redirect_stdout()`."""
+    captured = io.StringIO()
+    indicator = Indicator(lambda _: None, lambda: False, 0)
+    indicator.start()
+    try:
+        with redirect_stdout(captured):
+            echo("result")
+    finally:
+        indicator.stop()
+    assert captured.getvalue() == "result\n"
