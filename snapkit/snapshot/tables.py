@@ -231,13 +231,14 @@ def decode_objects(array: bytes, convert: Callable[[Any], Any]) -> list[Any]:
 @contextmanager
 def _garbage_collector_paused() -> Iterator[None]:
     """Pause the cycle collector, which would traverse the growing result again and again and find no garbage."""
-    was_enabled = gc.isenabled()
+    if not gc.isenabled():  # the caller or another thread paused it, and will resume it
+        yield
+        return
     gc.disable()
     try:
         yield
     finally:
-        if was_enabled:
-            gc.enable()
+        gc.enable()
 
 
 def decode_column(packed: bytes, field: Field, mask: Mask, place: str = "") -> pa.Array:
