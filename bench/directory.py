@@ -3,7 +3,7 @@
     python -m bench.directory                     # print the results for 1 GB
     python -m bench.directory --write results.md  # and save them
 
-The log repeats a real cluster's week, and there is no saved state, so every entry gets all checks. The damage is a
+The log repeats a real cluster's week, and there is no Raft snapshot, so every entry gets all checks. The damage is a
 branch page of zeros, after which all pages are searched. The files are deleted afterwards.
 """
 

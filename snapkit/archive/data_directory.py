@@ -1,10 +1,10 @@
-"""Finds the files in a server's data directory, and reads its saved states and the addresses of its peers.
+"""Finds the files in a server's data directory, and reads its Raft snapshots and the addresses of its peers.
 
     server/node-id           the server's ID in the Raft configuration
     server/keystore/         the root keys, before Nomad 1.9
     server/serf/snapshot     the gossip addresses of all servers, as a journal
     server/raft/raft.db      the log, or server/raft/wal/
-    server/raft/snapshots/   the saved states
+    server/raft/snapshots/   the Raft snapshots
 
 Source: Nomad's nomad/server.go (setupRaft), hashicorp/raft's file_snapshot.go, and hashicorp/serf's snapshot.go.
 """
@@ -24,7 +24,7 @@ from snapkit.errors import ArchiveError, LimitError, SourceError
 from snapkit.files import open_regular, read_errors
 from snapkit.raftlog.entries import RAFT_DB, WAL
 
-RETAINED = 2  # the number of saved states that a server tries at startup
+RETAINED = 2  # the number of Raft snapshots that a server tries at startup
 MAX_SMALL_FILE = 4 << 20  # the maximum bytes read from node-id, peers.json or Serf's journal
 
 

@@ -60,7 +60,7 @@ def verify(
 ) -> Report:
     """Check in one pass whether a snapshot is valid and would restore.
 
-    For a server's data directory, the last level also checks the Raft log, saved states, keystore and peers.
+    For a server's data directory, the last level also checks the Raft log, Raft snapshots, keystore and peers.
     `Report.server` then reports whether Nomad will start on it.
 
     Args:
@@ -80,7 +80,7 @@ def verify(
         on_records: Called with the type byte and consecutive records of this type while they are read.
         on_snapshot: Called with the opened snapshot if its archive and framing have no errors. This saves a second read
             of the source. The caller must close the snapshot.
-        state_only: For a data directory, check only the newest saved state.
+        state_only: For a data directory, check only the newest Raft snapshot.
 
     Raises:
         SourceError: The source can't be read or decrypted.
@@ -159,7 +159,7 @@ def _verify_directory(
     on_input: Callable[[CheckInput], object] | None,
     target: str,
 ) -> Report:
-    """Return the report on the newest saved state of a data directory, with the findings on the other files.
+    """Return the report on the newest Raft snapshot of a data directory, with the findings on the other files.
 
     `options` and `on_input` apply to the newest state only. If it is damaged, Nomad loads another one.
     """

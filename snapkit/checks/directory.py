@@ -1,6 +1,6 @@
 """Checks a server's data directory: whether Nomad starts on it, what is lost, and what to do next.
 
-At startup, a server loads its keystore, opens its log, and restores the first of its two newest saved states whose
+At startup, a server loads its keystore, opens its log, and restores the first of its two newest Raft snapshots whose
 checksum is valid. Then it reads every entry after that state, and applies it once there is a leader.
 
 Source: Nomad's nomad/server.go and nomad/encrypter.go, and NewRaft() in hashicorp/raft.
@@ -36,7 +36,7 @@ WAL_SINCE = (2, 0)
 
 
 class CheckedState(NamedTuple):
-    """The result of the snapshot checks on a saved state."""
+    """The result of the snapshot checks on a Raft snapshot."""
 
     report: Report
     cluster_id: str = ""
@@ -68,7 +68,7 @@ class DirectoryCheck:
         self._needs_rescue = False
 
     def run(self, check_state: Callable[[Path], CheckedState]) -> tuple[list[Finding], ServerStatus]:
-        """Return the findings and the verdict. `check_state` runs the checks of a snapshot on a saved state."""
+        """Return the findings and the verdict. `check_state` runs the checks of a snapshot on a Raft snapshot."""
         state = check_state(self._loaded.path) if self._loaded else CheckedState(Report("", ()))
         self._check_states(state.report)
         self._check_log()

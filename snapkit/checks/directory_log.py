@@ -26,7 +26,7 @@ _KEY_TABLES = ("root_keys", "root_key_meta")
 
 @dataclass
 class LogSummary:
-    """A log without its entries. From `first_of_type` on, the fields describe the entries after the saved state."""
+    """A log without its entries. From `first_of_type` on, the fields describe the entries after the Raft snapshot."""
 
     runs: list[Run] = field(default_factory=list)  # the intact entries
     terms: dict[int, int] = field(default_factory=dict)  # the term of the last entry of each run, by its index

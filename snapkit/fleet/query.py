@@ -14,7 +14,7 @@ from snapkit.fleet.masked_values import with_masked_literals
 from snapkit.fleet.schema import SNAPSHOT_COLUMNS, require_table, view
 from snapkit.schema.credentials import Mask
 from snapkit.schema.types import TYPES
-from snapkit.snapshot.arrow_frames import to_frame, with_usual_types
+from snapkit.snapshot.arrow_frames import to_frame, with_snapshot_types
 from snapkit.snapshot.extract import EXTRACTED
 
 if TYPE_CHECKING:
@@ -51,7 +51,7 @@ def run_query(connection: Connection, query: str, tables: Sequence[str], mask: M
                 'Example: "SELECT File, count(*) FROM jobs GROUP BY ALL"',
             )
         query = with_masked_literals(connection, query, tables, mask)
-        return to_frame(with_usual_types(connection.sql(query).to_arrow_table()))
+        return to_frame(with_snapshot_types(connection.sql(query).to_arrow_table()))
     except UnicodeEncodeError as error:
         raise SnapshotError("The query is not valid UTF-8", "", "Encode it as UTF-8") from error
     except (duckdb.Error, pa.ArrowException, OverflowError) as error:

@@ -63,7 +63,7 @@ def continuity(runs: Iterable[Run], start: int, lost_end: int | None = None, new
         runs: The intact entries, in ascending order.
         start: The index of the state; 0 for an empty cluster.
         lost_end: As in `Entries`.
-        newest_state: The index of the newest saved state, even if it is damaged. All entries up to it existed.
+        newest_state: The index of the newest Raft snapshot, even if it is damaged. All entries up to it existed.
     """
     reached = last = start
     lost: list[Run] = []

@@ -78,7 +78,7 @@ class RestoreRun:
         self.plan = Plan.from_json(self.begun.plan, str(journal.path))
         options["keystore"] = options.get("keystore") or self.plan.archive.get("keystore")
         options["allow_changes"] = options.get("allow_changes") or self.begun.allow_changes
-        self.safety = journal.find(self.begun.safety)  # the current path of the saved state
+        self.safety = journal.find(self.begun.safety)  # the current path of the safety snapshot
         self.timeout = options.get("timeout", TIMEOUT)
         self.clients = [client]  # with the user's token, and with the one from the backup
         if token_after := options.get("token_after"):

@@ -136,7 +136,7 @@ class Runbook:
             address: The cluster's address. The token comes from NOMAD_TOKEN, or from a prompt.
             backup: A file, a directory, a pattern or a URL. The age identity comes from SNAPKIT_IDENTITY, or a prompt.
             confirm: The first 8 characters of the cluster ID. If it is empty, each write prompts for them.
-            work: The directory for the journal and saved states. Default: `~/snapkit-incidents/DATE-HOST`.
+            work: The directory for the journal and safety snapshots. Default: `~/snapkit-incidents/DATE-HOST`.
             practice: Whether to practice on a served snapshot. Default: only if `address` is empty.
             tls: `ca_cert`, `client_cert`, `client_key` and `server_name`. Default: NOMAD_CACERT and so on.
             keystore: A copy of a server's keystore directory, for backups from before Nomad 1.9.

@@ -60,7 +60,7 @@ def json_value(value: Any) -> Any:
     return value
 
 
-def with_usual_types(table: pa.Table) -> pa.Table:
+def with_snapshot_types(table: pa.Table) -> pa.Table:
     """Return the result of a DuckDB query with the same column types as the tables of a snapshot."""
     for position, column in enumerate(table.schema):
         dtype = column.type

@@ -31,7 +31,7 @@ SALVAGE_FILE = "SALVAGED.txt"  # the salvage report in a directory
 SALVAGE_TABLE = "_snapkit_salvage"  # the same in a database
 
 
-class Shown(TypedDict):
+class MaskOptions(TypedDict):
     """The options that disable masking."""
 
     reveal: bool
@@ -39,7 +39,7 @@ class Shown(TypedDict):
 
 
 #: Writes a table of a snapshot to a file, with or without secrets, and returns the number of rows.
-Write = Callable[[Snapshot, str, Path, Shown], int]
+Write = Callable[[Snapshot, str, Path, MaskOptions], int]
 
 
 class Exported(NamedTuple):
@@ -109,12 +109,12 @@ def export(
         for table in chosen:
             snapshot.columns(table)  # raises an error for a wrong name before anything is written
     file_format = _format_of(target, format)
-    shown = Shown(reveal=reveal, metadata=metadata)
+    masking = MaskOptions(reveal=reveal, metadata=metadata)
     if file_format in _DATABASES:
-        return _to_database(snapshot, chosen, target, file_format, shown, overwrite)
+        return _to_database(snapshot, chosen, target, file_format, masking, overwrite)
     if target.suffix.lower() in _FORMAT_BY_SUFFIX:
-        return _to_file(snapshot, chosen, target, file_format, shown, overwrite)
-    return _to_directory(snapshot, chosen, target, file_format, shown)
+        return _to_file(snapshot, chosen, target, file_format, masking, overwrite)
+    return _to_directory(snapshot, chosen, target, file_format, masking)
 
 
 def _format_of(target: Path, requested: str | None) -> str:
@@ -130,7 +130,7 @@ def _format_of(target: Path, requested: str | None) -> str:
 
 
 def _to_file(
-    snapshot: Snapshot, tables: Sequence[str], target: Path, file_format: str, shown: Shown, overwrite: bool
+    snapshot: Snapshot, tables: Sequence[str], target: Path, file_format: str, masking: MaskOptions, overwrite: bool
 ) -> list[Exported]:
     if len(tables) != 1:
         message = f"A {file_format} file can have one table, and you export {len(tables)}."
@@ -141,13 +141,13 @@ def _to_file(
         raise SnapshotError("The file name must show that the snapshot was salvaged.", str(target), advice)
     refuse_existing(target, overwrite)
     with temporary_name(target) as temporary:
-        rows = _TABLE_FORMATS[file_format](snapshot, tables[0], temporary, shown)
+        rows = _TABLE_FORMATS[file_format](snapshot, tables[0], temporary, masking)
         publish(temporary, target, overwrite)
     return [Exported(tables[0], rows, target)]
 
 
 def _to_directory(
-    snapshot: Snapshot, tables: Sequence[str], target: Path, file_format: str, shown: Shown
+    snapshot: Snapshot, tables: Sequence[str], target: Path, file_format: str, masking: MaskOptions
 ) -> list[Exported]:
     refuse_existing(target, False)
     exported = []
@@ -156,7 +156,7 @@ def _to_directory(
             name = f"{table}.{file_format}"
             path = temporary / name
             path.touch(0o600)
-            exported.append(Exported(table, _TABLE_FORMATS[file_format](snapshot, table, path, shown), target / name))
+            exported.append(Exported(table, _TABLE_FORMATS[file_format](snapshot, table, path, masking), target / name))
         if snapshot.salvage is not None:
             note = temporary / SALVAGE_FILE
             note.touch(0o600)
@@ -166,12 +166,12 @@ def _to_directory(
 
 
 def _to_database(
-    snapshot: Snapshot, tables: Sequence[str], target: Path, file_format: str, shown: Shown, overwrite: bool
+    snapshot: Snapshot, tables: Sequence[str], target: Path, file_format: str, masking: MaskOptions, overwrite: bool
 ) -> list[Exported]:
     refuse_existing(target, overwrite)
     with temporary_name(target) as temporary:
         try:
-            rows = _DATABASES[file_format](snapshot, tables, temporary, shown)
+            rows = _DATABASES[file_format](snapshot, tables, temporary, masking)
         except Exception as error:  # from the database: a table without columns, a duplicate name, a full disk
             if isinstance(error, SnapshotError | OSError):
                 raise
@@ -223,18 +223,18 @@ def _portable(arrow: pa.Table) -> pa.Table:
     return arrow
 
 
-def _csv(snapshot: Snapshot, table: str, path: Path, shown: Shown) -> int:
+def _csv(snapshot: Snapshot, table: str, path: Path, masking: MaskOptions) -> int:
     rows = 0
     with path.open("wb") as file:
-        for number, batch in enumerate(snapshot.arrow_batches(table, **shown)):
+        for number, batch in enumerate(snapshot.arrow_batches(table, **masking)):
             escaped = _portable(sanitize_table(batch))  # in this order, so that base64 keeps a leading +
             pyarrow.csv.write_csv(escaped, file, pyarrow.csv.WriteOptions(include_header=number == 0))
             rows += batch.num_rows
     return rows
 
 
-def _parquet(snapshot: Snapshot, table: str, path: Path, shown: Shown) -> int:
-    schema, batches = _schema_and_batches(snapshot, table, shown)
+def _parquet(snapshot: Snapshot, table: str, path: Path, masking: MaskOptions) -> int:
+    schema, batches = _schema_and_batches(snapshot, table, masking)
     schema = schema.remove_metadata()
     if note := _salvage_note(snapshot):
         schema = schema.with_metadata({"snapkit.salvage": json.dumps(note)})
@@ -246,16 +246,16 @@ def _parquet(snapshot: Snapshot, table: str, path: Path, shown: Shown) -> int:
     return rows
 
 
-def _schema_and_batches(snapshot: Snapshot, table: str, shown: Shown) -> tuple[pa.Schema, Iterator[pa.Table]]:
-    batches = snapshot.arrow_batches(table, **shown)
+def _schema_and_batches(snapshot: Snapshot, table: str, masking: MaskOptions) -> tuple[pa.Schema, Iterator[pa.Table]]:
+    batches = snapshot.arrow_batches(table, **masking)
     first = next(batches)
     return first.schema, chain([first], batches)
 
 
-def _jsonl(snapshot: Snapshot, table: str, path: Path, shown: Shown) -> int:
+def _jsonl(snapshot: Snapshot, table: str, path: Path, masking: MaskOptions) -> int:
     rows = 0
     with path.open("w", encoding="utf-8") as file:
-        for batch in snapshot.arrow_batches(table, **shown):
+        for batch in snapshot.arrow_batches(table, **masking):
             nested = json_columns(batch.schema)
             for record in records(to_frame(batch)):
                 decoded = {name: json.loads(record[name]) for name in nested if record[name] is not None}
@@ -264,19 +264,19 @@ def _jsonl(snapshot: Snapshot, table: str, path: Path, shown: Shown) -> int:
     return rows
 
 
-def _sqlite(snapshot: Snapshot, tables: Sequence[str], path: Path, shown: Shown) -> list[int]:
+def _sqlite(snapshot: Snapshot, tables: Sequence[str], path: Path, masking: MaskOptions) -> list[int]:
     sqlite_utils = _library("sqlite_utils")
     database = sqlite_utils.Database(path)
     try:
         if note := _salvage_note(snapshot):
             database[SALVAGE_TABLE].insert_all({"name": name, "value": value} for name, value in note.items())
-        return [_to_sqlite(database, snapshot, table, shown) for table in tables]
+        return [_to_sqlite(database, snapshot, table, masking) for table in tables]
     finally:
         database.conn.close()
 
 
-def _to_sqlite(database: Any, snapshot: Snapshot, table: str, shown: Shown) -> int:
-    schema, batches = _schema_and_batches(snapshot, table, shown)
+def _to_sqlite(database: Any, snapshot: Snapshot, table: str, masking: MaskOptions) -> int:
+    schema, batches = _schema_and_batches(snapshot, table, masking)
     schema = _without_large_integers(schema, snapshot, table)
     database[table].create({column.name: _sqlite_type(column.type) for column in schema})
     placeholders = ", ".join("?" * len(schema))
@@ -315,7 +315,7 @@ def _unquoted(cell: str | None) -> Any:
     return cell
 
 
-def _duckdb(snapshot: Snapshot, tables: Sequence[str], path: Path, shown: Shown) -> list[int]:
+def _duckdb(snapshot: Snapshot, tables: Sequence[str], path: Path, masking: MaskOptions) -> list[int]:
     duckdb = _library("duckdb")
     rows: list[int] = []
     # DuckDB creates its files with permissions from the umask. Other users can't read them in a temporary directory.
@@ -328,7 +328,7 @@ def _duckdb(snapshot: Snapshot, tables: Sequence[str], path: Path, shown: Shown)
             for table in tables:
                 rows.append(0)
                 statement = f'CREATE TABLE "{table}" AS SELECT * FROM batch'
-                for batch in snapshot.arrow_batches(table, **shown):
+                for batch in snapshot.arrow_batches(table, **masking):
                     connection.register("batch", _portable(batch))
                     connection.execute(statement)
                     connection.unregister("batch")
@@ -345,7 +345,7 @@ def _library(name: str) -> Any:
 
 
 _TABLE_FORMATS: dict[str, Write] = {"csv": _csv, "jsonl": _jsonl, "parquet": _parquet}
-_DATABASES: dict[str, Callable[[Snapshot, Sequence[str], Path, Shown], list[int]]] = {
+_DATABASES: dict[str, Callable[[Snapshot, Sequence[str], Path, MaskOptions], list[int]]] = {
     "sqlite": _sqlite,
     "duckdb": _duckdb,
 }

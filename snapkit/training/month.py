@@ -20,7 +20,7 @@ STATES = {1: "monday", 10: "tuesday", 17: "wednesday", 20: "thursday", 25: "frid
 MISSING = (13, 14)  # the backup host was down
 TRUNCATED = (29, 30)  # its disk was full
 LEAK = 12  # from this night on, evaluations are not garbage-collected
-ROLLED_BACK = (20, 21)  # then somebody restored an older state, so the Raft index falls
+ROLLED_BACK = (20, 21)  # then an operator restored an older state, so the Raft index falls
 
 
 def write_month(folder: str | os.PathLike[str]) -> Path:

@@ -226,7 +226,8 @@ def test_stores_go_on(stored: Path) -> None:
     new = [backup for path, backup in known.items() if path.startswith(str(stored))]
 
     def content(backup: Any) -> tuple[Any, ...]:
-        findings = [finding for finding in backup.findings if finding.check != "archive.mode"]
+        # Stored findings keep the wording of their release.
+        findings = [(each.check, each.severity, each.place) for each in backup.findings if each.check != "archive.mode"]
         return backup.sha256, backup.verdict, backup.created, backup.index, backup.version, backup.tables, findings
 
     assert len(old) == len(new) == 2
