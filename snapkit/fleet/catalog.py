@@ -57,7 +57,7 @@ class LeftOutWarning(UserWarning):
 
     def __init__(self, reasons: Sequence[str]) -> None:
         verb = "are" if len(reasons) > 1 else "is"
-        super().__init__(f"{counted(len(reasons), 'backup')} {verb} omitted. First reason: {reasons[0]}")
+        super().__init__(f"{counted(len(reasons), 'backup')} {verb} left out. First reason: {reasons[0]}")
 
 
 @with_old_attributes

@@ -174,10 +174,11 @@ def reopened_without_its_kernel(lab: Lab, browser, name: str) -> None:
     """Check that the stored notebook has its static part, and is small."""
     assert (lab.folder / name).stat().st_size < 100_000
     notebook = nbformat.read(lab.folder / name, as_version=4)
-    static, widget = notebook.cells[1].outputs
+    # In a slow cell, the progress indicator leaves an output without data.
+    static, widget = (output for output in notebook.cells[1].outputs if output.data)
     assert "Management access" in static.data["text/html"]
     assert widget.data["text/html"] == ""
-    del notebook.cells[1].outputs[1:]  # JupyterLab logs an error for a widget without a model.
+    notebook.cells[1].outputs = [static]  # JupyterLab logs an error for a widget without a model.
     (lab.folder / name).write_text(json.dumps(notebook), encoding="utf-8")
     with lab.page(browser, name) as page:
         expect(page.locator(".snapkit-static").get_by_text("Management access")).to_be_visible()

@@ -168,7 +168,7 @@ def test_several_damaged_backups_are_one_note(tmp_path: Path) -> None:
         written(tmp_path, f"bad{number}.snap", damaged(made()))
     done = run("fleet", "sql", tmp_path, "FROM snapshots")
     assert (done.status, len(done.err.splitlines())) == (0, 1)
-    assert "note: 3 backups are omitted. First reason: " in done.err
+    assert "note: 3 backups are left out. First reason: " in done.err
 
 
 def test_without_duckdb_the_error_says_how_to_install_it(

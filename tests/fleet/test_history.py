@@ -389,7 +389,7 @@ def test_an_unreadable_archive_does_not_look_like_a_deletion(tmp_path: Path) -> 
     write(tmp_path, [{key: {"Name": "gpu", "Description": "a", "Meta": {}}}] * 3, [1, 2, 3])
     middle = tmp_path / f"{HERE[0]}-1.snap"
     middle.write_bytes(middle.read_bytes()[:-40])
-    with pytest.warns(LeftOutWarning, match="1 backup is omitted"):
+    with pytest.warns(LeftOutWarning, match="1 backup is left out"):
         states = Catalog(str(tmp_path)).history("node_pools", "gpu").states
     assert (states["Change"].tolist(), states["Snapshots"].tolist()) == (["existed"], [2])
 

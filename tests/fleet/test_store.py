@@ -320,7 +320,7 @@ def test_a_store_with_another_key_or_format_is_refused(tmp_path: Path) -> None:
 def test_a_damaged_backup_is_left_out_with_a_warning(tmp_path: Path) -> None:
     hourly(tmp_path, 2)
     written(tmp_path, "9.snap", damaged(made(index=9)))
-    with pytest.warns(LeftOutWarning, match=r"1 backup is omitted. First reason: .*9\.snap"):
+    with pytest.warns(LeftOutWarning, match=r"1 backup is left out. First reason: .*9\.snap"):
         assert len(Catalog(str(tmp_path)).sql("FROM snapshots")) == 2
     with pytest.raises(SnapshotError, match=r"No backup can be read\. First error: .*9\.snap"):
         Catalog(str(tmp_path / "9.snap")).sql("FROM snapshots")

@@ -44,7 +44,7 @@ def test_a_catalog_is_the_same_with_any_kind_of_worker(workers: Any, tmp_path: P
     pd.testing.assert_frame_equal(one.backups, other.backups)
     pd.testing.assert_frame_equal(one.findings, other.findings)
     query = "SELECT File, ID, record_id, SecretID FROM nodes ORDER BY ALL"
-    with pytest.warns(UserWarning, match="2 backups are omitted"):
+    with pytest.warns(UserWarning, match="2 backups are left out"):
         pd.testing.assert_frame_equal(one.sql(query), other.sql(query))
 
 

@@ -229,7 +229,7 @@ def test_an_existing_folder_is_never_replaced(opened: Open, tmp_path: Path) -> N
         ("out", {"tables": ["nodes", "job"]}, NotInSnapshotError, "Did you mean jobs"),
         ("no/such/folder/out.csv", {"tables": ["nodes"]}, SourceError, "can't be written"),
         ("no/such/folder/out.duckdb", {}, SourceError, "can't be written"),
-        ("no/such/folder/out", {}, SourceError, "can't be written"),
+        ("no/such/folder/out", {}, SourceError, "is not writable"),
     ],
 )
 def test_a_failed_export_is_explained_and_leaves_no_file(
