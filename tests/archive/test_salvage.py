@@ -347,7 +347,7 @@ def test_each_record_is_found_from_the_one_before(name: str) -> None:
     scanner = Scanner(memoryview(state), len(state), Limits(), True)
     starts = list(accumulate(map(len, whole), initial=1))
     for here, following in pairwise(starts[:60]):
-        assert scanner._next_certain_record(here + 1) == following
+        assert scanner._resynchronize(here + 1) == following
 
 
 # -- raft directories, streams, and sources without any record

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from pathlib import Path
 
 import pytest
@@ -40,7 +41,8 @@ def test_hostile_names_stay_on_their_line(command: str, snapshots: list[Path]) -
     ran = run(name, *files, *options, *(["acl_policies"] if name == "show" else []))
     assert "curl" in ran.out
     assert [c for c in ran.out + ran.err if not c.isprintable() and c != "\n"] == []
-    assert [line for line in ran.out.splitlines() if line.strip().startswith((FORGED, "Next: curl"))] == []
+    # snapkit indents its own lines by at most 5 spaces. A cell further right may wrap at any word.
+    assert re.findall(rf"^ {{0,5}}(?:{re.escape(FORGED)}|Next: curl).*", ran.out, re.MULTILINE) == []
 
 
 def test_rules_are_only_read_from_regular_files(tmp_path: Path) -> None:

@@ -64,7 +64,7 @@ def test_an_export_to_a_folder_on_a_full_disk_names_the_place(tmp_path, monkeypa
     def full(*arguments, **options):
         raise OSError(errno.ENOSPC, "Error writing bytes to file")
 
-    monkeypatch.setattr("pyarrow.parquet.write_table", full)
+    monkeypatch.setattr("pyarrow.parquet.ParquetWriter.write_table", full)
     ran = run("export", MONDAY, tmp_path / "out", "--table", "jobs")
     assert (ran.status, list(tmp_path.iterdir())) == (2, [])
     assert f"{tmp_path}: The file can't be written (No space left on device)" in ran.err

@@ -54,7 +54,7 @@ def test_the_text_is_a_complete_mail(tmp_path: Path) -> None:
         ["prod-eu", "0009.snap", "3", "h", "1", "1", "187", "B"],
     ]
     assert kinds(result) == ["missing", "damaged"]
-    assert "prod-eu: About 1 backup missing between 2026-11-01 04:00 and 2026-11-01 06:00. If retention" in text
+    assert "prod-eu: About 1 backup missing between 2026-11-01 04:00 and 2026-11-01 06:00. If they were" in text
     assert result.status == 1
     document = json.loads(json.dumps(result.to_json()))
     assert [cluster["missing"] for cluster in document["clusters"]] == [0, 1]

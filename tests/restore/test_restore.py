@@ -496,7 +496,7 @@ def test_another_file_is_not_a_plan(content: bytes, tmp_path: Path) -> None:
 def test_without_a_live_state_there_is_no_plan(friday: ServedCluster) -> None:
     with pytest.raises(RestoreError, match="Connection refused"):
         plan(Client(closed_address()), THURSDAY)
-    with pytest.raises(RestoreError, match="cut"):
+    with pytest.raises(RestoreError, match="truncated"):
         plan(client_of(friday), THURSDAY.read_bytes()[:-100])
 
 
@@ -1059,7 +1059,7 @@ def test_a_file_that_is_not_a_journal_is_never_changed(runs: Runs) -> None:
 
 def test_a_moved_archive_can_be_named_again(runs: Runs, killed: Callable[..., int], tmp_path: Path) -> None:
     assert killed(runs, 3, "after") == -9
-    with pytest.raises(PlanChangedError, match="Use the backup"):
+    with pytest.raises(PlanChangedError, match="Use that file"):
         runs.resume(src=path_of("v2.0.5/wednesday"))
     (tmp_path / "moved.snap").write_bytes(THURSDAY.read_bytes())
     assert runs.resume(src=tmp_path / "moved.snap").status == "restored"
