@@ -97,7 +97,7 @@ def test_a_person_finds_who_opened_the_cluster_and_exports_the_finding(lab: Lab,
         expect(viewer.get_by_role("button", name="Back to the list")).to_be_focused()
         page.keyboard.press("Enter")
         viewer.get_by_role("button", name="Add to case").click()
-        expect(viewer.get_by_text(re.compile(r"Entry \d of case.jsonl: Requests without a token"))).to_be_visible()
+        expect(viewer.get_by_text(re.compile(r"Entry \d of case.jsonl: Anonymous requests"))).to_be_visible()
         viewer.get_by_role("button", name="Export case").click()
         viewer.get_by_role("link", name="Open case.html").click()
         expect(page.get_by_role("tab", name="case.html")).to_be_visible()

@@ -8,7 +8,6 @@ import pty
 import select
 import signal
 import subprocess
-import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, redirect_stdout
 
@@ -19,15 +18,15 @@ from snapkit.cli.progress import ERASE_LINE, _line
 from snapkit.progress import Indicator, Status
 
 from ..conftest import ROOT, path_of
+from . import command
 
 
 class Terminal:
     def __init__(self, *arguments: str) -> None:
         self.screen, device = pty.openpty()
-        command = [sys.executable, "-m", "snapkit", *arguments]
         environment = os.environ | {"TERM": "xterm", "PYTHONIOENCODING": "utf-8"}
         self.process = subprocess.Popen(
-            command, stdin=subprocess.PIPE, stdout=device, stderr=device, cwd=ROOT, env=environment
+            command(*arguments), stdin=subprocess.PIPE, stdout=device, stderr=device, cwd=ROOT, env=environment
         )
         os.close(device)
 
