@@ -66,8 +66,9 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
             try:
                 [found] = (above / "runtime").glob("jpserver-*.json")
                 address = json.loads(found.read_text())["url"].rstrip("/")
+                requests.get(f"{address}/api", timeout=60)  # Jupyter writes the file before it listens.
                 break
-            except ValueError:  # The file does not exist yet, or is incomplete.
+            except (ValueError, requests.ConnectionError):  # ValueError: the file is missing or incomplete.
                 assert process.poll() is None, (above / "log").read_text()
                 time.sleep(0.1)
         yield Server(address, folder)
