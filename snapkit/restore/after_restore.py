@@ -22,7 +22,7 @@ from urllib.parse import quote
 from snapkit.analysis.diff.compare import compare
 from snapkit.analysis.diff.result import Changes
 from snapkit.client.client import Client
-from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError, ServerError
+from snapkit.client.cluster_errors import ClusterError, NoLeaderError, PermissionDeniedError, ServerError
 from snapkit.client.result import last_writes
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.progress import phase
@@ -252,11 +252,12 @@ def _variables(client: Client, expected: Snapshot, live: Snapshot) -> Iterator[F
         place = f"variable {namespace}/{path}"
         try:
             client.get(f"/v1/var/{quote(path)}", namespace=namespace)
-        except ServerError as error:
-            yield CHECKS["check.variable"].finding(place, error.message)
         except ClusterError as error:
-            yield CHECKS["check.variable"].finding(place, f"The variable can't be read. {error.message}")
-            return  # without a connection, no other can be read either
+            if not isinstance(error, ServerError) or isinstance(error, NoLeaderError | PermissionDeniedError):
+                # The server did not try to decrypt it, so this says nothing about root keys. Other reads fail too.
+                yield CHECKS["check.unreadable"].finding(place, error.message)
+                return
+            yield CHECKS["check.variable"].finding(place, error.message)
 
 
 def _nodes(client: Client, live: Snapshot, expected: Snapshot, before: Snapshot | None) -> Iterator[Finding]:

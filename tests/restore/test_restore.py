@@ -21,7 +21,13 @@ import snapkit
 from snapkit import Client
 from snapkit.client import connection
 from snapkit.client.client import ApiResponse
-from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError, RestoreUnclearError, ServerError
+from snapkit.client.cluster_errors import (
+    ClusterError,
+    NoLeaderError,
+    PermissionDeniedError,
+    RestoreUnclearError,
+    ServerError,
+)
 from snapkit.errors import NotInSnapshotError, SourceError, TargetExistsError
 from snapkit.report.findings import Report
 from snapkit.report.hash_chain import ChainError
@@ -1139,6 +1145,26 @@ def test_check_finds_variables_that_can_not_be_decrypted() -> None:
     report = checked(TUESDAY_1_8, TUESDAY_1_8)
     assert [f.severity for f in report.finding_list if f.check == "check.variable"] == ["error"] * 3
     assert found(checked(TUESDAY_1_8, TUESDAY_1_8, serve={"keystore": KEYSTORE_1_8}), "check.variable") == []
+
+
+@pytest.mark.parametrize(
+    "failure",
+    [
+        NoLeaderError("Not ready to serve consistent reads", "", "", 500, ""),
+        PermissionDeniedError("Permission denied", "", "", 403, ""),
+        ClusterError("Connection refused"),
+    ],
+)
+def test_check_does_not_blame_root_keys_for_a_failed_request(friday, monkeypatch, failure):
+    get = Client.get
+
+    def failing_get(self, path, **parameters):
+        if path.startswith("/v1/var/"):
+            raise failure
+        return get(self, path, **parameters)
+
+    monkeypatch.setattr(Client, "get", failing_get)
+    assert errors(check(client_of(friday), FRIDAY, timeout=0)) == ["check.unreadable"]
 
 
 def test_check_finds_a_missing_leader_or_state(friday: ServedCluster) -> None:
