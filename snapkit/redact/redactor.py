@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import base64
-import gc
 import json
 import os
 import re
@@ -25,6 +24,7 @@ from snapkit.compat import with_old_attributes
 from snapkit.errors import RecordError, SnapshotError
 from snapkit.files import refuse_existing
 from snapkit.formats import REPLACEMENTS
+from snapkit.memory import gc_paused
 from snapkit.progress import with_progress
 from snapkit.redact.batches import Batch, RecordRedactor, Redacted
 from snapkit.redact.encrypted import EncryptedRecordRedactor
@@ -149,9 +149,7 @@ def redact(
             raise SnapshotError("The snapshot was salvaged from a damaged archive.",
                                 snapshot.meta.source, advice)  # fmt: skip
         redactor = Redactor(snapshot, profile, key, workers, algorithm)
-        if gc.isenabled():
-            stack.callback(gc.enable)
-        gc.disable()  # there are no reference cycles here, and garbage collection would take a tenth of the time
+        stack.enter_context(gc_paused())
         archive.write(target, redactor.meta(), redactor.chunks(new_token, progress), overwrite=overwrite)
         return redactor.result(str(target), new_token)
 

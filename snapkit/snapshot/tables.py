@@ -5,12 +5,10 @@
 
 from __future__ import annotations
 
-import gc
 import json
 import marshal
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
 from dataclasses import dataclass
 from itertools import chain, islice
 from typing import Any
@@ -19,6 +17,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from snapkit.errors import LimitError, RecordError
+from snapkit.memory import gc_paused
 from snapkit.schema.codec import (
     NIL,
     Buffer,
@@ -217,7 +216,7 @@ def decode_objects(array: bytes, convert: Callable[[Any], Any]) -> list[Any]:
     occurrences = Counter(values)
     serialized: dict[bytes, bytes] = {}  # marshal makes deep copies much faster than `copy.deepcopy()`
     objects = []
-    with _garbage_collector_paused():
+    with gc_paused():
         for packed in values:
             if packed in serialized:
                 objects.append(marshal.loads(serialized[packed]))
@@ -226,19 +225,6 @@ def decode_objects(array: bytes, convert: Callable[[Any], Any]) -> list[Any]:
             if occurrences[packed] > 1:
                 serialized[packed] = marshal.dumps(objects[-1])
     return objects
-
-
-@contextmanager
-def _garbage_collector_paused() -> Iterator[None]:
-    """Pause the cycle collector, which would traverse the growing result again and again and find no garbage."""
-    if not gc.isenabled():  # the caller or another thread paused it, and will resume it
-        yield
-        return
-    gc.disable()
-    try:
-        yield
-    finally:
-        gc.enable()
 
 
 def decode_column(packed: bytes, field: Field, mask: Mask, place: str = "") -> pa.Array:
