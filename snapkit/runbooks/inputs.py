@@ -1,42 +1,19 @@
-"""Reads a runbook's inputs: parameters as papermill passes them, and input from prompts."""
+"""Reads a runbook's input from prompts."""
 
 from __future__ import annotations
 
 import getpass
-import re
 import sys
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 
-from snapkit.errors import SnapshotError
+from snapkit.parameters import as_flag as as_flag
+from snapkit.parameters import as_number as as_number
 from snapkit.progress import paused
 from snapkit.restore.plan import CONFIRMATION_LENGTH
 
 _ENTERED_SECRETS: dict[str, str] = {}
-
-
-def as_list(value: str | Iterable[str] | None) -> list[str]:
-    """Return a list parameter. `papermill -p` passes one string, with commas or spaces between the items."""
-    if isinstance(value, str):
-        return re.findall(r"[^,\s]+", value)
-    return [str(item) for item in value or ()]
-
-
-def as_flag(name: str, value: object) -> bool:
-    """Return a boolean parameter. papermill converts only `True` and `False`, and the string `false` is truthy."""
-    word = str(value).strip().lower()
-    if word not in ("true", "yes", "1", "false", "no", "0"):
-        raise SnapshotError(f"The parameter {name} is {value!r:.40}.", "", "Set it to True or False.")
-    return word in ("true", "yes", "1")
-
-
-def as_number(name: str, value: object) -> float:
-    """Return a parameter that is a number and not negative."""
-    with suppress(ValueError):
-        if (number := float(str(value))) >= 0:
-            return number
-    raise SnapshotError(f"The parameter {name} is {value!r:.40}.", "", "Set it to a number, 0 or more.")
 
 
 def confirms(given: object, cluster_id: str) -> bool:

@@ -13,10 +13,10 @@ from snapkit.checks import verify
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, ServerError, TLSError
 from snapkit.client.result import grew_from
+from snapkit.parameters import as_list
 from snapkit.report.text import counted
 from snapkit.restore.peers import write_peers
 from snapkit.restore.preflight_inputs import region_servers
-from snapkit.runbooks.inputs import as_list
 from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.verdict import Code, Table, Verdict
 from snapkit.snapshot import open_snapshot

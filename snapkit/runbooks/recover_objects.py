@@ -10,13 +10,13 @@ from urllib.parse import quote
 import pandas as pd
 
 from snapkit.errors import NotInSnapshotError, SnapshotError
+from snapkit.parameters import as_flag, as_list
 from snapkit.report.html import brief
 from snapkit.report.text import counted, key_text, listed
 from snapkit.restore.impact import effects
 from snapkit.restore.recover import RecoverError, Recovery, recover
 from snapkit.restore.selection import TABLES, TableAndKey, finished_jobs, is_pattern, matching, parse
 from snapkit.restore.workloads import running_jobs
-from snapkit.runbooks.inputs import as_flag, as_list
 from snapkit.runbooks.practice import delete, objects_to_delete
 from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.verdict import Table, Verdict

@@ -14,6 +14,7 @@ from snapkit.checks import verify
 from snapkit.client.cluster_errors import ClusterError, ServerError
 from snapkit.client.result import PAUSE
 from snapkit.errors import SnapshotError
+from snapkit.parameters import as_list
 from snapkit.report.text import counted, key_text, listed
 from snapkit.restore.after_restore import wait_for_connections
 from snapkit.restore.impact import Effect
@@ -22,7 +23,6 @@ from snapkit.restore.options import TIMEOUT
 from snapkit.restore.plan import CONFIRMATION_LENGTH
 from snapkit.restore.restore import Outcome, resume
 from snapkit.restore.workloads import LONG_RUNNING_TYPES, JobKey, Workloads, running_jobs
-from snapkit.runbooks.inputs import as_list
 from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.tokens import Token, management_tokens
 from snapkit.runbooks.verdict import Detail, Table, Verdict

@@ -6,12 +6,12 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from snapkit.archive import RereadableSource, age
+from snapkit.parameters import as_flag, as_list
 from snapkit.report.text import key_text, listed
 from snapkit.restore.impact import effects
 from snapkit.restore.journal import CHANGED_NOTHING, read, state_of
 from snapkit.restore.restore import Plan, apply, plan
 from snapkit.runbooks.backups import Backup
-from snapkit.runbooks.inputs import as_flag, as_list
 from snapkit.runbooks.practice import delete, objects_to_delete
 from snapkit.runbooks.replacing import REPLACE, Replacing, begin_entry, effects_table, newest_journal
 from snapkit.runbooks.runbook import step

@@ -7,11 +7,11 @@ from datetime import timedelta
 
 from snapkit.checks import verify
 from snapkit.client.isolated_server import find_nomad, read_version
+from snapkit.parameters import as_flag, as_number
 from snapkit.report.text import counted, duration_text
 from snapkit.restore.preflight_inputs import RegionServer, oldest_release
 from snapkit.restore.rehearse import Rehearsal, run_rehearsal
 from snapkit.runbooks.backups import filter_by_cluster
-from snapkit.runbooks.inputs import as_flag, as_number
 from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.verdict import Table, Verdict
 

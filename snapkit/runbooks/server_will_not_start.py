@@ -21,12 +21,12 @@ from snapkit.client.isolated_server import find_nomad, read_version
 from snapkit.client.result import grew_from
 from snapkit.errors import SnapshotError
 from snapkit.files import read_errors
+from snapkit.parameters import as_list
 from snapkit.raftlog.boltdb import BoltFile
 from snapkit.report.server_status import RaftPeer, ServerStatus
 from snapkit.report.text import counted
 from snapkit.restore.rebuild import rebuild
 from snapkit.restore.server_files import write_server_directory
-from snapkit.runbooks.inputs import as_list
 from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.verdict import Code, Table, Verdict
 from snapkit.snapshot import open_snapshot
