@@ -117,6 +117,12 @@ exported("sqlite", "SELECT Namespace, ID, Status, Version FROM jobs ORDER BY 1, 
 exported("sqlite", "SELECT json_extract(TaskGroups, '$[0].Count'), SubmitTime FROM jobs WHERE ID = 'web'")
 exported("duckdb", "SELECT JobID, count(*), epoch(max(ModifyTime)) FROM allocs GROUP BY 1 ORDER BY 1")
 stored("SELECT File, Cluster, count(*) FROM allocs GROUP BY ALL ORDER BY ALL")
+snapkit.open("week/friday.snap").tasks[["Namespace", "JobID", "Task", "Driver", "CPU", "MemoryMB"]]
+snapkit.open("week/friday.snap").node_resources
+snapkit.open("week/friday.snap").ports.head(5)
+snapkit.open("week/friday.snap").task_states.groupby("JobID").Restarts.sum().to_frame()
+[[part["title"], part["columns"], part["count"]] for part in cli("week/thursday.snap --json")["json"]["parts"]]
+[row["cells"][:2] for part in cli("week/thursday.snap --json")["json"]["parts"] for row in part["rows"]]
 """.strip().splitlines()
 #: Keys whose values are sentences, or depend on the machine or the version. Only their presence is recorded.
 UNSTABLE = {
