@@ -55,6 +55,7 @@ EVIDENCE = Format("evidence", 2, {1: lambda entries: entries})
 AUDIT = Format("audit")  # the audit log of user writes
 CASE = Format("case")  # the notes about an incident
 JOURNAL = Format("journal")  # the steps of a restore
+TIMELINE = Format("timeline")  # the attempts of a runbook's steps
 PLAN = Format("plan")  # the plan of a restore
 #: The backups in the store of `fleet`. Before version 1, the store was a directory of Parquet files:
 #: `fleet/upgrade.py` converts them. Version 1 has the same tables, but masks other values: see `fleet/old_masks.py`.

@@ -8,8 +8,6 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 
-from snapkit.parameters import as_flag as as_flag
-from snapkit.parameters import as_number as as_number
 from snapkit.progress import paused
 from snapkit.restore.plan import CONFIRMATION_LENGTH
 
@@ -25,14 +23,19 @@ def confirms(given: object, cluster_id: str) -> bool:
     if isinstance(given, str):
         typed = given.strip().lower()
         return len(typed) >= CONFIRMATION_LENGTH and cluster_id.lower().startswith(typed)
+    return is_number_of(given, expected)
+
+
+def is_number_of(given: object, short_id: str) -> bool:
+    """Whether a parameter is the number into which papermill or YAML turns a short ID."""
     if isinstance(given, bool) or not isinstance(given, int | float):
         return False
     conversions: list[Callable[[str], float]] = [float]
-    if expected.startswith("0"):
+    if short_id.startswith("0"):
         conversions += [partial(int, base=8), partial(int, base=0)]
     for convert in conversions:
         with suppress(ValueError):
-            if convert(expected) == given:
+            if convert(short_id) == given:
                 return True
     return False
 

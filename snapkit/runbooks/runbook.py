@@ -5,40 +5,45 @@ A runbook is a subclass of `Runbook`. Each of its steps is a method with `@step`
 
 from __future__ import annotations
 
+import inspect
+import itertools
 import os
 import re
 import textwrap
 import threading
 import time
+import uuid
 import weakref
 from collections.abc import Callable, Iterable, Mapping
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import replace
 from datetime import UTC, datetime
-from functools import cached_property, wraps
+from functools import cached_property, partial, wraps
 from math import inf
 from pathlib import Path
-from typing import TYPE_CHECKING, Concatenate, NoReturn, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Any, Concatenate, NoReturn, ParamSpec, Self, TypeVar
 
 from snapkit.archive import describe
 from snapkit.archive.age import IdentityMissingError
 from snapkit.checks import verify
-from snapkit.client.client import ACLS_DISABLED, Client
-from snapkit.client.cluster_errors import PermissionDeniedError, ServerError
+from snapkit.client.client import Client
 from snapkit.client.connection import parse_address
 from snapkit.errors import SnapshotError, SourceError, as_sentence, suggest
 from snapkit.files import temporary_folder
+from snapkit.parameters import as_flag, as_number, as_path, as_text, expand_home
 from snapkit.progress import phase
 from snapkit.report.findings import Finding, Report
 from snapkit.report.hash_chain import whoami
 from snapkit.report.text import counted, duration_text, format_time
 from snapkit.restore.plan import CONFIRMATION_LENGTH, ConfirmationError
 from snapkit.restore.preflight_inputs import oldest_release, region_servers
-from snapkit.restore.safety_save import unused_path
 from snapkit.runbooks.advice import for_runbook
 from snapkit.runbooks.backups import Backup, filter_by_cluster, newest_first
-from snapkit.runbooks.inputs import as_flag, as_number, ask, ask_secret, confirms, in_notebook, remembered
+from snapkit.runbooks.inputs import ask, ask_secret, confirms, in_notebook, remembered
+from snapkit.runbooks.mode import REAL_PARAMETERS, papermill_parameters, refuse_practice, signs_of_real_run
 from snapkit.runbooks.practice import sample
+from snapkit.runbooks.timeline import FILE_NAME, Entry, Timeline
+from snapkit.runbooks.tokens import has_management_rights
 from snapkit.runbooks.verdict import Detail, StepFailedError, Table, Verdict, findings_table
 from snapkit.snapshot import Snapshot, open_snapshot
 
@@ -72,19 +77,15 @@ def step(
     def decorate(method: Callable[Concatenate[R, P], Verdict]) -> Callable[Concatenate[R, P], Verdict]:
         @wraps(method)
         def run(self: R, /, *args: P.args, **kwargs: P.kwargs) -> Verdict:
-            self.verdicts[title] = Verdict("failed", "The step was interrupted.", practice=self.practice)
-            self._confirmed = ""
-            try:
+            def perform() -> Verdict:
+                if self._practice_by_default:
+                    arguments = inspect.signature(method).bind(self, *args, **kwargs).arguments
+                    refuse_practice(self.target_parameter, filter(arguments.get, REAL_PARAMETERS))
                 if after and (after not in self.verdicts or self.verdicts[after].status == "failed"):
                     self.fail(f'The step "{after}" has not passed.', "Run the cells in order.")
-                with phase(title):
-                    verdict = method(self, *args, **kwargs)
-            except SnapshotError as error:
-                failed = error.verdict if isinstance(error, StepFailedError) else None
-                self.verdicts[title] = self._for_display(failed or Verdict("failed", str(error)))
-                raise _failure(title, self.verdicts[title]) from error
-            self.verdicts[title] = self._for_display(verdict)
-            return self.verdicts[title]
+                return method(self, *args, **kwargs)
+
+            return self.run_step(title, perform)
 
         return run
 
@@ -145,29 +146,122 @@ class Runbook:
         Raises:
             SnapshotError: The parameters are invalid, or leave it unclear whether the run is real.
         """
-        self.address, self.backup = str(address or "").strip(), str(backup or "").strip()
-        self.keystore = Path(keystore).expanduser() if keystore else None
+        self.address = as_text(address)
+        self.backup = as_text(backup)
+        self.keystore = as_path(as_text(keystore)) if keystore else None
         self.identity = os.environ.get("SNAPKIT_IDENTITY") or None
         self.verdicts: dict[str, Verdict] = {}
+        self._timeline = Timeline()
         self._confirm = "" if confirm is None else confirm
-        self._given_work = Path(str(work)).expanduser().absolute() if work else None
+        self._given_work = as_path(as_text(work)).absolute() if work else None
         self._tls = _tls_variables(tls or {})
         self._replacements: dict[str, str] = {}  # for strings that differ between two practice runs
         self._stack = ExitStack()
-        self._confirmed = ""  # the record of the operator's confirmation in the current step
+        self._step = ""  # the title of the current step
+        self._confirmations: list[str] = []  # the records of the operator's confirmations in it
         weakref.finalize(self, _close, self._stack)
-        if practice is None:
-            self.practice = not getattr(self, self.target_parameter)
-            if self.practice and (self._confirm != "" or self.address):
-                advice = f"Set `{self.target_parameter}` for a real run, or set `practice = True`."
-                raise SnapshotError(f"The parameter {self.target_parameter} is empty.", "", advice)
-        else:
-            self.practice = as_flag("practice", practice)
-        if not self.practice and not getattr(self, self.target_parameter):
-            raise SnapshotError(
-                f"A real run needs the parameter {self.target_parameter}.", "", "Set it in the first cell."
-            )
-        self.timeout = 0 if self.practice else as_number("timeout", timeout)
+        has_target = bool(getattr(self, self.target_parameter))
+        self._practice_by_default = practice is None and not has_target
+        self.practice = self._practice_by_default or as_flag("practice", practice)
+        if self._practice_by_default:
+            refuse_practice(self.target_parameter, self._signs_of_real_run())
+        if not self.practice and not has_target:
+            message = f"A real run needs the parameter {self.target_parameter}."
+            raise SnapshotError(message, "", "Set it in the first cell.")
+        seconds = as_number("timeout", timeout)
+        self.timeout = 0 if self.practice else seconds
+
+    @property
+    def _uses_sample(self) -> bool:
+        """Whether a practice run takes the sample, and none of the operator's files."""
+        return not self.backup
+
+    def _signs_of_real_run(self) -> set[str]:
+        """Return the parameters that show that the target was not left empty on purpose."""
+        signs = signs_of_real_run(self.target_parameter, papermill_parameters(), uses_sample=self._uses_sample)
+        is_set = {
+            "address": self.address,
+            "backup": self.backup and self._uses_sample,
+            "confirm": self._confirm != "",
+            "keystore": self.keystore and self._uses_sample,
+        }
+        return signs | set(filter(is_set.get, is_set))
+
+    @classmethod
+    def from_parameters(cls, parameters: Mapping[str, Any]) -> Self:
+        """Create a run from the variables of a notebook, and check the parameters of all steps before the first one.
+
+        Only None selects practice mode or the sample. An empty string, as from an unset shell variable, is refused.
+
+        Raises:
+            SnapshotError: A parameter is invalid, or it is unclear whether the run is real.
+        """
+        constructors = [base.__init__ for base in cls.__mro__ if issubclass(base, Runbook)]
+        names = {name for each in constructors for name in inspect.getfullargspec(inspect.unwrap(each)).kwonlyargs}
+        run = cls(**{name: parameters[name] for name in names & parameters.keys()})
+        if run._practice_by_default:
+            signs = set(filter(parameters.get, REAL_PARAMETERS))
+            if parameters.get(cls.target_parameter) is not None:
+                signs.add(cls.target_parameter)
+            refuse_practice(cls.target_parameter, signs)
+        if run.practice and not run.backup and parameters.get("backup") is not None:
+            raise SnapshotError("The parameter backup is empty.", "", "Set it to a backup, or to None for the sample.")
+        run.check_parameters(parameters)
+        return run
+
+    def check_parameters(self, parameters: Mapping[str, Any]) -> None:
+        """Raise SnapshotError if a parameter would fail a later step. A subclass adds the parameters of its steps."""
+        if self.address and not self.practice:
+            self.client_with("")  # reads the address and the certificates, and sends nothing
+        self._check_keystore()
+
+    def _check_keystore(self) -> None:
+        if self.keystore is not None and not self.keystore.exists():
+            advice = "Set `keystore` to a copy of the directory server/keystore."
+            raise SourceError("The keystore does not exist.", str(self.keystore), advice)
+
+    # -- steps
+
+    def run_step(self, title: str, function: Callable[[], Verdict | str | None]) -> Verdict:
+        """Run a function as a step, which the summary then lists. It also runs in practice mode.
+
+        Args:
+            title: The name of the step.
+            function: Returns `ok(…)`, a text or None if the step has passed. To fail it, it calls `fail(…)` or
+                raises any exception.
+        """
+        record = partial(self._record, uuid.uuid4().hex, self._clock(), title)
+        self._step = title
+        self._confirmations = []
+        record(Verdict("failed", "The step was interrupted."))
+        try:
+            with phase(title):
+                result = function()
+        except SnapshotError as error:
+            failed = error.verdict if isinstance(error, StepFailedError) else None
+            raise _failure(title, record(failed or Verdict("failed", str(error)))) from error
+        except Exception as error:  # Its message may have a secret, such as the arguments of a command.
+            record(Verdict("failed", f"The step raised {type(error).__name__}."))
+            raise
+        return record(result if isinstance(result, Verdict) else self.ok(as_text(result) or "Done."))
+
+    def _record(self, attempt: str, started: str, title: str, verdict: Verdict) -> Verdict:
+        """Keep the verdict of an attempt, and return it as it is displayed."""
+        shown = self._for_display(verdict)
+        self.verdicts[title] = shown
+        if self.keeps_files and not self.practice and self._timeline.file is None:
+            with suppress(SnapshotError):  # The step that needs the work directory reports it.
+                self._timeline.file = self.work / FILE_NAME
+        self._timeline.add(Entry(attempt, started, self._name, title, shown.status, shown.text))
+        return shown
+
+    def _clock(self) -> str:
+        return "" if self.practice else format_time(self.now)
+
+    @property
+    def _name(self) -> str:
+        """The name of the notebook, such as `lost-token`."""
+        return re.sub(r"(?<=.)([A-Z])", r"-\1", type(self).__name__).lower()
 
     # -- verdicts
 
@@ -198,7 +292,7 @@ class Runbook:
                 text = text.replace(old, new)
             return for_runbook(text)
 
-        details = (*verdict.details, self._confirmed) if self._confirmed else verdict.details
+        details = (*verdict.details, *self._confirmations)
         return replace(verdict, details=details, practice=self.practice).reworded(reword)
 
     def require_confirmation(self, change: str, *cluster_ids: str) -> None:
@@ -226,7 +320,11 @@ class Runbook:
             message = f"{question} The confirmation does not match, so nothing was written."
             raise ConfirmationError(message, "", f"If this is the right cluster, confirm with {expected}.")
         method = "at the prompt" if self._confirm == "" else "by the parameter `confirm`"
-        self._confirmed = f"{whoami()} confirmed {method} at {format_time(self.now)} UTC: {question}"
+        confirmed = f"{whoami()} confirmed {method}"
+        clock = self._clock()
+        self._confirmations.append(f"{confirmed} at {clock} UTC: {question}")
+        entry = Entry(uuid.uuid4().hex, clock, self._name, self._step, "confirmed", f"{confirmed}: {question}")
+        self._timeline.add(entry)
 
     # -- the work directory, the backups and the cluster
 
@@ -274,6 +372,7 @@ class Runbook:
 
     def newest_good(self, backups: Iterable[Backup], target: str = "") -> tuple[Backup, Report, Table]:
         """Return the first backup that passes `verify`, its report, and a table of those that were skipped."""
+        self._check_keystore()
         rows = []
         for backup in backups:
             try:
@@ -287,13 +386,17 @@ class Runbook:
             except SourceError as error:
                 rows.append((backup.name, as_sentence(error.message)))
                 continue
-            # A restore removes wrapping, such as a second compression.
-            errors = [f for f in report.finding_list if f.severity == "error" and f.check != "archive.wrapped"]
+            errors = [finding for finding in report.finding_list if self.rules_out(finding)]
             if not errors:
                 return backup, report, Table("Newer backups that were skipped", ("Backup", "Reason"), rows)
             rows.append((backup.name, str(errors[0])))
-        skipped = Table("Backups that were tried", ("Backup", "Reason"), rows)
-        self.fail(f"There is no valid backup. {': '.join(rows[0])}", "Set `backup` to another copy.", skipped)
+        name, reason = rows[0]
+        tried = Table("Backups that were tried", ("Backup", "Reason"), rows)
+        self.fail(f"{name}: {as_sentence(reason)} There is no valid backup.", "Set `backup` to another copy.", tried)
+
+    def rules_out(self, finding: Finding) -> bool:
+        """Whether this runbook can't use a backup with a finding. A restore removes wrapping, such as base64."""
+        return finding.severity == "error" and finding.check != "archive.wrapped"
 
     def open_backup(self, backup: Backup | None = None) -> Snapshot:
         """Open a backup, by default the chosen one. Masks are the same in each run for the sample only."""
@@ -327,15 +430,7 @@ class Runbook:
         """Return a client with the first of these secrets that the cluster accepts as a management token."""
         for secret in secrets:
             client = self.client_with(secret)
-            try:
-                token = client.self_token(stale=True)
-            except PermissionDeniedError:
-                continue
-            except ServerError as error:
-                if "ACL support disabled" in error.body:  # up to Nomad 1.10.0
-                    return client
-                raise
-            if token.get("Type") == "management" or token.get("AccessorID") == ACLS_DISABLED:
+            if has_management_rights(client):
                 return client
         return None
 
@@ -366,10 +461,15 @@ class Runbook:
         if self.practice:
             served = describe(self.backup) if self.backup else "a sample backup"
             text = f"PRACTICE RUN on {served}. No real cluster is contacted."
-            return Verdict("ok", text, (f"For a real run, set `{self.target_parameter}` in the first cell.",), True)
+            return self._practice_verdict(text)
         target = parse_address(self.address).shown if self.target_parameter == "address" else describe(self.backup)
         files = f"The files of this run are in `{self.work}`." if self.keeps_files else ""
         return Verdict("ok", f"REAL RUN on {target}.", (files,))
+
+    def _practice_verdict(self, text: str) -> Verdict:
+        real = f"For a real run, set `{self.target_parameter}` in the first cell."
+        game_day = "To practice on real servers and clients, open `notebooks/training/game-day.ipynb`."
+        return Verdict("ok", text, (f"{real} {game_day}",), True)
 
     @step("Connect")
     def connect(self) -> Verdict:
@@ -378,7 +478,8 @@ class Runbook:
         _, servers = region_servers(self.client)
         self.release = oldest_release(servers)
         with self.client.snapshot() as live:
-            cluster_id, jobs = live.meta.cluster_id, len(live.records("jobs"))
+            cluster_id = live.meta.cluster_id
+            jobs = len(live.records("jobs"))
         if not cluster_id and not self.practice:
             self.fail("The cluster has no ID yet.", "A new leader creates it within seconds. Run this cell again.")
         self.cluster_id = cluster_id or ""
@@ -415,19 +516,21 @@ class Runbook:
         return remaining
 
     def new_file(self, name: str) -> Path:
-        """Return an unused path in the work directory."""
-        return unused_path(self.work / name)
+        """Return an unused path in the work directory. A number goes before all suffixes: `after-2.snap.age`."""
+        stem, dot, suffixes = name.partition(".")
+        numbered = (f"{stem}-{number}{dot}{suffixes}" for number in itertools.count(2))
+        paths = (self.work / each for each in itertools.chain([name], numbered))
+        return next(path for path in paths if not os.path.lexists(path))
 
     def finish(self) -> Verdict:
-        """List the verdicts of all steps, and raise StepFailedError if one failed."""
+        """Show the timeline of all attempts, and raise StepFailedError if the last attempt of a step failed."""
         if "served" in vars(self) and self.served_backup.encrypted:  # The work directory has decrypted states.
             self._stack.close()
-        rows = [(title, verdict.status, verdict.text) for title, verdict in self.verdicts.items()]
-        table = Table("Steps", ("Step", "Verdict", "Result"), rows)
+        table = self._timeline.table(self._name)
         statuses = [verdict.status for verdict in self.verdicts.values()]
         counts = ", ".join(f"{statuses.count(status)} {status}" for status in dict.fromkeys(statuses))
-        text = f"{counted(len(rows), 'step')}: {counts or 'none has run'}."
-        if "failed" in statuses or not rows:
+        text = f"{counted(len(statuses), 'step')}: {counts or 'none has run'}."
+        if "failed" in statuses or not statuses:
             raise _failure("Summary", Verdict("failed", text, (table,), self.practice))
         return Verdict("warning" if "warning" in statuses else "ok", text, (table,), self.practice)
 
@@ -446,6 +549,8 @@ def _tls_variables(tls: Mapping[str, str]) -> dict[str, str]:
         raise SnapshotError(
             "The parameter tls is not a dict.", "", "With papermill, pass it with -y, or set NOMAD_CACERT."
         )
-    for name in tls.keys() - TLS_VARIABLES.keys():
-        raise SnapshotError(f"The parameter tls has no key {name!r:.40}.", "", suggest(str(name), list(TLS_VARIABLES)))
-    return {TLS_VARIABLES[name]: os.path.expanduser(value) for name, value in tls.items() if value}  # noqa: PTH111
+    unknown = sorted(map(str, tls.keys() - TLS_VARIABLES.keys()))
+    if unknown:
+        advice = suggest(unknown[0], list(TLS_VARIABLES))
+        raise SnapshotError(f"The parameter tls has no key {unknown[0]!r:.40}.", "", advice)
+    return {TLS_VARIABLES[name]: expand_home(as_text(value)) for name, value in tls.items() if value}

@@ -64,11 +64,15 @@ class ServerWillNotStart(Runbook):
         self.data_dir = str(data_dir or "").strip()
         super().__init__(**parameters)
 
+    @property
+    def _uses_sample(self) -> bool:
+        return True
+
     def start(self) -> Verdict:
         """Report whether this is a practice run or a real one."""
         if self.practice:
             text = "PRACTICE RUN on a damaged copy of a sample directory. No real cluster is contacted."
-            return Verdict("ok", text, ("For a real run, set `data_dir` in the first cell.",), True)
+            return self._practice_verdict(text)
         return Verdict("ok", f"REAL RUN on {self.data_dir}.", (f"The files of this run are in `{self.work}`.",))
 
     @cached_property

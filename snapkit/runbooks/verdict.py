@@ -13,7 +13,7 @@ from snapkit.report.html import AMBER, BLUE, GREEN, RED, plain, render
 Status: TypeAlias = Literal["ok", "warning", "not tried", "failed"]
 _COLORS = {"ok": GREEN, "warning": AMBER, "not tried": BLUE, "failed": RED}
 OPEN_ROWS = 25  # A longer table starts collapsed.
-MAX_LOCATIONS = 5  # listed in one row of findings
+MAX_FINDINGS = 5  # rows for one check
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,6 +24,7 @@ class Table:
     columns: Sequence[str]
     rows: Sequence[Sequence[object]]
     collapsed: bool = False
+    always_open: bool = False  # even if it is long
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,16 +90,17 @@ class StepFailedError(SnapshotError):
 
 
 def findings_table(title: str, findings: Iterable[Finding], *, collapsed: bool = False) -> Table:
-    """Return errors and warnings as a table, with one row per check and advice."""
+    """Return errors and warnings as a table, with one row for each. The same advice is not repeated."""
     rows = []
     ordered = sorted(findings, key=lambda finding: SEVERITIES.index(finding.severity))
     for kind in by_kind(finding for finding in ordered if finding.severity != "note"):
-        by_advice: dict[str, list[str]] = {}
+        by_advice: dict[str, list[Finding]] = {}
         for finding in kind:
-            by_advice.setdefault(finding.advice, []).append(as_sentence(finding.located, capital=False))
-        for advice, messages in by_advice.items():
-            description = " ".join(messages[:MAX_LOCATIONS]) + (
-                f" And {len(messages) - MAX_LOCATIONS:,} more." if messages[MAX_LOCATIONS:] else ""
-            )
-            rows.append((kind[0].severity, kind[0].check, description, as_sentence(advice)))
+            by_advice.setdefault(finding.advice, []).append(finding)
+        for advice, group in by_advice.items():
+            messages = [as_sentence(finding.located, capital=False) for finding in group[:MAX_FINDINGS]]
+            if len(group) > MAX_FINDINGS:
+                messages.append(f"And {len(group) - MAX_FINDINGS:,} more.")
+            for number, message in enumerate(messages):
+                rows.append((kind[0].severity, kind[0].check, message, "" if number else as_sentence(advice)))
     return Table(title, ("Severity", "Check", "Finding", "Advice"), rows, collapsed)

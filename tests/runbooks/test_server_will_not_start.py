@@ -108,7 +108,7 @@ def test_a_server_rejoins_if_the_others_have_a_leader(tmp_path: Path) -> None:
         until(lambda: "have a leader" in run.check_others().text)
         (command,) = (each.text for each in run.verdicts["Check the other servers"].details if isinstance(each, Code))
         run.rescue(), run.prepare_directory()
-        assert list((tmp_path / "work").glob("*")) == []
+        assert [path.name for path in (tmp_path / "work").iterdir()] == ["timeline.jsonl"]
         subprocess.run(command, shell=True, check=True)
         broken.start()
         wait_for_leader(broken.address)

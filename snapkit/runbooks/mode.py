@@ -1,0 +1,40 @@
+"""Decides whether a run is real or practice. A run that was meant to be real must never pass as practice."""
+
+from __future__ import annotations
+
+import re
+import sys
+from collections.abc import Collection, Iterable
+
+from snapkit.errors import SnapshotError
+
+#: Parameters that make sense in a practice run on the sample. To pass any other to papermill means a real run.
+_PRACTICE_PARAMETERS = {"leaked", "message", "objects", "overwrite", "practice", "timeout", "token_name", "work"}
+#: Parameters of steps that a practice run ignores. To set one means a real run.
+REAL_PARAMETERS = ("allow_plaintext", "max_age_hours", "nomad", "others", "release", "save_to", "servers")
+
+
+def papermill_parameters() -> set[str]:
+    """Return the names of the parameters that papermill has passed to this kernel, including misspelled ones."""
+    shell = sys.modules["IPython"].get_ipython() if "IPython" in sys.modules else None
+    cells = shell.user_ns.get("In", ()) if shell else ()
+    injected = [cell for cell in cells if cell.startswith("# Parameters\n")]
+    return {name for cell in injected for name in re.findall(r"^(\w+) = ", cell, re.MULTILINE)}
+
+
+def signs_of_real_run(target: str, passed: Collection[str], *, uses_sample: bool) -> set[str]:
+    """Return those parameters from papermill that rule out practice, if the parameter `target` is empty."""
+    if uses_sample:
+        return set(passed) - _PRACTICE_PARAMETERS
+    return {target} & set(passed)
+
+
+def refuse_practice(target: str, signs: Iterable[str]) -> None:
+    """Raise an error if there are parameters that show that a real run was meant, although `target` is empty."""
+    names = sorted(signs)
+    if not names:
+        return
+    message = f"The parameter {target} is empty."
+    if target not in names:
+        message = f"The parameter {target} is empty, although the run was given {', '.join(names)}."
+    raise SnapshotError(message, "", f"Set `{target}` for a real run, or set `practice = True`.")
