@@ -5,9 +5,10 @@ from __future__ import annotations
 import inspect
 import os
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
-from functools import wraps
+from functools import partial, wraps
+from itertools import chain, repeat
 from pathlib import Path
 from typing import Any, TypeVar, cast
 
@@ -16,6 +17,7 @@ from snapkit.errors import SnapshotError
 F = TypeVar("F", bound=Callable[..., Any])
 
 _FLAGS = {"": False, "0": False, "false": False, "no": False, "1": True, "true": True, "yes": True}
+_PATH_TYPES = re.compile(r"\b(PathLike|Path|Source|Identity)\b")
 
 
 def as_flag(name: str, value: object) -> bool:
@@ -26,29 +28,6 @@ def as_flag(name: str, value: object) -> bool:
     if word not in _FLAGS:
         raise SnapshotError(f"The parameter {name} is {value!r:.40}.", "", "Set it to True or False.")
     return _FLAGS[word]
-
-
-def check_flags(function: F) -> F:
-    """Decorate a function, so that each argument with the annotation `bool` passes through `as_flag`.
-
-    With the annotation `bool | None`, None stays None.
-    """
-    parameters = inspect.signature(function).parameters.values()
-    flags = {one.name: one.annotation for one in parameters if one.annotation in ("bool", "bool | None")}
-    positional = [one.name for one in parameters if one.kind in (one.POSITIONAL_ONLY, one.POSITIONAL_OR_KEYWORD)]
-
-    def read(name: str, value: object) -> object:
-        if name not in flags or (value is None and flags[name] != "bool"):
-            return value
-        return as_flag(name, value)
-
-    @wraps(function)
-    def call(*args: Any, **kwargs: Any) -> Any:
-        named = map(read, positional, args)
-        keywords = {name: read(name, value) for name, value in kwargs.items()}
-        return function(*named, *args[len(positional) :], **keywords)
-
-    return cast("F", call)
 
 
 def as_number(name: str, value: object) -> float:
@@ -72,10 +51,69 @@ def as_list(value: object) -> list[str]:
 
 
 def expand_home(location: str | os.PathLike[str]) -> str:
-    """Return a path, pattern or URL with a leading `~` expanded. Only a shell does that by itself."""
-    return os.path.expanduser(location)  # noqa: PTH111 - Path would alter a URL, and raise for an unknown user
+    """Return a path, pattern or URL with a leading `~` expanded, unless a file has this very name."""
+    text = os.fspath(location)
+    if not text.startswith("~") or os.path.lexists(text):
+        return text
+    return os.path.expanduser(text)  # noqa: PTH111 - Path would raise for an unknown user
 
 
 def as_path(path: str | os.PathLike[str]) -> Path:
     """Return a local path with a leading `~` expanded."""
     return Path(expand_home(path))
+
+
+def normalize_arguments(function: F, options: Mapping[str, str] | None = None) -> F:
+    """Decorate a public function, so that it receives flags as booleans, and paths with `~` expanded.
+
+    The annotations say which arguments these are. `options` has the annotations of those in `**options`.
+    """
+    parameters = inspect.signature(function).parameters.values()
+    annotations = {one.name: str(one.annotation) for one in parameters} | dict(options or {})
+    readers = {name: read for name, annotation in annotations.items() if (read := _reader(name, annotation))}
+    positional = [one.name for one in parameters if one.kind in (one.POSITIONAL_ONLY, one.POSITIONAL_OR_KEYWORD)]
+    rest = next((one.name for one in parameters if one.kind is one.VAR_POSITIONAL), "")
+
+    def normalized(name: str, value: object) -> object:
+        return readers[name](value) if name in readers else value
+
+    @wraps(function)
+    def call(*args: Any, **kwargs: Any) -> Any:
+        names = chain(positional, repeat(rest))
+        keywords = {name: normalized(name, value) for name, value in kwargs.items()}
+        return function(*map(normalized, names, args), **keywords)
+
+    return cast("F", call)
+
+
+def _reader(name: str, annotation: str) -> Callable[[object], object] | None:
+    if annotation == "bool":
+        return partial(as_flag, name)
+    if annotation.startswith("bool | "):
+        return partial(_flag_or_other, name, annotation)
+    if _PATH_TYPES.search(annotation):
+        return _with_home
+    return None
+
+
+def _flag_or_other(name: str, annotation: str, value: object) -> object:
+    """Read an argument that is a flag or something else, such as `bool | None` or `bool | Literal['suspect']`."""
+    if value is None:
+        return None if "None" in annotation else False
+    if isinstance(value, str):
+        is_literal = repr(value) in annotation
+        if is_literal or (annotation == "bool | str" and as_text(value).lower() not in _FLAGS):
+            return value
+    elif isinstance(value, Collection) and "Collection" in annotation:
+        return value
+    return as_flag(name, value)
+
+
+def _with_home(value: object) -> object:
+    if isinstance(value, str):
+        return expand_home(value)
+    if isinstance(value, Path):
+        return as_path(value)
+    if isinstance(value, list | tuple):
+        return [_with_home(item) for item in value]
+    return value

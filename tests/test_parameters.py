@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from pathlib import Path
+from typing import Literal
 
 import numpy as np
 import pytest
 
 import snapkit
-from snapkit.parameters import as_flag, as_list, as_path, check_flags, expand_home
+from snapkit.parameters import as_flag, as_list, as_path, expand_home, normalize_arguments
 
 
 @pytest.mark.parametrize("value", [False, np.False_, None, "", " ", 0, "0", "false", "FALSE", "No", "no\r\n"])
@@ -27,13 +28,18 @@ def test_any_other_flag_is_an_error(value):
         as_flag("reveal", value)
 
 
-def test_check_flags_converts_only_booleans():
-    @check_flags
-    def function(text: str, first: bool, *more: str, second: bool = True, third: bool | None = True):
-        return text, first, more, second, third
+@normalize_arguments
+def function(text: str, flag: bool, *more: Path, maybe: bool | None = True, mode: bool | Literal["some"] = False):
+    return text, flag, more, maybe, mode
 
-    assert function("no", "no", "no", second=None, third=None) == ("no", False, ("no",), False, None)
-    assert function("", first="yes", third="no") == ("", True, (), True, False)
+
+def test_the_annotations_say_what_is_normalized(monkeypatch, tmp_path):
+    monkeypatch.setenv("HOME", str(tmp_path))
+    given = function("~", "no", "~/a", Path("~"), maybe=None, mode="some")
+    assert given == ("~", False, (f"{tmp_path}/a", tmp_path), None, "some")
+    assert function("no", flag=None, maybe="no", mode="YES") == ("no", False, (), False, True)
+    with pytest.raises(snapkit.SnapshotError, match="mode"):
+        function("", True, mode="soem")
 
 
 @pytest.mark.parametrize(

@@ -11,11 +11,11 @@ import os
 import re
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
-from pathlib import Path
 from typing import IO, Any, TypeAlias
 
 from snapkit.archive.pipes import Consumer, stream_from
 from snapkit.errors import ArchiveError, SnapshotError, SourceError, requires
+from snapkit.parameters import as_path
 from snapkit.text_files import decode
 
 #: The path of an age identity file or SSH private key, or its text. It decrypts files.
@@ -227,7 +227,7 @@ def _lines(text: str) -> Iterator[tuple[int, str]]:
 def _read_text(path: str, error_type: type[SnapshotError], advice: str) -> str:
     """Return the content of a text file, or raise an error of this type."""
     try:
-        content = Path(path).read_bytes()
+        content = as_path(path).read_bytes()
     except (OSError, ValueError) as error:
         reason = getattr(error, "strerror", None) or error
         raise error_type(f"The file can't be read ({reason}).", path, advice) from error

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 from snapkit.errors import SnapshotError, requires
 from snapkit.files import atomic
+from snapkit.parameters import normalize_arguments
 from snapkit.report.html import escaped, plain
 
 if TYPE_CHECKING:
@@ -79,6 +80,7 @@ class Chart:
         attributes = f'role="img" aria-label="{escaped(self._title)}" viewBox="{box}" style="{size}"'
         return f"<svg {attributes}>{_NOT_INLINE.sub('', content)}"
 
+    @normalize_arguments
     def save(self, path: str | os.PathLike[str], *, overwrite: bool = False) -> None:
         """Write the chart to a `.svg` or `.png` file.
 

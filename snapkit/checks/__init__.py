@@ -26,6 +26,7 @@ from snapkit.checks.source_pass import read_source
 from snapkit.checks.subject import CheckInput
 from snapkit.compat import with_old_arguments
 from snapkit.errors import SnapshotError
+from snapkit.parameters import normalize_arguments
 from snapkit.progress import with_progress
 from snapkit.report.findings import MORE_FINDINGS, SEVERITIES, Finding, Report
 from snapkit.schema.types import releases
@@ -40,6 +41,7 @@ MAX_COUNTED = 1_000_000  # the maximum further findings counted per check
 
 @with_old_arguments
 @with_progress("Verifying")
+@normalize_arguments
 def verify(
     src: Source,
     target: str | None = None,

@@ -59,6 +59,7 @@ from snapkit.client.transfer import (
 from snapkit.compat import with_old_attributes
 from snapkit.errors import SnapshotError, SourceError, as_sentence
 from snapkit.files import closed_on_error, publish, refuse_existing, temporary_name
+from snapkit.parameters import normalize_arguments
 from snapkit.progress import with_progress
 
 if TYPE_CHECKING:
@@ -103,6 +104,7 @@ class Client:
     The arguments `address` (without credentials), `region`, `namespace` and `timeout` are attributes, too.
     """
 
+    @normalize_arguments
     def __init__(
         self,
         address: str = DEFAULT_ADDRESS,
@@ -217,6 +219,7 @@ class Client:
     # -- snapshots
 
     @with_progress("Saving")
+    @normalize_arguments
     def save(
         self,
         path: str | os.PathLike[str] | None = None,
@@ -298,6 +301,7 @@ class Client:
         return replace(saved, path=shown)
 
     @with_progress("Fetching the live state")
+    @normalize_arguments
     def snapshot(
         self, *, stale: bool = False, key: bytes | str | None = None, progress: Progress | None = None
     ) -> Snapshot:
@@ -357,6 +361,7 @@ class Client:
             raise
 
     @with_progress("Restoring")
+    @normalize_arguments
     def restore(
         self,
         src: Source,
@@ -569,6 +574,7 @@ class Client:
         """Return the health of the servers. Nomad sends it with status 429 if one of them is unhealthy."""
         return cast("dict[str, Any]", self._request("GET", "/v1/operator/autopilot/health", {}, accept=(429,)).value)
 
+    @normalize_arguments
     def self_token(self, *, reveal: bool = False, stale: bool = False) -> dict[str, Any]:
         """Return this client's ACL token. Its SecretID is masked unless `reveal` is set.
 

@@ -19,6 +19,7 @@ from snapkit.fleet.clusters import SHORT_ID, misplaced, names_by_id, usually_sha
 from snapkit.fleet.keys import has_unlisted_keys, key_of, keys_in, missing_keys, needs_kms
 from snapkit.fleet.protection import Cluster, decide
 from snapkit.fleet.retention import Keep
+from snapkit.parameters import normalize_arguments
 from snapkit.progress import with_progress
 from snapkit.report.findings import Severity, at_or_above
 from snapkit.report.text import counted, duration_text, format_time, listed
@@ -28,6 +29,7 @@ FAST_GROWTH = 0.2  # weekly growth, as a fraction of the state, above which the 
 
 
 @with_progress("Checking backups")
+@normalize_arguments
 def check(
     catalog: Catalog,
     *,

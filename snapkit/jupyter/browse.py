@@ -16,6 +16,7 @@ from snapkit.fleet.catalog import Catalog
 from snapkit.jupyter.browser import Browser, TableBrowser, snapshot_of
 from snapkit.overview.case import DEFAULT as CASE_FILE
 from snapkit.overview.case import Case
+from snapkit.parameters import normalize_arguments
 from snapkit.report.findings import Report
 from snapkit.restore.restore import Plan
 from snapkit.snapshot import Snapshot
@@ -34,6 +35,7 @@ ACCEPTED = (
 
 
 @with_old_arguments
+@normalize_arguments
 def browse(
     x: Any,
     *others: Any,

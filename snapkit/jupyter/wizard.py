@@ -25,6 +25,7 @@ from snapkit.compat import with_old_arguments
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.jupyter.browser import Browser
 from snapkit.jupyter.widgets import button, field, hide_static, ipywidgets, prose, set_visible, stack, strip
+from snapkit.parameters import normalize_arguments
 from snapkit.report.html import AMBER, BLUE, GREEN, RED, brief, escaped
 from snapkit.report.text import counted, duration_text
 from snapkit.restore.journal import JournalEntry, read
@@ -68,6 +69,7 @@ class RestoreWizard(Browser):
     """
 
     @with_old_arguments
+    @normalize_arguments
     def __init__(
         self,
         client: Client,

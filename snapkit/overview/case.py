@@ -22,6 +22,7 @@ from snapkit.errors import SnapshotError
 from snapkit.files import atomic
 from snapkit.formats import CASE
 from snapkit.overview.health import failure_reason
+from snapkit.parameters import normalize_arguments
 from snapkit.report.evidence import describe_file, refuse_folder_of
 from snapkit.report.hash_chain import Chain, ChainWriter, read_chain, whoami
 from snapkit.report.html import brief, page, plain, render
@@ -81,6 +82,7 @@ class Case:
         path: The file.
     """
 
+    @normalize_arguments
     def __init__(self, path: str | os.PathLike[str] = DEFAULT) -> None:
         self.path = Path(path)
 
@@ -175,6 +177,7 @@ class Case:
         files = [(name, file, _state(file)) for name, file in self._files().items()]
         return render("case.html", entries=chain.lines, files=files, newest="".join(chain.hashes[-1:]))
 
+    @normalize_arguments
     def save(self, path: str | os.PathLike[str], *, overwrite: bool = False) -> None:
         """Write the page to a file, which can't be in the directory of a snapshot either.
 

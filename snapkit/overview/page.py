@@ -20,6 +20,7 @@ from snapkit.compat import with_old_arguments
 from snapkit.errors import SnapshotError
 from snapkit.files import atomic
 from snapkit.overview.sections import ROWS, CheckedSource, Section, SectionWriter
+from snapkit.parameters import normalize_arguments
 from snapkit.report.findings import Report
 from snapkit.report.html import brief, escaped, page, plain
 from snapkit.snapshot import Snapshot, open_snapshot
@@ -91,6 +92,7 @@ class Handout:
             "bytes": len(self._html),
         }
 
+    @normalize_arguments
     def save(self, path: str | os.PathLike[str], *, overwrite: bool = False) -> None:
         """Write the page to a file, atomically, with permissions 0600.
 
@@ -103,6 +105,7 @@ class Handout:
 
 
 @with_old_arguments
+@normalize_arguments
 def handout(
     a: Source,
     *later: Source | None,

@@ -25,6 +25,7 @@ from snapkit.errors import RecordError, SnapshotError
 from snapkit.files import refuse_existing
 from snapkit.formats import REPLACEMENTS
 from snapkit.memory import gc_paused
+from snapkit.parameters import normalize_arguments
 from snapkit.progress import with_progress
 from snapkit.redact.batches import Batch, RecordRedactor, Redacted
 from snapkit.redact.encrypted import EncryptedRecordRedactor
@@ -101,6 +102,7 @@ class Redaction:
 
 
 @with_progress("Redacting")
+@normalize_arguments
 def redact(
     src: Source | Snapshot,
     target: str | os.PathLike[str],

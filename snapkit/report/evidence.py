@@ -25,6 +25,7 @@ from snapkit.compat import with_old_arguments
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.files import read_errors
 from snapkit.formats import EVIDENCE
+from snapkit.parameters import normalize_arguments
 from snapkit.report import evidence_folder
 from snapkit.report.findings import Report, Severity
 from snapkit.report.hash_chain import (
@@ -80,6 +81,7 @@ class EvidenceProblem:
 
 
 @with_old_arguments
+@normalize_arguments
 def record(
     reports: Iterable[Report],
     path: str | os.PathLike[str],
@@ -246,6 +248,7 @@ def _file_state(status: os.stat_result) -> tuple[int, int]:
 
 
 @with_old_arguments
+@normalize_arguments
 def check(
     path: str | os.PathLike[str], *, anchor: str | None = None
 ) -> tuple[Sequence[EvidenceProblem], EvidenceEntry]:

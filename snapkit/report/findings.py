@@ -15,6 +15,7 @@ from xml.etree import ElementTree as ET
 from snapkit.archive import Member
 from snapkit.compat import with_old_arguments, with_old_attributes
 from snapkit.errors import as_sentence
+from snapkit.parameters import normalize_arguments
 from snapkit.report.frames import typed_frame
 from snapkit.report.html import page as html_page
 from snapkit.report.html import plain, render
@@ -234,6 +235,7 @@ class Report:
         }
 
     @with_old_arguments
+    @normalize_arguments
     def to_text(self, *, details: bool = True, hint: str = "") -> str:
         """Return the report for a terminal: the verdict, then the findings.
 

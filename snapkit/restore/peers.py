@@ -7,9 +7,11 @@ from collections.abc import Mapping
 
 from snapkit.errors import SnapshotError
 from snapkit.files import atomic
+from snapkit.parameters import normalize_arguments
 from snapkit.snapshot.from_raft_directory import peers_json
 
 
+@normalize_arguments
 def write_peers(path: str | os.PathLike[str], servers: Mapping[str, str], *, overwrite: bool = False) -> str:
     """Write a `peers.json` in which these servers are the voters, and return its content.
 

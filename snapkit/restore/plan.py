@@ -19,6 +19,7 @@ from snapkit.client.client import Client
 from snapkit.errors import SnapshotError, SourceError, as_sentence
 from snapkit.files import atomic
 from snapkit.formats import PLAN
+from snapkit.parameters import normalize_arguments
 from snapkit.progress import phase
 from snapkit.report.findings import Finding, Report, fragment
 from snapkit.report.frames import typed_frame
@@ -103,6 +104,7 @@ class Plan:
     def __repr__(self) -> str:
         return plain(f"<Plan {self.id[:12]}: {self.archive['source']} into {self.live['address']}: {self.summary}>")
 
+    @normalize_arguments
     def to_text(self, *, details: bool = False) -> str:
         """Return the plan as text: blocking errors, warnings, then the changes.
 
@@ -192,6 +194,7 @@ class Plan:
             "report": self.report.to_json(),
         }
 
+    @normalize_arguments
     def save(self, path: str | os.PathLike[str], *, overwrite: bool = False) -> None:
         """Write the plan to a file, as JSON.
 
@@ -203,6 +206,7 @@ class Plan:
             file.write(json.dumps(self.to_json(), indent=1).encode() + b"\n")
 
     @classmethod
+    @normalize_arguments
     def load(cls, path: str | os.PathLike[str]) -> Plan:
         """Read a plan from a file.
 

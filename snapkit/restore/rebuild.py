@@ -28,6 +28,7 @@ from snapkit.checks.directory_log import malformed
 from snapkit.client.isolated_server import IsolatedServer, find_nomad
 from snapkit.errors import ArchiveError, RecordError, SnapshotError, SourceError, as_sentence
 from snapkit.files import refuse_existing, temporary_folder
+from snapkit.parameters import normalize_arguments
 from snapkit.progress import with_progress
 from snapkit.raftlog.boltdb import TOO_BUSY
 from snapkit.raftlog.continuity import Continuity, continuity, runs_of
@@ -57,6 +58,7 @@ class RebuiltState:
 
 
 @with_progress("Reading")
+@normalize_arguments
 def rebuild(
     source: str | os.PathLike[str],
     target: str | os.PathLike[str],

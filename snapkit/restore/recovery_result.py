@@ -13,6 +13,7 @@ import pandas as pd
 from snapkit.analysis.records.changed_fields import noun
 from snapkit.compat import with_old_attributes
 from snapkit.errors import SnapshotError, as_sentence
+from snapkit.parameters import normalize_arguments
 from snapkit.report.frames import typed_frame
 from snapkit.report.html import plain, render
 from snapkit.report.text import counted, listed
@@ -97,6 +98,7 @@ class Recovery:
         dtypes = {"Table": "str", "Target": "object", "Path": "str", "Live": "object", "Written": "object"}
         return typed_frame(dtypes, rows)
 
+    @normalize_arguments
     def tokens(self, *, reveal: bool = False) -> pd.DataFrame:
         """Return the tokens that were created. Nomad gives each a new AccessorID and secret.
 

@@ -24,6 +24,7 @@ from snapkit.client.cluster_errors import RestoreUnclearError, ServerError
 from snapkit.client.isolated_server import IsolatedServer
 from snapkit.errors import SourceError
 from snapkit.files import memory_folder
+from snapkit.parameters import normalize_arguments
 from snapkit.report.findings import Finding, findings_frame
 from snapkit.report.text import counted, size_text
 from snapkit.restore.preflight import limit_findings
@@ -73,6 +74,7 @@ class Rehearsal:
         return findings_frame(self.findings)
 
 
+@normalize_arguments
 def rehearse(
     src: Source,
     *,
@@ -86,6 +88,7 @@ def rehearse(
     return list(rehearsal.findings)
 
 
+@normalize_arguments
 def run_rehearsal(
     src: Source | Snapshot,
     *,

@@ -26,6 +26,7 @@ from snapkit.arguments import check_arguments
 from snapkit.compat import with_old_attributes
 from snapkit.errors import SnapshotError, requires
 from snapkit.files import closed_on_error
+from snapkit.parameters import normalize_arguments
 from snapkit.progress import paused
 from snapkit.report.text import format_time
 from snapkit.server.api.core import Server, Session
@@ -66,6 +67,7 @@ class ServedCluster(Site):
         days: The point-in-time states that the web UI can switch between; None if there is only one.
     """
 
+    @normalize_arguments
     def __init__(
         self,
         source: Source | Sequence[Source],
@@ -171,6 +173,7 @@ class ServedCluster(Site):
         if self.web_ui is not None:
             self.web_ui.close()
 
+    @normalize_arguments
     def ui(self, source: str | os.PathLike[str] | None = None) -> WebUILink:
         """Open Nomad's web UI for this cluster, and return a link that logs in once. JupyterLab shows the UI itself.
 

@@ -19,6 +19,7 @@ import pyarrow.parquet
 
 from snapkit.errors import SnapshotError, requires
 from snapkit.files import publish, refuse_existing, temporary_folder, temporary_name
+from snapkit.parameters import normalize_arguments
 from snapkit.progress import phase
 from snapkit.report.frames import KEY_TEXT
 from snapkit.report.spreadsheets import sanitize_table
@@ -67,6 +68,7 @@ def records(frame: pd.DataFrame) -> Iterator[dict[str, Any]]:
 
 
 @phase("Exporting")
+@normalize_arguments
 def export(
     snapshot: Snapshot,
     target: str | Path,

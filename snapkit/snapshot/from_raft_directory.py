@@ -13,6 +13,7 @@ import pandas as pd
 
 from snapkit import archive
 from snapkit.errors import SnapshotError
+from snapkit.parameters import normalize_arguments
 from snapkit.report.text import duration_text
 from snapkit.snapshot import Snapshot
 
@@ -48,6 +49,7 @@ class WrittenRaftSnapshot:
         )
 
 
+@normalize_arguments
 def write_raft_snapshot(
     snapshot: Snapshot, target: str | os.PathLike[str], *, overwrite: bool = False, now: datetime | None = None
 ) -> WrittenRaftSnapshot:

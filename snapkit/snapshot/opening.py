@@ -18,6 +18,7 @@ from snapkit.archive.spool import Spool
 from snapkit.arguments import check_arguments
 from snapkit.errors import ArchiveError, LimitError, RecordError, SnapshotError, SourceError
 from snapkit.files import closed_on_error
+from snapkit.parameters import normalize_arguments
 from snapkit.progress import with_progress
 from snapkit.schema.codec import Mask
 from snapkit.snapshot.secrets import masker
@@ -25,6 +26,7 @@ from snapkit.snapshot.snapshot import Snapshot
 
 
 @with_progress("Reading")
+@normalize_arguments
 def open_snapshot(
     source: Source,
     *,

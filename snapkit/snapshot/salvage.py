@@ -6,11 +6,13 @@ import os
 from typing import Any
 
 from snapkit import archive
+from snapkit.parameters import normalize_arguments
 from snapkit.schema.codec import pick
 from snapkit.schema.types import TIME_TABLE
 from snapkit.snapshot import Snapshot
 
 
+@normalize_arguments
 def write_salvaged(snapshot: Snapshot, target: str | os.PathLike[str], *, overwrite: bool = False) -> None:
     """Write the records of a salvaged snapshot as a new archive with correct checksums.
 

@@ -19,6 +19,7 @@ from snapkit.archive.salvage import Salvage
 from snapkit.archive.spool import Spool
 from snapkit.compat import with_old_arguments, with_old_attributes
 from snapkit.errors import AmbiguousError, NotInSnapshotError, RecordError, suggest
+from snapkit.parameters import normalize_arguments
 from snapkit.report.frames import typed_frame
 from snapkit.report.html import render
 from snapkit.report.text import format_time
@@ -237,6 +238,7 @@ class Snapshot:
 
     _ipython_key_completions_ = _table_names  # IPython completes `snap["` with them
 
+    @normalize_arguments
     def table(
         self, table: str, columns: Sequence[str] | None = None, *, reveal: bool = False, metadata: bool = False
     ) -> pd.DataFrame:
@@ -323,6 +325,7 @@ class Snapshot:
             return list(_flat_tables()[table].frame(lambda _: (), None).columns)
         return self._rows(table, ()).key_and_all_columns()
 
+    @normalize_arguments
     def arrow(self, table: str, *, nested: bool = False, reveal: bool = False, metadata: bool = False) -> pa.Table:
         """Return the records of one type as an Arrow table. The key fields are columns.
 
@@ -346,6 +349,7 @@ class Snapshot:
         rows = self._rows(table, names)
         return rows.arrow(self._column_names(rows, names), self._mask_unless(reveal, metadata))
 
+    @normalize_arguments
     def arrow_batches(self, table: str, *, reveal: bool = False, metadata: bool = False) -> Iterator[pa.Table]:
         """Yield `arrow(table, nested=True)` in batches of a few megabytes. There is at least one batch."""
         if table_type(table) is None and table in _flat_tables():
@@ -409,6 +413,7 @@ class Snapshot:
 
     # -- single objects
 
+    @normalize_arguments
     def get(self, table: str, *key: Any, reveal: bool = False, metadata: bool = False) -> Any:
         """Return one complete object, as Nomad's JSON API does.
 
@@ -472,6 +477,7 @@ class Snapshot:
             if each.get("Name") == parts[-1] and key[:-1] == parts[:-1]:
                 yield key
 
+    @normalize_arguments
     def at(self, table: str, position: int, *, reveal: bool = False, metadata: bool = False) -> Any:
         """Return one complete object by its row in `table()`. Use this if the table has no key, or has a key twice.
 
@@ -494,6 +500,7 @@ class Snapshot:
             return self._json(self._record_numbers(table)[position], self._mask_unless(reveal, metadata))
         raise NotInSnapshotError(f"Table {table} has no row {position:,}.")
 
+    @normalize_arguments
     def objects(
         self,
         table: str,
@@ -617,6 +624,7 @@ class Snapshot:
 
     # -- variables and root keys
 
+    @normalize_arguments
     def unlock(self, keystore: str | os.PathLike[str] | None = None) -> pd.DataFrame:
         """Decrypt all variables.
 
@@ -636,6 +644,7 @@ class Snapshot:
         """
         return unlock(self, keystore)
 
+    @normalize_arguments
     def keyring(self, keystore: str | os.PathLike[str] | None = None, now: datetime | None = None) -> pd.DataFrame:
         """List the root keys that exist or are needed, with their state and their uses. Key material is never shown.
 
@@ -691,6 +700,7 @@ class Snapshot:
     # -- search
 
     @with_old_arguments
+    @normalize_arguments
     def search(
         self,
         pattern: str | bytes | Pattern,
@@ -741,6 +751,7 @@ class Snapshot:
         )
         return typed_frame({"Table": "str", "Key": "object", "Path": "str", "Context": "str"}, hits)
 
+    @normalize_arguments
     def hits(
         self,
         pattern: str | bytes | Pattern,

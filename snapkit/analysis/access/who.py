@@ -25,6 +25,7 @@ from snapkit.analysis.access.scopes import listed, required_right, short
 from snapkit.archive import Source
 from snapkit.compat import with_old_arguments
 from snapkit.errors import NotInSnapshotError, SnapshotError
+from snapkit.parameters import normalize_arguments
 from snapkit.report.frames import TIME, typed_frame
 from snapkit.schema.types import BY_TABLE
 from snapkit.snapshot import Snapshot, enter_snapshot
@@ -111,6 +112,7 @@ def rights(snapshot: Snapshot, kind: str = ANONYMOUS, id: str = "", *, now: date
     return typed_frame(("Scope", "Name", "Path", "Rule", "Capability", "Policy", "Via", "Problem"), rows)
 
 
+@normalize_arguments
 def rights_changes(
     before: Snapshot, after: Snapshot, subjects: Iterable[tuple[str, str]] | None = None, *, fold: bool = False
 ) -> pd.DataFrame:

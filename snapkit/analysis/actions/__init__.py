@@ -22,6 +22,7 @@ from snapkit.analysis.records.changed_fields import content_of, describe_changes
 from snapkit.analysis.records.excerpts import Excerpt
 from snapkit.analysis.records.one_cluster import require_one_cluster
 from snapkit.archive import Source
+from snapkit.parameters import normalize_arguments
 from snapkit.report.frames import TIME, typed_frame
 from snapkit.report.text import counted, format_time, key_text, told_apart
 from snapkit.schema.codec import NIL, Mask, as_list, is_map, pack, pick, text_field, unpack
@@ -46,6 +47,7 @@ SAME_CONTENT = "same content as before; it may have been different in between"
 # -- as a table
 
 
+@normalize_arguments
 def actions(*snapshots: Source | Snapshot, log: Log | None = None, reveal: bool = False) -> pd.DataFrame:
     """Return the user actions, one row each.
 

@@ -18,6 +18,7 @@ from snapkit.analysis.records.field_diff import FieldChange
 from snapkit.analysis.records.packed import differing, index_of, is_dead, tagged_jobs, was_restored
 from snapkit.archive import Progress, Source
 from snapkit.errors import NotInSnapshotError
+from snapkit.parameters import normalize_arguments
 from snapkit.progress import with_progress
 from snapkit.report.findings import Finding
 from snapkit.report.text import counted, format_time, key_text, listed
@@ -33,6 +34,7 @@ _MAX_ALTERED = 10  # altered objects that get a finding each; one more finding c
 
 
 @with_progress("Comparing")
+@normalize_arguments
 def compare(
     a: Source | Snapshot,
     b: Source | Snapshot,

@@ -23,6 +23,7 @@ from snapkit.analysis.records.packed import Key
 from snapkit.archive import Source
 from snapkit.archive.locations import shown
 from snapkit.errors import NotInSnapshotError, SnapshotError, suggest
+from snapkit.parameters import normalize_arguments
 from snapkit.report.frames import own_frame
 from snapkit.report.html import escaped, plain, table
 from snapkit.schema.codec import Mask
@@ -35,6 +36,7 @@ if TYPE_CHECKING:
     from snapkit.analysis.log import Log
 
 
+@normalize_arguments
 def history(name: str, *snapshots: Source | Snapshot, log: Log | None = None, reveal: bool = False) -> ActionTable:
     """Return every version of an object, with its time, its author and all changed fields.
 

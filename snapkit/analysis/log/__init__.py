@@ -20,6 +20,7 @@ from snapkit.analysis.records.changed_fields import describe_changes, noun
 from snapkit.analysis.records.one_cluster import require_one_cluster
 from snapkit.archive import Source, copies
 from snapkit.errors import NotInSnapshotError, SnapshotError, SourceError
+from snapkit.parameters import normalize_arguments
 from snapkit.progress import with_progress
 from snapkit.raftlog.continuity import continuity
 from snapkit.raftlog.entries import CONFIGURATION, Entries, Entry, read_entries
@@ -53,6 +54,7 @@ COLLECTION_WINDOW = 60 * 10**9  # nanoseconds in which all deletions belong to o
 
 
 @with_progress("Reading")
+@normalize_arguments
 def open_log(
     source: str | os.PathLike[str],
     *snapshots: Source | Snapshot,
@@ -259,6 +261,7 @@ class Log:
                 records[row.write.key] = row.write.record
         return records
 
+    @normalize_arguments
     def get(self, index: int, *, reveal: bool = False) -> dict[str, Any]:
         """Return a complete entry, with the fields that `nomad operator raft logs` prints.
 
@@ -311,6 +314,7 @@ class Log:
 
     # -- rows
 
+    @normalize_arguments
     def rows(self, people: bool, table: str | None = None) -> Iterator[LogWrite]:
         """Yield the writes in the log, in order.
 

@@ -18,6 +18,7 @@ import pandas as pd
 from snapkit.analysis.log import Log
 from snapkit.errors import SnapshotError
 from snapkit.formats import AUDIT
+from snapkit.parameters import normalize_arguments
 from snapkit.report.frames import TIME, typed_frame
 from snapkit.report.hash_chain import ChainWriter, read_chain, require_end
 
@@ -44,6 +45,7 @@ class Appended(NamedTuple):
     missing: tuple[int, int] | None
 
 
+@normalize_arguments
 def append(log: Log, path: str | os.PathLike[str]) -> Appended:
     """Append the writes that the audit log does not have yet.
 
@@ -86,6 +88,7 @@ def is_audit_log(path: str | os.PathLike[str]) -> bool:
     return False
 
 
+@normalize_arguments
 def read(path: str | os.PathLike[str]) -> tuple[pd.DataFrame, list[tuple[int, int]]]:
     """Read an audit log.
 

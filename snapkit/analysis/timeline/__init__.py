@@ -27,6 +27,7 @@ from snapkit.analysis.timeline.events import Event, events_of
 from snapkit.archive import Progress, Source
 from snapkit.errors import SnapshotError
 from snapkit.files import publish, refuse_existing, temporary_name
+from snapkit.parameters import normalize_arguments
 from snapkit.progress import with_progress
 from snapkit.report.frames import KEY_TEXT, own_frame
 from snapkit.report.spreadsheets import sanitize_table
@@ -38,6 +39,7 @@ if TYPE_CHECKING:
 
 
 @with_progress("Building the timeline")
+@normalize_arguments
 def timeline(*sources: Source | Snapshot, clock: Clock | None = None, progress: Progress | None = None) -> pd.DataFrame:
     """Build the timeline of a cluster from one or more of its snapshots.
 
@@ -202,6 +204,7 @@ def format_time_range(
     return format_range(earliest, latest)
 
 
+@normalize_arguments
 def write(frame: pd.DataFrame, target: str | Path, *, format: str | None = None, overwrite: bool = False) -> None:
     """Write a timeline atomically to a file with permissions 0600.
 

@@ -37,6 +37,7 @@ from snapkit.analysis.triage.trails import Trails
 from snapkit.archive import Source
 from snapkit.compat.rule_ids import with_old_ids
 from snapkit.errors import SnapshotError
+from snapkit.parameters import normalize_arguments
 from snapkit.progress import phase
 from snapkit.report.findings import Severity
 from snapkit.report.text import key_text, listed
@@ -55,6 +56,7 @@ _IDENTITY = (b"ID", b"Name", b"Namespace", b"AccessorID", b"SecretID", b"Hash") 
 
 
 @phase("Ranking suspicious actions")
+@normalize_arguments
 def triage(
     *snapshots: Source | Snapshot, log: Log | None = None, rules: Sequence[Rule] | None = None, reveal: bool = False
 ) -> Triage:
