@@ -9,6 +9,8 @@ from functools import partial
 from importlib.resources import files
 from pathlib import Path
 
+from snapkit.remedies import with_remedies
+
 DOCS = Path(__file__).parent
 MARK = "<!-- docs/generate.py writes the rest of this page"
 
@@ -20,7 +22,9 @@ def check_tables(package: str) -> str:
     for section in tomllib.loads(text)["section"]:
         lines += ["", f"## {section['heading']}", ""]
         lines += ["| ID | severity | finding | what to do |", "| --- | --- | --- | --- |"]
-        lines += ["| `{id}` | {severity} | {title} | {advice} |".format(**check) for check in section["check"]]
+        for check in section["check"]:
+            advice = with_remedies(check["advice"])
+            lines.append(f"| `{check['id']}` | {check['severity']} | {check['title']} | {advice} |")
     return "\n".join(lines) + "\n"
 
 

@@ -16,6 +16,7 @@ from typing import IO, Any, TypeAlias
 from snapkit.archive.pipes import Consumer, stream_from
 from snapkit.errors import ArchiveError, SnapshotError, SourceError, requires
 from snapkit.parameters import as_path
+from snapkit.remedies import remedy
 from snapkit.text_files import decode
 
 #: The path of an age identity file or SSH private key, or its text. It decrypts files.
@@ -56,7 +57,7 @@ def is_encrypted(head: bytes) -> bool:
 def decrypted(stream: IO[bytes], head: bytes, identity: Identity | None) -> Iterator[IO[bytes]]:
     """Yield the decrypted content of a stream that begins with `head`. It is fully authenticated only at EOF."""
     if identity is None:
-        advice = "Provide the identity that decrypts it: `--identity FILE`, SNAPKIT_IDENTITY, or identity= in Python."
+        advice = remedy("give_identity")
         raise IdentityMissingError("The snapshot is encrypted with age.", "", advice)
     if b"\n-> scrypt " in head:  # the line of the header that has a passphrase's key
         raise WrongIdentityError("The snapshot is encrypted with a passphrase.", "", "Decrypt it with `age -d` first.")

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from importlib.resources import files
 from typing import TYPE_CHECKING, TypeAlias
 
+from snapkit.remedies import with_remedies
 from snapkit.report.findings import LEVELS as LEVELS
 from snapkit.report.findings import Finding, Severity
 from snapkit.report.findings import PlaceAndMessage as PlaceAndMessage
@@ -32,10 +33,15 @@ class Check:
     severity: Severity  # the severity of the findings
     level: str  # one of `LEVELS`, `DIRECTORY` or `REHEARSAL`
     title: str  # the problem, as a sentence
-    advice: str  # what to do about it, as a sentence
+    advice_template: str  # what to do about it, as a sentence with the names of remedies in braces
     run: Run | None = None  # the function that yields the findings. None if the problem is found while the file is read
     #: The columns that the function reads, by table. Key fields, CreateIndex and ModifyIndex are always available.
     columns: Columns = field(default_factory=dict)
+
+    @property
+    def advice(self) -> str:
+        """What to do about it, spelled for the current front end."""
+        return with_remedies(self.advice_template)
 
     def finding(self, place: str, message: str, advice: str = "", severity: Severity | None = None) -> Finding:
         """Return a finding, with the advice and severity of the check unless others are given."""
@@ -48,7 +54,7 @@ def read_checks(package: str) -> dict[str, Check]:
     checks = {}
     for section in tomllib.loads(text)["section"]:
         for row in section["check"]:
-            checks[row["id"]] = Check(level=section["level"], **row)
+            checks[row["id"]] = Check(row["id"], row["severity"], section["level"], row["title"], row["advice"])
     return checks
 
 

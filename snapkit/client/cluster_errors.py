@@ -6,6 +6,7 @@ Source: Nomad's command/agent/http.go and nomad/structs/errors.go; hashicorp/raf
 from __future__ import annotations
 
 from snapkit.errors import SnapshotError
+from snapkit.remedies import with_remedies
 
 
 class ClusterError(SnapshotError):
@@ -61,7 +62,7 @@ class RestoreUnclearError(ServerError):
     """A restore failed after its upload had begun. The state may have been replaced. Status 0: no response."""
 
 
-_OWN_ADDRESS = "set NOMAD_ADDR to a server's own address"
+_OWN_ADDRESS = "set {address} to a server's own address"
 #: The status code of a proxy's response -> its meaning and the advice. `_NOMAD_ERRORS` matches Nomad's own responses.
 _PROXY_ERRORS = {
     401: ("A proxy requires authentication", "Set NOMAD_HTTP_AUTH."),
@@ -77,7 +78,7 @@ _NOMAD_ERRORS: dict[str, tuple[type[ServerError], str]] = {
     "token expired": (PermissionDeniedError, "Set NOMAD_TOKEN to another token."),
     "token not found": (PermissionDeniedError, _TOKEN),
     "Permission denied": (PermissionDeniedError, _TOKEN),
-    "No cluster leader": (NoLeaderError, "Wait for an election. Until then, `snapkit save --stale` saves the state."),
+    "No cluster leader": (NoLeaderError, "Wait for an election. Until then, {save_stale} saves the state."),
     "failed to get conn": (NoLeaderError, "The leader may have stopped. Wait for an election."),
     "Not ready to serve consistent reads": (NoLeaderError, "The cluster has a new leader. Try again in a minute."),
     "cannot take snapshot now": (ServerError, "Run `nomad system reconcile summaries`, and try again."),
@@ -100,7 +101,9 @@ def response_error(status: int, body: str, reason: str, request: str, address: s
         if part in body and not (is_missing and error_type is PermissionDeniedError):
             if advice == _TOKEN and request == "GET /v1/operator/snapshot":
                 advice = "Set NOMAD_TOKEN to a management token, or to one with the capability snapshot-save."
-            return error_type(f"The server returned {status} for {request}: {body:.300}", address, advice, status, body)
+            return error_type(
+                f"The server returned {status} for {request}: {body:.300}", address, with_remedies(advice), status, body
+            )
     excerpt = f"{body or reason:.300}" or "(empty body)"
     if status in _PROXY_ERRORS:
         return _proxy_error(status, excerpt, request, address, body)
@@ -112,7 +115,7 @@ def response_error(status: int, body: str, reason: str, request: str, address: s
 
 def _proxy_error(status: int, excerpt: str, request: str, address: str, body: str) -> ServerError:
     error_type = PermissionDeniedError if status in (401, 403) else ServerError
-    other = ("This is a proxy or another program, and not Nomad", "Set NOMAD_ADDR to the address of a Nomad server.")
+    other = ("This is a proxy or another program, and not Nomad", "Set {address} to the address of a Nomad server.")
     meaning, advice = _PROXY_ERRORS.get(status, other)
     message = f"{meaning}. It returned {status} for {request}: {excerpt}"
-    return error_type(message, address, advice, status, body)
+    return error_type(message, address, with_remedies(advice), status, body)

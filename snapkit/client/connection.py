@@ -40,6 +40,7 @@ from snapkit.client.cluster_errors import (
     TLSError,
     response_error,
 )
+from snapkit.remedies import remedy
 from snapkit.version import __version__
 
 log = logging.getLogger(__name__)
@@ -132,7 +133,7 @@ def tls_context(
             # Without a password, OpenSSL would prompt for one. An empty one makes that an error.
             context.load_cert_chain(client_cert, client_key, password="")
     elif client_key:
-        raise TLSError("The client key has no certificate.", str(client_key), "Set NOMAD_CLIENT_CERT as well.")
+        raise TLSError("The client key has no certificate.", str(client_key), f"Set {remedy('client_cert')} as well.")
     return context
 
 
@@ -302,12 +303,13 @@ class Connection:
         status, body, address = response.status_code, self.response_text(response), self.endpoint.shown
         if "HTTP request to an HTTPS server" in body:
             message = "The server uses HTTPS, but the address starts with http://."
-            return TLSError(message, address, "Use https:// in NOMAD_ADDR.")
+            return TLSError(message, address, f"Use https:// in {remedy('address')}.")
         if 300 <= status < 400:
             location = self._to_one_line(_without_secrets(response.headers.get("Location", "")))
             message = f"The server returned {status} for {request} and redirects to {location}."
             advice = (
-                "To protect your token, snapkit does not follow redirects. If that address is correct, set NOMAD_ADDR."
+                "To protect your token, snapkit does not follow redirects. "
+                f"If that address is correct, set {remedy('address')}."
             )
             return RedirectError(message, address, advice, status, body)
         return response_error(status, body, self._to_one_line(response.reason or ""), request, address)
@@ -315,16 +317,16 @@ class Connection:
     def _connection_error(self, error: Exception, connect_timeout: float, read_timeout: float) -> ClusterError:
         """Return the error for a failed connection, based on its causes and the two timeouts."""
         address, causes = self.endpoint.shown, list(_causes(error))
-        certificate_advice = "Try again. If that does not help, check the certificate in NOMAD_CLIENT_CERT."
+        certificate_advice = f"Try again. If that does not help, check the certificate in {remedy('client_cert')}."
         reason = next((e.strerror for e in causes if isinstance(e, OSError) and e.strerror), "")
 
         def find(*kinds: type[BaseException]) -> BaseException | None:
             return next((cause for cause in causes if isinstance(cause, kinds)), None)
 
         if find(urllib3_errors.NewConnectionError):
-            advice = "Check that the server is running, and that NOMAD_ADDR is correct."
+            advice = f"Check that the server is running, and that {remedy('address')} is correct."
             if "NOMAD_ADDR" not in os.environ and address.endswith("127.0.0.1:4646"):
-                advice = "Set NOMAD_ADDR to the address of a Nomad server."
+                advice = f"Set {remedy('address')} to the address of a Nomad server."
             reason = reason or type(causes[-1]).__name__
             return NoRouteError(f"The server can't be reached ({reason}).", address, advice)
         if find(ssl.SSLEOFError, ssl.SSLZeroReturnError):
@@ -334,7 +336,7 @@ class Connection:
         if find(urllib3_errors.ConnectTimeoutError):
             message = f"The connection timed out after {connect_timeout:g} seconds."
             return ClusterTimeoutError(
-                message, address, "Check NOMAD_ADDR, and whether a firewall blocks the connection."
+                message, address, f"Check {remedy('address')}, and whether a firewall blocks the connection."
             )
         if find(urllib3_errors.ReadTimeoutError, requests.ReadTimeout):
             return ClusterTimeoutError(
@@ -347,7 +349,7 @@ class Connection:
             advice = certificate_advice if self.context else "Try again."
             return InterruptedStreamError(message, address, advice)
         message = f"The request failed ({type(error).__name__}: {reason or type(causes[-1]).__name__})."
-        return ClusterError(message, address, "Check NOMAD_ADDR.")
+        return ClusterError(message, address, f"Check {remedy('address')}.")
 
 
 class _Adapter(HTTPAdapter):
@@ -458,14 +460,14 @@ def _tls_error(error: ssl.SSLError, address: str) -> TLSError:
     if isinstance(error, ssl.SSLCertVerificationError):
         message = error.verify_message or reason
         if error.verify_code in (62, 64):  # OpenSSL: hostname or IP address mismatch
-            advice = "Set NOMAD_TLS_SERVER_NAME to a name in the certificate, often server.REGION.nomad."
+            advice = f"Set {remedy('tls_server_name')} to a name in the certificate, often server.REGION.nomad."
         else:
-            advice = "Set NOMAD_CACERT or NOMAD_CAPATH to the CA that signed it."
+            advice = f"Set {remedy('ca_cert')} to the CA that signed it."
         return TLSError(f"The server's certificate was rejected ({message.rstrip('.')}).", address, advice)
     if reason in ("WRONG_VERSION_NUMBER", "HTTP_REQUEST", "UNKNOWN_PROTOCOL", "RECORD_LAYER_FAILURE"):
-        return TLSError("The server does not use HTTPS.", address, "Use http:// in NOMAD_ADDR.")
+        return TLSError("The server does not use HTTPS.", address, f"Use http:// in {remedy('address')}.")
     if "ALERT" in reason:
         alert = reason.partition("ALERT_")[2].replace("_", " ").lower() or reason
-        advice = "Set NOMAD_CLIENT_CERT and NOMAD_CLIENT_KEY to a certificate that it accepts."
+        advice = f"Set {remedy('client_cert_and_key')} to a certificate that it accepts."
         return TLSError(f"The server rejected this client ({alert}).", address, advice)
     return TLSError(f"TLS failed ({reason}).", address, "Check the NOMAD_* variables for TLS.")

@@ -23,6 +23,7 @@ from snapkit.client.cluster_errors import ClusterError, DigestError, Interrupted
 from snapkit.client.connection import CHUNK, body_of
 from snapkit.errors import ArchiveError, SnapshotError, SourceError, TargetExistsError
 from snapkit.files import HOW_TO_REPLACE
+from snapkit.remedies import remedy
 
 if TYPE_CHECKING:
     import requests
@@ -295,7 +296,7 @@ def check_archive(source: NamedStream, sink: Sink | None = None) -> Archive:
 
 def how_to_archive(source: str) -> str:
     """Return advice on creating an archive from a Raft directory."""
-    return f"Create an archive first: `snapkit export {source} --archive backup.snap`."
+    return remedy("export_archive", source=source)
 
 
 def number_in(response: requests.Response, header: str) -> int | None:

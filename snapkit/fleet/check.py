@@ -21,6 +21,7 @@ from snapkit.fleet.protection import Cluster, decide
 from snapkit.fleet.retention import Keep
 from snapkit.parameters import normalize_arguments
 from snapkit.progress import with_progress
+from snapkit.remedies import remedy
 from snapkit.report.findings import Severity, at_or_above
 from snapkit.report.text import counted, duration_text, format_time, listed
 from snapkit.version import __version__
@@ -148,7 +149,7 @@ def _prune(
     """
     if directories := series.mixed_folders:
         message = f"No backups of {series.name} were removed: {' and '.join(directories)} have the same ClusterID"
-        errors.append(str(SnapshotError(message, "", "Check each directory with its own command and its own --store")))
+        errors.append(str(SnapshotError(message, "", remedy("separate_stores"))))
         return {}
     good = series.newest_good
     if not to_remove or good is None:
@@ -177,7 +178,7 @@ def _why_not_restorable(good: Backup, catalog: Catalog, keys: Collection[str] | 
         return SnapshotError("The newest good backup can't be read now, so nothing was removed", "", reread.error)
     if reread.verdict != "ok" or reread.cluster_id != good.cluster_id:
         message = "The newest good backup is damaged now, so nothing was removed"
-        return SnapshotError(message, good.file, "Run the check with --again")
+        return SnapshotError(message, good.file, remedy("check_all_again"))
     return None
 
 
@@ -193,7 +194,7 @@ def _misplaced(catalog: Catalog) -> Iterator[Problem]:
                 name = f"an unknown cluster ({short_id})"
             advice = "Move it to the directory of its cluster. If a test cluster saved it, move it out of the backups"
             if backup.cluster_id in sharing:
-                advice = f"If it belongs there, give its cluster a unique name: `--name {short_id}=cluster-{short_id}`"
+                advice = remedy("name_cluster", id=short_id)
             yield Problem("wrong-folder", owner, f"{backup.file} is a backup of {name}", advice, backup.file)
 
 
@@ -204,7 +205,7 @@ def _problems(
     name, age, gaps = cluster.name, cluster.age, cluster.gaps
     if not cluster.listed:
         last = cluster.newest_good or cluster.backups[-1]
-        advice = f"If the cluster was retired, run `snapkit fleet check … --forget {name}`"
+        advice = remedy("forget_cluster", name=name)
         message = f"All backups were deleted. The last one was {last.file} from {created_at(last):%Y-%m-%d}"
         yield Problem("gone", name, message, advice, lasting=True)
         return
@@ -220,7 +221,7 @@ def _problems(
     for gap in gaps:
         if not gap.open:
             between = f"between {format_time(gap.start, seconds=False)} and {format_time(gap.end, seconds=False)}"
-            advice = "If they were pruned, specify the retention policy: --keep daily=14,monthly=12"
+            advice = remedy("give_retention")
             if cluster.keep:
                 advice = ""
             yield Problem("missing", name, f"About {counted(gap.missing, 'backup')} missing {between}", advice)
@@ -247,13 +248,13 @@ def _problems_of_backup(
         message = f"{backup.file} can't be restored, because Nomad rejects it: {errors[0].message}"
         yield Problem("damaged", cluster.name, message, errors[0].advice, backup.file)
     elif backup.verdict == "damaged":
-        advice = "Keep it until a newer backup is good. To salvage its records: `snapkit verify FILE --salvage OUT`"
+        advice = f"Keep it until a newer backup is good. To salvage its records: {remedy('salvage')}"
         if backup.is_only_wrong_for_target:
             advice = errors[0].advice
         yield Problem("damaged", cluster.name, f"{backup.file} is damaged: {backup.error}", advice, backup.file)
     elif keys is not None and (missing := missing_keys(backup, keys)):
         message = f"The variables of {backup.file} can't be decrypted. Missing root keys: {listed(missing, 2)}"
-        advice = "Copy server/keystore from a server to the --keystore directory"
+        advice = remedy("copy_keystore")
         yield Problem("keys", cluster.name, message, advice, backup.file, lasting=backup is cluster.newest_good)
     elif failing and backup.verdict == "ok":
         yield Problem("finding", cluster.name, f"{backup.file}: {failing[0].message}", failing[0].advice, backup.file)
@@ -270,10 +271,10 @@ def _key_notes(clusters: Sequence[Cluster], keys: Collection[str] | None) -> Ite
         if keys is None and _lacks_keys(cluster, keys):
             yield (
                 f"{cluster.name}: {good.name} lacks the root keys of its variables. They can't be decrypted after a "
-                "restore without a copy of server/keystore. To check your copy, add --keystore DIR."
+                f"restore without a copy of server/keystore. {remedy('check_keystore')}"
             )
         elif keys is not None and has_unlisted_keys(good):
-            yield f"{cluster.name}: Not all root keys were checked. Run `snapkit verify {good.file} --keystore DIR`."
+            yield f"{cluster.name}: Not all root keys were checked. {remedy('verify_keys', file=good.file)}"
         if needs_kms(good):
             yield f"{cluster.name}: Only your KMS can decrypt the variables of {good.name}. Decryption was not tested."
 
@@ -297,18 +298,19 @@ def _notes(clusters: Sequence[Cluster], max_age: timedelta | None, foreign: Sequ
     unscheduled = [c.name for c in clusters if max_age is None and c.listed and c.newest_good and c.interval is None]
     if unscheduled:
         names = ", ".join(unscheduled[:LISTED])
-        yield f"No age limit applies to {names}: no backup schedule was detected. To set one, add --max-age 26h."
+        yield f"No age limit applies to {names}: no backup schedule was detected. {remedy('set_max_age')}"
     older = Counter(b.snapkit for cluster in clusters for b in cluster.listed if b.snapkit != __version__)
     for version, count in sorted(older.items()):
-        yield f"{counted(count, 'backup')} checked by snapkit {version}. To check them with {__version__}, add --again."
+        advice = f"To check them with {__version__}, {remedy('add_again')}."
+        yield f"{counted(count, 'backup')} checked by snapkit {version}. {advice}"
     for cluster in clusters:
         for directories in filter(None, (series.mixed_folders for series in cluster.series)):
             yield f"{' and '.join(directories)} have the same ClusterID, and count as one cluster: {cluster.name}."
         if len(ids := sorted({backup.cluster_id[:SHORT_ID] for backup in cluster.listed} - {""})) > 1:
             yield (
                 f"{cluster.name} is the name of several clusters ({', '.join(ids)}). Each keeps its own backups, but "
-                "only the age of the newest is checked. If more than one still runs, give each its own --name."
+                f"only the age of the newest is checked. If more than one still runs, {remedy('name_each')}."
             )
         growth, good = cluster.weekly_growth, cluster.newest_good
         if growth and good is not None and growth > FAST_GROWTH * (good.state_bytes or 0):
-            yield f"{cluster.name} is growing fast. Details: `snapkit fleet growth … --by job --cluster {cluster.name}`"
+            yield f"{cluster.name} is growing fast. Details: {remedy('growth_by_job', cluster=cluster.name)}"

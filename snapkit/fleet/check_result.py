@@ -18,6 +18,7 @@ from snapkit.errors import as_sentence, requires
 from snapkit.files import atomic
 from snapkit.fleet.backup import VERDICTS, created_at
 from snapkit.fleet.protection import Cluster, Decision
+from snapkit.remedies import remedy
 from snapkit.report.findings import Finding, Report, junit
 from snapkit.report.frames import typed_frame
 from snapkit.report.html import plain
@@ -119,7 +120,7 @@ class FleetCheck:
                     problem = replace(problem, advice="")
                 yield str(problem)
             if len(problems) > LISTED:
-                yield f"{cluster}: {len(problems) - LISTED:,} more of this kind ({kind}). --json lists them."
+                yield f"{cluster}: {len(problems) - LISTED:,} more of this kind ({kind}). {remedy('json')} lists them."
 
     def _counts(self) -> str:
         total = sum(len(cluster.listed) for cluster in self.clusters)
@@ -127,7 +128,8 @@ class FleetCheck:
         to_remove = [decision.backup for decision in self.decisions if not decision.keep]
         if to_remove:
             reported = [backup for backup in to_remove if backup.path in self.pruned] or to_remove
-            outcome = f"({size_text(sum(backup.size or 0 for backup in reported))}) would be removed by --prune"
+            size = size_text(sum(backup.size or 0 for backup in reported))
+            outcome = f"({size}) would be removed by {remedy('prune')}"
             if self.pruned:
                 outcome = "removed"
             files = listed([backup.file for backup in reported], LISTED)

@@ -11,6 +11,7 @@ from pathlib import Path
 from snapkit.bundled import IN_LAB, notebook_for_this_python, shared
 from snapkit.compat import with_moved_names
 from snapkit.errors import SnapshotError, how_to_install
+from snapkit.remedies import remedy
 
 #: The files to copy from each directory. Running a notebook can leave a backup or a report beside it.
 SHARED = {"notebooks": "*.ipynb", "data": "*"}
@@ -48,7 +49,7 @@ def require_lab(arguments: list[str]) -> None:
         advice = how_to_install("jupyterlab", "ipywidgets", "anywidget", "matplotlib")
         raise SnapshotError("JupyterLab is not installed", advice=advice)
     if os.geteuid() == 0 and "allow_root" not in map(_option, arguments):
-        raise SnapshotError("JupyterLab does not start as root", advice="Add --allow-root, or use another account.")
+        raise SnapshotError("JupyterLab does not start as root", advice=remedy("allow_root"))
 
 
 def lab_command(notebooks: Path, arguments: list[str]) -> list[str]:

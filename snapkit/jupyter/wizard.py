@@ -7,7 +7,6 @@ the last step in the journal.
 from __future__ import annotations
 
 import os
-import re
 import shlex
 import threading
 from collections.abc import Callable, Collection, Sequence
@@ -26,6 +25,7 @@ from snapkit.errors import SnapshotError, as_sentence
 from snapkit.jupyter.browser import Browser
 from snapkit.jupyter.widgets import button, field, hide_static, ipywidgets, prose, set_visible, stack, strip
 from snapkit.parameters import normalize_arguments
+from snapkit.remedies import advice_for
 from snapkit.report.html import AMBER, BLUE, GREEN, RED, brief, escaped
 from snapkit.report.text import counted, duration_text
 from snapkit.restore.journal import JournalEntry, read
@@ -268,14 +268,13 @@ class RestoreWizard(Browser):
         self.restore_button.disabled = self.back_button.disabled = not typed or typed != self._confirmation()
 
     def _set_status(self, line: str) -> None:
-        self.message.value = f'<span role="status">{_name_buttons(line, self.go_on_button.description)}</span>'
+        self.message.value = f'<span role="status">{line}</span>'
 
     def _details(self, title: str, shown: Plan | Outcome | None, is_open: bool) -> str:
         if shown is None:
             return ""
         html = shown._fragment(None) if isinstance(shown, Plan) else shown._repr_html_()
-        content = _name_buttons(html, self.go_on_button.description)
-        return f"<details{' open' if is_open else ''}><summary>{title}</summary>{content}</details>"
+        return f"<details{' open' if is_open else ''}><summary>{title}</summary>{html}</details>"
 
     # -- the buttons
 
@@ -293,7 +292,8 @@ class RestoreWizard(Browser):
         follower.start()
         errors = []
         try:
-            step()
+            with advice_for("wizard"):
+                step()
         except SnapshotError as error:
             errors.append(str(error))
         except KeyboardInterrupt:
@@ -354,37 +354,6 @@ class RestoreWizard(Browser):
 
     def __repr__(self) -> str:
         return f"<RestoreWizard {self.stage}>"
-
-
-# Plans and results name commands and options of the terminal. The wizard shows them as HTML, with its own buttons.
-
-RESUME_LABEL = "“Continue”"  # after the end of a restore, the button has another name
-#: Advice for the command line -> the button or argument of the wizard that does the same. The order matters, because a
-#: shorter pattern, such as `--restart-lost`, can be a substring of a longer one.
-SAME_IN_WIZARD = {
-    r"add `--restart-job (?:&#39;)?(.+?)(?:&#39;)?` to `snapkit restore --resume JOURNAL`": (
-        "call the wizard's method restart() with the name \\1"
-    ),
-    "Specify each address with --server, and check again with --resume": "Create the wizard again with servers=[…]",
-    "add --allow-changes": "create the wizard with allow_changes=True",
-    "Set SNAPKIT_TOKEN_AFTER to the secret": "Paste the secret",
-    "Specify a file on another disk with --safety": "Put the journal on another disk",
-    r"run `snapkit restore --resume \S+`": f"click {RESUME_LABEL}",
-    "use --rollback instead of --resume": "click “Roll back”",
-    "--restart-lost, now or after the restore": "“Restart jobs that are not running” after the restore",
-    r"`snapkit restore --resume \S+ --restart-lost`|--restart-lost": "“Restart jobs that are not running”",
-    r"`snapkit restore --resume \S+`|--resume": RESUME_LABEL,
-    r"--rollback": "“Roll back”",
-    r"`snapkit restore FILE --plan [^`]*`": "“Check again”",
-    r"--keystore": "the argument keystore",
-}
-
-
-def _name_buttons(html: str, resume_label: str) -> str:
-    """Replace command line options with their equivalents in the wizard. `resume_label` is a button's label."""
-    for option, name in SAME_IN_WIZARD.items():
-        html = re.sub(option, name, html)
-    return html.replace(RESUME_LABEL, f"“{resume_label}”")
 
 
 def _line(text: str, colour: str = "", warning: str = "") -> str:

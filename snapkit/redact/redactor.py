@@ -31,6 +31,7 @@ from snapkit.redact.batches import Batch, RecordRedactor, Redacted
 from snapkit.redact.encrypted import EncryptedRecordRedactor
 from snapkit.redact.known_secrets import collect_secrets, decode_peers
 from snapkit.redact.profiles import Profile, kept_fields
+from snapkit.remedies import remedy
 from snapkit.report.frames import typed_frame
 from snapkit.schema.codec import from_json, pack, unpack
 from snapkit.schema.types import ANY, BY_BYTE, BY_TABLE, STREAM_ORDER, type_name
@@ -306,7 +307,7 @@ class Redactor:
 
 
 def _report_killed(batch: Batch | Redacted, reason: str) -> Redacted:
-    raise SnapshotError(reason, "redaction", "Use one process: --workers 1, in Python workers=1.")
+    raise SnapshotError(reason, "redaction", remedy("one_worker"))
 
 
 def _count_processes(requested: int | None, size: int) -> int:

@@ -16,6 +16,7 @@ from typing import Any, TypeAlias, Unpack
 from snapkit.arguments import check_arguments
 from snapkit.client.client import Client
 from snapkit.errors import NotInSnapshotError, RecordError, SnapshotError
+from snapkit.remedies import remedy
 from snapkit.restore.job_files import flags_as_hcl, submission_of
 from snapkit.restore.older_states import older_copies
 from snapkit.restore.options import ObjectOptions
@@ -182,7 +183,7 @@ def _other_object(snapshot: Snapshot, table: str, key: tuple[str, ...], options:
             problem = f"the token expired at {expires}"
         if options.get("same_secrets"):
             if body["Type"] != "client":
-                advice = "Omit --same-secrets (same_secrets) to create a new one"
+                advice = remedy("new_secret")
                 raise SnapshotError(f"The management token {key[0]} can't keep its secret", "", advice)
             body |= {"AccessorID": record["AccessorID"], "SecretID": record["SecretID"]}
             notes = ["keeps its accessor and secret"]

@@ -14,6 +14,7 @@ from snapkit.client.isolated_server import read_version
 from snapkit.errors import SnapshotError
 from snapkit.raftlog.entries import Entry
 from snapkit.raftlog.requests import REQUEST, first_release, request_type_of
+from snapkit.remedies import remedy
 from snapkit.schema.codec import text, unpack
 from snapkit.schema.types import format_version_range
 from snapkit.snapshot import Snapshot
@@ -36,7 +37,7 @@ def check_release(nomad: str, possible: str, requested: str, client: str) -> tup
     if requested:
         if version != requested:
             advice = f"Set NOMAD_BIN to the path of Nomad {requested}"
-            raise SnapshotError(f"This is Nomad {version}, but --release is {requested}", nomad, advice)
+            raise SnapshotError(f"This is Nomad {version}, but the requested release is {requested}", nomad, advice)
         if not allows(possible, requested):
             note = f"The log appears to be from {expected}. If so, the result of Nomad {requested} may be wrong."
         return version, note
@@ -46,7 +47,7 @@ def check_release(nomad: str, possible: str, requested: str, client: str) -> tup
         is_match = allows(possible, version)
         note = f"Nomad {version} rebuilt this state. If the servers ran another release, it may be wrong."
     if not is_match:
-        advice = f"Use {expected}. If the servers last ran {version}, specify it with snapkit rebuild --release"
+        advice = remedy("other_release", expected=expected, version=version)
         message = f"This is Nomad {version}, and the log was written by {expected}. The result would be wrong"
         raise SnapshotError(message, nomad, advice)
     return version, note
@@ -57,7 +58,7 @@ def require_applicable(nomad: str, version: str, entries: Sequence[Entry]) -> No
     for entry in entries:
         release = first_release(entry)
         if release and parse(version) < parse(release):
-            advice = f"Use Nomad {release} or newer, or stop before it with --index {entry.index - 1}"
+            advice = remedy("newer_release", release=release, index=entry.index - 1)
             raise SnapshotError(f"Nomad {version} can't apply entry {entry.index:,}", nomad, advice)
 
 

@@ -18,6 +18,7 @@ from snapkit.arguments import check_arguments
 from snapkit.client.transfer import translate_write_errors
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.files import atomic, refuse_existing
+from snapkit.remedies import remedy
 from snapkit.restore.api_objects import ApiObject, api_objects, job_to_send
 from snapkit.restore.job_files import flags_as_hcl
 from snapkit.restore.options import ObjectOptions
@@ -77,7 +78,7 @@ def write_files(
     with translate_write_errors(str(folder)):
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     for file, _ in files:
-        refuse_existing(file.path, overwrite, "Specify another directory, or add --overwrite.")
+        refuse_existing(file.path, overwrite, remedy("replace_directory"))
     for file, content in files:
         with atomic(file.path, overwrite) as stream:
             stream.write(content)

@@ -21,6 +21,7 @@ from snapkit.files import atomic
 from snapkit.formats import PLAN
 from snapkit.parameters import normalize_arguments
 from snapkit.progress import phase
+from snapkit.remedies import remedy
 from snapkit.report.findings import Finding, Report, fragment
 from snapkit.report.frames import typed_frame
 from snapkit.report.hash_chain import canonical, digest
@@ -38,7 +39,7 @@ if TYPE_CHECKING:
 CONFIRMATION_LENGTH = 8  # characters of the live ClusterID that the user types to confirm a restore
 MAX_ROWS = 30  # rows of a plan shown in a notebook cell
 MAX_LISTED = 5  # objects or locations listed in one line of text
-NEW_PLAN = "Create a new plan with `snapkit restore FILE --plan -o plan.json --overwrite`."
+NEW_PLAN = remedy("new_plan")
 _PLURALS = {"comes back": "come back", "goes away": "go away", "changes": "change"}
 
 
@@ -279,7 +280,7 @@ def _utc(timestamp: Any) -> str:
 
 
 def _not_a_plan(place: str) -> RestoreError:
-    advice = "Create one with `snapkit restore FILE --plan -o plan.json`"
+    advice = remedy("first_plan")
     return RestoreError("The file is not a restore plan", place, advice)
 
 

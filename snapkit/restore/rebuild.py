@@ -33,6 +33,7 @@ from snapkit.progress import with_progress
 from snapkit.raftlog.boltdb import TOO_BUSY
 from snapkit.raftlog.continuity import Continuity, continuity, runs_of
 from snapkit.raftlog.entries import RAFT_DB, Entries, Entry, OutsideLogError, read_entries, write_entries
+from snapkit.remedies import remedy
 from snapkit.report.text import format_time
 from snapkit.restore.log_release import check_release, newest_client, possible_releases, require_applicable
 from snapkit.restore.server_files import save_state
@@ -172,7 +173,7 @@ def _entry_at(log: Entries, until: str | datetime) -> int:
     before = [index for time, index in dated if time <= limit]
     if before:
         return before[-1]
-    advice = "Specify --index."
+    advice = remedy("give_index")
     if dated:
         covered = (format_time(pd.Timestamp(time)) for time, _ in (dated[0], dated[-1]))
         advice = f"It covers {' to '.join(covered)}."
@@ -202,7 +203,7 @@ def _require_reachable(log: Entries, start: int, coverage: Continuity, last: int
     place = str(log.source)
     if start > last:
         message = f"The base is at index {start:,}, which is after entry {last:,}."
-        raise SnapshotError(message, place, "Pass an older snapshot as --base.")
+        raise SnapshotError(message, place, remedy("older_base"))
     if 0 < last <= coverage.reached:
         return
     if not log.entries:
@@ -221,7 +222,7 @@ def _describe_range(log: Entries) -> str:
     before, last = log.entries[0].index - 1, log.entries[-1].index
     if log.gaps:  # a state has to contain the last entry that is missing
         before = log.gaps[-1][1]
-    advice = f"For others add --base with a snapshot of index {before:,} or later."
+    advice = remedy("add_base", index=before)
     if starts := [index for index in _saved_states(log) if before <= index <= last]:
         return f"It covers index {min(starts):,} to {last:,}. {advice}"
     return advice

@@ -29,6 +29,7 @@ from snapkit.client.cluster_errors import (
 )
 from snapkit.errors import RecordError, SnapshotError
 from snapkit.progress import phase
+from snapkit.remedies import remedy
 from snapkit.report.text import listed
 from snapkit.restore.api_objects import ApiObject, api_objects, job_to_send, parse_source
 from snapkit.restore.comparison import differences
@@ -154,7 +155,8 @@ def _compare(client: Client, obj: ApiObject, snapshot: Snapshot, overwrite: bool
     if live is None:
         if obj.table == "acl_roles" and (tokens := _tokens_with(snapshot, obj.key[0])):
             note = joined(
-                note, f"gets a new ID; afterwards, recover its tokens with --overwrite: {listed(tokens, most=5)}"
+                note,
+                f"gets a new ID; afterwards, recover its tokens with {remedy('overwrite')}: {listed(tokens, most=5)}",
             )
         return Step(obj, "create", fields=fields, note=note)
     index = int(live.get(LAST_WRITE.get(obj.table, "ModifyIndex")) or 0)

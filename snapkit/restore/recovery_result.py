@@ -14,6 +14,7 @@ from snapkit.analysis.records.changed_fields import noun
 from snapkit.compat import with_old_attributes
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.parameters import normalize_arguments
+from snapkit.remedies import remedy
 from snapkit.report.frames import typed_frame
 from snapkit.report.html import plain, render
 from snapkit.report.text import counted, listed
@@ -148,7 +149,7 @@ class Recovery:
                     message += f" ({step.note})"
                 if step.live is not None and step.live.get("Stop") is True:
                     message += ", and is stopped"
-                advice = "See the fields with --dry-run, and replace it with --overwrite"
+                advice = remedy("replace_object")
                 raise self.error(f"{message}. Nothing was written", step, advice)
 
     def require_complete(self) -> None:

@@ -25,6 +25,7 @@ from snapkit.client.isolated_server import IsolatedServer
 from snapkit.errors import SourceError
 from snapkit.files import memory_folder
 from snapkit.parameters import normalize_arguments
+from snapkit.remedies import remedy
 from snapkit.report.findings import Finding, findings_frame
 from snapkit.report.text import counted, size_text
 from snapkit.restore.preflight import limit_findings
@@ -145,7 +146,7 @@ def _parent_directory(snapshot: Snapshot, allow_plaintext: bool) -> Path | None:
         message = f"The snapshot is encrypted, and no in-memory file system (tmpfs) has {size_text(needed)} free."
         advice = (
             "Set TMPDIR to a tmpfs, or let the server write plaintext to disk until it stops: "
-            "--allow-plaintext (in Python: allow_plaintext=True)."
+            f"{remedy('allow_plaintext')}"
         )
         raise SourceError(message, snapshot.archive.source, advice)
     return folder

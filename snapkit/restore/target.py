@@ -9,6 +9,7 @@ from typing import Any
 from snapkit.analysis.records.packed import REPLICATED
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError
+from snapkit.remedies import remedy
 from snapkit.report.text import listed
 from snapkit.restore.api_objects import ApiObject
 from snapkit.restore.comparison import unsupported_fields
@@ -70,13 +71,13 @@ class Target:
         """Return the reason why a write would lose values or reach another region; empty if there is none."""
         for version in self.releases:
             if lost := unsupported_fields(obj, version):
-                advice = "write it to a file with --to, and edit that"
+                advice = f"{remedy('write_to_file')}, and edit that"
                 return f"Nomad {_format_release(version)} does not support {listed(lost, most=5)}: {advice}"
         if obj.table == "jobs":
             return self._job_blocking_reason(obj)
         if self._is_replicated(obj):
             if not self._authoritative:
-                advice = "set NOMAD_ADDR to one of its servers, and use a token with agent:read"
+                advice = f"set {remedy('address')} to one of its servers, and use a token with agent:read"
                 return f"Nomad writes this to the authoritative region, which is unknown: {advice}"
             if self._authoritative != self.region:
                 destination = f"the authoritative region {self._authoritative}, and from there to all regions"
@@ -85,10 +86,10 @@ class Target:
 
     def _job_blocking_reason(self, obj: ApiObject) -> str:
         if (obj.body.get("Multiregion") or {}).get("Regions"):
-            return "a multiregion job would also start in other regions: write it to a file with --to, and run that"
+            return f"a multiregion job would also start in other regions: {remedy('write_to_file')}, and run that"
         # For a job, Nomad treats `?region=global` as the agent's own region (regionForJob). Reads go to `global`.
         if self._client.region == "global" and self._is_federated and self._agent.get("Region") != "global":
-            advice = "set NOMAD_ADDR to an agent of region global, and unset NOMAD_REGION"
+            advice = f"set {remedy('address')} to an agent of region global, and unset NOMAD_REGION"
             return f"Nomad would register the job in the agent's own region: {advice}"
         return ""
 

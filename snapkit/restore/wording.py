@@ -10,7 +10,7 @@ from snapkit.checks.registry import read_checks
 #: The checks before and after a restore, by ID. Their advice loses its final period, because stored plans have none
 #: there.
 CHECKS = {
-    check_id: replace(check, advice=check.advice.removesuffix("."))
+    check_id: replace(check, advice_template=check.advice_template.removesuffix("."))
     for check_id, check in read_checks(__package__).items()
 }
 

@@ -32,12 +32,12 @@ from snapkit.errors import SnapshotError, SourceError, as_sentence, suggest
 from snapkit.files import temporary_folder
 from snapkit.parameters import as_flag, as_number, as_path, as_text, expand_home
 from snapkit.progress import phase
+from snapkit.remedies import advice_for
 from snapkit.report.findings import Finding, Report
 from snapkit.report.hash_chain import whoami
 from snapkit.report.text import counted, duration_text, format_time
 from snapkit.restore.plan import CONFIRMATION_LENGTH, ConfirmationError
 from snapkit.restore.preflight_inputs import oldest_release, region_servers
-from snapkit.runbooks.advice import for_runbook
 from snapkit.runbooks.backups import Backup, filter_by_cluster, newest_first
 from snapkit.runbooks.inputs import ask, ask_secret, confirms, in_notebook, remembered
 from snapkit.runbooks.mode import REAL_PARAMETERS, papermill_parameters, refuse_practice, signs_of_real_run
@@ -235,7 +235,7 @@ class Runbook:
         self._confirmations = []
         record(Verdict("failed", "The step was interrupted."))
         try:
-            with phase(title):
+            with phase(title), advice_for("runbook"):
                 result = function()
         except SnapshotError as error:
             failed = error.verdict if isinstance(error, StepFailedError) else None
@@ -290,7 +290,7 @@ class Runbook:
         def reword(text: str) -> str:
             for old, new in self._replacements.items():
                 text = text.replace(old, new)
-            return for_runbook(text)
+            return text
 
         details = (*verdict.details, *self._confirmations)
         return replace(verdict, details=details, practice=self.practice).reworded(reword)

@@ -14,6 +14,7 @@ from functools import cache
 from typing import TYPE_CHECKING, Any, Self, TypeAlias
 
 from snapkit.errors import SnapshotError, suggest
+from snapkit.remedies import remedy
 from snapkit.schema.codec import parse_time
 from snapkit.schema.credentials import MASKED, Mask
 from snapkit.schema.masking import shown_text
@@ -51,9 +52,7 @@ class ConditionError(SnapshotError):
 
 def masked_error(path: str) -> ConditionError:
     """Return the error for a comparison that needs the real value of a masked field."""
-    advice = (
-        "Use =, != or in with the whole value, or query a single snapshot: `snapkit show FILE TABLE --where CONDITION`."
-    )
+    advice = f"Use =, != or in with the whole value, or query a single snapshot: {remedy('show_where')}."
     return ConditionError(f"{path} is masked, so the result of this comparison is unknown.", "", advice)
 
 

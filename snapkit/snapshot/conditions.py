@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeAlias
 
 from snapkit.errors import suggest
+from snapkit.remedies import remedy
 from snapkit.schema.credentials import MASKED
 from snapkit.schema.types import ANY, Type, fields
 from snapkit.snapshot.comparisons import (
@@ -105,7 +106,7 @@ class Condition:
                 for value in json_values(column_of(frame, each.top_field).dropna().head(MASK_SAMPLE))
             )
             if any(isinstance(item, str) and MASKED.match(item) for items in first for item in items):
-                advice = "Reveal the secrets, or use `snapkit show FILE TABLE --where CONDITION`."
+                advice = f"Reveal the secrets, or use {remedy('show_where')}."
                 raise ConditionError(f"{each.path} is masked, so it can't be compared here.", "", advice)
 
     def mask(self, frame: pd.DataFrame) -> RowMask:

@@ -21,6 +21,7 @@ from snapkit.errors import SnapshotError, requires
 from snapkit.files import publish, refuse_existing, temporary_folder, temporary_name
 from snapkit.parameters import normalize_arguments
 from snapkit.progress import phase
+from snapkit.remedies import remedy
 from snapkit.report.frames import KEY_TEXT
 from snapkit.report.spreadsheets import sanitize_table
 from snapkit.report.text import printable_json
@@ -136,7 +137,7 @@ def _to_file(
 ) -> list[Exported]:
     if len(tables) != 1:
         message = f"A {file_format} file can have one table, and you export {len(tables)}."
-        advice = "Choose one with --table, or specify a directory or a .sqlite or .duckdb file."
+        advice = remedy("export_one_table")
         raise SnapshotError(message, str(target), advice)
     if snapshot.salvage is not None and "salvaged" not in target.name.lower():
         advice = f"Name it {target.stem}.salvaged{target.suffix}, or export to a directory or database."
@@ -178,7 +179,7 @@ def _to_database(
             if isinstance(error, SnapshotError | OSError):
                 raise
             reason = str(error).partition("\n")[0]
-            advice = "Check the free space. Otherwise export to a directory, or choose the tables with --table."
+            advice = remedy("export_less")
             raise SnapshotError(f"The database can't be written ({reason}).", str(target), advice) from error
         publish(temporary, target, overwrite)
     return [Exported(table, count, target) for table, count in zip(tables, rows, strict=True)]

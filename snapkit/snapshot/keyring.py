@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from snapkit.errors import SnapshotError, SourceError
+from snapkit.remedies import remedy
 from snapkit.report.frames import typed_frame
 from snapkit.report.text import counted
 from snapkit.schema.codec import Buffer, text_field, unpack
@@ -103,7 +104,7 @@ class Keyring:
                 return ExternalKeyError(f"The key is wrapped by {key.provider}.", place, advice)
         if key_id in self._invalid:
             return self._invalid[key_id]
-        advice = "Copy server/keystore from a server's data directory, and add `--keystore DIR`."
+        advice = f"Copy server/keystore from a server's data directory, and {remedy('add_keystore')}."
         if self._ignored:
             names = ", ".join(self._ignored[:MAX_SHOWN_FILES])
             advice = f"In the keystore, {names} was ignored: the name of a key ends in {SUFFIX}."

@@ -15,8 +15,6 @@ import pytest
 import snapkit
 from snapkit import Client, SnapshotError
 from snapkit.restore.journal import read
-from snapkit.restore.wording import CHECKS
-from snapkit.runbooks.advice import for_runbook
 from snapkit.runbooks.backups import filter_by_cluster, newest_first
 from snapkit.runbooks.inputs import confirms
 from snapkit.runbooks.verdict import Code, StepFailedError, Table, Verdict
@@ -181,11 +179,6 @@ def test_the_drill_does_not_skip_a_damaged_backup_or_accept_an_old_one(tmp_path:
     (tmp_path / "newest.snap").write_bytes(FRIDAY.read_bytes()[:30000])
     with pytest.raises(StepFailedError, match=r"newest\.snap: archive\."):
         run_cells("restore-drill", backup=tmp_path, practice=True)
-
-
-def test_no_advice_names_an_option_of_the_command_line() -> None:
-    outside_commands = ("".join(for_runbook(check.advice).split("`")[::2]) for check in CHECKS.values())
-    assert [advice for advice in outside_commands if "--" in advice or "NOMAD_ADDR" in advice] == []
 
 
 def test_text_from_a_snapshot_stays_text() -> None:

@@ -25,6 +25,7 @@ from snapkit.progress import with_progress
 from snapkit.raftlog.continuity import continuity
 from snapkit.raftlog.entries import CONFIGURATION, Entries, Entry, read_entries
 from snapkit.raftlog.requests import RequestType, command_type, field_of, fields_of, request_type_of
+from snapkit.remedies import remedy
 from snapkit.report.frames import TIME, typed_frame
 from snapkit.report.text import key_text
 from snapkit.schema.codec import EMPTY_MAP, Mask, pick, text_field, to_json, unpack
@@ -233,12 +234,12 @@ class Log:
         versions = [row for row in rows if row.write.record is not None or row.write.action in DELETIONS]
         name = f"{table} {'/'.join(map(str, key))}"
         if not versions:
-            advice = f"Use a later --index: the log has the entries {self.first:,} to {self.last:,}."
+            advice = remedy("later_index", first=self.first, last=self.last)
             raise NotInSnapshotError(f"The log has no version of {name} at index {index:,}.", "", advice)
         last, record = versions[-1].entry.index, versions[-1].write.record
         if record is None:
             message = f"The object {name} was already deleted (at index {last:,})."
-            raise NotInSnapshotError(message, "", f"Use --index {last - 1}.")
+            raise NotInSnapshotError(message, "", remedy("use_index", index=last - 1))
         return record
 
     @property

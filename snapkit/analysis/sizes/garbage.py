@@ -9,6 +9,7 @@ import pandas as pd
 
 from snapkit.analysis.sizes.garbage_rules import Thresholds, find_garbage
 from snapkit.errors import SnapshotError
+from snapkit.remedies import remedy
 from snapkit.report.frames import TIME, typed_frame
 
 if TYPE_CHECKING:
@@ -40,7 +41,7 @@ def collectable(snapshot: Snapshot, now: datetime | None = None, thresholds: Thr
     """
     moment = snapshot.meta.created if now is None else pd.Timestamp(now)
     if moment is None:
-        raise SnapshotError("The time of the snapshot is unknown.", snapshot.meta.source, "Add --now TIME, or now=.")
+        raise SnapshotError("The time of the snapshot is unknown.", snapshot.meta.source, remedy("give_time"))
     if moment.tzinfo is None:
         moment = moment.tz_localize("UTC")
     garbage = sorted(find_garbage(snapshot, thresholds or Thresholds()), key=lambda each: each.due)
