@@ -37,9 +37,9 @@ def triage(
     files: Annotated[list[str], argument(f"Snapshots of one cluster. {FILE}", "FILE")],
     log: RaftLog = None,
     rules: Annotated[
-        Path | None, option("Use the rules in this directory instead of the built-in ones.", "DIR")
+        Path | None, option("Use the rules in this directory or file instead of the built-in ones.", "DIR")
     ] = None,
-    add_rules: Annotated[Path | None, option("Also use the rules in this directory.", "DIR")] = None,
+    add_rules: Annotated[Path | None, option("Also use the rules in this directory or file.", "DIR")] = None,
     all_: Annotated[bool, option("List all findings, including notes.")] = False,
     reveal: Reveal = False,
     identity: Identity = None,
@@ -47,7 +47,8 @@ def triage(
 ) -> None:
     """List suspicious changes by priority, with the evidence and the next command.
 
-    Exits 1 if a finding has the severity error, such as anonymous write access or a reverse shell.
+    Exits 1 if a finding has the severity error, such as anonymous write access or a reverse shell. With several
+    snapshots, only what happened after the first one counts.
     """
     from snapkit.analysis.health.workload import Workload, headline
     from snapkit.analysis.triage import triage as run_triage

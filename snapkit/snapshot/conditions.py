@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeAlias, TypeVar
 
 from snapkit.errors import suggest
 from snapkit.remedies import remedy
@@ -29,6 +29,8 @@ if TYPE_CHECKING:
     import pandas as pd
 
     from snapkit.snapshot.comparisons import RowMask
+
+T = TypeVar("T")
 
 MAX_DEPTH = 50  # of parentheses and `not`
 MASK_SAMPLE = 1_000  # rows that show whether a field is masked: if it is, then in all rows
@@ -86,10 +88,10 @@ class Condition:
             if each.value not in known:
                 yield each.path, each.value, known
 
-    def fold(self, compare: Callable[[str, str, Any], str], join: Callable[[str, Sequence[str]], str]) -> str:
+    def fold(self, compare: Callable[[str, str, Any], T], join: Callable[[str, Sequence[T]], T]) -> T:
         """Translate the condition. `compare` gets a path, an operator and a value; `join` gets `and`, `or` or `not`."""
 
-        def translated(node: _Node) -> str:
+        def translated(node: _Node) -> T:
             if isinstance(node, FieldComparison):
                 return compare(node.path, node.sign, node.value)
             return join(node.word, [translated(part) for part in node.parts])

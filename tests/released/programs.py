@@ -85,6 +85,8 @@ status("verify missing.snap")
 status("diff week/monday.snap week/monday.snap")
 status("diff week/tuesday.snap week/wednesday.snap")
 status("triage week/tuesday.snap week/wednesday.snap")
+status("triage week/wednesday.snap copy.snap")
+status("triage week/monday.snap week/tuesday.snap --rules rules")
 status("search week/friday.snap no-such-text")
 status("redact --check week/friday.snap")
 snapkit.open("week/friday.snap").tables
@@ -130,6 +132,13 @@ UNSTABLE = {
     "checks", "counts", "levels", "members", "worst", "snapshot_id", "command",
 }  # fmt: skip
 ANY = "<any>"
+RULE = """title = "A management token was created"
+level = "error"
+when = "Table = 'acl_tokens' and Action = 'created' and Object.Type = 'management'"
+why = "It can do everything."
+innocent = "A new administrator."
+next = "snapkit show {file} acl_tokens {key}"
+"""
 
 
 def make_files() -> None:
@@ -143,6 +152,9 @@ def make_files() -> None:
         source = DATA / "who-did-it" / ("monday.snap" if day < 3 else "friday.snap")
         data = backup(source, datetime(2026, 11, day, 2, tzinfo=UTC), index=100 * day if day < 7 else 50 * day)
         Path(f"nightly/{day:02}.snap").write_bytes(data[:3000] if day == 9 else data)
+    shutil.copyfile("week/wednesday.snap", "copy.snap")
+    Path("rules").mkdir()
+    Path("rules/management.toml").write_text(RULE)
     for file in Path().glob("*/*"):
         file.chmod(0o600)
 

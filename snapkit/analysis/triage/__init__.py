@@ -64,7 +64,8 @@ def triage(
 
     Args:
         snapshots: One or more snapshots of a cluster, in any order. The earliest is the baseline. Rules that need a
-            baseline are skipped if there is no later snapshot. The other rules also examine the baseline.
+            baseline are skipped if there is no later snapshot. The other rules also examine the baseline, but what
+            they find there does not affect `ok`.
         log: The Raft log of one of its servers, from `snapkit.open_log()`. It adds exact times and authors.
         rules: The rules to apply. Default: the built-in rules.
         reveal: Show secrets in the messages.
@@ -191,6 +192,8 @@ def _finding(finder: FactFinder, texts: ActionTexts, severity: Severity, group: 
         what += f"\nsame change: {texts.names_with_times(others, actions[0])}"
     also = "; ".join(dict.fromkeys(each.rule.title for each in matches if each.rule.id != rule.id))
     subject = name_of(action, cluster.tokens) + (f" and {len(others):,} more" if others else "")
+    all_matches = [match for score in group for match in score.matches]
+    decisive = [match for match in all_matches if match.is_hard_evidence] or all_matches
     command, code = _next_step(rule, action, cluster.snapshots, cluster.log)
     return TriageFinding(
         check=f"triage.{rule.id}",
@@ -209,7 +212,8 @@ def _finding(finder: FactFinder, texts: ActionTexts, severity: Severity, group: 
         subject=subject,
         code=code,
         actions=(*actions, *others),
-        checks=_checks([matches[0], *(match for score in group for match in score.matches)]),
+        checks=_checks([matches[0], *all_matches]),
+        in_baseline=not any(cluster.is_recent(match.action) for match in decisive),
     )
 
 

@@ -40,6 +40,8 @@ class TriageFinding(Finding):
     code: str = field(default="", repr=False)  # `advice` as Python. Empty: there is none
     actions: tuple[Action, ...] = field(default=(), repr=False, compare=False)  # those that the finding describes
     trail: str = field(default="", repr=False)  # a suspect token's actions and grants, one line each
+    #: Whether the actions that give its severity happened up to the first of several snapshots.
+    in_baseline: bool = field(default=False, repr=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +49,11 @@ class Triage(Report):
     """The result of triage: the findings, the most urgent first."""
 
     finding_list: tuple[TriageFinding, ...]
+
+    @property
+    def ok(self) -> bool:
+        """Whether there is no error. With several snapshots, only what happened after the first one counts."""
+        return not any(finding.severity == "error" and not finding.in_baseline for finding in self.finding_list)
 
     @property
     def summary(self) -> str:
@@ -68,8 +75,9 @@ class Triage(Report):
         names = ("Check", "Severity", "Place", "Message", "Advice", "Title", "Also", "Why", "Innocent",
                  "Who", "When", "What")  # fmt: skip
         rows = [[shown(getattr(each, name.lower())) for name in names] for each in self.finding_list]
-        more = [[list(each.checks), shown(each.trail)] for each in self.finding_list]
-        return typed_frame(names, rows).join(typed_frame({"Checks": "object", "Trail": "str"}, more))
+        more = [[list(each.checks), shown(each.trail), each.in_baseline] for each in self.finding_list]
+        more_columns = {"Checks": "object", "Trail": "str", "InBaseline": "boolean"}
+        return typed_frame(names, rows).join(typed_frame(more_columns, more))
 
     def _repr_html_(self) -> str:
         return render("triage.html", triage=self, limit=MAX_FINDINGS)
@@ -84,7 +92,8 @@ class Triage(Report):
             shown = ([each for each in shown if each.severity != "note"] or shown)[:MAX_FINDINGS]
         lines = [f"{self.source}: {self.summary}"]
         for number, each in enumerate(shown, 1):
-            lines += ["", f"{number}. {each.severity.upper()}: {each.title}", *_paragraphs(each)]
+            age = " (up to the first snapshot)" if each.in_baseline else ""
+            lines += ["", f"{number}. {each.severity.upper()}: {each.title}{age}", *_paragraphs(each)]
         if len(self.finding_list) > len(shown):
             lines += ["", f"{len(self.finding_list) - len(shown)} more{f' ({hint})' if hint else ''}"]
         return "".join(f"{plain(line)}\n" for line in lines)

@@ -20,16 +20,17 @@ from snapkit.analysis.actions.objects import capabilities_of
 from snapkit.analysis.records.changed_fields import split_path
 from snapkit.analysis.records.packed import json_of
 from snapkit.analysis.triage.context import ClusterActions
-from snapkit.analysis.triage.indicators import INDICATORS, Indicator
+from snapkit.analysis.triage.indicators import Indicator
 from snapkit.analysis.triage.job_indicators import JobIndicators
 from snapkit.analysis.triage.new_content import NewContent
 from snapkit.analysis.triage.object_indicators import ObjectIndicators
+from snapkit.analysis.triage.rule_conditions import check_condition
 from snapkit.compat import rule_words
-from snapkit.errors import SnapshotError, suggest
+from snapkit.errors import SnapshotError
 from snapkit.files import open_regular
+from snapkit.parameters import as_path
 from snapkit.report.findings import SEVERITIES, Severity
 from snapkit.report.text import key_text
-from snapkit.schema.types import BY_TABLE
 from snapkit.snapshot.conditions import Condition, parse_condition
 from snapkit.text_files import decode
 
@@ -143,10 +144,14 @@ class Rule:
         return not {"TokenIsNew", "TokenWasIdle"}.isdisjoint(self.condition.fields)
 
 
-def load_rules(folder: Path | None = None) -> list[Rule]:
-    """Return the built-in rules, or those in a directory. Only use rules that you trust: they suggest commands."""
+def load_rules(folder: str | Path | None = None) -> list[Rule]:
+    """Return the built-in rules, or those in a directory or file. Only use trusted rules: they suggest commands."""
     if folder is None:
         return list(_built_in_rules())
+    folder = as_path(folder)
+    if folder.is_file():
+        name = _FILE_NAME.fullmatch(folder.name)
+        return [_rule(name[1] if name else folder.stem, folder.name, _content(folder))]
     names = {path: _FILE_NAME.fullmatch(path.name) for path in sorted(folder.iterdir())}
     rules = [_rule(name[1], path.name, _content(path)) for path, name in names.items() if name]
     if not rules:
@@ -216,25 +221,10 @@ def _is_true(value: object) -> bool:
 
 
 def _condition(text: str) -> Condition:
-    """Return the condition of a rule. Raise ValueError if it refers to an unknown table, action or indicator."""
+    """Return the condition of a rule. Raise ValueError if it can never match."""
     condition = parse_condition(text, FACTS)
-    for table in condition.values_of("Table"):
-        if table not in BY_TABLE:
-            raise ValueError(f"unknown table {table!r:.40}. {suggest(table, list(BY_TABLE))}")
-    for action in condition.values_of("Action"):
-        if action != action.lower():
-            raise ValueError(f"actions must be lowercase: {action.lower()!r:.40}")
-    condition.fold(_check_indicator, lambda _word, _parts: "")
+    check_condition(condition)
     return condition
-
-
-def _check_indicator(path: str, operator: str, value: object) -> str:
-    """Raise ValueError if a comparison with `Indicators` does not name a known ID."""
-    if path == "Indicators" and operator != "=":
-        raise ValueError("write 'ID' in Indicators")
-    if path == "Indicators" and value is not None and value not in INDICATORS:
-        raise ValueError(f"unknown indicator {value!r:.40}. {suggest(str(value), list(INDICATORS))}")
-    return ""
 
 
 def _valid_command(command: str) -> str:

@@ -13,14 +13,17 @@ import pandas as pd
 import pytest
 
 import snapkit
-from snapkit.analysis.actions import Action, time_text
+from snapkit.analysis.actions import BY_NOMAD, Action, time_text
+from snapkit.analysis.actions.objects import ROUTINE
 from snapkit.analysis.triage import load_rules, triage
 from snapkit.analysis.triage.job_contents import without_tag
 from snapkit.analysis.triage.job_indicators import _runs_less_often
+from snapkit.analysis.triage.rule_conditions import ACTIONS, LOG_ACTIONS
 from snapkit.analysis.triage.rule_files import FACTS
 from snapkit.analysis.triage.scoring import MAX_JOBS, Match, ObjectScore, find_suspects
 from snapkit.analysis.triage.scripts import indicators_in
 from snapkit.errors import SnapshotError
+from snapkit.raftlog.requests import REQUESTS
 from snapkit.report.findings import Report
 from tests.analysis.timeline.test_timeline import archive
 from tests.conftest import ROOT, path_of
@@ -209,12 +212,55 @@ def test_words_for_true_and_false_are_understood(tmp_path: Path, written: str, i
         ("baseline = true", "baseline = 'maybe'", "'maybe' is neither true nor false"),
         ("Action = 'scaled'", "Action = 'Scaled'", "lowercase: 'scaled'"),
         ("Action = 'scaled'", "Table = 'job'", "Did you mean job"),
+        ("'scaled'", "'updated'", "unknown action 'updated'. Did you mean changed"),
+        ("= 'scaled'", "~ '^modif'", "unknown action"),
+        ("= 'scaled'", "= 'scald' and Unclear = false or Action = 'modified'", "Did you mean scaled"),
+        ("= 'scaled'", "= 'scaled' and Action = 'stopped'", "no action"),
+        ("Action = 'scaled'", "Table = 'jobs' and Table = 'nodes'", "no table"),
+        ("Action = 'scaled'", "Object.Rulez ~ 'write'", "Did you mean Rules"),
+        ("Action = 'scaled'", "Table = 'acl_policies' and Object.rules ~ 'write'", "Did you mean Rules"),
+        ("Action = 'scaled'", "Table = 'jobs' and Object.Rules != null", "unknown field Object.Rules"),
+        ("Action = 'scaled'", "Object.TaskGroups.Task.Driver = 'exec'", "Did you mean Tasks"),
     ],
 )
 def test_a_rule_that_would_never_match_is_refused(tmp_path: Path, old: str, new: str, message: str) -> None:
     (tmp_path / "a.toml").write_text(RULE.replace(old, new))
     with pytest.raises(SnapshotError, match=message):
         load_rules(tmp_path)
+
+
+@pytest.mark.parametrize(
+    "when",
+    [
+        "Action in ('updated', 'changed')",
+        "Action != 'updated'",
+        "Object.Rulez = null",
+        "Object.Rules ~ 'write' or Object.Rulez ~ 'write'",
+        "Object.TaskGroups[0].Tasks.Config.anything = 1 and Object.Meta.team = 'a'",
+    ],
+)
+def test_a_rule_that_can_match_is_accepted(tmp_path: Path, when: str) -> None:
+    (tmp_path / "a.toml").write_text(RULE.replace("Action = 'scaled'", when))
+    assert [rule.id for rule in load_rules(tmp_path / "a.toml")] == ["a"]
+
+
+def test_rules_can_name_each_action() -> None:
+    with snapkit.open_log(ROOT / "data/who-did-it/server") as log:
+        found = {*snapkit.actions(*log.snapshots, log=log)["Action"], *snapkit.actions(*WEEK)["Action"]}
+    requested = {each.action for each in REQUESTS if each.table and each.sender == "people"}
+    replaced = {"", "bootstrapped the ACLs with", "changed the eligibility of"}
+    assert (found | requested) - {*BY_NOMAD, *ROUTINE, *replaced} <= {*ACTIONS, *LOG_ACTIONS}
+    page = (ROOT / "docs/triage.md").read_text(encoding="utf-8")
+    assert [action for action in (*ACTIONS, *LOG_ACTIONS) if f"`{action}`" not in page] == []
+
+
+def test_only_errors_after_the_first_snapshot_fail() -> None:
+    _, tuesday, wednesday, *_ = WEEK
+    unchanged = triage(wednesday, wednesday)
+    assert unchanged.ok
+    assert unchanged.findings.query("Severity == 'error'")["InBaseline"].tolist() == [True, True]
+    assert not triage(wednesday).ok
+    assert not triage(tuesday, wednesday).ok
 
 
 def test_the_documentation_lists_all_fields_of_rules() -> None:
