@@ -5,13 +5,11 @@ from __future__ import annotations
 import json
 import os
 import re
-import signal
 import subprocess
 import time
 import uuid
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
-from dataclasses import dataclass, field
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -19,17 +17,13 @@ from typing import Any
 import pytest
 import requests
 
+from snapkit.client.agents import Agent, Agents, merged
 from tests.ports import free_port
 
 #: The releases that `make nomad` installs, the default first.
 RELEASES = ("1.11.3", "1.9.7", "1.7.7", "1.4.9")
 INSTALLED = Path(__file__).resolve().parent.parent / ".nomad"
-MARK = "SNAPKIT_TEST_AGENT"  # set in the environment of everything that an agent starts
-#: Other fingerprints and drivers would connect to cloud metadata addresses, or to the machine's Docker socket.
-CLIENT_OPTIONS = {
-    "fingerprint.denylist": "env_aws,env_gce,env_azure,env_digitalocean,consul,vault,cni",
-    "driver.allowlist": "raw_exec",
-}
+RealServer = Agent
 
 
 def installed(name: str, program: str = "nomad") -> str:
@@ -63,95 +57,23 @@ def recorded_release() -> str:
     return binary()
 
 
-@dataclass
-class RealServer:
-    """A running agent: a server, a client or both.
-
-    Attributes:
-        address: `http://127.0.0.1:PORT`.
-        config: Its configuration file. The log and the data directory are beside it.
-        nomad: Its binary.
-        process: Tests can kill it.
-    """
-
-    address: str
-    config: Path
-    nomad: str
-    environment: dict[str, str]
-    process: subprocess.Popen[bytes] = field(init=False)
-
-    def stop(self) -> None:
-        """End the agent at once."""
-        self.process.kill()
-        self.process.wait()
-
-    def start(self) -> None:
-        """Start the agent. After `stop()`, it has the same data and ports."""
-        command = [self.nomad, "agent", "-config", str(self.config)]
-        with self.config.with_suffix(".log").open("ab") as log:
-            self.process = subprocess.Popen(
-                command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=self.environment
-            )
-
-    @property
-    def data(self) -> Path:
-        """The data directory."""
-        return Path(json.loads(self.config.read_text())["data_dir"])
-
-    @property
-    def ports(self) -> dict[str, int]:
-        """The ports `http`, `rpc` and `serf`."""
-        return json.loads(self.config.read_text())["ports"]
-
-
 def new_ports() -> dict[str, int]:
     return {name: free_port() for name in ("http", "rpc", "serf")}
 
 
-def merged(defaults: dict[str, Any], settings: dict[str, Any]) -> dict[str, Any]:
-    """Return the defaults with these settings, also inside blocks."""
-    result = dict(defaults)
-    for name, value in settings.items():
-        is_block = isinstance(value, dict) and isinstance(defaults.get(name), dict)
-        result[name] = merged(defaults[name], value) if is_block else value
-    return result
-
-
 @contextmanager
 def agent(folder: Path, name: str, *, nomad: str | None = None, **settings: Any) -> Iterator[RealServer]:
-    """Start an agent that reaches nothing but loopback. Every test agent starts here.
+    """Start an agent that reaches nothing but loopback.
 
     `settings` are blocks of Nomad's configuration, such as `server={"enabled": True}`. ACLs are on by default.
     """
-    nowhere = f"127.0.0.1:{free_port()}"  # An agent asks Consul for its version, whatever else is off.
-    defaults = {
-        "name": name,
-        "data_dir": str(folder / name),
-        "bind_addr": "127.0.0.1",
-        "ports": new_ports(),
-        "advertise": dict.fromkeys(("http", "rpc", "serf"), "127.0.0.1"),
-        "acl": {"enabled": True},
-        "client": {"network_interface": "lo", "options": CLIENT_OPTIONS},
-        "plugin": [{"raw_exec": {"config": [{"enabled": True}]}}],
-        "consul": {"address": nowhere, "auto_advertise": False, "server_auto_join": False, "client_auto_join": False},
-        "vault": {"enabled": False, "address": f"http://{nowhere}"},
-        "disable_update_check": True,
-    }
-    config = merged(defaults, settings)
-    file = folder / f"{name}.json"
-    file.write_text(json.dumps(config))
-    scheme = "https" if config.get("tls", {}).get("http") else "http"
-    address = f"{scheme}://127.0.0.1:{config['ports']['http']}"
-    with TemporaryDirectory(ignore_cleanup_errors=True) as sockets:
-        environment = {"PATH": os.environ["PATH"], "TMPDIR": sockets, MARK: config["data_dir"]}
-        running = RealServer(address, file, nomad or binary(), environment)
+    with (
+        TemporaryDirectory(ignore_cleanup_errors=True) as sockets,  # `folder` is too long for the path of a socket
+        Agents(folder, nomad or binary(), temporary=Path(sockets)) as agents,
+    ):
+        running = agents.add(name, merged({"acl": {"enabled": True}}, settings))
         running.start()
-        try:
-            yield running
-        finally:
-            running.stop()
-            if config["client"].get("enabled"):
-                _clean_up(Path(config["data_dir"]))
+        yield running
 
 
 @contextmanager
@@ -188,17 +110,6 @@ def real_client(folder: Path, server: str, name: str = "client9", **settings: An
     config = merged({"client": {"enabled": True, "servers": [server]}}, settings)
     with agent(folder, name, **config) as running:
         yield running.process
-
-
-def _clean_up(folder: Path) -> None:
-    """End the tasks and plugins that a client leaves running, and unmount their folders."""
-    for environ in Path("/proc").glob("[0-9]*/environ"):
-        with suppress(OSError):
-            if f"{MARK}={folder}".encode() in environ.read_bytes().split(b"\0"):
-                os.kill(int(environ.parent.name), signal.SIGKILL)
-    for line in Path("/proc/mounts").read_text().splitlines():
-        if (place := line.split()[1]).startswith(f"{folder}/"):
-            subprocess.run(["umount", "--lazy", place], check=False)
 
 
 def until(condition: Callable[[], Any], seconds: float = 90) -> Any:

@@ -1,40 +1,78 @@
-"""Runs a server, and stops it when the parent process exits or is killed. `IsolatedServer` starts this file.
+"""Ends Nomad agents and everything that they started, when the parent process exits or is killed.
 
-    guard.py '["/directory/to/delete"]' COMMAND ARGUMENT…
+    guard.py NAME=VALUE FOLDER [DIRECTORY_TO_DELETE…]
 
-Only the parent can write to stdin. It writes one byte to stop the server. EOF without that byte means that the parent
-was killed, so this process deletes the parent's directories.
+`Agents` starts this file. Executors and tasks outlive their agent, so they are found by a variable in their
+environment. Clients that run as root also leave mounts in FOLDER.
+
+Only the parent can write to stdin. It writes one byte when it is done. EOF without that byte means that the parent was
+killed, so this process deletes the parent's directories.
 """
 
-import json
 import os
-import select
 import shutil
+import signal
 import subprocess
 import sys
+import time
+from contextlib import suppress
+from pathlib import Path
 
-INTERVAL = 0.2  # seconds between checks that the server is still running
-STOP_TIMEOUT = 10.0  # seconds between SIGTERM and SIGKILL
+REAP_TIMEOUT = 3.0  # seconds. In a container without an init process, killed processes stay as zombies.
 
 
-def main(directories: str, *command: str) -> int:
-    os.environ.pop("LC_CTYPE", None)  # Python sets it for itself
-    server = subprocess.Popen(command, stdin=subprocess.DEVNULL)
-    while not select.select([0], [], [], INTERVAL)[0]:
-        if server.poll() is not None:
-            return server.returncode
-    server.terminate()
+def marked_processes(mark: str) -> list[int]:
+    """Return the processes that have this variable in their environment."""
+    if sys.platform != "linux":
+        listing = subprocess.run(["ps", "axeww", "-o", "pid=,command="], capture_output=True, check=False).stdout
+        rows = [line.split() for line in listing.splitlines()]
+        return [int(row[0]) for row in rows if mark.encode() in row and int(row[0]) != os.getpid()]
+    found = []
+    for environ in Path("/proc").glob("[0-9]*/environ"):
+        with suppress(OSError):
+            if mark.encode() in environ.read_bytes().split(b"\0"):
+                found.append(int(environ.parent.name))
+    return found
+
+
+def send(pid: int, number: int) -> bool:
+    """Send a signal, and return whether the process exists."""
     try:
-        server.wait(STOP_TIMEOUT)
-    except subprocess.TimeoutExpired:
-        server.kill()
-        server.wait()
+        os.kill(pid, number)
+    except OSError:
+        return False
+    return True
+
+
+def kill_marked(mark: str) -> list[int]:
+    """Kill the marked processes, and those that they start meanwhile. Return their IDs."""
+    killed: list[int] = []
+    while pids := [pid for pid in marked_processes(mark) if send(pid, signal.SIGKILL)]:
+        killed += pids
+        time.sleep(0.05)
+    return killed
+
+
+def unmount_below(folder: str) -> None:
+    with suppress(OSError):  # not Linux
+        for line in Path("/proc/mounts").read_text(errors="replace").splitlines():
+            place = line.split()[1].replace("\\040", " ")
+            if place.startswith(f"{folder}/"):
+                subprocess.run(["umount", "--lazy", place], check=False)
+
+
+def main(mark: str, folder: str, *directories: str) -> None:
+    signal.signal(signal.SIGTERM, signal.SIG_IGN)  # A shutdown sends it to the parent too.
     was_killed = not os.read(0, 1)
+    killed = kill_marked(mark)
+    unmount_below(folder)
     if was_killed:
-        for directory in json.loads(directories):
+        deadline = time.monotonic() + REAP_TIMEOUT
+        while any(send(pid, 0) for pid in killed) and time.monotonic() < deadline:
+            time.sleep(0.05)
+        for directory in directories:
             shutil.rmtree(directory, ignore_errors=True)
-    return 0
 
 
 if __name__ == "__main__":
-    sys.exit(main(*sys.argv[1:]))
+    main(*sys.argv[1:])

@@ -11,7 +11,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import TypeVar
 
@@ -19,7 +19,8 @@ import pytest
 import requests
 
 import snapkit
-from snapkit.client.isolated_server import INHERITED, IsolatedServer, find_nomad
+from snapkit.client.agents import INHERITED, MARK
+from snapkit.client.isolated_server import IsolatedServer, find_nomad
 from tests.agents import binary
 from tests.client.raw import Raw, http
 from tests.conftest import path_of
@@ -65,7 +66,15 @@ def test_the_server_inherits_no_addresses_or_credentials(fake: Path, monkeypatch
         names = set(re.findall(r"^(\w+)=", server.log, re.MULTILINE))
         assert "production" not in server.log
     assert "PATH" in names
-    assert names <= {*INHERITED, "TMPDIR", "PWD", "OLDPWD", "SHLVL", "_"}  # The last four come from the shell.
+    assert names <= {*INHERITED, MARK, "TMPDIR", "PWD", "OLDPWD", "SHLVL", "_"}  # The last four come from the shell.
+
+
+def test_an_enterprise_server_gets_its_license(fake: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("NOMAD_LICENSE", "02MV4UU43BK5")
+    monkeypatch.setenv("NOMAD_LICENSE_PATH", "/etc/nomad.hclic")
+    with IsolatedServer(fake) as server:
+        server.process.wait(10)
+        assert {"NOMAD_LICENSE=02MV4UU43BK5", "NOMAD_LICENSE_PATH=/etc/nomad.hclic"} <= set(server.log.splitlines())
 
 
 def test_a_kill_leaves_no_server_and_no_files(tmp_path: Path) -> None:
@@ -90,8 +99,8 @@ def test_a_kill_leaves_no_server_and_no_files(tmp_path: Path) -> None:
     process.kill()
     process.wait()
     assert soon(lambda: not data.exists() and not any(temporary.iterdir()))
-    with pytest.raises(ProcessLookupError):
-        os.kill(pid, 0)
+    with suppress(FileNotFoundError):
+        assert Path(f"/proc/{pid}/cmdline").read_bytes() == b""  # a zombie, until init reaps it
 
 
 def soon(condition: Callable[[], T]) -> T:
