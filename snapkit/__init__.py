@@ -72,6 +72,7 @@ if TYPE_CHECKING:  # the names in _LAZY, for type checkers and editors
     from snapkit.snapshot import Snapshot as Snapshot
     from snapkit.snapshot import open_snapshot as open
     from snapkit.snapshot.export import export as export
+    from snapkit.training.game_day.cluster import PracticeCluster as PracticeCluster
 
 # The module and the name of each attribute. They are imported on first use, because pandas takes long to import.
 _LAZY = {
@@ -83,6 +84,7 @@ _LAZY = {
     "Limits": ("snapkit.archive", "Limits"),
     "LostQuorum": ("snapkit.runbooks.lost_quorum", "LostQuorum"),
     "LostToken": ("snapkit.runbooks.lost_token", "LostToken"),
+    "PracticeCluster": ("snapkit.training.game_day.cluster", "PracticeCluster"),
     "RecoverObjects": ("snapkit.runbooks.recover_objects", "RecoverObjects"),
     "RestoreCluster": ("snapkit.runbooks.restore_cluster", "RestoreCluster"),
     "RestoreDrill": ("snapkit.runbooks.restore_drill", "RestoreDrill"),

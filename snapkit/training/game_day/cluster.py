@@ -1,0 +1,436 @@
+"""`PracticeCluster`: starts a real cluster, breaks it, and checks the repair."""
+
+from __future__ import annotations
+
+import os
+import secrets
+import shlex
+import shutil
+import tempfile
+import time
+import weakref
+from collections.abc import Sequence
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Self
+
+from snapkit.client.agents import Agent, Agents
+from snapkit.client.cluster_errors import ClusterError
+from snapkit.client.isolated_server import find_nomad
+from snapkit.errors import SnapshotError, SourceError, suggest
+from snapkit.files import read_errors, temporary_folder
+from snapkit.parameters import as_number, normalize_arguments
+from snapkit.progress import phase
+from snapkit.report.text import counted
+from snapkit.restore.safety_save import unused_path
+from snapkit.runbooks.tokens import has_management_rights
+from snapkit.runbooks.verdict import Code, Detail, Table, Verdict
+from snapkit.training.game_day.disasters import DISASTERS, ON_CALL, Scene
+from snapkit.training.game_day.machines import KEYS_IN_RAFT, NODE_POOLS, Machines, server_directory
+from snapkit.training.game_day.workload import SHOP, Process, Workload
+from snapkit.training.game_day.world import Goal, World
+
+SURPRISE = "surprise"
+MAX_AGENTS = 5  # of each kind
+MAX_TMPDIR_LENGTH = 55  # The path of a plugin's socket below it can have 104 bytes.
+_GET_NOMAD = (
+    "Download it from https://developer.hashicorp.com/nomad/install, or run `make nomad` in a checkout. "
+    "Put it on PATH, or name it in NOMAD_BIN or in the parameter `nomad`."
+)
+
+
+@dataclass(frozen=True, slots=True, repr=False, kw_only=True)
+class Situation(Verdict):
+    """What a practice cluster reports. It is true if it has no problems."""
+
+    heading: str  #: Such as ALERT, DONE, NOT REPAIRED or REPAIRED
+    problems: tuple[str, ...] = ()
+    seconds: float = 0.0  #: The time from the disaster to the check, or to the first check that passed
+
+    @property
+    def label(self) -> str:
+        """The heading."""
+        return self.heading
+
+    @property
+    def ok(self) -> bool:
+        """Whether the cluster works."""
+        return not self.problems
+
+    def __bool__(self) -> bool:
+        return self.ok
+
+
+class PracticeCluster:
+    """Real Nomad servers and clients on loopback, to break and to repair with the runbooks.
+
+    Use it in a `with` block, or call `start()` and `close()`. No process and no file outlives this process.
+    """
+
+    backups: Path  #: The directory with the backups
+    keystore: Path | None  #: Before Nomad 1.9: a copy of a server's keystore, which the backups need
+    disaster = ""  #: The name of the latest disaster
+
+    @normalize_arguments
+    def __init__(
+        self, nomad: str | os.PathLike[str] | None = None, *, servers: int = 3, clients: int = 2, tls: bool = False
+    ) -> None:
+        """Start nothing yet.
+
+        Args:
+            nomad: The Nomad binary, 1.4 or later. Default: the one in NOMAD_BIN or on PATH.
+            servers: The number of servers, from 1 to 5.
+            clients: The number of clients, from 1 to 5.
+            tls: Whether the HTTP API requires mutual TLS. `environment` then names the certificate.
+        """
+        for name, count in (("servers", servers), ("clients", clients)):
+            if type(count) is not int or not 1 <= count <= MAX_AGENTS:
+                raise SnapshotError(f"`{name}` is {count!r:.20}.", "", f"Choose a number from 1 to {MAX_AGENTS}.")
+        self._nomad = nomad
+        self._size = servers, clients
+        self._tls = tls
+        self._running: Scene | None = None
+        self._stack = ExitStack()
+        weakref.finalize(self, self._stack.close)
+
+    def __enter__(self) -> Self:
+        self.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """End all agents and tasks, and delete all files, including the backups and the work directory."""
+        self._running = None
+        self._stack.close()
+
+    def start(self) -> Situation:
+        """Start the agents and the jobs, take backups, and let a day of writes pass. Return how to reach the cluster.
+
+        Raises:
+            SnapshotError: There is no Nomad binary, or an agent did not start.
+        """
+        try:
+            nomad = find_nomad(self._nomad)
+        except SnapshotError as error:
+            raise SnapshotError(error.message, "", _GET_NOMAD) from None
+        self.close()
+        self.disaster = ""
+        self._began = self._repaired = 0.0
+        try:
+            with phase("Starting the practice cluster"):
+                self._running = self._build(nomad)
+        except BaseException:
+            self.close()
+            raise
+        return self._introduction(nomad)
+
+    def _build(self, nomad: str) -> Scene:
+        is_short = len(os.fsencode(tempfile.gettempdir())) <= MAX_TMPDIR_LENGTH
+        folder = self._stack.enter_context(temporary_folder(None if is_short else Path("/tmp")))
+        agents = self._stack.enter_context(Agents(folder, nomad, delete=[folder]))
+        machines = Machines(agents, *self._size, tls=self._tls)
+        workload = Workload(folder / "tasks", has_node_pools=machines.release >= NODE_POOLS)
+        self.backups = folder / "backups"
+        self.backups.mkdir()
+        machines.start(machines.servers)
+        admin = machines.bootstrap()
+        api = machines.api(admin)
+
+        def reach(title: str, goal: Goal) -> None:
+            world = World(machines, workload, goal, admin)
+            machines.wait(title, lambda: not world.processes() and not world.addresses() and world.is_settled())
+
+        def are_clients_ready() -> bool:
+            ready = [node for node in api.nodes() if node["Status"] == "ready"]
+            return len(ready) == len(machines.clients)
+
+        machines.start(machines.clients)
+        token = api.put("/v1/acl/token", {"Name": ON_CALL, "Type": "management"}).value["SecretID"]
+        workload.open_shop(api)
+        machines.wait("the clients", are_clients_ready, machines.clients)
+        workload.run_web(api, "v1")
+        workload.run(api, "logs", "system")
+        reach("the jobs", Goal())
+        oldest_backup = Path(api.save(self.backups / "last-week.snap").path)
+        workload.schedule_report(api)
+        api.save(self.backups / "last-night.snap")
+        self.keystore = None
+        if machines.release < KEYS_IN_RAFT:
+            self.keystore = shutil.copytree(server_directory(machines.servers[0]) / "keystore", folder / "keystore")
+
+        workload.take_orders(api)
+        workload.run_web(api, "v2")
+        workload.run(api, "promo", "service")
+        api.put("/v1/job/report/periodic/force", {}, namespace=SHOP)
+        today = Goal("v2", has_day=True)
+        reach("today's deployments", today)
+        self._tokens = [token]
+        return Scene(machines, workload, admin, token, today, oldest_backup, folder / "incident")
+
+    def _introduction(self, nomad: str) -> Situation:
+        machines = self._scene.machines
+        size = f"{counted(len(machines.servers), 'server')} and {counted(len(machines.clients), 'client')}"
+        variables = [f"{name}={shlex.quote(value)}" for name, value in self.environment.items() if name != "NOMAD_BIN"]
+        details = (
+            "Your management token, for the prompts of the runbooks and for the web UI. It works only here:",
+            Code(self.token),
+            f"The web UI is at {self.address}/ui. For `{nomad}` in a terminal:",
+            Code(f"export {' '.join(variables)}"),
+            self._scene.job_status(),
+        )
+        return Situation("ok", f"A cluster with {size} runs at {self.address}.", details, heading="READY")
+
+    @property
+    def _scene(self) -> Scene:
+        if self._running is None:
+            raise SnapshotError("The practice cluster is not running.", "", "Call `start()`, or use a `with` block.")
+        return self._running
+
+    # -- what the runbooks need
+
+    @property
+    def address(self) -> str:
+        """The HTTP address of the first server."""
+        return self._scene.machines.servers[0].address
+
+    @property
+    def token(self) -> str:
+        """The management token of the person on call: the newest one that the servers accept. Empty if it is lost."""
+        scene = self._scene
+        scene.token = self._accepted(self._tokens) or scene.token
+        return scene.token
+
+    @property
+    def work(self) -> Path:
+        """The work directory for the runbooks. Each disaster has a new one."""
+        return self._scene.work
+
+    @property
+    def environment(self) -> dict[str, str]:
+        """The NOMAD_* variables for the `nomad` command, for `Client.from_env()` and for papermill."""
+        machines = self._scene.machines
+        variables = {"NOMAD_ADDR": self.address, "NOMAD_TOKEN": self.token, "NOMAD_BIN": machines.servers[0].nomad}
+        return variables | machines.tls_variables
+
+    @property
+    def agents(self) -> dict[str, Agent]:
+        """The agents by name, such as `server-1` and `client-2`. Each has `address`, `data`, `log` and `stop()`."""
+        machines = self._scene.machines
+        return {agent.name: agent for agent in machines.servers + machines.clients}
+
+    def processes(self) -> list[Process]:
+        """Return the task processes that are alive, as `ps` on the clients would show them."""
+        return [process for process in self._scene.workload.processes() if process.is_alive]
+
+    def _accepted(self, tokens: Sequence[str]) -> str:
+        """Return the first of these that is a management token now, or ""."""
+        if not self._scene.machines.servers[0].is_running:
+            return ""
+        for token in filter(None, tokens):
+            with suppress(ClusterError):
+                if has_management_rights(self._scene.machines.api(token)):
+                    return token
+        return ""
+
+    # -- the disaster and the check
+
+    def cause(self, disaster: str = SURPRISE) -> Situation:
+        """Break the cluster, and return what the person on call would see.
+
+        Args:
+            disaster: `total-loss`, `deleted-namespace`, `lost-quorum`, `lost-token`, `damaged-raft-db`, `bad-restore`,
+                or `surprise` for one of these at random.
+
+        Raises:
+            SnapshotError: There is no such disaster, or `check()` has not passed since the last one.
+        """
+        scene = self._scene
+        possible = [name for name, each in DISASTERS.items() if each.min_servers <= len(scene.machines.servers)]
+        if disaster == SURPRISE:
+            disaster = secrets.choice([name for name in possible if name != self.disaster])
+        if disaster not in possible:
+            advice = suggest(str(disaster), [*possible, SURPRISE])
+            raise SnapshotError(f"This cluster has no disaster {disaster!r:.40}.", "", advice)
+        if self.disaster and not self._repaired:
+            advice = "Repair it until `check()` passes, or begin again with `start()`."
+            raise SnapshotError("The last disaster is not repaired.", "", advice)
+        scene.token = self.token
+        scene.work = unused_path(scene.work.with_name("incident"))
+        scene.work.mkdir(mode=0o700)
+        self.disaster = disaster
+        self._repaired = 0.0
+        with phase("Causing the disaster"):
+            headline, *details = DISASTERS[disaster].cause(scene)
+        self._tokens = [token for token in self._tokens if token != scene.goal.leaked]
+        self._began = time.monotonic()
+        details += ["Copy these lines to the end of the first cell of the runbook that you choose:", self._parameters()]
+        return Situation("failed", str(headline), tuple(details), heading="ALERT", problems=(str(headline),))
+
+    def _parameters(self) -> Code:
+        values = {"address": self.address, "backup": self.backups, "work": self.work, "keystore": self.keystore}
+        lines = [f'{name} = "{value}"' for name, value in values.items() if value]
+        if certificate := self._scene.machines.tls_variables.get("NOMAD_CACERT"):
+            lines.append(f"tls = {dict.fromkeys(('ca_cert', 'client_cert', 'client_key'), certificate)}")
+        return Code("\n".join(lines))
+
+    def check(self, token: str = "", *, timeout: float = 15) -> Situation:
+        """Judge the cluster by its processes and its answers. The result is true if it works.
+
+        If all else passes, this runs a new job on each client, and purges it.
+
+        Args:
+            token: A management token, if you have replaced all that the cluster has given you.
+            timeout: How long to wait for a repair that is in progress, in seconds.
+        """
+        asked = time.monotonic()
+        deadline = asked + as_number("timeout", timeout)
+        self._tokens = [*self._new_tokens(token), *self._tokens]
+        with phase("Checking the cluster"):
+            results = self._observe(deadline)
+            if not any(results.values()):
+                new_job = self._world().new_job()
+                results = self._observe(deadline)  # The new job wakes clients, which may then stop other tasks.
+                results["A new job starts on each client"] = new_job
+        problems = tuple(problem for found in results.values() for problem in found)
+        rows = [(title, "failed" if found else "ok", " ".join(found)) for title, found in results.items()]
+        table = Table("Checks", ("Check", "Verdict", "Problem"), rows)
+        if not self.disaster:
+            if problems:
+                return Situation("failed", problems[0], (table,), heading="BROKEN", problems=problems)
+            return Situation("ok", "The cluster works. It has had no disaster yet.", (table,), heading="READY")
+        if problems:
+            seconds = asked - self._began
+            text = f"{counted(len(problems), 'problem')}, {_clock(seconds)} after the alert."
+            return Situation("failed", text, (table,), heading="NOT REPAIRED", problems=problems, seconds=seconds)
+        self._repaired = self._repaired or asked
+        seconds = self._repaired - self._began
+        solution: Detail = f"The disaster was `{self.disaster}`. Its runbook is {DISASTERS[self.disaster].runbook}."
+        text = f"The cluster works again, {_clock(seconds)} after the alert."
+        return Situation("ok", text, (table, solution), heading="REPAIRED", seconds=seconds)
+
+    def _new_tokens(self, given: str) -> list[str]:
+        """Return the given token, and the one that the runbook lost-token has saved, unless they are known."""
+        candidates = [str(given or "").strip()]
+        with suppress(OSError, ValueError):
+            candidates.append((self.work / "management-token").read_text(encoding="utf-8-sig").strip())
+        known = {"", self._scene.goal.leaked, *self._tokens}
+        return [token for token in candidates if token not in known]
+
+    def _world(self) -> World:
+        scene = self._scene
+        token = self._accepted([*self._tokens, scene.admin])
+        return World(scene.machines, scene.workload, scene.goal, token)
+
+    def _observe(self, deadline: float) -> dict[str, list[str]]:
+        """Return the problems of each check, as soon as there are none, or at the deadline."""
+        while True:
+            results = self._world().observe()
+            if not any(results.values()) or time.monotonic() >= deadline:
+                return results
+            time.sleep(0.5)
+
+    # -- the work on the machines
+
+    def start_new_servers(self) -> Situation:
+        """Start the servers whose disks are lost, with empty data directories at their old addresses.
+
+        If no server has survived, this also runs `nomad acl bootstrap`, and `token` is the new token. Before Nomad
+        1.9, it first copies `keystore` to each server.
+        """
+        machines = self._scene.machines
+        lost = [server for server in machines.servers if not server.data.exists()]
+        if not lost:
+            raise SnapshotError("No server has lost its disk.", "", "To start a server, use `restart_agent()`.")
+        is_total_loss = lost == machines.servers
+        if is_total_loss and self.keystore:
+            for server in lost:
+                shutil.copytree(self.keystore, server_directory(server) / "keystore")
+        machines.start(lost)
+        text = f"Started {_names(lost)} without data."
+        if not is_total_loss:
+            return _done(text)
+        self._tokens.insert(0, machines.bootstrap())
+        return _done(text, "`nomad acl bootstrap` has printed this Secret ID:", Code(self._tokens[0]))
+
+    @normalize_arguments
+    def install_peers(self, file: str | os.PathLike[str] = "") -> Situation:
+        """Stop the surviving servers, copy `peers.json` to their Raft directories, and start them.
+
+        Args:
+            file: Default: the one that the runbook lost-quorum writes to `work`.
+        """
+        machines = self._scene.machines
+        path = Path(file or self.work / "peers.json")
+        if not path.is_file():
+            raise SourceError("There is no such file.", str(path), "The runbook lost-quorum writes it.")
+        survivors = [server for server in machines.servers if (server_directory(server) / "raft").is_dir()]
+        if not survivors:
+            raise SnapshotError("No server has its disk.", "", "peers.json can't help then.")
+        with read_errors(path):
+            content = path.read_bytes()
+        for server in survivors:
+            server.stop()
+            (server_directory(server) / "raft" / "peers.json").write_bytes(content)
+        machines.start(survivors)
+        return _done(f"Installed peers.json on {_names(survivors)}, and restarted Nomad there.")
+
+    @normalize_arguments
+    def replace_data_directory(self, name: str, new: str | os.PathLike[str] = "") -> Situation:
+        """Stop a server, move its `server` directory aside, and start it.
+
+        Args:
+            name: The server, such as `server-3`.
+            new: The directory that the runbook server-will-not-start has prepared. Default: an empty one.
+        """
+        server = self._agent(name, self._scene.machines.servers)
+        directory = server_directory(server)
+        if not directory.exists():
+            raise SnapshotError(f"{name} has lost its disk.", "", "Use `start_new_servers()`.")
+        replacement = Path(new) if new else None
+        if replacement and not (replacement / "raft").is_dir():
+            raise SourceError("This is not a `server` directory.", str(replacement), "It must contain `raft`.")
+        server.stop()
+        aside = directory.rename(unused_path(server.data / "server-damaged"))
+        if replacement:
+            shutil.copytree(replacement, directory)
+        self._scene.machines.start([server])
+        return _done(f"Moved the directory of {name} to `{aside}`, and started Nomad.")
+
+    def restart_agent(self, name: str) -> Situation:
+        """Restart Nomad on a machine, such as `server-1` or `client-2`. A client's tasks keep running."""
+        agent = self._agent(name, list(self.agents.values()))
+        if not agent.data.exists():
+            raise SnapshotError(f"{name} has lost its disk.", "", "Use `start_new_servers()`.")
+        return self._restart([agent])
+
+    def restart_clients(self) -> Situation:
+        """Restart Nomad on all clients. Their tasks keep running."""
+        return self._restart(self._scene.machines.clients)
+
+    def _restart(self, agents: Sequence[Agent]) -> Situation:
+        for agent in agents:
+            agent.stop(graceful=True)
+        self._scene.machines.start(agents)
+        return _done(f"Restarted Nomad on {_names(agents)}.")
+
+    def _agent(self, name: str, agents: Sequence[Agent]) -> Agent:
+        by_name = {agent.name: agent for agent in agents}
+        if str(name) not in by_name:
+            raise SnapshotError(f"{name!r:.40} is not one of {', '.join(by_name)}.")
+        return by_name[name]
+
+
+def _done(text: str, *details: Detail) -> Situation:
+    return Situation("ok", text, details, heading="DONE")
+
+
+def _names(agents: Sequence[Agent]) -> str:
+    return ", ".join(agent.name for agent in agents)
+
+
+def _clock(seconds: float) -> str:
+    minutes, rest = divmod(round(seconds), 60)
+    return f"{minutes} min {rest} s"

@@ -1,0 +1,180 @@
+"""The disasters of a practice cluster. Each one breaks it, and returns what the person on call would see."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import shutil
+import subprocess
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from snapkit.client.agents import inherited_environment
+from snapkit.client.client import Client
+from snapkit.raftlog.boltdb import BoltFile
+from snapkit.restore.restore import apply, plan
+from snapkit.runbooks.verdict import Code, Detail
+from snapkit.training.game_day.machines import Machines, server_directory
+from snapkit.training.game_day.workload import GREETING_PATH, SHOP, Workload
+from snapkit.training.game_day.world import Goal
+
+ON_CALL = "on-call-laptop"  # the name of the trainee's token
+LOG_LINES = 3
+
+
+@dataclass
+class Scene:
+    """Everything that a disaster can touch."""
+
+    machines: Machines
+    workload: Workload
+    admin: str = field(repr=False)  #: The first management token. It is in every backup, and the trainee never sees it
+    token: str = field(repr=False)  #: The token of the person on call
+    goal: Goal
+    oldest_backup: Path
+    work: Path
+
+    @property
+    def api(self) -> Client:
+        return self.machines.api(self.token)
+
+    def terminal(self, *arguments: str) -> Code:
+        """Run a `nomad` command as the person on call, and return it with its output."""
+        server = self.machines.servers[0]
+        variables = self.machines.tls_variables | {"NOMAD_ADDR": server.address, "NOMAD_TOKEN": self.token}
+        done = subprocess.run(
+            [server.nomad, *arguments],
+            env=inherited_environment() | variables,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            check=False,
+        )
+        return Code(f"$ nomad {shlex.join(arguments)}\n{done.stdout.strip()}")
+
+    def job_status(self) -> Code:
+        return self.terminal("job", "status", "-namespace", "*")
+
+
+@dataclass(frozen=True, slots=True)
+class Disaster:
+    """A way to break the cluster."""
+
+    cause: Callable[[Scene], list[Detail]]  #: Breaks it, adjusts the goal, and returns a headline and details
+    runbook: str
+    min_servers: int = 1
+
+
+def total_loss(scene: Scene) -> list[Detail]:
+    for server in scene.machines.servers:
+        server.stop()
+    for server in scene.machines.servers:
+        shutil.rmtree(server.data)
+    scene.goal = Goal()
+    return [
+        "The Nomad API is down. The shop still answers, but nobody can deploy.",
+        scene.job_status(),
+        "The hosting provider reports that the storage of all Nomad servers has failed, and can't be recovered.",
+    ]
+
+
+def deleted_namespace(scene: Scene) -> list[Detail]:
+    api = scene.api
+
+    def delete_shop() -> bool:
+        for job in api.jobs(SHOP):
+            api._request("DELETE", f"/v1/job/{job['ID']}", {"namespace": SHOP, "purge": "true"})
+        api._request("DELETE", f"/v1/var/{GREETING_PATH}", {"namespace": SHOP})
+        api._request("DELETE", f"/v1/namespace/{SHOP}", {})  # fails until the allocations have ended
+        return True
+
+    def is_web_down() -> bool:
+        return not any(each.job == "web" and each.is_alive for each in scene.workload.processes())
+
+    scene.machines.wait("the deletion", delete_shop)
+    scene.machines.wait("the tasks to end", is_web_down)
+    scene.goal = Goal(has_day=scene.goal.has_day)
+    return [
+        "Customers can't reach the shop.",
+        scene.job_status(),
+        scene.terminal("namespace", "list"),
+        "A colleague has just tested a cleanup script. Today's orders are in a variable that no backup has.",
+    ]
+
+
+def lost_quorum(scene: Scene) -> list[Detail]:
+    survivor, *lost = scene.machines.servers
+    for server in lost:
+        server.stop()
+    for server in lost:
+        shutil.rmtree(server.data)
+    scene.machines.wait("the leader to step down", lambda: not scene.machines.has_leader(), [survivor])
+    names = " and ".join(server.name for server in lost)
+    return [
+        "Every deployment fails. The shop still answers.",
+        scene.job_status(),
+        f"The rack with {names} is under water. Today's orders are in a variable that no backup has.",
+    ]
+
+
+def lost_token(scene: Scene) -> list[Detail]:
+    name = scene.api.self_token()["Name"]
+    scene.goal = Goal(scene.goal.web, scene.goal.has_day, leaked=scene.token)
+    scene.token = ""
+    return [
+        "Your laptop was stolen on the train.",
+        f"It had the only copy of your management token, named `{name}`. Don't use the secret that is shown above: "
+        "only the thief has it now. On a spare laptop, you can still read the backups.",
+        scene.job_status(),
+    ]
+
+
+def damaged_raft_db(scene: Scene) -> list[Detail]:
+    server = scene.machines.servers[-1]
+    server.stop()
+    with (server_directory(server) / "raft" / "raft.db").open("r+b") as file:
+        page_size = BoltFile(file).metas[0].page_size
+        os.pwrite(file.fileno(), b"\xff" * 2 * page_size, 0)  # both meta pages
+    start_of_run = len(server.log)
+    server.start()
+    scene.machines.wait(f"{server.name} to exit", lambda: not server.is_running)
+    lines = server.log[start_of_run:].splitlines()
+    errors = [line for line in lines if line.startswith(("panic:", "==> Error"))]
+    return [
+        f"After a power failure, Nomad on {server.name} exits at every start.",
+        Code("\n".join(["$ journalctl -u nomad", *(errors or lines)[-LOG_LINES:]])),
+        f"Its `data_dir` is `{server.data}`.",
+    ]
+
+
+def bad_restore(scene: Scene) -> list[Detail]:
+    api = scene.machines.api(scene.admin)
+    planned = plan(api, scene.oldest_backup)
+    accepted = [error.check for error in planned.errors()]
+    apply(
+        api,
+        planned,
+        scene.oldest_backup,
+        journal=scene.work / "restore.jsonl",
+        confirm=planned.confirmation,
+        accept=accepted,
+        allow_changes=True,
+    )
+    return [
+        "Jobs have disappeared, and so have today's orders, which no backup has.",
+        scene.job_status(),
+        'A colleague writes: "Sorry! I ran snapkit with an old backup, and thought that this was the test cluster. '
+        f'Its files are in `{scene.work}`."',
+    ]
+
+
+DISASTERS = {
+    "total-loss": Disaster(total_loss, "restore-cluster"),
+    "deleted-namespace": Disaster(deleted_namespace, "recover-objects"),
+    "lost-quorum": Disaster(lost_quorum, "lost-quorum", min_servers=2),
+    "lost-token": Disaster(lost_token, "lost-token"),
+    "damaged-raft-db": Disaster(damaged_raft_db, "server-will-not-start"),
+    "bad-restore": Disaster(bad_restore, "undo-restore"),
+}
