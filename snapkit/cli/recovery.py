@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
@@ -71,7 +72,8 @@ def recover(
         Path | None, option("Write files for the nomad command instead. They contain secrets.", "DIR")
     ] = None,
     confirm: Annotated[
-        str | None, option("Confirm without a prompt, for scripts: the cluster's address.", "ADDRESS")
+        str | None,
+        option("Confirm without a prompt: the first 8 characters of the cluster's ID, or its address.", "ID"),
     ] = None,
     from_log: Annotated[
         Path | None, option("Read objects from the Raft log in this data directory instead of FILE.", "DIR")
@@ -236,7 +238,7 @@ def _recover_live(
             "This writes to the cluster, and is not confirmed", "", f"Add --confirm {client.address}, or --dry-run"
         )
     if confirm is not None:
-        _require_address(client, confirm)
+        _require_confirmation(client, confirm)
     if dry_run or confirm is None:
         planned = recover_objects(client, snapshot, requested, dry_run=True, **options)
         _show(planned, json_, reveal)
@@ -246,7 +248,7 @@ def _recover_live(
             return
         planned.require_writable()
         region = f" to region {client.region}" if client.region else ""
-        _require_address(client, prompt(f"Type the cluster's address to write this{region}"))
+        _require_confirmation(client, prompt(f"Type the cluster's address or ID to write this{region}"))
     try:
         _show(recover_objects(client, snapshot, requested, **options), json_, reveal)
     except RecoverError as error:
@@ -261,15 +263,28 @@ def _has_written(recovery: Recovery) -> bool:
     return bool((steps["Result"].eq("written") | steps["Index"].notna()).any())
 
 
-def _require_address(client: Client, typed: str) -> None:
-    """Raise an error if this is not the client's address, in any form that NOMAD_ADDR can have."""
-    from snapkit.client.cluster_errors import ClusterError
+def _require_confirmation(client: Client, typed: str) -> None:
+    """Raise an error unless this confirms the cluster's ID, or is its address in a form that NOMAD_ADDR can have."""
+    from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError
     from snapkit.client.connection import parse_address
+    from snapkit.restore.confirmation import confirms
+    from snapkit.restore.plan import CONFIRMATION_LENGTH
 
     with suppress(ClusterError):
         if parse_address(typed).shown == client.address:
             return
-    raise SnapshotError(f"The cluster is {client.address}, not {printable(typed)}. Nothing was sent")
+    advice = ""
+    if re.fullmatch(r"[\da-f-]+", typed.strip().lower()):
+        try:
+            with client.snapshot() as live:
+                cluster_id = live.meta.cluster_id or ""
+        except PermissionDeniedError:
+            advice = "Your token can't read the cluster's ID, so confirm with the address"
+        else:
+            if confirms(typed, cluster_id):
+                return
+            advice = f"Its ID begins with {cluster_id[:CONFIRMATION_LENGTH]}"
+    raise SnapshotError(f"The cluster is {client.address}, not {printable(typed)}. Nothing was sent", "", advice)
 
 
 def _show(recovery: Recovery, json_: bool, reveal: bool) -> None:

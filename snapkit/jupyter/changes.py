@@ -35,6 +35,7 @@ from snapkit.jupyter.widgets import button, choice, errors_in, field, ipywidgets
 from snapkit.overview.case import Examined, Mark
 from snapkit.report.html import COLOURS, brief, escaped, label, plain, time_element
 from snapkit.report.text import counted
+from snapkit.restore.confirmation import confirms
 from snapkit.restore.plan import CONFIRMATION_LENGTH
 from snapkit.restore.recover import recover
 from snapkit.snapshot import Snapshot, open_snapshot
@@ -285,7 +286,8 @@ class ChangesBrowser(Browser):
         page = stack([result])
         if plan.steps["Action"].isin(["same", "blocked"]).all():
             return page
-        confirmation = (live.meta.cluster_id or "")[:CONFIRMATION_LENGTH]  # the first eight characters
+        cluster_id = live.meta.cluster_id or ""
+        confirmation = cluster_id[:CONFIRMATION_LENGTH]
         typed = field(f"To write this to {client.address}, type {confirmation}, the prefix of its cluster ID:")
 
         def write() -> None:
@@ -297,7 +299,7 @@ class ChangesBrowser(Browser):
         recover_button = button("Recover", write, button_style="danger", disabled=True)
 
         def unlock(_: Any) -> None:
-            recover_button.disabled = not confirmation or typed.value.strip() != confirmation
+            recover_button.disabled = not confirms(typed.value, cluster_id)
 
         typed.observe(unlock, "value")
         page.children = [result, strip([typed, recover_button])]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any, NamedTuple
@@ -20,6 +20,7 @@ from snapkit.report.findings import Finding, Report, Severity
 from snapkit.restore.options import PreflightOptions, with_environment
 from snapkit.restore.wording import CHECKS
 from snapkit.snapshot import Snapshot, open_snapshot
+from snapkit.snapshot.cluster_identity import server_ids
 from snapkit.snapshot.release import parse
 
 AUTOPILOT = "/v1/operator/autopilot/configuration"
@@ -50,6 +51,7 @@ class PreflightInputs:
     leader: bool = False  # whether the cluster has a leader
     token: dict[str, Any] = field(default_factory=dict)  # the token of the client, as the API returns it
     servers: list[RegionServer] = field(default_factory=list)  # the servers of the region
+    server_ids: frozenset[str] = frozenset()  # the IDs in Raft's configuration; empty if unknown
     peers: int = 0  # the number of servers in Raft's configuration; 0 if unknown
     region: str = ""  # the region of the cluster; empty if unknown
     regions: list[str] = field(default_factory=list)  # all regions that the servers know
@@ -134,6 +136,7 @@ def _query_cluster(inputs: PreflightInputs, stack: ExitStack) -> None:
     if not inputs.leader and not inputs.findings:
         inputs.add("preflight.leader", "The cluster has no leader.")
     _query_servers(inputs)
+    inputs.server_ids = live_server_ids(client)
     _query_token(inputs)
     _query_unsaved(inputs)
     try:
@@ -157,6 +160,13 @@ def region_servers(client: Client) -> tuple[str, list[RegionServer]]:
             build, address = str(tags.get("build") or ""), f"{tags.get('rpc_addr')}:{tags.get('port')}"
             servers.append(RegionServer(str(member.get("Name")), build, str(member.get("Status")), address))
     return region, servers
+
+
+def live_server_ids(client: Client) -> frozenset[str]:
+    """Return the IDs of the servers in Raft's configuration; none if they can't be read. This needs no leader."""
+    with suppress(ClusterError, AttributeError, KeyError, TypeError):
+        return server_ids(client.get("/v1/operator/raft/configuration", stale=True).value["Servers"])
+    return frozenset()
 
 
 def _query_servers(inputs: PreflightInputs) -> None:

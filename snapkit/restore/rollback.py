@@ -8,6 +8,7 @@ from typing import Any
 from snapkit.archive import RereadableSource
 from snapkit.errors import SnapshotError
 from snapkit.report.text import listed
+from snapkit.restore.confirmation import confirms_rollback
 from snapkit.restore.final_check import check_replacement, compare_servers
 from snapkit.restore.impact import effects
 from snapkit.restore.journal import newest_restore
@@ -15,6 +16,7 @@ from snapkit.restore.plan import ConfirmationError, RestoreError
 from snapkit.restore.replacement import Replacement
 from snapkit.restore.run import Outcome, RestoreRun
 from snapkit.restore.safety_save import details_of, unused_path
+from snapkit.restore.same_cluster import require_cluster_of_journal
 from snapkit.snapshot import open_snapshot
 
 MAX_LISTED = 10  # objects named in an error message
@@ -49,6 +51,8 @@ def roll_back(run: RestoreRun, confirm: str | None) -> Outcome:
                 if _has_old_state(replacement):
                     raise RestoreError(HAS_OLD_STATE, str(run.journal.path), "There is nothing to undo.")
         saved = unused_path(Path(run.safety).with_name(f"{Path(run.safety).stem}-rolled-back.snap"))
+        # `resume()` has checked this too, but the cluster may not have responded then.
+        require_cluster_of_journal(run.find_client(), run.plan, run.journal.path, run.safety)
         _begin(run, confirm, saved)
         replacement.send(_save_current_state(run, replacement, saved))
         return finish_rollback(run, before)
@@ -96,7 +100,7 @@ def _begin(run: RestoreRun, confirm: str | None, saved: Path) -> None:
     if newest == "rollback":  # an earlier process has started it
         return
     is_finished = newest == "end"
-    if is_finished and confirm != run.plan.confirmation:
+    if is_finished and not confirms_rollback(confirm, run.plan):
         message = "A rollback of this restore has to be confirmed."
         if confirm is not None:
             message = f"The confirmation {confirm!r:.40} is wrong."

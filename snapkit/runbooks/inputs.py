@@ -4,40 +4,12 @@ from __future__ import annotations
 
 import getpass
 import sys
-from collections.abc import Callable
-from contextlib import suppress
-from functools import partial
 
 from snapkit.progress import paused
-from snapkit.restore.plan import CONFIRMATION_LENGTH
+from snapkit.restore.confirmation import confirms as confirms
+from snapkit.restore.confirmation import is_number_of as is_number_of
 
 _ENTERED_SECRETS: dict[str, str] = {}
-
-
-def confirms(given: object, cluster_id: str) -> bool:
-    """Whether a confirmation is the beginning of a cluster ID.
-
-    papermill passes `01234567` as 1234567 (from YAML as an octal number), and `1234e012` as a float.
-    """
-    expected = cluster_id[:CONFIRMATION_LENGTH]
-    if isinstance(given, str):
-        typed = given.strip().lower()
-        return len(typed) >= CONFIRMATION_LENGTH and cluster_id.lower().startswith(typed)
-    return is_number_of(given, expected)
-
-
-def is_number_of(given: object, short_id: str) -> bool:
-    """Whether a parameter is the number into which papermill or YAML turns a short ID."""
-    if isinstance(given, bool) or not isinstance(given, int | float):
-        return False
-    conversions: list[Callable[[str], float]] = [float]
-    if short_id.startswith("0"):
-        conversions += [partial(int, base=8), partial(int, base=0)]
-    for convert in conversions:
-        with suppress(ValueError):
-            if convert(short_id) == given:
-                return True
-    return False
 
 
 def in_notebook() -> bool:

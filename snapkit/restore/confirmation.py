@@ -1,0 +1,44 @@
+"""Decides whether an input confirms a write to a cluster. All commands, widgets and runbooks use this rule."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+
+from snapkit.restore.plan import CONFIRMATION_LENGTH, Plan
+
+
+def confirms(given: object, cluster_id: str) -> bool:
+    """Whether a confirmation is a cluster's ID, or at least its first eight characters, in any letter case.
+
+    papermill passes `01234567` as 1234567 (from YAML as an octal number), and `1234e012` as a float.
+    """
+    if isinstance(given, str):
+        typed = given.strip().lower()
+        return len(typed) >= CONFIRMATION_LENGTH and cluster_id.lower().startswith(typed)
+    return is_number_of(given, cluster_id[:CONFIRMATION_LENGTH])
+
+
+def is_number_of(given: object, short_id: str) -> bool:
+    """Whether a parameter is the number into which papermill or YAML turns a short ID."""
+    if isinstance(given, bool) or not isinstance(given, int | float):
+        return False
+    conversions: list[Callable[[str], float]] = [float]
+    if short_id.startswith("0"):
+        conversions += [partial(int, base=8), partial(int, base=0)]
+    for convert in conversions:
+        with suppress(ValueError):
+            if convert(short_id) == given:
+                return True
+    return False
+
+
+def confirms_restore(given: object, plan: Plan) -> bool:
+    """Whether a confirmation names the cluster of a plan. The plan's own ID stands in if the cluster has none."""
+    return confirms(given, str(plan.live["cluster_id"] or plan.id))
+
+
+def confirms_rollback(given: object, plan: Plan) -> bool:
+    """Whether a confirmation names the cluster by its ID before the restore, or by the one that the backup gave it."""
+    return confirms_restore(given, plan) or confirms(given, str(plan.archive["cluster_id"] or ""))
