@@ -28,11 +28,11 @@ from snapkit.parameters import normalize_arguments
 from snapkit.remedies import advice_for
 from snapkit.report.html import AMBER, BLUE, GREEN, RED, brief, escaped
 from snapkit.report.text import counted, duration_text
+from snapkit.restore.confirmation import confirms, confirms_restore, confirms_rollback
 from snapkit.restore.journal import JournalEntry, read
 from snapkit.restore.options import TIMEOUT, PreflightOptions, with_environment
 from snapkit.restore.plan import CONFIRMATION_LENGTH
 from snapkit.restore.restore import ConfirmationError, Outcome, Plan, apply, plan, resume
-from snapkit.runbooks.inputs import confirms
 from snapkit.snapshot import Snapshot
 
 STEPS = ("Check", "Confirm", "Restore", "Result")
@@ -194,7 +194,8 @@ class RestoreWizard(Browser):
         for control, is_visible in visible.items():
             set_visible(control, is_visible)
         purpose = "restore" if stage == "planned" else "roll back"
-        self.confirm.description = f"To {purpose}, type {self._confirmation()}:"
+        planned = self._planned()
+        self.confirm.description = f"To {purpose}, type {planned.confirmation if planned else ''}:"
         self.confirm.value = ""  # each write needs its own confirmation
         self._unlock()
         self.plan_view.value = self._details("The plan", self.plan, stage == "planned")
@@ -252,20 +253,21 @@ class RestoreWizard(Browser):
             return _line("The restore has ended, but its result can't be checked now. Check again, or roll back.", RED)
         return _result(self.outcome)
 
-    def _confirmation(self) -> str:
-        """Return the confirmation string. It is in the plan, or in the journal after a restart of the kernel."""
+    def _planned(self) -> Plan | None:
+        """Return the plan. After a restart of the kernel, only the journal has it."""
         if self.plan is not None:
-            return self.plan.confirmation
-        begun = [e.about["confirmed"] for e in self._entries() if e.step == "begin"]
-        return str(begun[-1]) if begun else ""
+            return self.plan
+        plans = [entry.about["plan"] for entry in self._entries() if entry.step == "begin"]
+        return Plan.from_json(plans[-1], str(self._journal)) if plans else None
 
     def _entries(self) -> Sequence[JournalEntry]:
         return read(self._journal) if self._journal.exists() else ()
 
     def _unlock(self) -> None:
         """Enable the buttons that write to the cluster only while the correct confirmation is in the field."""
-        typed = self.confirm.value.strip()
-        self.restore_button.disabled = self.back_button.disabled = not typed or typed != self._confirmation()
+        planned = self._planned()
+        self.restore_button.disabled = planned is None or not confirms_restore(self.confirm.value, planned)
+        self.back_button.disabled = planned is None or not confirms_rollback(self.confirm.value, planned)
 
     def _set_status(self, line: str) -> None:
         self.message.value = f'<span role="status">{line}</span>'
@@ -338,7 +340,8 @@ class RestoreWizard(Browser):
 
     def _roll_back(self) -> None:
         confirm = self.confirm.value.strip()
-        if confirm != self._confirmation():
+        planned = self._planned()
+        if planned is None or not confirms_rollback(confirm, planned):
             raise ConfirmationError("The confirmation does not match. Nothing was sent")
         self._resume(rollback=True, confirm=confirm)
 

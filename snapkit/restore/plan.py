@@ -32,6 +32,7 @@ from snapkit.restore.options import PreflightOptions, RestoreOptions
 from snapkit.restore.preflight import run_checks
 from snapkit.restore.preflight_inputs import PreflightInputs, collect_inputs
 from snapkit.snapshot import Snapshot
+from snapkit.snapshot.cluster_identity import server_ids
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -59,9 +60,11 @@ class ConfirmationError(RestoreError):
 class Plan:
     """The planned effects of a restore."""
 
-    #: The backup: `source`, `sha256` (of the file), `id`, `index`, `created`, `cluster_id`, and `keystore` if given
+    #: The backup: `source`, `sha256` (of the file), `id`, `index`, `created`, `cluster_id`, `server_ids`, and
+    #: `keystore` if given
     archive: Mapping[str, Any]
-    #: The cluster: `address`, `region`, `cluster_id`, `index`, `taken`, `servers` (names with releases), `autopilot`
+    #: The cluster: `address`, `region`, `cluster_id`, `index`, `taken`, `servers` (names with releases), `autopilot`,
+    #: `server_ids`
     live: Mapping[str, Any]
     effects: tuple[Effect, ...]  #: The user-managed objects that are restored, deleted or changed
     #: For each table that servers and clients write: its name, and its record counts live and in the backup
@@ -318,6 +321,7 @@ def plan_from(inputs: PreflightInputs) -> Plan:
         "index": backup.meta.index,
         "created": backup.meta.created.isoformat() if backup.meta.created is not None else None,
         "cluster_id": backup.meta.cluster_id,
+        "server_ids": sorted(server_ids(backup.meta.servers)),
     }
     if keystore := inputs.options.get("keystore"):
         archive_facts["keystore"] = str(Path(keystore).absolute())
@@ -329,6 +333,7 @@ def plan_from(inputs: PreflightInputs) -> Plan:
         "taken": f"{inputs.now.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}",
         "servers": [f"{server.name} {server.build} {server.status}" for server in inputs.servers],
         "autopilot": inputs.autopilot,
+        "server_ids": sorted(inputs.server_ids or server_ids(live.meta.servers)),
     }
     changes = tuple(effects(live, backup))
     return Plan(archive_facts, live_facts, changes, _counts(live, backup), run_checks(inputs, changes))

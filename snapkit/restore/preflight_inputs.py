@@ -16,6 +16,7 @@ from snapkit.client.client import ACLS_DISABLED, Client
 from snapkit.client.cluster_errors import ClusterError, NoLeaderError, PermissionDeniedError, ServerError
 from snapkit.errors import SnapshotError, SourceError, as_sentence
 from snapkit.progress import phase
+from snapkit.remedies import remedy
 from snapkit.report.findings import Finding, Report, Severity
 from snapkit.restore.options import PreflightOptions, with_environment
 from snapkit.restore.wording import CHECKS
@@ -177,7 +178,7 @@ def _query_servers(inputs: PreflightInputs) -> None:
         inputs.add("preflight.untold", f"The servers and their releases are unknown ({error})")
     if client.region and not inputs.target:
         message = f"The agent lists no live server of region {client.region}, so their releases are unknown."
-        inputs.add("preflight.untold", message, "Set NOMAD_ADDR to a server of that region", severity="error")
+        inputs.add("preflight.untold", message, f"Set {remedy('address')} to a server of that region", severity="error")
     try:
         inputs.peers = len(client.get("/v1/status/peers", stale=stale).value)
         inputs.regions = [str(region) for region in client.get("/v1/regions", stale=stale).value]

@@ -7,6 +7,7 @@ from typing import Any
 
 from snapkit.archive import RereadableSource
 from snapkit.errors import SnapshotError
+from snapkit.remedies import remedy
 from snapkit.report.text import listed
 from snapkit.restore.confirmation import confirms_rollback
 from snapkit.restore.final_check import check_replacement, compare_servers
@@ -107,7 +108,7 @@ def _begin(run: RestoreRun, confirm: str | None, saved: Path) -> None:
         if lost := _newer_objects(run):
             message += f" It reverts these changes since the restore: {listed(lost, MAX_LISTED)}."
         message += f" The current state will be saved to {saved} first."
-        raise ConfirmationError(message, "", f"To continue, add --confirm {run.plan.confirmation}.")
+        raise ConfirmationError(message, "", remedy("confirm", text=run.plan.confirmation))
     run.journal.write("rollback", "begun", confirmed=run.plan.confirmation)
 
 

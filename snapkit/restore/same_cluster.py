@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -10,7 +9,8 @@ from pathlib import Path
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError
 from snapkit.errors import SnapshotError
-from snapkit.restore.plan import CONFIRMATION_LENGTH, NEW_PLAN, Plan, PlanChangedError, RestoreError
+from snapkit.remedies import remedy
+from snapkit.restore.plan import CONFIRMATION_LENGTH, Plan, PlanChangedError, RestoreError
 from snapkit.restore.preflight_inputs import live_server_ids, region_servers
 from snapkit.snapshot import open_snapshot
 from snapkit.snapshot.cluster_identity import ClusterIdentity, compare, server_ids
@@ -20,7 +20,7 @@ def require_cluster_of_plan(client: Client, plan: Plan) -> None:
     """Raise PlanChangedError if the client leads to another cluster than the plan."""
     if _other_cluster(client, plan, _planned(plan, ""), may_be_restored=False):
         message = f"The plan is for another cluster: {_described(plan)}. Nothing was sent."
-        raise PlanChangedError(message, "", f"Check NOMAD_ADDR and NOMAD_REGION. {NEW_PLAN}")
+        raise PlanChangedError(message, "", f"Check {remedy('address')} and NOMAD_REGION. {remedy('new_plan')}")
 
 
 def require_cluster_of_journal(client: Client, plan: Plan, journal: Path, safety: str) -> None:
@@ -31,19 +31,24 @@ def require_cluster_of_journal(client: Client, plan: Plan, journal: Path, safety
     live = _other_cluster(client, plan, _planned(plan, safety), may_be_restored=True)
     if live is None:
         return
-    found = f"cluster {live.cluster_id[:CONFIRMATION_LENGTH] or 'without an ID'} of region {live.region or 'unknown'}"
+    found = _named(live.cluster_id, live.region)
     message = (
-        f"The journal belongs to other servers: {_described(plan)}. "
+        f"The journal belongs to other servers: those of {_described(plan)}. "
         f"{client.address} now leads to {found}, which has none of them. Nothing was sent."
     )
-    advice = "Check the address, the region and the journal."
+    advice = f"Check {remedy('address')}, NOMAD_REGION and the journal."
     if safety:
-        advice += f" To give this cluster the saved state anyway, restore it as a backup: {shlex.quote(safety)}"
+        advice += f" To give this cluster the saved state anyway, restore it as a backup: {safety}"
     raise RestoreError(message, str(journal), advice)
 
 
 def _described(plan: Plan) -> str:
-    return f"cluster {plan.confirmation} of region {plan.live.get('region') or 'unknown'}, at {plan.live['address']}"
+    return f"{_named(plan.live['cluster_id'], plan.live.get('region'))} at {plan.live['address']}"
+
+
+def _named(cluster_id: str | None, region: str | None) -> str:
+    name = f"cluster {cluster_id[:CONFIRMATION_LENGTH]}" if cluster_id else "a cluster"
+    return f"{name} (region {region})" if region else name
 
 
 def _planned(plan: Plan, safety: str) -> ClusterIdentity:

@@ -6,8 +6,6 @@ import getpass
 import sys
 
 from snapkit.progress import paused
-from snapkit.restore.confirmation import confirms as confirms
-from snapkit.restore.confirmation import is_number_of as is_number_of
 
 _ENTERED_SECRETS: dict[str, str] = {}
 

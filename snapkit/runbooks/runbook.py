@@ -36,10 +36,11 @@ from snapkit.remedies import advice_for
 from snapkit.report.findings import Finding, Report
 from snapkit.report.hash_chain import whoami
 from snapkit.report.text import counted, duration_text, format_time
+from snapkit.restore.confirmation import confirms
 from snapkit.restore.plan import CONFIRMATION_LENGTH, ConfirmationError
 from snapkit.restore.preflight_inputs import oldest_release, region_servers
 from snapkit.runbooks.backups import Backup, filter_by_cluster, newest_first
-from snapkit.runbooks.inputs import ask, ask_secret, confirms, in_notebook, remembered
+from snapkit.runbooks.inputs import ask, ask_secret, in_notebook, remembered
 from snapkit.runbooks.mode import REAL_PARAMETERS, papermill_parameters, refuse_practice, signs_of_real_run
 from snapkit.runbooks.practice import sample
 from snapkit.runbooks.timeline import FILE_NAME, Entry, Timeline

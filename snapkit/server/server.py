@@ -107,7 +107,7 @@ class ServedCluster(Site):
         with _bound_socket(host, port, self.uds) as listener:
             port = listener.getsockname()[1] if self.uds is None else 0
             self.address = _address(host, port, self.uds, "https" if tls_cert else "http")
-            server_id = str(uuid.uuid5(uuid.NAMESPACE_URL, self.address))
+            server_id = str(uuid.uuid4())  # the next server at this address is another one
             server = Server(server_id, host, port, version, region=region, tls=tls_cert is not None)
             options: Mapping[str, Any] = {  # shared by the clusters of all days
                 "server": server, "session": Session(), "keystore": keystore, "identity": identity, "now": now,

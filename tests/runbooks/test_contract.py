@@ -14,9 +14,9 @@ import pytest
 
 import snapkit
 from snapkit import Client, SnapshotError
+from snapkit.restore.confirmation import confirms
 from snapkit.restore.journal import read
 from snapkit.runbooks.backups import filter_by_cluster, newest_first
-from snapkit.runbooks.inputs import confirms
 from snapkit.runbooks.verdict import Code, StepFailedError, Table, Verdict
 from snapkit.server.server import ServedCluster
 from tests.conftest import path_of
