@@ -8,15 +8,16 @@ from __future__ import annotations
 
 import operator
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
+from fnmatch import fnmatchcase
 from functools import partial
 from itertools import zip_longest
 from typing import Any
 
 import msgspec
 
-from snapkit.analysis.health.records import Job, JobGroup, Network, Node, NodeResources, Resources, decoded
+from snapkit.analysis.health.records import Job, JobGroup, Node, decoded
 
 _TARGET = re.compile(r"\$\{(.+)\}")
 
@@ -41,7 +42,7 @@ class Constraint(
 
     def fits(self, node: Node) -> bool:
         """Whether a node satisfies the constraint. An unsupported operator counts as satisfied."""
-        left, right = _value(self.left, node), _value(self.right, node)
+        left, right = resolve(self.left, node), resolve(self.right, node)
         if self.operand in ("!=", "not"):
             return left != right
         if self.operand == "is_not_set":
@@ -50,37 +51,23 @@ class Constraint(
         return test is None or (left is not None and right is not None and test(left, right))
 
 
-class TaskNeeds(msgspec.Struct, gc=False):
-    """The fields of a task that affect its placement."""
-
-    Driver: str = ""
-    Constraints: list[Constraint] | None = None
-    Resources: Resources | None = None
-
-
-class VolumeRequest(msgspec.Struct, gc=False):
-    Type: str = ""
-    Source: str = ""
-
-
 def constraints_of(job: Job, group: JobGroup) -> list[Constraint]:
     """Return all constraints of a task group: job, group and task constraints, and implicit driver constraints."""
+    tasks = group.tasks
     constraints: list[Constraint] = []
-    for packed in (job.Constraints, group.Constraints):
+    for packed in (job.Constraints, group.Constraints, *(task.Constraints for task in tasks)):
         constraints += decoded(packed, list[Constraint]) or ()
-    tasks = decoded(group.Tasks, list[TaskNeeds]) or []
-    for task in tasks:
-        constraints += task.Constraints or ()
     drivers = dict.fromkeys(task.Driver for task in tasks if task.Driver)
     return constraints + [Constraint(f"${{attr.driver.{driver}}}", "=", "1") for driver in drivers]
 
 
-def fixed_ports(group: JobGroup) -> list[int]:
-    """Return the static ports of a task group."""
-    networks = decoded(group.Networks, list[Network]) or []
-    tasks = decoded(group.Tasks, list[TaskNeeds]) or []
-    ports = [port for network in networks for port in network.ports]
-    return ports + [port for task in tasks if task.Resources is not None for port in task.Resources.ports]
+def is_in_pool(job: Job, node: Node) -> bool:
+    """Whether a node is in the node pool of a job. Before Nomad 1.6, there were no pools."""
+    return job.NodePool in ("", "all", node.NodePool or "default")
+
+
+def is_in_datacenter(job: Job, node: Node) -> bool:
+    return any(fnmatchcase(node.Datacenter, pattern) for pattern in job.Datacenters or ("*",))
 
 
 def unmet(constraints: Iterable[Constraint], nodes: Sequence[Node]) -> list[Constraint]:
@@ -97,27 +84,10 @@ def unmet(constraints: Iterable[Constraint], nodes: Sequence[Node]) -> list[Cons
     return exclude_some
 
 
-def lacking(group: JobGroup, nodes: Sequence[Node]) -> Iterator[str]:
-    """Yield the host volumes and devices that a task group needs and no node has."""
-    volumes = {name for node in nodes for name in decoded(node.HostVolumes, dict[str, Any]) or ()}
-    for volume in (decoded(group.Volumes, dict[str, VolumeRequest]) or {}).values():
-        if volume.Type == "host" and volume.Source not in volumes:
-            yield f"host volume {volume.Source}"
-    names = set()  # the names by which a job can request a device
-    for node in nodes:
-        for device in (decoded(node.NodeResources, NodeResources) or NodeResources()).Devices or ():
-            kind = f"{device.Vendor}/{device.Type}"
-            names |= {device.Type, kind, f"{kind}/{device.Name}"}
-    for task in decoded(group.Tasks, list[TaskNeeds]) or ():
-        for device in (task.Resources or Resources()).Devices or ():
-            if device.Name not in names:
-                yield f"device {device.Name}"
-
-
 # -- a single constraint and a node
 
 
-def _value(target: str, node: Node) -> str | None:
+def resolve(target: str, node: Node) -> str | None:
     """Resolve a target such as `${meta.gpu}` on a node. Any other string is a literal."""
     match = _TARGET.fullmatch(target)
     if match is None:

@@ -15,7 +15,11 @@ from snapkit.analysis.health.records import (
     JobSummary,
     Node,
     NodePool,
+    Registration,
+    RootKey,
     SchedulerConfig,
+    Variable,
+    decoded,
     nanoseconds,
     read,
 )
@@ -89,6 +93,29 @@ class Evidence:
     def is_paused(self) -> bool:
         """Whether the eval broker is paused."""
         return any(config.PauseEvalBroker for config in read(self.snapshot, "scheduler_config", SchedulerConfig))
+
+    @cached_property
+    def registered_allocs(self) -> set[str]:
+        """The IDs of the allocations that have a service in Nomad's service discovery."""
+        return {each.AllocID for each in read(self.snapshot, "services", Registration)}
+
+    @cached_property
+    def key_without_material(self) -> str:
+        """The ID of the active root key, if only the servers' keystores can have its material. Otherwise ""."""
+        keys = read(self.snapshot, "root_keys", RootKey)
+        return next((key.KeyID for key in keys if key.State == "active" and not key.WrappedKeys), "")
+
+    @cached_property
+    def _variables(self) -> Mapping[tuple[str, ...], memoryview]:
+        return self.snapshot.records("variables")
+
+    def variable_created(self, namespace: str, path: str) -> int | None:
+        """Return when a variable was created, in Unix nanoseconds; None if it does not exist."""
+        record = self._variables.get((namespace, path))
+        if record is None:
+            return None
+        variable: Variable = decoded(record, Variable) or Variable()
+        return variable.CreateTime
 
     @cached_property
     def placement(self) -> Placement:

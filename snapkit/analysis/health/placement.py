@@ -7,16 +7,26 @@ Source: scheduler/feasible/feasible.go and scheduler/feasible/rank.go in Nomad.
 
 from __future__ import annotations
 
-import fnmatch
 import re
 from collections.abc import Sequence
 from functools import cached_property
 from typing import Any
 
-import msgspec
-
-from snapkit.analysis.health.constraints import Constraint, constraints_of, fixed_ports, lacking, unmet
-from snapkit.analysis.health.records import NIL, Alloc, Eval, Job, JobGroup, Metric, Node, decoded
+from snapkit.analysis.health.constraints import Constraint, constraints_of, is_in_datacenter, is_in_pool, unmet
+from snapkit.analysis.health.equipment import lacking
+from snapkit.analysis.health.records import (
+    NIL,
+    Alloc,
+    CsiVolume,
+    Eval,
+    HostVolume,
+    Job,
+    JobGroup,
+    Metric,
+    Node,
+    decoded,
+    read,
+)
 from snapkit.analysis.health.words import name_or_count, reason
 from snapkit.snapshot import Snapshot
 
@@ -34,13 +44,6 @@ _FILTER_REASONS = (
 _CONSTRAINT = re.compile(r"(?P<left>\$\{[^}]+\}) (?P<operand>\S+) (?P<right>.+)")
 _ATTEMPTS = re.compile(r"maximum attempts reached \((\d+)\)")
 CLASS_INELIGIBLE = "computed class ineligible"  # another node of the same class was infeasible
-
-
-class _CsiVolume(msgspec.Struct, gc=False):
-    """The IDs of the allocations that claim a volume."""
-
-    ReadAllocs: dict[str, Any] | None = None
-    WriteAllocs: dict[str, Any] | None = None
 
 
 class Placement:
@@ -73,13 +76,7 @@ class Placement:
         """Return the eligible and the ineligible nodes in the node pool and datacenters of a job."""
         pool, datacenters = job.NodePool, tuple(job.Datacenters or ("*",))
         if (pool, datacenters) not in self._candidates:
-            patterns = re.compile("|".join(map(fnmatch.translate, datacenters)))
-            nodes = [
-                node
-                for node in self._nodes
-                if pool in ("", "all") or (node.NodePool or "default") == pool  # before 1.6, there were no pools
-                if patterns.match(node.Datacenter)
-            ]
+            nodes = [node for node in self._nodes if is_in_pool(job, node) and is_in_datacenter(job, node)]
             ineligible = [node for node in nodes if not node.is_eligible]
             self._candidates[pool, datacenters] = [node for node in nodes if node.is_eligible], ineligible
         return self._candidates[pool, datacenters]
@@ -110,24 +107,50 @@ class Placement:
 
     def _why_infeasible(self, job: Job, group: JobGroup, filter_reasons: Sequence[str]) -> str:
         """Return why no node is feasible. `filter_reasons` are the scheduler's reasons, and may be empty."""
+        eligible, ineligible = self._nodes_for(job)
+        constraints = constraints_of(job, group)
+        allowed = [node for node in eligible + ineligible if all(each.fits(node) for each in constraints)]
+        # The scheduler skips ineligible nodes. If one of them is feasible, the constraints are not the cause.
+        unavailable = [node for node in allowed if not node.is_eligible and not lacking(group, node)]
         for text in filter_reasons:
             if match := _CSI_VOLUME.search(text):
                 return self._volume_holder(job, match[1])
             for pattern, meaning in _FILTER_REASONS:
                 if match := pattern.match(text):
                     return meaning.format(*match.groups())
-        eligible, ineligible = self._nodes_for(job)
-        constraints = constraints_of(job, group)
-        # The scheduler skips ineligible nodes. If one of them is feasible, the constraints are not the cause.
-        equipped = [node for node in ineligible if not any(lacking(group, [node]))]
-        if feasible := [node for node in equipped if all(each.fits(node) for each in constraints)]:
-            return _why_ineligible(feasible)
+        if unavailable:
+            return _why_ineligible(unavailable)
+        # A recorded constraint may have ruled out only the nodes that the job was never meant for.
         recorded = [Constraint(*match.groups()) for text in filter_reasons if (match := _CONSTRAINT.fullmatch(text))]
-        if failing := recorded or self._find_unmet(job, constraints):
+        if failing := self._find_unmet(job, recorded) or self._find_unmet(job, constraints):
             return _no_node_meets(failing)
-        for missing in lacking(group, eligible + ineligible):
-            return f"no node has the {missing}"
-        return f"no feasible node: {(filter_reasons or ['its constraints'])[0]}"
+        for nodes, subject in ((eligible + ineligible, "no node"), (allowed, "no allowed node")):
+            if missing := _lacking_everywhere(group, nodes):
+                return f"{subject} has the {missing}"
+        if unknown_volume := self._unknown_volume(job, group, allowed):
+            return unknown_volume
+        others = [text for text in filter_reasons if not _CONSTRAINT.fullmatch(text)]
+        if recorded and not others:
+            return _no_node_meets(recorded)
+        return f"no feasible node: {(others or ['its constraints'])[0]}"
+
+    @cached_property
+    def host_volumes(self) -> dict[str, dict[str, HostVolume]]:
+        """The dynamic host volumes, by namespace and ID."""
+        volumes: dict[str, dict[str, HostVolume]] = {}
+        for volume in read(self._snapshot, "host_volumes", HostVolume):
+            volumes.setdefault(volume.Namespace, {})[volume.ID] = volume
+        return volumes
+
+    def _unknown_volume(self, job: Job, group: JobGroup, nodes: Sequence[Node]) -> str:
+        """Describe a dynamic host volume that a node reports and the job's namespace lacks, or return ""."""
+        known = self.host_volumes.get(job.Namespace, {})
+        for request in group.volumes:
+            for node in nodes:
+                offered = node.host_volumes.get(request.first_source)
+                if offered is not None and offered.ID and offered.ID not in known:
+                    return f"{node.Name} has host volume {request.Source}, but it is not registered"
+        return ""
 
     def _find_unmet(self, job: Job, constraints: Sequence[Constraint]) -> list[Constraint]:
         key = job.NodePool, tuple(job.Datacenters or ()), tuple(constraints)
@@ -158,7 +181,7 @@ class Placement:
 
     def _port_collision(self, group: JobGroup, nodes: Sequence[Node]) -> str:
         """Describe a static port of a task group that is in use on all its nodes, or return ""."""
-        for port in fixed_ports(group):
+        for port in group.static_ports:
             busy = {alloc.NodeID for alloc in self._ports.get(port, ())}
             if all(node.ID in busy for node in nodes):
                 return self._port_holder(port, nodes)
@@ -166,7 +189,7 @@ class Placement:
 
     def _volume_holder(self, job: Job, id: str) -> str:
         packed = self._snapshot.records("csi_volumes").get((job.Namespace, id), NIL)
-        volume = decoded(packed, _CsiVolume) or _CsiVolume()
+        volume = decoded(packed, CsiVolume) or CsiVolume()
         running = {alloc.ID for alloc in self._allocs if alloc.ClientStatus in ("running", "pending", "unknown")}
         stale_claims = {*(volume.ReadAllocs or ()), *(volume.WriteAllocs or ())} - running
         if not stale_claims:
@@ -174,6 +197,12 @@ class Placement:
         if len(stale_claims) == 1:
             return f"volume {id} is claimed by an allocation that no longer runs"
         return f"volume {id} is claimed by {len(stale_claims):,} allocations that no longer run"
+
+
+def _lacking_everywhere(group: JobGroup, nodes: Sequence[Node]) -> str:
+    """Return something that a task group needs and none of the nodes has, or ""."""
+    missing = lacking(group, nodes[0]) if nodes else []
+    return next((each for each in missing if all(each in lacking(group, node) for node in nodes)), "")
 
 
 def _why_ineligible(nodes: Sequence[Node]) -> str:

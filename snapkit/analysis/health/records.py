@@ -12,6 +12,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from snapkit.analysis.health.specs import Lifecycle, Network, Port, Service, Task, VolumeRequest
 from snapkit.errors import RecordError
 from snapkit.schema.codec import MSGSPEC_ERRORS, Buffer, moment_field, pack, unpack
 from snapkit.snapshot import Snapshot
@@ -28,6 +29,31 @@ class JobGroup(msgspec.Struct, gc=False):
     Networks: msgspec.Raw = NIL
     Tasks: msgspec.Raw = NIL
     Volumes: msgspec.Raw = NIL
+    Services: msgspec.Raw = NIL
+    EphemeralDisk: msgspec.Raw = NIL
+    Update: msgspec.Raw = NIL
+
+    @property
+    def tasks(self) -> list[Task]:
+        return decoded(self.Tasks, list[Task]) or []
+
+    @property
+    def networks(self) -> list[Network]:
+        return decoded(self.Networks, list[Network]) or []
+
+    @property
+    def volumes(self) -> list[VolumeRequest]:
+        return list((decoded(self.Volumes, dict[str, VolumeRequest]) or {}).values())
+
+    @property
+    def services(self) -> list[Service]:
+        """The services of the group itself, without those of its tasks."""
+        return decoded(self.Services, list[Service]) or []
+
+    @property
+    def static_ports(self) -> list[int]:
+        of_tasks = [network for task in self.tasks for network in task.resources.Networks or ()]
+        return [port for network in (*self.networks, *of_tasks) for port in network.ports]
 
 
 class Job(msgspec.Struct, gc=False):
@@ -37,7 +63,11 @@ class Job(msgspec.Struct, gc=False):
     Type: str = ""
     Version: int = 0
     CreateIndex: int = 0
+    JobModifyIndex: int = 0
+    SubmitTime: int = 0
+    Priority: int = 0
     Stop: bool = False
+    Stable: bool = False
     NodePool: str = ""
     Dispatched: bool = False
     Datacenters: list[str] | None = None
@@ -85,6 +115,7 @@ class TaskEvent(msgspec.Struct, gc=False):
     ExitCode: int = 0
     Signal: int = 0
     StartDelay: int = 0
+    RestartReason: str = ""
     Message: str = ""
     DisplayMessage: str = ""
     DriverError: str = ""
@@ -105,32 +136,11 @@ class TaskRun(msgspec.Struct, gc=False):
     Events: list[TaskEvent] | None = None
 
 
-class Port(msgspec.Struct, gc=False):
-    Value: int = 0
-
-
-class Network(msgspec.Struct, gc=False):
-    ReservedPorts: list[Port] | None = None
-
-    @property
-    def ports(self) -> list[int]:
-        return [port.Value for port in self.ReservedPorts or ()]
-
-
-class Device(msgspec.Struct, gc=False):
-    """A device of a node, or one that a task requests. The latter has only a Name, such as `nvidia/gpu`."""
-
-    Vendor: str = ""
-    Type: str = ""
-    Name: str = ""
-
-
-class Resources(msgspec.Struct, gc=False):
-    """The resources that a task requests, or that are allocated to an allocation."""
+class AllocatedPorts(msgspec.Struct, gc=False):
+    """The ports of an allocation, or of one of its tasks."""
 
     Networks: list[Network] | None = None
     Ports: list[Port] | None = None
-    Devices: list[Device] | None = None
 
     @property
     def ports(self) -> list[int]:
@@ -139,8 +149,9 @@ class Resources(msgspec.Struct, gc=False):
 
 
 class AllocatedResources(msgspec.Struct, gc=False):
-    Shared: Resources | None = None
-    Tasks: dict[str, Resources | None] | None = None
+    Shared: AllocatedPorts | None = None
+    Tasks: dict[str, AllocatedPorts | None] | None = None
+    TaskLifecycles: dict[str, Lifecycle | None] | None = None
 
 
 class Alloc(msgspec.Struct, gc=False):
@@ -216,6 +227,13 @@ class Alloc(msgspec.Struct, gc=False):
         return {port for part in parts if part is not None for port in part.ports}
 
     @property
+    def poststop_tasks(self) -> set[str]:
+        """The names of the tasks that start only after all others have ended."""
+        allocated = decoded(self.AllocatedResources, AllocatedResources) or AllocatedResources()
+        lifecycles = allocated.TaskLifecycles or {}
+        return {name for name, lifecycle in lifecycles.items() if lifecycle and lifecycle.Hook == "poststop"}
+
+    @property
     def was_healthy(self) -> bool:
         """Whether its deployment marked it healthy."""
         status = decoded(self.DeploymentStatus, AllocHealth)
@@ -227,6 +245,7 @@ class JobVersion(msgspec.Struct, gc=False):
 
     CreateIndex: int = 0
     Version: int = 0
+    JobModifyIndex: int = 0
 
 
 class RescheduleTracker(msgspec.Struct, gc=False):
@@ -255,6 +274,7 @@ class Eval(msgspec.Struct, gc=False):
     JobID: str = ""
     Status: str = ""
     StatusDescription: str = ""
+    TriggeredBy: str = ""
     CreateIndex: int = 0
     CreateTime: int = 0
     WaitUntil: msgspec.Raw = NIL
@@ -338,8 +358,84 @@ class NodePool(msgspec.Struct, gc=False):
     NodeIdentityTTL: int = 0
 
 
+class Registration(msgspec.Struct, gc=False):
+    """An instance of a service in Nomad's service discovery."""
+
+    Namespace: str = ""
+    ServiceName: str = ""
+    AllocID: str = ""
+
+
+class Variable(msgspec.Struct, gc=False):
+    CreateTime: int = 0
+    KeyID: str = ""
+
+
+class RootKey(msgspec.Struct, gc=False):
+    KeyID: str = ""
+    State: str = ""
+    WrappedKeys: list[msgspec.Raw] | None = None
+
+
+class CsiVolume(msgspec.Struct, gc=False):
+    PluginID: str = ""
+    AccessMode: str = ""
+    ReadAllocs: dict[str, Any] | None = None  # the IDs of the allocations that claim it
+    WriteAllocs: dict[str, Any] | None = None
+
+
+class HostVolume(msgspec.Struct, gc=False):
+    """A host volume as a node reports it, or the servers' record of a dynamic one."""
+
+    ID: str = ""  # empty for a static volume
+    Name: str = ""
+    Namespace: str = ""
+    NodeID: str = ""
+    State: str = ""
+    Path: str = ""
+    ReadOnly: bool = False
+
+
+class Plugin(msgspec.Struct, gc=False):
+    """A task driver or a CSI plugin on a node, or an instance of a device."""
+
+    Healthy: bool = False
+
+
+class Device(msgspec.Struct, gc=False):
+    Vendor: str = ""
+    Type: str = ""
+    Name: str = ""
+    Instances: list[Plugin] | None = None
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """The names by which a task can request it."""
+        kind = f"{self.Vendor}/{self.Type}"
+        return self.Type, kind, f"{kind}/{self.Name}"
+
+
+class NodeAddress(msgspec.Struct, gc=False):
+    Alias: str = ""
+    ReservedPorts: str = ""
+
+
+class NodeNetwork(msgspec.Struct, gc=False):
+    Addresses: list[NodeAddress] | None = None
+
+
 class NodeResources(msgspec.Struct, gc=False):
     Devices: list[Device] | None = None
+    Networks: list[Network] | None = None
+    NodeNetworks: list[NodeNetwork] | None = None
+
+    def count(self, device: str) -> int:
+        """Return the number of healthy devices with a name such as `gpu` or `nvidia/gpu`."""
+        matching = [each for each in self.Devices or () if device in each.names]
+        return sum(instance.Healthy for each in matching for instance in each.Instances or ())
+
+
+_NodeResources = NodeResources  # in `Node`, the name is that of a field
 
 
 class NodeEvent(msgspec.Struct, gc=False):
@@ -363,6 +459,22 @@ class Node(msgspec.Struct, gc=False):
     Meta: msgspec.Raw = NIL
     HostVolumes: msgspec.Raw = NIL
     NodeResources: msgspec.Raw = NIL
+    ReservedResources: msgspec.Raw = NIL
+    Drivers: msgspec.Raw = NIL
+    CSINodePlugins: msgspec.Raw = NIL
+    NodeMaxAllocs: int = 0
+
+    @property
+    def resources(self) -> _NodeResources:
+        return decoded(self.NodeResources, NodeResources) or NodeResources()
+
+    @property
+    def host_volumes(self) -> dict[str, HostVolume]:
+        return decoded(self.HostVolumes, dict[str, HostVolume]) or {}
+
+    @property
+    def drivers(self) -> dict[str, Plugin | None]:
+        return decoded(self.Drivers, dict[str, Plugin | None]) or {}
 
     @property
     def is_draining(self) -> bool:

@@ -9,14 +9,16 @@ import re
 from collections.abc import Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
+from itertools import takewhile
 from zoneinfo import ZoneInfo
 
 from cronsim import CronSim, CronSimError
 
 from snapkit.analysis.health.records import NIL, Job, Periodic, decoded
-from snapkit.analysis.health.words import JobHealth, clock_time, decisive, reason
+from snapkit.analysis.health.words import JobHealth, clock_time, decisive, reason, waiting_time
 from snapkit.report.text import counted
 
+GRACE = 60 * 10**9  # nanoseconds in which a new run needs no allocation yet
 #: Predefined schedules -> their cron expressions.
 NAMED_SCHEDULES = {
     "@hourly": "0 * * * *",
@@ -44,10 +46,12 @@ def _is_parameterized(job: Job) -> bool:
     return job.ParameterizedJob != NIL and not job.Dispatched
 
 
-def parent_health(job: Job, runs: Sequence[JobHealth], now: int) -> JobHealth:
-    """Return the health of a parent job. `runs` has the health of each child job, oldest first."""
+def parent_health(job: Job, children: Sequence[tuple[Job, JobHealth]], now: int) -> JobHealth:
+    """Return the health of a parent job. `children` has each child job with its health, oldest first."""
+    runs = [health for _, health in children]
+    stuck = _stuck_run(children, now)
     if _is_parameterized(job):  # if it has a schedule, too, the schedule applies to its runs
-        return _parameterized_health(runs)
+        return stuck or _parameterized_health(runs)
     schedule = decoded(job.Periodic, Periodic) or Periodic()
     if not schedule.Enabled:
         return JobHealth("stopped", "its schedule is disabled")
@@ -62,9 +66,24 @@ def parent_health(job: Job, runs: Sequence[JobHealth], now: int) -> JobHealth:
     last = runs[-1]
     if last.state in ("failed", "degraded"):
         return JobHealth(last.state, reason(f"the last run failed: {decisive(last.why)}", upcoming))
+    if stuck is not None:
+        return stuck._replace(why=reason(stuck.why, "launches are skipped" if schedule.ProhibitOverlap else upcoming))
     if active > 1:
         return JobHealth("scheduled", reason(upcoming, f"{active:,} runs overlap"))
     return JobHealth("scheduled", reason(upcoming, LAST_RUNS.get(last.state, f"the last run is {last.state}")))
+
+
+def _stuck_run(children: Sequence[tuple[Job, JobHealth]], now: int) -> JobHealth | None:
+    """Return the health of a parent whose newest runs can't start or keep failing. None for other parents."""
+    if any(health.state == "healthy" for _, health in children):
+        return None  # a queue of runs is moving
+    newest = takewhile(lambda child: child[1].state in ("waiting", "recovering", "unknown"), reversed(children))
+    stuck = [(run, health) for run, health in newest if health.proof or run.SubmitTime < now - GRACE]
+    if not stuck:
+        return None
+    run, health = stuck[-1]
+    age = f"run launched {waiting_time(max(now - run.SubmitTime, 0))} ago" if run.SubmitTime else ""
+    return JobHealth(health.state, reason(decisive(health.why), age))
 
 
 def _parameterized_health(runs: Sequence[JobHealth]) -> JobHealth:

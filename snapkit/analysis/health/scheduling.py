@@ -5,10 +5,15 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 
+from snapkit.analysis.health.constraints import is_in_pool
 from snapkit.analysis.health.evidence import Evidence
-from snapkit.analysis.health.records import Alloc, Job
-from snapkit.analysis.health.words import JobHealth, reason, waiting_time
+from snapkit.analysis.health.records import Alloc, Job, JobGroup
+from snapkit.analysis.health.words import JobHealth, name_or_count, reason, waiting_time
 from snapkit.report.text import counted
+from snapkit.schema.codec import pack
+
+_NOMAD_SERVICE = pack("Provider") + pack("nomad")  # in a packed service
+SETTLED = 10 * 10**9  # nanoseconds after its last update in which an allocation may still register its services
 
 
 def unscheduled_version(evidence: Evidence, job: Job, allocs: Sequence[Alloc]) -> JobHealth | None:
@@ -41,3 +46,35 @@ def duplicate_indexes(job: Job, allocs: Sequence[Alloc]) -> JobHealth | None:
         why = reason(f"{name} runs {times}", "" if missing is None else f"{prefix}[{missing}] is missing")
         return JobHealth("degraded", why, tuple(f"allocs/{alloc.ID}" for alloc in doubled if alloc.Name == name))
     return None
+
+
+def missing_registrations(evidence: Evidence, job: Job, allocs: Sequence[Alloc]) -> JobHealth | None:
+    """Return the health of a job with a running allocation that service discovery lacks. None for other jobs."""
+    if evidence.snapshot.salvage is not None:
+        return None  # the registration may have been in a damaged part
+    for group in job.TaskGroups or ():
+        if _NOMAD_SERVICE not in bytes(group.Services) and _NOMAD_SERVICE not in bytes(group.Tasks):
+            continue
+        for alloc in allocs:
+            is_running = alloc.TaskGroup == group.Name and alloc.is_live and alloc.ClientStatus == "running"
+            if not is_running or alloc.ID in evidence.registered_allocs or alloc.version != job.version:
+                continue
+            is_settled = alloc.was_healthy or alloc.ModifyTime < evidence.now - SETTLED
+            if is_settled and (names := _nomad_services(group, alloc)):
+                why = f"allocation {alloc.ID[:8]} runs, but its service {names[0]} is not registered"
+                return JobHealth("degraded", reason(why), (f"allocs/{alloc.ID}",))
+    return None
+
+
+def _nomad_services(group: JobGroup, alloc: Alloc) -> list[str]:
+    """Return the names of the services that an allocation should have in Nomad's service discovery."""
+    running = {name for name, task in alloc.tasks.items() if task.State == "running"}
+    of_tasks = [service for task in group.tasks if task.Name in running for service in task.Services or ()]
+    return [service.Name for service in (*group.services, *of_tasks) if service.Provider == "nomad"]
+
+
+def outside_pool(evidence: Evidence, job: Job, allocs: Sequence[Alloc]) -> str:
+    """Name the nodes that run a job and have left its node pool. Nomad can't replace the allocations there."""
+    nodes = (evidence.nodes.get(alloc.NodeID) for alloc in allocs if alloc.is_live)
+    names = list(dict.fromkeys(node.Name for node in nodes if node is not None and not is_in_pool(job, node)))
+    return f"{name_or_count(names, 'node')} left its node pool" if names else ""

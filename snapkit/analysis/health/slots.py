@@ -9,15 +9,16 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from snapkit.analysis.health.evidence import Evidence
-from snapkit.analysis.health.records import Alloc, Deployment, Eval, Job, JobGroup, nanoseconds
-from snapkit.analysis.health.tasks import failure, start_delay, task_problem
-from snapkit.analysis.health.words import clock_time, reason
+from snapkit.analysis.health.records import Alloc, Deployment, Eval, Job, JobGroup, TaskRun, nanoseconds
+from snapkit.analysis.health.tasks import failure, restarts, start_delay, task_problem
+from snapkit.analysis.health.words import MAX_WORDS, clock_time, reason
 
 #: Nanoseconds. An allocation that has not been modified for this long has no task in a crash loop.
 RECENT = 3_600 * 10**9
 #: The states of unhealthy slots, worst first.
 SEVERITY = ("failed", "degraded", "recovering", "waiting", "unknown", "starting")
 NO_RESCHEDULE = "not rescheduled"
+TOO_LATE = "not rescheduled after the progress deadline"
 #: The DesiredDescription of an allocation that a drain stopped.
 DRAINED = ("alloc is being migrated", "alloc not needed as node is tainted")
 
@@ -130,7 +131,12 @@ def _why_not_scheduled(evidence: Evidence, job: Job) -> str:
         return "its deployment failed, so placements have stopped"
     if deployment is not None and deployment.Status == "paused":
         return reason("its deployment is paused", deployment.progress)
-    if any(each.Status == "pending" for each in evidence.evals_of.get(job.key, ())):
+    evals = evidence.evals_of.get(job.key, ())
+    processed = next((each for each in evals if each.Status in ("complete", "failed")), None)
+    if processed is not None and processed.Status == "failed":
+        key = evidence.key_without_material  # without it, the servers can't sign workload identities
+        return reason("its evaluation failed", key and f"perhaps the servers lack the active root key {key[:8]}")
+    if any(each.Status == "pending" for each in evals):
         return "its evaluation is pending"
     return ""
 
@@ -161,10 +167,9 @@ def _live_slot(evidence: Evidence, alloc: Alloc) -> Slot:
     is_running = alloc.ClientStatus == "running"
     if is_running and alloc.ModifyTime < evidence.now - RECENT and alloc.has_only_running_tasks:
         return Slot("running", alloc=alloc)
-    tasks = alloc.tasks
-    problems = {
-        name: problem for name, task in tasks.items() if (problem := task_problem(task, evidence.now)) is not None
-    }
+    tasks = _due_tasks(alloc)
+    judged = {name: task_problem(task, evidence.now, evidence.variable_created) for name, task in tasks.items()}
+    problems = {name: problem for name, problem in judged.items() if problem is not None}
     if problems:
         name, worst = min(problems.items(), key=lambda item: SEVERITY.index(item[1].state))
         why = f"{name}: {worst.why}" if len(tasks) > 1 else worst.why
@@ -176,6 +181,16 @@ def _live_slot(evidence: Evidence, alloc: Alloc) -> Slot:
     if not is_running or any(task.State == "pending" for task in tasks.values()):
         return Slot("starting", "it is starting", alloc)
     return Slot("running", alloc=alloc)
+
+
+def _due_tasks(alloc: Alloc) -> dict[str, TaskRun]:
+    """Return the tasks of an allocation, without poststop tasks that wait for the others to end."""
+    tasks = alloc.tasks
+    if len(tasks) == 1 or not any(task.State == "pending" for task in tasks.values()):
+        return tasks
+    poststop = alloc.poststop_tasks
+    others = {name: task for name, task in tasks.items() if name not in poststop}
+    return tasks if all(task.State == "dead" for task in others.values()) else others
 
 
 def _is_done(job: Job, alloc: Alloc) -> bool:
@@ -222,14 +237,22 @@ def _broken_slot(evidence: Evidence, job: Job, alloc: Alloc, unplaced_reason: st
     if alloc.is_lost:
         if node is None or not node.is_unreachable:
             return _retried(evidence, alloc, f"its node was lost{where}", unplaced_reason)
-        return _retried(
-            evidence, alloc, evidence.describe_outage(node), "" if node.Name in unplaced_reason else unplaced_reason
-        )
+        if unplaced_reason == f"{node.Name} is unreachable":
+            unplaced_reason = "no other node is allowed"
+        return _retried(evidence, alloc, evidence.describe_outage(node), unplaced_reason)
     why = f"{failure(alloc.tasks) or alloc.ClientDescription.lower() or 'it failed'}{_attempts(evidence, alloc)}{where}"
+    is_blocked = any(each.Status == "blocked" for each in evidence.evals_of.get(job.key, ()))
+    if is_blocked and unplaced_reason and alloc.version < job.version:
+        return Slot("failed", reason(unplaced_reason, f"before: {why}"), alloc)
     deployment = current_deployment(evidence, job)
     if deployment is not None and deployment.Status == "failed" and alloc.DeploymentID == deployment.ID:
-        return Slot("failed", reason(why, NO_RESCHEDULE), alloc)  # a failed deployment blocks rescheduling
-    return _retried(evidence, alloc, why, unplaced_reason if alloc.reschedule_failed else NO_RESCHEDULE)
+        # A failed deployment blocks rescheduling, whatever the reschedule policy allows.
+        if "progress deadline" in deployment.StatusDescription and len(f"{why} {TOO_LATE}".split()) <= MAX_WORDS:
+            return Slot("failed", reason(why, TOO_LATE), alloc)
+        return Slot("failed", reason(why, NO_RESCHEDULE), alloc)
+    if alloc.reschedule_failed or (is_blocked and unplaced_reason):
+        return _retried(evidence, alloc, why, unplaced_reason)
+    return _retried(evidence, alloc, why, NO_RESCHEDULE)
 
 
 def _retried(evidence: Evidence, alloc: Alloc, why: str, otherwise: str) -> Slot:
@@ -249,7 +272,7 @@ def _attempts(evidence: Evidence, alloc: Alloc) -> str:
     seen: set[str] = set()
     current: Alloc | None = alloc
     while current is not None and current.ID not in seen:  # a hostile record may name itself
-        count += 1 + max((task.Restarts for task in current.tasks.values()), default=0)
+        count += 1 + max(map(restarts, current.tasks.values()), default=0)
         seen.add(current.ID)
         current = evidence.allocs_by_id.get(current.PreviousAllocation)
     if count > 1:

@@ -7,7 +7,7 @@ Source: client/allocrunner/taskrunner/restarts and client/allocrunner/taskrunner
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
 from snapkit.analysis.health.records import TaskEvent, TaskRun
@@ -15,6 +15,7 @@ from snapkit.analysis.health.words import clock_time, first_words, reason
 
 SLOW = 300 * 10**9  # nanoseconds that a task's setup step may take
 LOOP = 3  # restarts after which a task is in a crash loop. Fewer can have a transient cause
+MAX_EVENTS = 10  # that Nomad keeps of a task
 MAX_WORDS = 8  # of an error message
 
 #: The dependency type of a template, as consul-template names it -> the noun in messages.
@@ -29,7 +30,7 @@ SOURCES = {
 #: A value of `TaskRun.Paused` -> the reason.
 PAUSES = {"scheduled_pause": "paused by its schedule", "force_pause": "paused manually"}
 #: For example `Missing: nomad.var.block(nomad/jobs/web@default.global)`.
-_MISSING = re.compile(r"Missing: (?P<source>[\w.]+)\((?P<name>[^@|)]+)")
+_MISSING = re.compile(r"Missing: (?P<source>[\w.]+)\((?P<name>[^@|)]+)(?:@(?P<namespace>[\w-]+))?")
 _RPC = re.compile(r"rpc error: code = \w+ desc = ")
 #: The error fields of a task event, most specific first.
 ERRORS = ("DriverError", "SetupError", "DownloadError", "ValidationError", "VaultError", "Message", "DisplayMessage")
@@ -46,9 +47,38 @@ def failure(tasks: Mapping[str, TaskRun]) -> str:
     return next((why for task in tasks.values() if task.Failed and (why := crash(task))), "")
 
 
+def unplanned_events(task: TaskRun) -> list[TaskEvent]:
+    """Return the events of a task after its last planned restart, such as one by a template or a user.
+
+    Nomad ends the task with a signal then, so its exit code says nothing. A restart by a health check is not planned.
+    """
+    events = task.Events or []
+    start, is_planned = 0, False
+    for position, event in enumerate(events):
+        if event.Type == "Restart Signaled":
+            is_planned = not event.RestartReason.startswith("healthcheck")
+        elif event.Type == "Restarting":
+            # The signal can be older than the ten events. Nomad's restart policy gives a reason and a delay.
+            is_immediate = position < 2 and len(events) >= MAX_EVENTS and not (event.RestartReason or event.StartDelay)
+            if is_planned or is_immediate:
+                start = position + 1
+            is_planned = False
+    if is_planned and task.State != "dead":  # the restart is in progress
+        return []
+    return events[start:]
+
+
+def restarts(task: TaskRun) -> int:
+    """Return how often a task was restarted after a failure."""
+    events = unplanned_events(task)
+    if len(events) == len(task.Events or ()):
+        return task.Restarts
+    return sum(event.Type == "Restarting" for event in events)
+
+
 def crash(task: TaskRun) -> str:
     """Return why a task last exited or failed to start, or "" if it did neither."""
-    newest_first = (task.Events or [])[::-1]
+    newest_first = unplanned_events(task)[::-1]
     for event in newest_first:  # a template failure kills the task, so the exit code is misleading
         if event.Type == "Killing" and (event.Details or {}).get("fails_task") == "true":
             summary, _, detail = event.DisplayMessage.partition(": ")
@@ -89,15 +119,19 @@ def root_cause(message: str) -> str:
     return first_words(cause, MAX_WORDS)
 
 
-def task_problem(task: TaskRun, now: int) -> TaskProblem | None:
-    """Return why a task that should be running is not. Return None if it is running or about to start."""
-    events = task.Events or []
+def task_problem(task: TaskRun, now: int, created: Callable[[str, str], int | None]) -> TaskProblem | None:
+    """Return why a task that should be running is not. Return None if it is running or about to start.
+
+    `created` returns when the variable with a namespace and path was created; None if it does not exist.
+    """
+    events = unplanned_events(task)
     if task.Paused in PAUSES:
         return TaskProblem("waiting", PAUSES[task.Paused])
-    if task.State == "pending" and (missing := _missing(events)):
+    if task.State == "pending" and (missing := _missing(events, created)):
         return TaskProblem("waiting", missing)
     why = crash(task)
-    if not why or not task.Restarts or task.State == "dead":
+    count = restarts(task)
+    if not why or not count or task.State == "dead":
         return None
     if task.State == "running" and not _is_looping(events, now):
         return None
@@ -105,12 +139,12 @@ def task_problem(task: TaskRun, now: int) -> TaskProblem | None:
     if task.State == "pending":
         last = next((event for event in reversed(events) if event.Type == "Restarting"), TaskEvent())
         retry = last.Time + last.StartDelay
-    if task.Restarts < LOOP:
+    if count < LOOP:
         return TaskProblem("recovering", why, retry)
-    return TaskProblem("failed", reason(f"crash loop: {why}", f"restarted {task.Restarts:,} times"), retry)
+    return TaskProblem("failed", reason(f"crash loop: {why}", f"restarted {count:,} times"), retry)
 
 
-def _missing(events: Sequence[TaskEvent]) -> str:
+def _missing(events: Sequence[TaskEvent], created: Callable[[str, str], int | None]) -> str:
     """Describe the missing template dependency of a task since its last start, or return ""."""
     for event in reversed(events):
         if event.Type in ("Started", "Restarting"):
@@ -118,7 +152,11 @@ def _missing(events: Sequence[TaskEvent]) -> str:
         if match := _MISSING.search(event.DisplayMessage):
             source = match["source"]
             noun = next((noun for prefix, noun in SOURCES.items() if source.startswith(prefix)), "source")
-            return f"its {noun} {match['name']} is missing"
+            since = created(match["namespace"] or "default", match["name"]) if noun == "variable" else None
+            if since is None:
+                return f"its {noun} {match['name']} is missing"
+            # A client reports the same while the servers refuse its requests.
+            return "" if since > event.Time else f"its variable {match['name']} exists, but it can't read it"
     return ""
 
 

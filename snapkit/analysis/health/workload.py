@@ -17,7 +17,12 @@ from snapkit.analysis.health.evidence import Evidence, JobKey
 from snapkit.analysis.health.records import Alloc, Job, Node, read
 from snapkit.analysis.health.rollout import rollout_health
 from snapkit.analysis.health.schedule import is_parent, parent_health
-from snapkit.analysis.health.scheduling import duplicate_indexes, unscheduled_version
+from snapkit.analysis.health.scheduling import (
+    duplicate_indexes,
+    missing_registrations,
+    outside_pool,
+    unscheduled_version,
+)
 from snapkit.analysis.health.slots import Slot, slots
 from snapkit.analysis.health.words import JobHealth, clock_time, reason, waiting_time
 from snapkit.archive import Source
@@ -88,23 +93,23 @@ class Workload:
 
     def __init__(self, snapshot: Snapshot) -> None:
         self.snapshot = snapshot
-        self._evidence = Evidence(snapshot)
+        self.evidence = Evidence(snapshot)
 
     @property
     def allocs(self) -> list[Alloc]:
-        return self._evidence.allocs
+        return self.evidence.allocs
 
     @cached_property
     def backlog(self) -> str:
         """How many evaluations wait for a scheduler, and for how long. Empty if none does."""
-        waits = self._evidence.backlog.values()
+        waits = self.evidence.backlog.values()
         if not waits:
             return ""
         return f"{len(waits):,}, the oldest for {waiting_time(max(waits))}"
 
     def forget_records(self) -> None:
         """Release the decoded records. Cached results are retained."""
-        self._evidence = Evidence(self.snapshot)
+        self.evidence = Evidence(self.snapshot)
 
     # -- nodes
 
@@ -112,12 +117,12 @@ class Workload:
     def nodes(self) -> dict[str, NodeHealth]:
         """The health of each node by its ID."""
         running = Counter(alloc.NodeID for alloc in self.allocs if alloc.ClientStatus == "running")
-        return {id: NodeHealth(node.Name, *self._node(node), running[id]) for id, node in self._evidence.nodes.items()}
+        return {id: NodeHealth(node.Name, *self._node(node), running[id]) for id, node in self.evidence.nodes.items()}
 
     def _node(self, node: Node) -> tuple[str, str]:
         if node.is_unreachable:
-            why = f"unreachable since {clock_time(node.since, self._evidence.now)}"
-            ttl = self._evidence.identity_ttls.get(node.NodePool, 0)
+            why = f"unreachable since {clock_time(node.since, self.evidence.now)}"
+            ttl = self.evidence.identity_ttls.get(node.NodePool, 0)
             if 0 < ttl < SHORT_IDENTITY_TTL:
                 why += f"; perhaps its identity expired (TTL {waiting_time(ttl)})"
             return node.Status, why
@@ -132,7 +137,16 @@ class Workload:
     @cached_property
     def jobs(self) -> dict[JobKey, JobHealth]:
         """The health of each job by namespace and ID. Deleted jobs are included while their allocations run."""
-        jobs = {job.key: job for job in read(self.snapshot, "jobs", Job)}
+        health = self.health_of(read(self.snapshot, "jobs", Job))
+        for key, allocs in self.evidence.allocs_of.items():
+            live = [alloc for alloc in allocs if alloc.ClientStatus == "running"]
+            if key not in health and live:
+                health[key] = JobHealth("stopped", f"the job no longer exists, but {_still_run(live)}", _proof(live))
+        return health
+
+    def health_of(self, some_jobs: Iterable[Job]) -> dict[JobKey, JobHealth]:
+        """Return the health of some jobs. A periodic or parameterized job is judged by its children among them."""
+        jobs = {job.key: job for job in some_jobs}
         parents = {key: job for key, job in jobs.items() if not job.Stop and is_parent(job)}
         health = {key: self._judge(job) for key, job in jobs.items() if key not in parents}
         runs = defaultdict(list)
@@ -140,20 +154,14 @@ class Workload:
             if job.ParentID:
                 runs[job.Namespace, job.ParentID].append(job)
         for key, job in sorted(parents.items(), key=lambda item: not item[1].ParentID):  # a run can have runs, too
-            result = parent_health(job, [health[run.key] for run in runs[key] if run.key in health], self._evidence.now)
+            children = [(run, health[run.key]) for run in runs[key] if run.key in health]
+            result = parent_health(job, children, self.evidence.now)
             health[key] = result._replace(proof=tuple(run.path for run in runs[key][-1:]))
-        health = {
-            key: result._replace(type=jobs[key].Type, parent=jobs[key].ParentID) for key, result in health.items()
-        }
-        for key, allocs in self._evidence.allocs_of.items():
-            live = [alloc for alloc in allocs if alloc.ClientStatus == "running"]
-            if key not in jobs and live:
-                health[key] = JobHealth("stopped", f"the job no longer exists, but {_still_run(live)}", _proof(live))
-        return health
+        return {key: result._replace(type=jobs[key].Type, parent=jobs[key].ParentID) for key, result in health.items()}
 
     def _judge(self, job: Job) -> JobHealth:
         """Return the health of a job, based on its allocations."""
-        allocs = self._evidence.allocs_of.get(job.key, [])
+        allocs = self.evidence.allocs_of.get(job.key, [])
         groups = [group for group in job.TaskGroups or () if group.Count > 0]
         if job.Stop or not groups:
             state, why = "scaled down", "its count is 0"
@@ -161,10 +169,15 @@ class Workload:
                 state, why = "stopped", "it was stopped"
             live = [alloc for alloc in allocs if alloc.ClientStatus == "running"]
             return JobHealth(state, reason(why, _still_run(live)), (job.path, *_proof(live)))
-        job_slots = [slot for group in groups for slot in slots(self._evidence, job, group, allocs)]
-        health = rollout_health(self._evidence, job, allocs, job_slots) or _summary(job, job_slots)
+        job_slots = [slot for group in groups for slot in slots(self.evidence, job, group, allocs)]
+        health = rollout_health(self.evidence, job, allocs, job_slots) or _summary(job, job_slots)
         if health.state in ("healthy", "finished"):
-            health = unscheduled_version(self._evidence, job, allocs) or duplicate_indexes(job, allocs) or health
+            health = (
+                unscheduled_version(self.evidence, job, allocs)
+                or duplicate_indexes(job, allocs)
+                or missing_registrations(self.evidence, job, allocs)
+                or health._replace(why=reason(health.why, outside_pool(self.evidence, job, allocs)))
+            )
         return health._replace(why=mask_credentials(health.why, self.snapshot.mask, free_text=True))
 
 

@@ -137,7 +137,8 @@ def test_a_node_without_new_work_is_named_once() -> None:
 
 
 def test_a_device_that_no_node_has_is_named() -> None:
-    node = NODE | {"NodeResources": {"Devices": [{"Vendor": "nvidia", "Type": "gpu", "Name": "h200"}]}}
+    gpu = {"Vendor": "nvidia", "Type": "gpu", "Name": "h200", "Instances": [{"Healthy": True}]}
+    node = NODE | {"NodeResources": {"Devices": [gpu]}}
     for device, why in (
         ("nvidia/gpu", "no feasible node: missing devices"),
         ("amd/gpu", "no node has the device amd/gpu"),
@@ -357,3 +358,83 @@ def test_a_paused_deployment_says_how_far_it_got():
     paused = DEPLOYMENT | {"Status": "paused", "TaskGroups": {"app": {"DesiredTotal": 3, "HealthyAllocs": 1}}}
     why = "version 0 paused at 1 of 3 healthy; resume it to continue"
     assert judged(allocs=[alloc()], deployments=[paused]) == ("deploying", why)
+
+
+def restart_cycle(reason: str, time: int) -> list[dict[str, Any]]:
+    """Return the events of a restart that Nomad signaled."""
+    return [
+        {"Type": "Restart Signaled", "RestartReason": reason, "Time": time},
+        {"Type": "Terminated", "ExitCode": 130, "Time": time},
+        {"Type": "Restarting", "Time": time},
+        {"Type": "Started", "Time": time},
+    ]
+
+
+@pytest.mark.parametrize("kept", [slice(-10, None), slice(1, 11), slice(0, 4)])
+def test_restarts_by_a_template_are_no_crashes(kept):
+    cycles = [restart_cycle("Template with change_mode restart re-rendered", NOW - age * MINUTE) for age in (50, 30, 1)]
+    events = [event for cycle in cycles for event in cycle][kept]
+    assert judged(allocs=[alloc(events=events, task={"Restarts": 3})])[0] == "healthy"
+
+
+def test_restarts_by_a_health_check_are_crashes():
+    started = {"Type": "Started", "Time": NOW - 9 * MINUTE}
+    events = [started, *restart_cycle('healthcheck: check "http" unhealthy', NOW - MINUTE)]
+    assert judged(allocs=[alloc(events=events, task={"Restarts": 3})])[0] == "failed"
+
+
+def test_a_crash_after_many_planned_restarts_is_no_crash_loop():
+    events = [*restart_cycle("User requested task to restart", NOW - 9 * MINUTE), EXIT, {"Type": "Restarting"}]
+    crashed = alloc(ClientStatus="pending", events=events, task={"State": "pending", "Restarts": 20})
+    assert judged(allocs=[crashed]) == ("recovering", "exit code 3")
+
+
+def test_a_failed_evaluation_names_the_key_that_the_servers_may_lack():
+    key = {"KeyID": "28996e52-00ff", "State": "active"}
+    state, why = judged(evals=[UNFIT | {"Status": "failed"}], root_keys=[key])
+    assert state == "waiting"
+    assert "28996e52" in why
+
+
+def test_a_volume_that_only_its_node_knows_is_named():
+    node = NODE | {"HostVolumes": {"uploads": {"ID": "v1"}}}
+    group = {"Name": "app", "Count": 1, "Volumes": {"data": {"Type": "host", "Source": "uploads"}}}
+    found = judged(nodes=[node], jobs=[job(TaskGroups=[group])], evals=[refused("missing compatible host volumes")])
+    assert found == ("waiting", "client1 has host volume uploads, but it is not registered")
+
+
+def test_a_running_allocation_needs_its_service_registration():
+    group = {"Name": "app", "Count": 1, "Services": [{"Name": "http", "Provider": "nomad"}]}
+    tables = {"jobs": [job(TaskGroups=[group])], "allocs": [alloc(DeploymentStatus={"Healthy": True})]}
+    assert judged(**tables)[0] == "degraded"
+    assert judged(**tables, services=[{"ID": "s1", "AllocID": "a0"}])[0] == "healthy"
+
+
+def test_a_node_that_left_the_pool_is_named():
+    found = judged(nodes=[NODE | {"NodePool": "edge"}], allocs=[alloc()])
+    assert found == ("healthy", "1 of 1 runs; client1 left its node pool")
+
+
+def test_an_old_failure_does_not_hide_why_the_new_version_is_blocked():
+    blocked = UNFIT | {"CreateIndex": 30, "FailedTGAllocs": {"app": {"DimensionExhausted": {"memory": 1}}}}
+    found = judged(jobs=[job(Version=1)], allocs=[failed()], evals=[blocked])
+    assert found == ("failed", "memory exhausted; before: exit code 3")
+
+
+@pytest.mark.parametrize(
+    ("name", "state", "fact"),
+    [
+        ("hooks", "healthy", "1 of 1"),  # it has a prestart, a poststart and a poststop task
+        ("denied", "waiting", "nomad/jobs/denied exists"),
+        ("computed", "waiting", "nomad/jobs/computed is missing"),
+        ("no-cpu", "waiting", "cpu exhausted; run launched"),
+        ("driver", "degraded", "driver java"),
+        ("read-only", "waiting", "writable host volume files"),
+        ("no-volume", "waiting", "host volumes"),
+        ("network", "waiting", "host network storage"),
+    ],
+)
+def test_staged_outages_have_the_decisive_fact(name, state, fact):
+    row = snapkit.health(HERE.parent / "why/recorded/day3.snap").loc[("default", name)]
+    assert row.State == state
+    assert fact in row.Why

@@ -1,0 +1,65 @@
+"""Checks whether a node has what a task group mounts and uses: volumes, networks, devices, drivers and plugins.
+
+Source: the checkers in scheduler/feasible/feasible.go in Nomad. `constraints.py` has the check of constraints.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from snapkit.analysis.health.constraints import resolve
+from snapkit.analysis.health.records import HostVolume, JobGroup, Node, NodeResources, decoded
+from snapkit.analysis.health.specs import Network, Task, VolumeRequest
+
+BUILT_IN_SECRETS = ("nomad", "vault")  # other secrets providers are plugins
+
+
+def lacking(group: JobGroup, node: Node, volumes: Mapping[str, HostVolume] | None = None) -> list[str]:
+    """Return what a task group needs and a node lacks, such as `host volume backups`.
+
+    `volumes` are the dynamic host volumes in the job's namespace, by ID. None: those that the node reports exist.
+    """
+    resources = node.resources
+    tasks = group.tasks
+    missing = [text for request in group.volumes for text in _host_volume(request, node, volumes)]
+    missing += [text for network in group.networks[:1] for text in _network(network, node, resources)]
+    for task in tasks:
+        missing += [f"device {each.Name}" for each in task.resources.Devices or () if not resources.count(each.Name)]
+        missing += _plugins(task, node)
+    return missing
+
+
+def _host_volume(request: VolumeRequest, node: Node, volumes: Mapping[str, HostVolume] | None) -> Iterator[str]:
+    if request.Type != "host":
+        return
+    offered = node.host_volumes.get(request.first_source)
+    is_registered = offered is not None and (not offered.ID or volumes is None or _is_ready(volumes.get(offered.ID)))
+    if not is_registered:
+        yield f"host volume {request.Source}"
+    if not request.ReadOnly and (offered is None or offered.ReadOnly):
+        yield f"writable host volume {request.Source}"
+
+
+def _is_ready(volume: HostVolume | None) -> bool:
+    return volume is not None and volume.State == "ready"
+
+
+def _network(network: Network, node: Node, resources: NodeResources) -> Iterator[str]:
+    modes = {each.Mode for each in resources.Networks or ()}
+    if network.Mode not in ("", "host", "none", *modes):
+        yield f"network mode {network.Mode}"
+    aliases = {address.Alias for each in resources.NodeNetworks or () for address in each.Addresses or ()}
+    for port in (*(network.ReservedPorts or ()), *(network.DynamicPorts or ())):
+        if port.HostNetwork not in ("", "default") and resolve(port.HostNetwork, node) not in aliases:
+            yield f"host network {port.HostNetwork}"
+
+
+def _plugins(task: Task, node: Node) -> Iterator[str]:
+    driver = node.drivers.get(task.Driver)
+    if driver is not None and not driver.Healthy:
+        yield f"healthy driver {task.Driver}"
+    for secret in task.Secrets or ():
+        if secret.Provider not in BUILT_IN_SECRETS:
+            attributes = decoded(node.Attributes, dict[str, str]) or {}
+            if f"plugins.secrets.{secret.Provider}.version" not in attributes:
+                yield f"secrets provider {secret.Provider}"

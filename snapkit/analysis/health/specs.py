@@ -1,0 +1,130 @@
+"""The parts of a job specification that say what its tasks need. All fields have Nomad's names."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgspec
+
+
+class Port(msgspec.Struct, gc=False):
+    Value: int = 0
+    HostNetwork: str = ""
+
+
+class Network(msgspec.Struct, gc=False):
+    Mode: str = ""
+    ReservedPorts: list[Port] | None = None
+    DynamicPorts: list[Port] | None = None
+
+    @property
+    def ports(self) -> list[int]:
+        """The static ports."""
+        return [port.Value for port in self.ReservedPorts or ()]
+
+
+class DeviceRequest(msgspec.Struct, gc=False):
+    Name: str = ""  # such as `gpu` or `nvidia/gpu`
+    Count: int = 1
+
+
+class Resources(msgspec.Struct, gc=False):
+    """The resources that a task requests."""
+
+    CPU: int = 0
+    Cores: int = 0
+    MemoryMB: int = 0
+    MemoryMaxMB: int = 0
+    Networks: list[Network] | None = None
+    Devices: list[DeviceRequest] | None = None
+
+
+class VolumeRequest(msgspec.Struct, gc=False):
+    Type: str = ""
+    Source: str = ""
+    ReadOnly: bool = False
+    PerAlloc: bool = False
+    AccessMode: str = ""
+
+    @property
+    def first_source(self) -> str:
+        """The name of the volume that the first allocation mounts."""
+        return f"{self.Source}[0]" if self.PerAlloc else self.Source
+
+
+class Lifecycle(msgspec.Struct, gc=False):
+    Hook: str = ""
+    Sidecar: bool = False
+
+
+class Template(msgspec.Struct, gc=False):
+    EmbeddedTmpl: str = ""
+    LeftDelim: str = ""
+    RightDelim: str = ""
+
+
+class Secret(msgspec.Struct, gc=False):
+    Provider: str = ""
+    Path: str = ""
+    Config: dict[str, Any] | None = None
+
+
+class Upstream(msgspec.Struct, gc=False):
+    DestinationName: str = ""
+
+
+class Proxy(msgspec.Struct, gc=False):
+    Upstreams: list[Upstream] | None = None
+
+
+class SidecarService(msgspec.Struct, gc=False):
+    Proxy: Proxy | None = None
+
+
+class Connect(msgspec.Struct, gc=False):
+    SidecarService: SidecarService | None = None
+
+
+class Service(msgspec.Struct, gc=False):
+    Name: str = ""
+    Provider: str = ""
+    PortLabel: str = ""
+    Address: str = ""
+    Tags: list[str] | None = None
+    Connect: Connect | None = None
+
+    @property
+    def upstreams(self) -> list[str]:
+        """The names of the services that it reaches through the service mesh."""
+        sidecar = self.Connect and self.Connect.SidecarService
+        proxy = (sidecar and sidecar.Proxy) or Proxy()
+        return [each.DestinationName for each in proxy.Upstreams or ()]
+
+
+class Identity(msgspec.Struct, gc=False):
+    Env: bool = False
+    File: bool = False
+
+
+class CsiPlugin(msgspec.Struct, gc=False):
+    ID: str = ""
+
+
+class Task(msgspec.Struct, gc=False):
+    Name: str = ""
+    Driver: str = ""
+    Constraints: msgspec.Raw = msgspec.Raw(b"\xc0")
+    Resources: Resources | None = None
+    Lifecycle: Lifecycle | None = None
+    Templates: list[Template] | None = None
+    Secrets: list[Secret] | None = None
+    Services: list[Service] | None = None
+    Identity: Identity | None = None
+    CSIPluginConfig: CsiPlugin | None = None
+
+    @property
+    def resources(self) -> _Resources:
+        return self.Resources or Resources()
+
+
+_Resources = Resources  # in `Task`, the name is that of a field
