@@ -25,7 +25,7 @@ from snapkit.archive import Source
 from snapkit.parameters import normalize_arguments
 from snapkit.report.frames import TIME, typed_frame
 from snapkit.report.text import counted, format_time, key_text, told_apart
-from snapkit.schema.codec import NIL, Mask, as_list, is_map, pack, pick, text_field, unpack
+from snapkit.schema.codec import NIL, Mask, as_list, is_map, pick, text_field, unpack
 from snapkit.schema.credentials import mask_credentials
 from snapkit.snapshot import Snapshot, enter_snapshot
 from snapkit.snapshot.keyring import VariableReader
@@ -273,8 +273,6 @@ def _describe_change(action: Action, mask: Mask) -> str:
         return _describe_policy(action)
     if action.table == "acl_tokens":
         return _describe_token(after)
-    if action.table == "nodes" and before is not None:
-        before, after = (pack(pick(node, {"Meta": None})) for node in (before, after))
     if before is not None:
         return describe_changes(action.table, before, after, mask)
     if action.table == "jobs" and mask is None:

@@ -154,9 +154,8 @@ class JobActions:
         if (same := self._same_version(job, index, record)) not in (None, version - 1):
             detail += f" (back to version {same})"
         accessor = self._tokens.get((job, index), "")
-        return self._action(
-            "registered", job, detail, index=index, time=time, accessor=accessor, before=before, after=record
-        )
+        registration = self._action("registered", job, detail, index=index, time=time, accessor=accessor)
+        return replace(registration, before=before, after=record, version=version)
 
     def _same_version(self, job: Key, index: int, record: bytes) -> int | None:
         """Return the number of the last earlier version with the same content; None if no snapshot has one."""
@@ -392,6 +391,7 @@ class JobActions:
                 registrations[job] = self._action(
                     "registered", job, f"version {copy.get(b'Version')}, and purged since",
                     index=index, time=time, accessor=accessor, after=bytes(fields["Job"]),
+                    version=number(copy, "Version"),
                 )  # fmt: skip
         return registrations
 

@@ -6,7 +6,7 @@ authors. `diff`, `history`, `triage` and the timeline are views of this list.
 
 from __future__ import annotations
 
-from bisect import bisect_left, bisect_right
+from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -14,11 +14,12 @@ from typing import TYPE_CHECKING, Any
 from weakref import WeakKeyDictionary, ref
 
 from snapkit.analysis.actions.jobs import OR_PURGED, JobActions, run_as_job
-from snapkit.analysis.actions.objects import BY_NOMAD, ROUTINE, Action, node_actions, object_actions
-from snapkit.analysis.actions.periods import Period, periods
+from snapkit.analysis.actions.nodes import node_actions, with_registrations
+from snapkit.analysis.actions.objects import BY_NOMAD, Action, object_actions
+from snapkit.analysis.actions.periods import Period, indexes_around, log_covers, periods
 from snapkit.analysis.actions.selection import ALL, Selection
 from snapkit.analysis.records.changed_fields import content_of
-from snapkit.analysis.records.packed import Key
+from snapkit.analysis.records.packed import Key, index_of
 from snapkit.report.text import counted
 from snapkit.schema.codec import pack
 from snapkit.snapshot import Snapshot
@@ -49,7 +50,7 @@ def ledger(
         snapshots: Snapshots of a cluster, in any order.
         log: The Raft log of one of its servers.
         between: Only the writes after the first snapshot, if there are several.
-        routine: Include the actions in `ROUTINE`.
+        routine: Include the routine actions.
         selection: Only the actions on these objects.
     """
     ordered = sorted(snapshots, key=lambda snapshot: snapshot.meta.index or 0)
@@ -58,17 +59,14 @@ def ledger(
     actions = [action for period in recent for action in actions_in(period)]
     if log is not None:
         actions = _with_log(actions, log, ordered)
+        if selection.has_table("nodes"):
+            actions = with_registrations(actions, log, ordered)
         if routine:
             actions += _collections_only_in_log(actions, log)
     actions = [each for each in actions if selection.has(each.table, each.key)]
-    actions = [each for each in actions if each.latest_index > since and (routine or not _is_routine(each))]
+    actions = [each for each in actions if each.latest_index > since and (routine or not each.is_routine)]
     actions.sort(key=lambda action: action.latest_index)
     return _merge_scalings(_mark_reverts(actions))
-
-
-def _is_routine(action: Action) -> bool:
-    """Whether only the history of an object lists an action. A run that was not due may have been forced."""
-    return action.action in ROUTINE and not (action.action == "launched" and action.is_unclear)
 
 
 def actions_in(period: Period) -> Sequence[Action]:
@@ -149,7 +147,7 @@ def _collections_only_in_log(actions: Sequence[Action], log: Log) -> list[Action
 def _prefers_snapshots(action: Action) -> bool:
     """Whether an action comes from the snapshots, although the log covers it.
 
-    A node registers itself, so the log does not count new nodes and changed metadata as user writes.
+    A node registers itself, so the log does not count new and changed nodes as user writes.
     """
     return action.action in _PREFER_SNAPSHOTS or (action.table == "nodes" and action.action in ("added", "changed"))
 
@@ -162,10 +160,7 @@ def _is_in_log(action: Action, log: Log, written: Sequence[int]) -> bool:
     other actions, of those that wrote the object.
     """
     since, until = action.limits
-    first = min(since + 1, until)
-    has_gap = any(first <= end and start <= until for start, end in log.gaps)
-    is_covered = log.first <= first and until <= log.last and not has_gap
-    return is_covered or _has_index(written, since, until)
+    return log_covers(log, min(since + 1, until), until) or _has_index(written, since, until)
 
 
 def _has_index(indexes: Sequence[int], since: int, until: int) -> bool:
@@ -175,6 +170,11 @@ def _has_index(indexes: Sequence[int], since: int, until: int) -> bool:
 
 def _with_details(action: Action, same: Action) -> Action:
     """Return an action of the log with the details of the same action in the snapshots."""
+    if action.action == same.action == "registered":
+        # A request lacks what the servers fill in, such as the version. And a stop has no job in its request.
+        is_previous = same.before is not None and index_of(same.before, "Version") + 1 == same.version
+        before = same.before if is_previous or same.version == 0 else action.before
+        action = replace(action, before=before, after=same.after, version=same.version)
     return replace(
         action,
         detail=action.detail if same.is_unclear or same.action != action.action else same.detail or action.detail,
@@ -190,22 +190,17 @@ def _with_details(action: Action, same: Action) -> Action:
 
 def _actions_of_log(log: Log, snapshots: Sequence[Snapshot]) -> Iterator[Action]:
     """Yield the user actions in the log."""
-    indexes = [0, *(snapshot.meta.index or 0 for snapshot in snapshots), 2**63]
-
-    def period(index: int) -> tuple[int, int]:
-        """Return the indexes of the snapshots before and after an entry."""
-        after = bisect_left(indexes, index, lo=1)
-        return indexes[after - 1], indexes[after]
-
+    indexes = [snapshot.meta.index or 0 for snapshot in snapshots]
     jobs: dict[Key, bytes] = {}  # the last version of each job
     for row in log.rows(people=True):
-        if row.write.table and not row.was_refused:
-            yield _from_log(row, period(row.entry.index), jobs)
+        is_registration = row.type == "NodeRegisterRequestType"  # `with_registrations()` adds those that change a node
+        if row.write.table and not row.was_refused and not is_registration:
+            yield _from_log(row, indexes_around(indexes, row.entry.index), jobs)
         if row.write.table == "jobs" and row.write.record is not None:
             jobs[row.write.key] = row.write.record
     for entry, age in log.forced_collections():
         detail = f"an evaluation was deleted after {age:,} seconds, and by default Nomad keeps them for an hour"
-        yield Action("forced", "evals", (), period(entry.index), detail, entry.index, entry.time)
+        yield Action("forced", "evals", (), indexes_around(indexes, entry.index), detail, entry.index, entry.time)
 
 
 def _from_log(row: LogWrite, period: tuple[int, int], jobs: Mapping[Key, bytes]) -> Action:
@@ -221,11 +216,15 @@ def _from_log(row: LogWrite, period: tuple[int, int], jobs: Mapping[Key, bytes])
         verb, key = "dispatched", (key[0], job_of_run(str(key[1])))
         before = jobs.get(key)
         after = run_as_job(after, before)
+    if write.table == "nodes" and verb == "deleted":
+        verb = "removed"
+    elif write.table == "nodes":  # the last registration is not the version before a drain
+        before, after = None, before
     accessor = row.author.id if row.author.kind == "token" else ""
     action = Action(verb, write.table, key, period, write.detail, entry.index, entry.time, accessor, before, after)
     if write.verdict.outcome == "undecidable":
         action = replace(action, doubt=write.verdict.reason, is_unclear=True)
-    return replace(action, message=write.message)
+    return replace(action, message=write.message, version=write.version)
 
 
 # -- several actions on one object

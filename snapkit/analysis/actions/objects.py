@@ -1,8 +1,7 @@
 """Finds the user actions on objects in a period, and the system writes that resemble them.
 
-`Action` is one such write. `node_actions()` finds those of nodes, and `object_actions()` those of policies, tokens,
-variables, volumes and so on. The module `jobs` finds those of jobs. README.md in this directory lists Nomad's system
-writes, and how to recognise them.
+`Action` is one such write. `object_actions()` finds those of policies, tokens, variables, volumes and so on. The
+modules `jobs` and `nodes` find the others. README.md in this directory explains how to recognise system writes.
 """
 
 from __future__ import annotations
@@ -21,9 +20,8 @@ from snapkit.analysis.records.excerpts import Excerpt
 from snapkit.analysis.records.field_diff import FieldChange
 from snapkit.analysis.records.packed import REPLICATED, Key, index_of, number, replicates_acls, time_of
 from snapkit.errors import SnapshotError
-from snapkit.schema.codec import EMPTY_MAP, maps, pick, text, text_field, unpack
+from snapkit.schema.codec import EMPTY_MAP, pick, text, unpack
 from snapkit.schema.types import TYPES
-from snapkit.snapshot.actors import node_drains
 from snapkit.snapshot.keyring import VariableReader
 
 #: The tables whose records users create, change and delete.
@@ -39,17 +37,12 @@ _BUILT_IN: Mapping[str, Sequence[tuple[str, ...]]] = {
     "namespaces": [("default",)],
     "scheduler_config": [()],
 }
-#: A substring of a node event's message -> the user action.
-_NODE_EVENTS = {
-    "marked as ineligible": "made ineligible",
-    "marked as eligible": "made eligible",
-    "drain strategy set": "drained",
-    "drain disabled": "ended the drain of",
-}
 
-
+#: A node went down or was disconnected, and came back.
+LOST = "lost contact with"
+REGAINED = "regained contact with"
 #: System writes that resemble user actions.
-BY_NOMAD = ("launched", "rolled back", "copied", "collected", "re-encrypted")
+BY_NOMAD = ("launched", "rolled back", "copied", "collected", "re-encrypted", LOST, REGAINED)
 #: Frequent actions, which only the history of an object lists.
 ROUTINE = ("launched", "collected", "re-encrypted", "unlocked", "touched")
 
@@ -75,6 +68,7 @@ class Action:
     doubt: str = ""  # why a write in the Raft log may have had no effect
     message: Excerpt | None = None  # the author's message. `find_actions()` adds it to `detail`
     counts: tuple[int, int] | None = None  # of the group before and after a scaling event
+    version: int | None = None  # the number of the job version that a registration created; None if unknown
 
     @property
     def changes(self) -> Sequence[FieldChange]:
@@ -101,6 +95,14 @@ class Action:
         if self.after is None or self.table not in USER_TABLES:
             return False
         return index_of(self.after) > (self.index or 0)
+
+    @property
+    def is_routine(self) -> bool:
+        """Whether only the history of an object lists the action."""
+        if self.action == "added":
+            return self.between[0] == 0  # the nodes of the first snapshot
+        may_be_forced = self.action == "launched" and self.is_unclear
+        return self.action in ROUTINE and not may_be_forced
 
     @property
     def changes_permissions(self) -> bool:
@@ -242,38 +244,3 @@ def _had_expired(token: bytes | None, taken: datetime | None) -> bool:
         return False
     expires = time_of(pick(token, {"ExpirationTime": None}), "ExpirationTime")
     return expires is not None and expires < int(taken.timestamp() * 1000) * 10**6  # snapshot times have milliseconds
-
-
-def node_actions(period: Period) -> Iterator[Action]:
-    """Yield the user actions on nodes. Node events record them, except for metadata changes and removals."""
-    drains = {(each.key, each.index): each.id for each in node_drains(period.after) if each.by == "token"}
-    for key, old, new in period.differing("nodes"):
-        if new is None or not period.series.selection.has("nodes", key):
-            continue
-        fields = pick(new, dict.fromkeys(("Events", "CreateIndex", "Meta")))
-        if old is None and period.since:
-            yield Action("added", "nodes", key, period.indexes, index=number(fields, "CreateIndex"), after=new)
-        elif old is not None and pick(old, {"Meta": None}).get(b"Meta") != fields.get(b"Meta"):
-            yield Action("changed", "nodes", key, period.indexes, before=old, after=new)
-        was_eligible = old is None or _is_eligible(old)
-        last_change = period.since
-        for event in maps(fields, b"Events"):
-            index, message = number(event, "CreateIndex"), text_field(event.get(b"Message")).lower()
-            action = next((verb for substring, verb in _NODE_EVENTS.items() if substring in message), "")
-            if action and index > period.since:
-                accessor, time = drains.get((key, index), ""), time_of(event, "Timestamp")
-                yield Action(action, "nodes", key, period.indexes, "", index, time, accessor, after=new)
-                last_change = index
-                was_eligible = action == "made eligible" or (action == "ended the drain of" and _is_eligible(new))
-        # `node drain -disable` leaves no event if the drain has already ended.
-        if not was_eligible and _is_eligible(new) and not period.restored:
-            yield Action("made eligible", "nodes", key, (last_change, period.until), after=new)
-    for deletion in period.deletions("nodes"):
-        removed = Action("removed", "nodes", deletion.key, period.indexes, before=deletion.record)
-        if deletion.record is not None and pick(deletion.record, {"Status": None}).get(b"Status") == b"down":
-            removed = replace(removed, detail="perhaps Nomad itself, because it was down", is_unclear=True)
-        yield removed
-
-
-def _is_eligible(node: bytes) -> bool:
-    return pick(node, {"SchedulingEligibility": None}).get(b"SchedulingEligibility") != b"ineligible"

@@ -6,17 +6,21 @@ Records stay packed, because decoding whole tables is slow.
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache, cached_property
-from typing import NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
 from snapkit.analysis.actions.selection import ALL, Selection
 from snapkit.analysis.records.packed import Key, Records, differing, index_of, was_restored
 from snapkit.schema.types import BY_TABLE, index_row
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.keyring import VariableReader
+
+if TYPE_CHECKING:
+    from snapkit.analysis.log import Log
 
 #: A function that returns the records of a table, given its name. It reads tables lazily.
 State: TypeAlias = Callable[[str], Records]
@@ -37,6 +41,19 @@ def periods(snapshots: Sequence[Snapshot], selection: Selection = ALL) -> Iterat
         state = _state_of(after, state_before)
         yield Period(before, after, state_before, state, series)
         before, state_before = after, state
+
+
+def indexes_around(indexes: Sequence[int], index: int) -> tuple[int, int]:
+    """Return the indexes of the snapshots before and after a write, given the sorted indexes of all snapshots."""
+    bounds = [0, *indexes, 2**63]
+    after = bisect_left(bounds, index, lo=1, hi=len(bounds) - 1)
+    return bounds[after - 1], bounds[after]
+
+
+def log_covers(log: Log, first: int, last: int) -> bool:
+    """Whether a log has every entry from one index to another."""
+    has_gap = any(first <= end and start <= last for start, end in log.gaps)
+    return log.first <= first and last <= log.last and not has_gap
 
 
 def _state_of(snapshot: Snapshot, state_before: State) -> State:

@@ -65,6 +65,7 @@ class ObjectWrite(NamedTuple):
     request: Mapping[str, Buffer] = MappingProxyType({})  # the packed fields of the whole request
     verdict: Verdict = ACCEPTED  # whether it took effect. `ObjectVersions` decides this
     attempt: str = ""  # for a rejected write, the action that was requested
+    version: int | None = None  # the number of the job version that it created. The request does not have it
 
 
 # -- the objects in a request
@@ -267,7 +268,7 @@ class ObjectVersions:
         elif write.table == "jobs" and (write.action == "stopped" or write.record is not None):
             number = self._number_version(index, write.key, is_new=default_action == "created")
             if number is not None and write.record is not None and write.action != "dispatched":
-                write = write._replace(detail=f"version {number}")
+                write = write._replace(detail=f"version {number}", version=number)
         return write._replace(action=write.action or default_action), before
 
     @property

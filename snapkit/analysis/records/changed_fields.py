@@ -13,6 +13,7 @@ from os.path import commonprefix
 from typing import Any
 
 from snapkit.analysis.records.field_diff import FieldChange, differences
+from snapkit.analysis.records.node_fields import affects_scheduling, is_configured
 from snapkit.analysis.records.packed import json_of
 from snapkit.report.text import listed, shortened
 from snapkit.schema.codec import Mask, decompress_payload, entries, go_duration, maps, pack, text_field, unpack
@@ -38,15 +39,13 @@ _SCALING = re.compile(r"^TaskGroups\[[^]]*\]\.Scaling\.")
 _STEP = re.compile(r'(?:"(?:[^"\\]|\\.)*+"|[^."])++')
 #: A step of a path: a name in brackets, a position, or a plain name.
 _PATH_STEP = re.compile(r'\[("(?:[^"\\]|\\.)*+")\]|\[\d+\]|([^.\[]+)')
-#: The node fields that users set.
-_SET_FOR_NODES = ("SchedulingEligibility", "DrainStrategy", "Meta")
+#: The fields of a node whose names are ambiguous without the path to them, such as `Drivers.docker.Healthy`.
+_OF_NODES = re.compile(r"(Attributes|CSINodePlugins|Drivers|HostNetworks|HostVolumes|(Node|Reserved)Resources)[.\[]")
 
 
 @lru_cache(maxsize=10_000)
-def is_set_by_users(path: str, table: str = "") -> bool:
+def is_set_by_users(path: str) -> bool:
     """Whether users set a field. Only such fields count for `diff`, its exit status, `history` and `triage`."""
-    if table == "nodes":
-        return path.startswith(_SET_FOR_NODES)
     # Only the outermost name counts, because users can use the same names in maps such as Env.
     name, _, _ = _SCALING.sub("", path).partition(".")
     return name not in _SET_BY_SERVERS and path != _VERSION_TAG
@@ -96,7 +95,7 @@ def changes_of(table: str, before: bytes, after: bytes) -> Sequence[FieldChange]
 
 
 def user_changes(table: str, all_changes: Iterable[FieldChange]) -> Sequence[FieldChange]:
-    """Return the changes to fields that users set.
+    """Return the changes to fields that users set. For a node, these are the fields that scheduling uses.
 
     Payloads are decompressed and shown as text. The items of variables are encrypted, so they are omitted.
     """
@@ -107,9 +106,12 @@ def user_changes(table: str, all_changes: Iterable[FieldChange]) -> Sequence[Fie
             change = change._replace(before=was, after=now, kind=Type("string"))
         is_encrypted = (table, change.path) == ("variables", "Data")
         is_empty = change.before in _EMPTY and change.after in _EMPTY
-        if is_encrypted or is_empty or change.is_shift or not is_set_by_users(change.path, table):
+        if is_encrypted or is_empty or change.is_shift:
             continue
-        changes.append(change)
+        if affects_scheduling(change) if table == "nodes" else is_set_by_users(change.path):
+            changes.append(change)
+    if table == "nodes":  # a summary has only the first ones, and attributes repeat other fields
+        changes.sort(key=lambda change: (not is_configured(change), change.path.startswith("Attributes")))
     return changes
 
 
@@ -196,6 +198,8 @@ def _around_first_difference(was: str, now: str) -> Iterator[str]:
 @lru_cache(maxsize=10_000)
 def _label(path: str) -> str:
     """Return a short name for the field at a path: `front Count` for `TaskGroups["front"].Count`."""
+    if _OF_NODES.match(path):
+        return path
     if match := re.search(r'(TaskGroups|Tasks)\["([^"]+)"\]$', path):
         return f"{'group' if match[1] == 'TaskGroups' else 'task'} {match[2]}"
     if match := re.search(r'TaskGroups\["([^"]+)"\]\.(\w+)$', path):

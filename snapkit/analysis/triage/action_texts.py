@@ -14,7 +14,7 @@ from snapkit.analysis.actions import Action, ActionTimes, name_of, summary, time
 from snapkit.analysis.actions.objects import capabilities_of
 from snapkit.analysis.records.changed_fields import changes_of, task_settings
 from snapkit.analysis.records.field_diff import FieldChange
-from snapkit.analysis.records.packed import Key, index_of, job_of, number, time_of
+from snapkit.analysis.records.packed import Key, job_of, number, time_of
 from snapkit.analysis.triage.indicators import SELF_EVIDENT
 from snapkit.analysis.triage.rule_files import FactFinder
 from snapkit.analysis.triage.scoring import Match
@@ -175,8 +175,8 @@ class ActionTexts:
         has_one_author = len(set(map(self._author, actions))) == 1
         for action in actions:
             line = f"{action.action} {name_of(action, self._cluster.tokens)}"
-            if action.action == "registered" and action.after is not None:
-                line += f", version {index_of(action.after, 'Version')}"
+            if action.action == "registered" and action.version is not None:
+                line += f", version {action.version}"
             if not has_one_author:
                 line += f" by {self._author(action)}"
             if len(actions) > 1:

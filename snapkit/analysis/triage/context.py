@@ -13,8 +13,7 @@ from typing import TYPE_CHECKING
 
 from snapkit.analysis.actions import BY_NOMAD, SAME_CONTENT, Action, find_actions, mask_of, names_of_tokens
 from snapkit.analysis.actions.jobs import ALREADY_COLLECTED
-from snapkit.analysis.actions.objects import ROUTINE
-from snapkit.analysis.records.packed import Key, index_of
+from snapkit.analysis.records.packed import Key
 from snapkit.analysis.triage.changed_values import is_tuning
 from snapkit.analysis.triage.routines import Routines
 from snapkit.schema.codec import EMPTY_MAP, Buffer, pick
@@ -56,7 +55,7 @@ class ClusterActions:
             if action.action == "touched" and self._may_hide_a_change(action):
                 # Drop the records: they contain no change.
                 yield replace(action, action="changed", detail=SAME_CONTENT, before=None, after=None)
-            elif action.action not in (*BY_NOMAD, *ROUTINE):
+            elif action.action not in BY_NOMAD and not action.is_routine:
                 yield action
 
     def _may_hide_a_change(self, action: Action) -> bool:
@@ -144,4 +143,4 @@ class ClusterActions:
 
 def is_first_version(action: Action) -> bool:
     """Whether an action registered a new job."""
-    return action.action == "registered" and action.after is not None and index_of(action.after, "Version") == 0
+    return action.action == "registered" and action.version == 0

@@ -129,7 +129,8 @@ def test_the_raft_log_confirms_times_and_authors(server: str) -> None:
     with snapkit.open_log(data_directory(server), *days) as log:
         confirmed = snapkit.actions(*days, log=log)
         entries = log.entries
-    assert alone["Index"].tolist() == confirmed["Index"].tolist()
+    is_registration = (confirmed["Table"] == "nodes") & (confirmed["Action"] == "changed")  # before the first snapshot
+    assert alone["Index"].tolist() == confirmed["Index"][~is_registration].tolist()
     authors = 0
     for claim in alone[alone["Index"].isin(entries.index)].to_dict("records"):
         writes = entries.loc[[claim["Index"]]]
@@ -187,7 +188,8 @@ def test_a_raft_log_does_not_hide_new_and_changed_nodes() -> None:
         after = archive_at({"nodes": [old | {"Meta": {"rack": "r1"}}, new]}, 200, "2-200-1795471901682")
         frame = snapkit.actions(before, after, log=log)
     nodes = frame[(frame["Table"] == "nodes") & frame["Key"].isin([key, ("old",)])]
-    assert sorted(nodes["Action"]) == ["added", "changed", "made ineligible"]
+    assert nodes["Action"][nodes["Key"] == ("old",)].tolist() == ["changed"]
+    assert nodes["Action"][nodes["Action"] != "changed"].tolist() == ["added", "made ineligible"]
 
 
 def test_with_a_raft_log_each_action_has_an_author() -> None:

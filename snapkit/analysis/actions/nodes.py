@@ -1,0 +1,211 @@
+"""Finds what happened to nodes: they joined, changed, were drained, went down, or were removed.
+
+A client sends its whole node whenever a field changes. A snapshot has the last of these registrations, and a Raft log
+has each one. Node events record the other actions.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from itertools import pairwise
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from snapkit.analysis.actions.objects import LOST, REGAINED, Action
+from snapkit.analysis.actions.periods import Period, indexes_around, log_covers
+from snapkit.analysis.records.changed_fields import changes_of
+from snapkit.analysis.records.node_fields import AVAILABILITY, is_configured
+from snapkit.analysis.records.packed import Key, index_of, number, time_of
+from snapkit.raftlog.requests import field_of
+from snapkit.schema.codec import maps, pack, pick, text_field, unpack
+from snapkit.snapshot import Snapshot
+from snapkit.snapshot.actors import node_drains
+
+if TYPE_CHECKING:
+    from snapkit.analysis.log import Log
+
+#: A substring of a node event's message -> the action.
+_EVENTS = {
+    "marked as ineligible": "made ineligible",
+    "marked as eligible": "made eligible",
+    "drain strategy set": "drained",
+    "drain disabled": "ended the drain of",
+    "heartbeat missed": LOST,
+    "reregistered by heartbeat": REGAINED,
+    "node re-registered": REGAINED,
+}
+_UNREACHABLE = ("down", "disconnected")
+#: The maps that a client sends as nil or as empty.
+_MAPS = (b"Meta", b"HostVolumes", b"HostNetworks", b"Drivers", b"CSINodePlugins")
+
+
+# -- in snapshots
+
+
+def node_actions(period: Period) -> Iterator[Action]:
+    """Yield the actions of a period on nodes, unordered."""
+    drains = {(each.key, each.index): each.id for each in node_drains(period.after) if each.by == "token"}
+    for key, old, new in period.differing("nodes"):
+        if new is None or not period.series.selection.has("nodes", key):
+            continue
+        if old is None:
+            yield Action("added", "nodes", key, period.indexes, index=index_of(new, "CreateIndex"), after=new)
+        elif change := _change(key, old, new, period.indexes):
+            last_write = index_of(new)
+            yield replace(change, index=last_write, is_upper_bound=True) if last_write > period.since else change
+        events = list(_events(period, key, new, drains))
+        yield from events
+        if not period.restored:
+            yield from _without_event(period, key, old, new, events)
+    for deletion in period.deletions("nodes"):
+        removed = Action("removed", "nodes", deletion.key, period.indexes, before=deletion.record)
+        if deletion.record is not None and _status(deletion.record) == "down":
+            removed = replace(removed, detail="perhaps Nomad itself, because it was down", is_unclear=True)
+        yield removed
+
+
+def _change(key: Key, old: bytes, new: bytes, between: tuple[int, int]) -> Action | None:
+    """Return the change between two versions of a node. None if scheduling uses none of the fields that differ."""
+    if not changes_of("nodes", old, new):
+        return None
+    was = unpack(old)
+    now = unpack(new)
+    for name in map(str.encode, AVAILABILITY):  # they have their own actions
+        was[name] = now.get(name)
+    for name in _MAPS:  # so that the change names the first or last entry of a map
+        was[name] = was.get(name) or {}
+        now[name] = now.get(name) or {}
+    change = Action("changed", "nodes", key, between, before=pack(was), after=pack(now))
+    if not change.changes:
+        return None
+    return replace(change, is_unclear=not any(map(is_configured, change.changes)))
+
+
+def _events(period: Period, key: Key, node: bytes, drains: Mapping[Any, str]) -> Iterator[Action]:
+    """Yield the actions that the new events of a node record. `drains` has the tokens by node and index."""
+    for event in maps(pick(node, {"Events": None}), b"Events"):
+        index = number(event, "CreateIndex")
+        message = text_field(event.get(b"Message")).lower()
+        verb = next((verb for substring, verb in _EVENTS.items() if substring in message), "")
+        if verb and index > period.since:
+            action = Action(verb, "nodes", key, period.indexes, index=index, time=time_of(event, "Timestamp"))
+            yield replace(action, accessor=drains.get((key, index), ""), after=node)
+
+
+def _without_event(
+    period: Period, key: Key, old: bytes | None, new: bytes, events: Sequence[Action]
+) -> Iterator[Action]:
+    """Yield the actions that the state of a node proves, although no event records them.
+
+    Nomad keeps ten events. `node drain -disable` leaves none if the drain has already ended.
+    """
+    was_eligible = old is None or _is_eligible(old)
+    was_reachable = old is None or _status(old) not in _UNREACHABLE
+    eligibility_since = status_since = period.since
+    for event in events:
+        if event.action in (LOST, REGAINED):
+            was_reachable = event.action == REGAINED
+            status_since = event.latest_index
+        else:
+            has_ended_drain = event.action == "ended the drain of"
+            was_eligible = event.action == "made eligible" or (has_ended_drain and _is_eligible(new))
+            eligibility_since = event.latest_index
+    if not was_eligible and _is_eligible(new):
+        yield Action("made eligible", "nodes", key, (eligibility_since, period.until), after=new)
+    is_reachable = _status(new) not in _UNREACHABLE
+    if is_reachable != was_reachable:
+        yield Action(REGAINED if is_reachable else LOST, "nodes", key, (status_since, period.until), after=new)
+
+
+def _is_eligible(node: bytes) -> bool:
+    return pick(node, {"SchedulingEligibility": None}).get(b"SchedulingEligibility") != b"ineligible"
+
+
+def _status(node: bytes) -> str:
+    return text_field(pick(node, {"Status": None}).get(b"Status"))
+
+
+# -- in a Raft log
+
+
+class _Version(NamedTuple):
+    """A node as a registration or a snapshot has it."""
+
+    at: int  # the Raft index of the entry or the snapshot
+    record: bytes | None  # None: it was removed
+    time: int | None = None
+    is_entry: bool = False
+
+
+def with_registrations(actions: Sequence[Action], log: Log, snapshots: Sequence[Snapshot]) -> list[Action]:
+    """Return the actions of snapshots, with the changes of nodes that their clients and the servers wrote to the log.
+
+    A change between two snapshots is replaced by the registrations that made it.
+    """
+    versions: dict[Key, list[_Version]] = defaultdict(list)
+    statuses: dict[Key, list[tuple[_Version, str]]] = defaultdict(list)
+    for row in log.rows(people=False, table="nodes"):
+        write = row.write
+        version = _Version(row.entry.index, write.record, row.entry.time, is_entry=True)
+        if write.record is not None or write.action == "deleted":
+            versions[write.key].append(version)
+        if write.record is not None:
+            statuses[write.key].append((version, _status(write.record)))
+        elif row.type == "NodeUpdateStatusRequestType":
+            statuses[write.key].append((version._replace(record=row.before), str(field_of(write.request, "Status"))))
+    for snapshot in snapshots:
+        for key, record in snapshot.records("nodes").items():
+            if key in versions:
+                versions[key].append(_Version(snapshot.meta.index or 0, bytes(record)))
+    indexes = [snapshot.meta.index or 0 for snapshot in snapshots]
+    in_log: list[Action] = []
+    for key, of_node in versions.items():
+        of_node.sort(key=lambda version: (version.at, not version.is_entry))
+        in_log += _registrations(key, of_node, log, indexes)
+    for key, of_status in statuses.items():
+        in_log += _changes_of_status(key, of_status, indexes)
+    by_node: dict[tuple[Key, str], list[int]] = defaultdict(list)
+    for action in in_log:
+        by_node[action.key, action.action].append(action.latest_index)
+
+    def is_replaced(action: Action) -> bool:
+        if action.table != "nodes":
+            return False
+        if action.action == "changed":
+            return action.key in versions
+        since, until = action.limits
+        return any(index == until or since < index < until for index in by_node[action.key, action.action])
+
+    return [*(action for action in actions if not is_replaced(action)), *in_log]
+
+
+def _registrations(key: Key, versions: Sequence[_Version], log: Log, indexes: Sequence[int]) -> Iterator[Action]:
+    """Yield the differences between the consecutive versions of a node. `indexes` are those of the snapshots."""
+    created = {index_of(version.record, "CreateIndex") for version in versions if not version.is_entry}
+    for earlier, later in pairwise([_Version(0, None), *versions]):
+        if later.record is None:
+            continue
+        between = indexes_around(indexes, later.at)
+        is_dated = later.is_entry and log_covers(log, earlier.at + 1, later.at)
+        if earlier.record is None:
+            if is_dated or (later.is_entry and later.at in created):
+                yield Action("added", "nodes", key, between, index=later.at, time=later.time, after=later.record)
+        elif change := _change(key, earlier.record, later.record, between):
+            if is_dated:
+                yield replace(change, index=later.at, time=later.time)
+                continue
+            last_write = later.at if later.is_entry else index_of(later.record)
+            change = replace(change, between=(max(between[0], earlier.at), between[1]))
+            yield replace(change, index=last_write, is_upper_bound=True) if last_write > earlier.at else change
+
+
+def _changes_of_status(key: Key, statuses: Sequence[tuple[_Version, str]], indexes: Sequence[int]) -> Iterator[Action]:
+    """Yield when the servers lost and regained contact with a node."""
+    was_reachable = True
+    for version, status in statuses:
+        is_reachable = status not in _UNREACHABLE
+        if is_reachable != was_reachable:
+            action = Action(REGAINED if is_reachable else LOST, "nodes", key, indexes_around(indexes, version.at))
+            yield replace(action, index=version.at, time=version.time, after=version.record)
+        was_reachable = is_reachable
