@@ -9,7 +9,7 @@ from contextvars import ContextVar
 from functools import partial, wraps
 from typing import Any, TypeVar, cast
 
-from snapkit.compat.old_names import IGNORED, NAMES, WRAPPERS
+from snapkit.compat.old_names import IGNORED, NAMES, SUCCESSORS, WRAPPERS
 from snapkit.errors import SnapshotError
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -37,7 +37,9 @@ def deprecation(old: str, new: str) -> str:
     if new == IGNORED:
         return f"{old} is deprecated, and has no effect."
     if is_adapter(new):
-        return f"{old} is deprecated."
+        if old not in SUCCESSORS:
+            return f"{old} is deprecated."
+        new = SUCCESSORS[old]
     return f"{old} is deprecated. Use {new.replace(':', '.')}."
 
 
@@ -66,7 +68,7 @@ def with_old_attributes(owner: C) -> C:
     """Give a class its old attributes, and the old arguments and results of its constructor and methods."""
     name = owner.__name__
     for old in NAMES:
-        if old.startswith(f"{name}."):
+        if old.startswith(f"{name}.") and "(" not in old:  # with parentheses, it is an argument
             setattr(owner, old.rpartition(".")[2], _OldAttribute(old))
     methods = [old.rpartition(".")[2] for old in WRAPPERS if old.startswith(f"{name}.")]
     if any(old.startswith(f"{name}(") for old in NAMES):

@@ -166,6 +166,18 @@ NAMES = {
     "snapkit who --since": "--against",
 }
 
+#: Deprecated names that have an adapter -> what their warning recommends.
+SUCCESSORS = {
+    **{f"Catalog.{name}": "Catalog.sql()" for name in ("table", "run", "find")},
+    **{f"Catalog.{name}": "Catalog.backups" for name in ("archives", "entries", "places", "newest_good")},
+    **{f"Catalog.{name}": "snapkit.check_backups()" for name in ("clusters", "gaps", "mixed", "went_back")},
+    **{f"Catalog.{name}": "snapkit.check_backups(keep=…)" for name in ("prune", "retention")},
+    "Catalog.anomalies": "snapkit.triage()",
+    "Catalog.extract": "Catalog.refresh()",
+    "Catalog.store": "Catalog.folder",
+    "Catalog.tables": "Catalog.sizes()",
+}
+
 #: Functions that took other values, or whose results had more columns or keys -> the adapter of each call.
 WRAPPERS = {
     "Catalog.growth": f"{_RECORDS}:growth",

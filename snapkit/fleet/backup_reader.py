@@ -1,8 +1,8 @@
-"""Reads one backup in one pass: verifies it, and extracts the records that the store does not have yet."""
+"""Reads one backup in one pass: verifies it unless it has a verdict, and extracts what the store lacks."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import astuple, dataclass, field, replace
 from pathlib import Path
@@ -12,13 +12,15 @@ from snapkit.archive import STATE, Progress, created_milliseconds
 from snapkit.archive.locations import Location
 from snapkit.archive.storage import ArchivedError, GoneError, HashingReader, StorageError
 from snapkit.checks import find_damage, verify
+from snapkit.checks.source_pass import read_source
 from snapkit.checks.subject import CheckInput
 from snapkit.errors import SnapshotError
 from snapkit.fleet.backup import Backup, TableSize
+from snapkit.fleet.flat_rows import FlatExtractor
 from snapkit.report.findings import Finding
 from snapkit.report.html import plain
 from snapkit.schema.codec import text_field
-from snapkit.schema.types import record_type, type_name
+from snapkit.schema.types import BY_TABLE, record_type, type_name
 from snapkit.snapshot.extract import Extractor, Ids
 
 ATTEMPTS = 3  # maximum reads of a file that changes while it is read
@@ -34,6 +36,7 @@ class Task:
     #: Sorted IDs of records that the store has, by table: they are not decoded
     known: Mapping[str, Ids] = field(default_factory=dict, repr=False)
     progress: Progress | None = field(default=None, repr=False)  # called with the bytes read so far and the total
+    verified: Backup | None = None  # the result of an earlier read. It stands if the file has the same hash
 
 
 @dataclass(slots=True)
@@ -47,6 +50,7 @@ class Reading:
     storage_failed: bool = False  # whether the storage failed, and not only this file
     was_deleted: bool = False  # whether it was deleted after it was listed
     is_archived: bool = False  # whether its storage class prevents reading it
+    flat_error: str = ""  # why its flat tables can't be computed. The stored tables don't depend on them
 
 
 def read_backup(task: Task) -> Reading:
@@ -54,7 +58,7 @@ def read_backup(task: Task) -> Reading:
     location = task.location
     for _ in range(ATTEMPTS):
         try:
-            reading = _read(task, location)
+            reading = _read_verified(task, location) or _read(task, location)
         except SnapshotError as error:
             reading = _failed(task, error)
         try:
@@ -84,10 +88,62 @@ def unread(task: Task, reason: str) -> Reading:
     )
 
 
+class _Tables:
+    """Extracts the stored and the flat tables of a task."""
+
+    def __init__(self, task: Task) -> None:
+        key = task.location.access.key
+        self._stored = Extractor(key, [table for table in task.tables if table in BY_TABLE], task.known)
+        self._flat = FlatExtractor(key, task.tables, task.known)
+
+    def take(self, byte: int, records: Sequence[memoryview]) -> None:
+        self._stored.take(byte, records)
+        self._flat.take(byte, records)
+
+    def reading(self, backup: Backup) -> Reading:
+        """Return the result, after the last record."""
+        try:
+            ids, records = self._stored.finish()
+        except SnapshotError as error:
+            return Reading(replace(backup, skipped=plain(str(error))))
+        try:
+            row_ids, rows = self._flat.finish()
+        except SnapshotError as error:
+            return Reading(backup, ids, records, flat_error=plain(str(error)))
+        return Reading(backup, ids | row_ids, records | rows)
+
+
+def _no_progress(done: int, total: int | None) -> None:
+    """Show no progress bar: the caller shows one for all backups."""
+
+
+def _read_verified(task: Task, location: Location) -> Reading | None:
+    """Extract more tables of a backup that has a verdict. None: it has none, or it has changed since."""
+    if task.verified is None:
+        return None
+    access, tables = location.access, _Tables(task)
+    with location.stream() as opened:
+        stream = HashingReader(opened, location.file)
+        with read_source(
+            stream.stream,
+            access.limits,
+            task.progress or _no_progress,
+            access.identity,
+            framing=True,
+            decoding=None,
+            on_records=tables.take,
+            on_snapshot=None,
+        ) as content:
+            is_complete = content.state is not None  # it is not if the limits are lower now
+        stream.drain()
+    if is_complete and stream.digest.hex() == task.verified.sha256:
+        return tables.reading(task.verified)
+    return None
+
+
 def _read(task: Task, location: Location) -> Reading:
     """Verify, hash and extract a backup in one streaming pass."""
-    access = location.access
-    extractor = Extractor(access.key, task.tables, task.known)
+    access, tables = location.access, _Tables(task)
     metadata: dict[str, Any] = {}
 
     def describe(subject: CheckInput) -> None:
@@ -103,9 +159,9 @@ def _read(task: Task, location: Location) -> Reading:
             task.target or None,
             limits=access.limits,
             identity=access.identity,
-            progress=task.progress or (lambda done, total: None),  # the caller shows one progress bar for all backups
+            progress=task.progress or _no_progress,
             on_input=describe,
-            on_records=extractor.take if task.tables else None,
+            on_records=tables.take if task.tables else None,
         )
         stream.drain()
     errors = [finding for finding in report.finding_list if finding.severity == "error"]
@@ -124,10 +180,7 @@ def _read(task: Task, location: Location) -> Reading:
     )
     if find_damage(report) or not backup.tables:
         return Reading(replace(backup, skipped=backup.error))
-    try:
-        return Reading(backup, *extractor.finish())
-    except SnapshotError as error:
-        return Reading(replace(backup, skipped=plain(str(error))))
+    return tables.reading(backup)
 
 
 def _summary_line(finding: Finding, file: str) -> str:

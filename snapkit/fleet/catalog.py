@@ -1,7 +1,8 @@
 """Catalog: queries many backups.
 
 `refresh()` lists the files, and reads those that are new or changed. The store caches their metadata and records.
-A query first extracts the tables that it needs into the store, then runs SQL on it.
+A query runs SQL on the store. A persistent store gets all tables of a file at once, because other programs read it.
+A temporary store gets only the tables that queries need. For another table, the files are read again, but not verified.
 """
 
 from __future__ import annotations
@@ -15,7 +16,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from copy import copy
 from datetime import UTC, datetime
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
 
 import pandas as pd
@@ -28,17 +28,21 @@ from snapkit.compat import with_old_attributes
 from snapkit.errors import SnapshotError
 from snapkit.fleet.backup import Backup, from_future
 from snapkit.fleet.clusters import cluster_names, clusters_of
+from snapkit.fleet.flat_rows import COMPUTED, JOB_SIZES, JOB_TABLES
 from snapkit.fleet.inventory import Inventory
 from snapkit.fleet.protection import Cluster
 from snapkit.fleet.retention import Keep
 from snapkit.fleet.schema import StoreMetadata, require_table, select_snapshots
 from snapkit.fleet.store import TIMEOUT, Store
+from snapkit.parameters import as_flag, as_path, expand_home, normalize_arguments
 from snapkit.progress import with_progress
+from snapkit.report.dataframe import STR
 from snapkit.report.findings import findings_frame
 from snapkit.report.frames import TIME, typed_frame
 from snapkit.report.text import counted
 from snapkit.snapshot.conditions import parse_condition
 from snapkit.snapshot.extract import EXTRACTED
+from snapkit.snapshot.flat_tables import FLAT_TABLES
 from snapkit.workers import Workers
 
 if TYPE_CHECKING:
@@ -50,6 +54,10 @@ if TYPE_CHECKING:
 #: The store lists a snapshot only if it has one of its tables, as `FROM snapshots` needs. This one has a single record.
 BASE_TABLE = "cluster_metadata"
 QUERY_TIMEOUT = 5.0  # seconds that a query waits for the store's write lock
+_DOCUMENTED = (
+    *("refresh", "forget", "backups", "findings", "errors", "folder", "to_frame"),
+    *("sql", "history", "when", "sizes", "growth"),
+)
 
 
 class LeftOutWarning(UserWarning):
@@ -64,6 +72,7 @@ class LeftOutWarning(UserWarning):
 class Catalog:
     """Many backups of one or more clusters."""
 
+    @normalize_arguments
     def __init__(
         self,
         sources: str | Sequence[str],
@@ -95,9 +104,9 @@ class Catalog:
         Raises:
             SnapshotError: An argument is invalid, or the store can't be used.
         """
-        if isinstance(sources, str | Path):
-            sources = [str(sources)]
-        self._sources = [os.fspath(source) for source in sources]
+        if isinstance(sources, str | os.PathLike):
+            sources = [sources]
+        self._sources = [expand_home(source) for source in sources]
         if not self._sources or not all(self._sources):
             raise SnapshotError("No backups were specified", "", "Example: 'backups/*/*.snap'")
         parse_target(target)  # raises an error if there is no such release
@@ -109,16 +118,20 @@ class Catalog:
         self._workers = workers
         self._names = names
         self._progress = progress
-        self._has_store = store is not None
-        if store is None:
+        self._has_store = bool(store)
+        if not store:
             store = tempfile.mkdtemp(prefix="snapkit-")
             weakref.finalize(self, shutil.rmtree, store, ignore_errors=True)
-        self._store = Store(Path(store), key.encode() if isinstance(key, str) else key)
+        self._store = Store(as_path(store), key.encode() if isinstance(key, str) else key)
         self.folder = self._store.folder  #: The directory of the store
         self._access = BackupAccess(self._store.key, identity, dict(storage_options or {}), limits)
-        self._queried: frozenset[str] = frozenset()  # the tables that queries have needed so far
+        self._tables = frozenset(EXTRACTED if self._has_store else ())  # the store needs them. Queries add more
         self._inventory = Inventory(self._sources)  # the files and their metadata
         self._is_current = False  # whether `refresh()` has succeeded, and no cluster was forgotten since
+
+    def __dir__(self) -> list[str]:
+        """List only the documented attributes for tab completion. The others are internal or deprecated."""
+        return [name for name in super().__dir__() if name in _DOCUMENTED or name.startswith("_")]
 
     def __repr__(self) -> str:
         if self._is_current:
@@ -128,10 +141,9 @@ class Catalog:
     # -- reading
 
     @with_progress("Reading backups")
+    @normalize_arguments
     def refresh(self, *, again: bool = False, timeout: float | None = None, progress: Progress | None = None) -> Self:
         """List the backups again, and read those that are new or changed.
-
-        A persistent store gets all their tables, including those that earlier queries did not need.
 
         Args:
             again: Read all of them, to detect corruption on disk.
@@ -142,27 +154,19 @@ class Catalog:
         Raises:
             SourceError: The backups can't be listed, or neither the sources nor the store has any.
         """
-        tables = self._queried.union(EXTRACTED) if self._has_store else self._queried
-        self._refresh(tables, timeout, progress or self._progress, again=again)
-        return self
-
-    def _refresh(
-        self, tables: frozenset[str], timeout: float | None, progress: Progress | None, *, again: bool = False
-    ) -> None:
-        """List the backups again, and read those that are new or changed, or of which the store lacks some tables."""
         self._is_current = False
-        self._inventory = Inventory(self._sources, self._names, self._target, self._workers, progress)
-        self._inventory.load(self._store, self._access)
+        verified = () if self._has_store else self._inventory.known.backups.values()
+        # Earlier releases stored no flat tables. Their backups are read again only for a query that needs one.
+        extra_tables = FLAT_TABLES if self._has_store else ()
+        progress = progress or self._progress
+        self._inventory = Inventory(self._sources, self._names, self._target, self._workers, progress, extra_tables)
+        self._inventory.load(self._store, self._access, verified)
         if timeout is None:
-            self._inventory.update(self._store, tables, TIMEOUT, again=again)
+            self._inventory.update(self._store, self._tables, TIMEOUT, again=again)
         else:
-            self._inventory.update(self._store, tables, timeout, again=again, for_query=True)
+            self._inventory.update(self._store, self._tables, timeout, again=again, for_query=True)
         self._is_current = True
-
-    @with_progress("Reading backups")
-    def _extract_queried(self, *, progress: Progress | None = None) -> None:
-        """Refresh for a query: extract only the tables that queries have needed so far."""
-        self._refresh(self._queried, QUERY_TIMEOUT, progress or self._progress)
+        return self
 
     def as_known(self) -> Self:
         """Return a copy that uses the cached metadata after `refresh()` failed, and does not retry it."""
@@ -262,7 +266,7 @@ class Catalog:
         """The findings of `verify`: index File; Check, Severity, Place, Message, Advice."""
         self._warn_about_omitted_files()
         backups = [(backup.file, finding) for backup in self.mine for finding in backup.findings]
-        index = pd.Index(pd.array([file for file, _ in backups], dtype="str"), name="File")
+        index = pd.Index(pd.array([file for file, _ in backups], dtype=STR), name="File")
         return findings_frame(finding for _, finding in backups).set_index(index)
 
     # -- queries
@@ -285,12 +289,11 @@ class Catalog:
 
         Of identical files, only the first is returned. Without tables, it is enough that the backups were verified.
         """
-        required = {require_table(table).table for table in tables}
-        if required or self._has_store:  # a persistent store also caches the results of verification
-            self._queried |= {BASE_TABLE, *required}
+        if tables:
+            self._tables |= {BASE_TABLE, *tables}
         self._inventory.read_now.clear()  # so that unreadable files are retried
-        if not self._is_current or self._inventory.to_read(self._queried):
-            self._extract_queried()
+        if not self._is_current or self._inventory.to_read(self._tables):
+            self.refresh(timeout=QUERY_TIMEOUT)
         names = cluster_names(self.known.backups.values(), self.known.names)
         links, now = self.links, datetime.now(UTC)
         backups = [backup for backup in self.mine if not backup.gone and backup.path not in links]
@@ -302,8 +305,9 @@ class Catalog:
                 omitted.append(f"{backup.file}: {backup.skipped or backup.error}")
             elif from_future(backup, now) and not is_local_clock_wrong:
                 omitted.append(f"{backup.file}: Its timestamp is in the future")
-            elif not self.known.has_records(backup, required):
-                omitted.append(self._not_stored(backup.file))
+            elif not self.known.has_records(backup, tables):
+                error = self._inventory.flat_errors.get(backup.path)
+                omitted.append(f"{backup.file}: {error}" if error else self._not_stored(backup.file))
             else:
                 selected.setdefault(backup.sha256, (backup, names[backup.path]))
         if omitted and not selected:  # the result would be empty and look complete
@@ -315,6 +319,9 @@ class Catalog:
     @contextmanager
     def _query_connection(self, *tables: str) -> Iterator[Connection]:
         """Connect to the store. The table `selected` lists the backups that a query of some tables can use."""
+        for table in tables:
+            if table not in COMPUTED:
+                require_table(table)
         selected = self._select(*(tables or (BASE_TABLE,)))
         with self._store.reader() as connection:
             select_snapshots(connection, selected)
@@ -325,6 +332,7 @@ class Catalog:
 
         Each table has a row for each record of each snapshot: File, Cluster, Created, Index, Nomad's fields (nested
         ones are JSON: `TaskGroups->>'$[0].Count'`), record_id (equal for equal records) and record_bytes.
+        The flat tables, such as `alloc_resources`, have the same first four columns, then those of `Snapshot.table()`.
 
         Raises:
             SnapshotError: The query is not a SELECT, or DuckDB can't run it.
@@ -348,8 +356,9 @@ class Catalog:
         """
         from snapkit.fleet.history import find_history
 
+        require_table(table)
         with self._query_connection(table) as connection:
-            return find_history(connection, table, key, self._store.mask, noise=noise)
+            return find_history(connection, table, key, self._store.mask, noise=as_flag("noise", noise))
 
     def when(self, table: str, *key_and_condition: Any) -> pd.DataFrame:
         """Return the periods in which an object met a condition.
@@ -390,7 +399,7 @@ class Catalog:
         Raises:
             SnapshotError: There is no such cluster, or no such `by` or `measure`.
         """
-        from snapkit.fleet.growth import JOB_TABLES, job_sizes, table_sizes
+        from snapkit.fleet.growth import job_sizes, table_sizes
 
         if by not in ("table", "job", "run") or measure not in ("bytes", "count"):
             advice = "Use table, job or run, and bytes or count"
@@ -398,8 +407,9 @@ class Catalog:
         if by == "table":
             sizes = table_sizes(self._select(), measure)  # the metadata has these, so no records are needed
         else:
-            with self._query_connection(*JOB_TABLES) as connection:
-                sizes = job_sizes(connection, measure, with_runs=by == "job")
+            tables = list(JOB_TABLES) if self._has_store else [JOB_SIZES]
+            with self._query_connection(*tables) as connection:
+                sizes = job_sizes(connection, tables, measure, with_runs=by == "job")
         if not cluster:
             return sizes
         if cluster not in (names := set(self.backups["Cluster"])):  # `sizes` lacks a cluster without jobs

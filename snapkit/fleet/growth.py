@@ -7,10 +7,9 @@ from typing import TYPE_CHECKING, Literal, TypeAlias
 
 import pandas as pd
 
-from snapkit.analysis.sizes.parts import job_field
 from snapkit.fleet.backup import Backup, created_at
+from snapkit.fleet.flat_rows import JOB_SIZES, JOB_TABLES
 from snapkit.report.frames import own_frame, typed_frame
-from snapkit.schema.types import TYPES
 from snapkit.snapshot.ids import RUN
 
 if TYPE_CHECKING:
@@ -18,9 +17,6 @@ if TYPE_CHECKING:
 
 By: TypeAlias = Literal["job", "run", "table"]
 Measure: TypeAlias = Literal["bytes", "count"]
-
-#: The tables whose records belong to a job, and the field with its ID.
-JOB_TABLES = {kind.table: field for kind in TYPES if (field := job_field(kind))}
 
 
 def table_sizes(backups: Iterable[tuple[Backup, str]], measure: Measure) -> pd.DataFrame:
@@ -33,15 +29,19 @@ def table_sizes(backups: Iterable[tuple[Backup, str]], measure: Measure) -> pd.D
     return own_frame(pd.DataFrame(rows, columns=["Cluster", "Created", "Name", "Size"]))
 
 
-def job_sizes(connection: Connection, measure: Measure, *, with_runs: bool = True) -> pd.DataFrame:
+def job_sizes(
+    connection: Connection, tables: Iterable[str], measure: Measure, *, with_runs: bool = True
+) -> pd.DataFrame:
     """Return the sizes of all records of each job in the selected snapshots: Cluster, Created, Name, Size.
 
+    `tables` are `JOB_TABLES`, or `JOB_SIZES` with their sums.
     `with_runs`: dispatched and periodic runs count towards their parent job. Each is short-lived and small.
     """
-    size = {"bytes": "sum(r.record_bytes)", "count": "count(*)"}[measure]
     # `first` and `until` number the snapshots of a cluster that have the records: see the table `spans` of the store.
     connection.execute("CREATE TEMP TABLE sizes (series INT, first INT, until INT, job VARCHAR, size BIGINT)")
-    for table, id_ in JOB_TABLES.items():  # one after the other, which takes less memory than a UNION
+    for table in tables:  # one after the other, which takes less memory than a UNION
+        id_, count = ("JobID", "sum(r.records)") if table == JOB_SIZES else (JOB_TABLES[table], "count(*)")
+        size = count if measure == "count" else "sum(r.record_bytes)"
         name = f"""regexp_replace(r."{id_}", '{RUN.pattern}.*', '')""" if with_runs else f'r."{id_}"'
         job = f"""r."Namespace" || '/' || {name}"""
         connection.execute(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from contextlib import closing
 from dataclasses import replace
 
@@ -33,12 +33,19 @@ class Inventory:
         target: str = "",
         workers: Workers = 1,
         progress: Progress | None = None,
+        extra_tables: Collection[str] = (),
     ) -> None:
-        """`names` are those that the user gives to clusters, and `target` is the release to verify for, if any."""
+        """`names` are those that the user gives to clusters, and `target` is the release to verify for, if any.
+
+        The store gets `extra_tables` of each file that is read, but no file is read only because it lacks them.
+        """
         self.known = StoreMetadata({}, {}, {})  #: The content of the store, plus the results of later reads
         self.by_path: dict[str, Location] = {}  #: The files. A file that is deleted during the run is removed
         self.read_now: set[str] = set()  #: The paths of the files that were read, or skipped after errors
         self.errors: list[str] = []  #: The error messages
+        self.flat_errors: dict[str, str] = {}  #: By path: why the flat tables of a file can't be computed
+        self._verified: dict[str, Backup] = {}  # verdicts that the store may lack, by path
+        self._extra_tables = extra_tables
         self._sources = sources
         self._names = names
         self._target = target
@@ -51,14 +58,17 @@ class Inventory:
         known = self.known.backups
         return [known[path] for path in sorted(known) if path in self.by_path or covers(self._sources, path)]
 
-    def load(self, store: Store, access: BackupAccess) -> None:
-        """Load the store's metadata, and list the files.
+    def load(self, store: Store, access: BackupAccess, verified: Iterable[Backup] = ()) -> None:
+        """Load the store's metadata, and list the files. `verified` are backups that were read without being stored.
 
         Raises:
             SourceError: The files can't be listed, or neither the sources nor the store has any.
         """
         self.known = store.load()
         self.by_path = {file.path: file for file in list_backups(self._sources, access)}
+        for backup in verified:
+            if backup.path in self.by_path and backup.describes(self.by_path[backup.path], self._target):
+                self._verified[backup.path] = self.known.backups[backup.path] = backup
         if not self.by_path and not self.backups:
             advice = "Check the pattern. Example: 'backups/*/*.snap'"
             raise SourceError("There are no backups", ", ".join(self._sources), advice)
@@ -104,6 +114,7 @@ class Inventory:
         try:
             with store.writer(timeout) as writer:
                 self.known = writer.known  # another process may have read some since. The writer saves the changes
+                self.known.backups.update(self._verified)
                 self._refresh(again, tables, writer)
         except StoreError as error:
             self.errors.append(str(error))
@@ -153,6 +164,7 @@ class Inventory:
         """Verify some files. A writer stores their records of `tables`."""
         backups = self.known.backups
         clusters = {backup.folder: backup.cluster_id for backup in backups.values() if backup.cluster_id}
+        wanted = {*tables, *self._extra_tables} if writer is not None else ()
         done, total = 0, sum(file.size or 0 for file in files)
 
         def report(bytes_read: int, _: int | None) -> None:
@@ -165,10 +177,14 @@ class Inventory:
             Backups of one cluster share most records. Those of its newest backup in the store are not decoded again.
             """
             cluster_id = clusters.get(file.path.rpartition("/")[0], "")
-            missing = tuple(tables) if again else self._missing_tables(file, tables)
+            verified = backups.get(file.path)
+            if again or (verified is not None and not verified.describes(file, self._target)):
+                verified = None
+            stored = self.known.extracted.get(verified.sha256, ()) if verified else ()
+            missing = tuple(table for table in wanted if table not in stored)
             ids = writer.known_ids(cluster_id, missing) if writer is not None else {}
             on_bytes = report if self._workers == 1 else None  # other processes can't call it
-            return Task(file, self._target, missing, ids, on_bytes)
+            return Task(file, self._target, missing, ids, on_bytes, verified)
 
         failures = 0  # consecutive storage errors
         readings = run(read_backup, map(task, files), failed=unread, workers=self._workers)
@@ -184,6 +200,8 @@ class Inventory:
                     del self.by_path[backup.path]
                     continue
                 backups[backup.path] = backup
+                if reading.flat_error:
+                    self.flat_errors[backup.path] = reading.flat_error
                 if backup.cluster_id:
                     clusters[backup.folder] = backup.cluster_id
                 if writer is not None and not backup.skipped and backup.verdict != "unread":
@@ -193,14 +211,6 @@ class Inventory:
                 if failures == MAX_FAILURES:
                     self._abort([file for file in files if file.path not in self.read_now], backup.error)
                     break
-
-    def _missing_tables(self, file: Location, tables: Collection[str]) -> tuple[str, ...]:
-        """Return those of the tables that the store lacks for a file."""
-        backup = self.known.backups.get(file.path)
-        if backup is None or not backup.describes(file, self._target):
-            return tuple(tables)
-        stored = self.known.extracted.get(backup.sha256, frozenset())
-        return tuple(table for table in tables if table not in stored)
 
     def _keeps_verdict(self, path: str) -> bool:
         """Mark a file as being in an archive storage class. Return whether it was read before it was moved there."""

@@ -10,6 +10,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
+from snapkit.fleet.flat_rows import column_types
 from snapkit.fleet.old_masks import map_strings
 from snapkit.schema.credentials import MASKED, Mask
 from snapkit.schema.masking import entry_type, is_shown
@@ -112,7 +113,12 @@ def _path(node: dict[str, Any]) -> list[str]:
 
 def _is_masked(path: Sequence[str], tables: Sequence[str]) -> bool:
     """Whether a path refers to a masked string, in all of the tables that have its column."""
-    results = [_follow(BY_TABLE[table].type, path) for table in tables if path]
+    if not path:
+        return False
+    flat_columns = {name.lower() for table in tables if table not in BY_TABLE for name in column_types(table).names}
+    if path[0].lower() in flat_columns:  # none of them is masked as a whole
+        return False
+    results = [_follow(BY_TABLE[table].type, path) for table in tables if table in BY_TABLE]
     return any(results) and False not in results
 
 

@@ -11,11 +11,12 @@ import pyarrow as pa
 
 from snapkit.errors import SnapshotError, suggest
 from snapkit.fleet.masked_values import with_masked_literals
-from snapkit.fleet.schema import SNAPSHOT_COLUMNS, require_table, view
+from snapkit.fleet.schema import SNAPSHOT_COLUMNS, flat_view, view
 from snapkit.schema.credentials import Mask
-from snapkit.schema.types import TYPES
+from snapkit.schema.types import BY_TABLE
 from snapkit.snapshot.arrow_frames import to_frame, with_snapshot_types
 from snapkit.snapshot.extract import EXTRACTED
+from snapkit.snapshot.flat_tables import FLAT_TABLES
 
 if TYPE_CHECKING:
     from duckdb import DuckDBPyConnection as Connection
@@ -26,7 +27,7 @@ EXTRA_COLUMNS = ("ClusterID", "Snapshot")  # the last columns of each view. Snap
 def tables_in(query: str) -> list[str]:
     """Return the tables that a query may read: those whose names are among its words."""
     words = set(re.findall(r"\w+", query.lower()))
-    return [kind.table for kind in TYPES if kind.table in words and kind.table != "time_table"]
+    return [table for table in (*BY_TABLE, *FLAT_TABLES) if table in words and table != "time_table"]
 
 
 def run_query(connection: Connection, query: str, tables: Sequence[str], mask: Mask) -> pd.DataFrame:
@@ -37,7 +38,11 @@ def run_query(connection: Connection, query: str, tables: Sequence[str], mask: M
     import duckdb
 
     for table in tables:
-        connection.execute(f'CREATE TEMP VIEW "{table}" AS {view(require_table(table), "selected", EXTRA_COLUMNS)}')
+        if table in FLAT_TABLES:
+            select = flat_view(table, "selected", EXTRA_COLUMNS)
+        else:
+            select = view(BY_TABLE[table], "selected", EXTRA_COLUMNS)
+        connection.execute(f'CREATE TEMP VIEW "{table}" AS {select}')
     columns = ", ".join(f'"{name}"' for name in (*SNAPSHOT_COLUMNS, *EXTRA_COLUMNS))
     connection.execute(f"CREATE TEMP VIEW snapshots AS SELECT {columns} FROM selected")
     connection.execute("SET search_path = 'main'; SET enable_external_access = false; SET lock_configuration = true")
@@ -58,5 +63,6 @@ def run_query(connection: Connection, query: str, tables: Sequence[str], mask: M
         reason = " ".join(str(error).split())
         message, advice = f"DuckDB can't run the query ({reason:.500})", "`DESCRIBE jobs` lists the columns of jobs"
         if missing := re.search(r"Table with name (\S+) does not exist", reason):
-            message, advice = f"There is no table {missing[1]}", suggest(missing[1], ["snapshots", *EXTRACTED])
+            message = f"There is no table {missing[1]}"
+            advice = suggest(missing[1], ["snapshots", *EXTRACTED, *FLAT_TABLES])
         raise SnapshotError(message, "", advice) from error

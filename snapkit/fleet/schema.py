@@ -7,7 +7,7 @@
 | `internal.snapshots` | each distinct file content, numbered by time within its cluster |
 | `internal.listed` | each snapshot with the name of one of its files, for the other views |
 | `internal.spans` | in which snapshots a record is: from the number `first` up to, not including, the number `until` |
-| `records.jobs`, … | each distinct record |
+| `records.jobs`, … | each distinct record, or row of a flat table |
 
 Unqualified names resolve to the schema `internal`, then to `main`, which has the views.
 A query reads `selected` instead of `listed`: a temporary table with only the snapshots that it covers.
@@ -26,12 +26,14 @@ import pyarrow as pa
 
 from snapkit.errors import NotInSnapshotError, SnapshotError, SourceError, suggest
 from snapkit.fleet.backup import Backup, TableSize
+from snapkit.fleet.flat_rows import COMPUTED, column_types, row_schema
 from snapkit.formats import STORE
 from snapkit.report.findings import Finding
 from snapkit.schema.types import BY_TABLE, TYPES, RecordType
 from snapkit.schema.types import fields as schema_fields
 from snapkit.snapshot import refuse_flat_table
 from snapkit.snapshot.extract import EXTRACTED, record_schema
+from snapkit.snapshot.flat_tables import FLAT_TABLES
 from snapkit.version import __version__
 
 if TYPE_CHECKING:
@@ -178,6 +180,27 @@ def _create_records(connection: Connection) -> None:
         connection.execute(f'CREATE OR REPLACE VIEW main."{kind.table}" AS {view(kind)}')
 
 
+def create_computed(connection: Connection, tables: Iterable[str]) -> None:
+    """Create those of some tables that are computed, and that the store lacks."""
+    existing = connection.execute("SELECT table_name FROM duckdb_tables() WHERE schema_name = 'records'").fetchall()
+    for table in tables:
+        if table in COMPUTED and (table,) not in existing:
+            _add_columns(connection, f'records."{table}"', row_schema(table))
+
+
+def update_flat_views(connection: Connection, known: StoreMetadata) -> None:
+    """Give a flat table a view only if the store has it for all backups, so that no result silently lacks rows."""
+    hashes = {backup.sha256 for backup in known.backups.values() if not backup.gone}
+    stored = [tables for sha256, tables in known.extracted.items() if sha256 in hashes]
+    existing = connection.execute("SELECT view_name FROM duckdb_views() WHERE NOT internal").fetchall()
+    for table in FLAT_TABLES:
+        is_complete = bool(stored) and all(table in tables for tables in stored)
+        if is_complete and (table,) not in existing:
+            connection.execute(f'CREATE VIEW main."{table}" AS {flat_view(table)}')
+        elif not is_complete and (table,) in existing:
+            connection.execute(f'DROP VIEW main."{table}"')
+
+
 def _add_columns(connection: Connection, table: str, schema: pa.Schema) -> None:
     """Create a table, or the columns that it lacks."""
     connection.register("new", schema.empty_table())
@@ -209,9 +232,25 @@ def view(kind: RecordType, listed: str = "internal.listed", extra: tuple[str, ..
             column = f"to_microseconds({column} // 1000)"
         columns.append(f'{column} AS "{name}"')
     columns += [f'l."{name}"' for name in extra if name not in definitions]
+    return _select_for_each_snapshot(columns, kind.table, listed)
+
+
+def flat_view(table: str, listed: str = "internal.listed", extra: tuple[str, ...] = ()) -> str:
+    """Return the same as `view()` for a flat table."""
+    columns = [f'l."{name}"' for name in SNAPSHOT_COLUMNS]
+    for field in column_types(table):
+        column = f'r."{field.name}"'
+        if pa.types.is_timestamp(field.type):
+            column = f"make_timestamptz({column} // 1000)"
+        columns.append(f'{column} AS "{field.name}"')
+    columns += [f'l."{name}"' for name in extra]
+    return _select_for_each_snapshot(columns, table, listed)
+
+
+def _select_for_each_snapshot(columns: Iterable[str], table: str, listed: str) -> str:
     return (
-        f'SELECT {", ".join(columns)} FROM records."{kind.table}" r '
-        f"JOIN internal.spans s ON s.record_id = r.record_id AND s.\"table\" = '{kind.table}' "
+        f'SELECT {", ".join(columns)} FROM records."{table}" r '
+        f"JOIN internal.spans s ON s.record_id = r.record_id AND s.\"table\" = '{table}' "
         f"JOIN {listed} l ON l.series = s.series AND l.number >= s.first AND l.number < s.until"
     )
 

@@ -29,16 +29,19 @@ import pyarrow as pa
 from snapkit.fleet.backup import Backup
 from snapkit.fleet.backup_reader import Reading
 from snapkit.fleet.clusters import cluster_names
+from snapkit.fleet.flat_rows import COMPUTED
 from snapkit.fleet.schema import (
     BACKUPS,
     SEARCH_PATH,
     attach,
     connect,
     create,
+    create_computed,
     load,
     require_compatible,
     run_with,
     update,
+    update_flat_views,
 )
 from snapkit.schema.types import BY_TABLE
 from snapkit.snapshot.extract import Ids, is_in
@@ -95,6 +98,7 @@ class Writer:
         run_with(self.connection, pa.Table.from_pylist(rows, BACKUPS), "INSERT INTO backups BY NAME FROM new")
         name_rows = "SELECT unnest(?::VARCHAR[]), unnest(?::VARCHAR[])"
         self.connection.execute(f"INSERT INTO names {name_rows}", [[*names], [*names.values()]])
+        update_flat_views(self.connection, self.known)
         self.connection.commit()
         self.connection.execute("CHECKPOINT store; USE memory; DETACH store")
         self.connection.close()
@@ -162,6 +166,7 @@ class Writer:
 
     def add(self, reading: Reading) -> None:
         """Add a snapshot with the tables that were read. If the store has the snapshot, add only the tables."""
+        create_computed(self.connection, reading.ids)
         for table, stream in reading.records.items():
             for batch in pa.ipc.open_stream(stream):
                 self.add_records(table, pa.Table.from_batches([batch]))
@@ -169,7 +174,7 @@ class Writer:
         is_new = not self.connection.execute("FROM snapshots WHERE sha256 = ?", [sha256]).fetchall()
         if is_new:
             self._insert_snapshot(reading.backup)
-            no_records = dict.fromkeys(BY_TABLE, np.zeros(0, "u8"))
+            no_records = dict.fromkeys([*BY_TABLE, *COMPUTED], np.zeros(0, "u8"))
             ids = no_records | reading.ids  # so that it gets no records of the tables that were not read
         [row] = self.connection.execute(
             "SELECT series, number, number = (SELECT max(number) FROM snapshots WHERE series = s.series) "

@@ -17,6 +17,9 @@ from snapkit.report.spreadsheets import sanitize_cell
 from snapkit.report.text import key_text
 from snapkit.schema.types import TYPES, fields
 
+#: The dtype of text. pandas 3 calls it `"str"`. In pandas 2, this name means `object`, and NaN would become `"nan"`.
+STR = pd.StringDtype("pyarrow", na_value=np.nan)
+
 
 class _SameAsPandas(type):
     def __instancecheck__(cls, instance: object) -> bool:
@@ -154,7 +157,7 @@ def _has_objects(column: pd.Series[Any]) -> bool:
 
 def _as_text(column: pd.Series[Any]) -> pd.Series[Any]:
     values = zip(column.tolist(), column.isna(), strict=True)
-    return pd.Series([None if missing else _text(value) for value, missing in values], column.index, dtype="str")
+    return pd.Series([None if missing else _text(value) for value, missing in values], column.index, dtype=STR)
 
 
 def _text(value: Any) -> str:

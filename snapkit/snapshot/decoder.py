@@ -9,7 +9,7 @@ This module has no rule for masking. Strings go through `to_json()` or `decode_c
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum
 from functools import partial
@@ -48,6 +48,7 @@ class Own(Enum):
     KEY = "its key in the map"
     NUMBER = "its position among all items of its level, from 0"
     VALUE = "its value, in a list or map of strings or numbers"
+    SIZE = "the bytes of a record in state.bin, with its type byte"
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,7 +84,7 @@ class _Node:
         self.item: _Node | None = None  # of a list or map of which all items are needed
         self.is_map = False
         self.count = 0  # the number of values, including missing ones
-        self.lengths: list[int] = []  # of each list or map
+        self.lengths: list[int] = []  # of each list or map. For the root, the bytes of each record
         self.keys: list[str] = []  # of all maps
         self._chunks: list[bytes] = []  # the packed values of a leaf
         self._empty: Any = None  # the placeholder for a missing struct
@@ -141,15 +142,30 @@ class _Level:
     columns: Mapping[str, Path | Own]
 
 
-def read(kind: RecordType, records: Iterable[Buffer], selections: Sequence[Selection], mask: Mask) -> list[pa.Table]:
-    """Read several selections in one pass. No selected path may be a prefix of another."""
-    root = _Node()
-    plans = [_add_to_plan(root, kind, selection) for selection in selections]
-    try:
-        _run(root, records)
-        return [_assemble(kind, levels, mask) for levels in plans]
-    except RecordError as error:
-        raise error.at(f"{kind.name} records") from error
+class Reader:
+    """Reads several selections of one table in one pass. No selected path may be a prefix of another."""
+
+    def __init__(self, kind: RecordType, selections: Sequence[Selection]) -> None:
+        self._kind = kind
+        self._root = _Node()
+        self._selections = selections
+        self._plans = [_add_to_plan(self._root, kind, selection) for selection in selections]
+        self._decode = _decoder(self._root)
+
+    def take(self, records: Iterable[Buffer]) -> None:
+        """Collect the selected values of the next records."""
+        try:
+            _run(self._root, self._decode, records)
+        except RecordError as error:
+            raise error.at(f"{self._kind.name} records") from error
+
+    def table(self, selection: Selection, mask: Mask) -> pa.Table:
+        """Return the rows of one of the selections."""
+        levels = self._plans[self._selections.index(selection)]
+        try:
+            return _assemble(self._kind, levels, mask)
+        except RecordError as error:
+            raise error.at(f"{self._kind.name} records") from error
 
 
 def dotted_columns(
@@ -164,7 +180,7 @@ def dotted_columns(
         root = _Node()
         leaves = {name: root.at(path.keys) for name, path in paths.items() if len(path.keys) == depth}
         try:
-            _run(root, records)
+            _run(root, _decoder(root), records)
             for name, leaf in leaves.items():
                 path = paths[name]
                 if path.type.nested:
@@ -197,11 +213,15 @@ def _add_to_plan(root: _Node, kind: RecordType, selection: Selection) -> list[_L
     return levels
 
 
-def _run(root: _Node, records: Iterable[Buffer]) -> None:
+def _decoder(root: _Node) -> Callable[[Buffer], Any]:
+    return msgspec.msgpack.Decoder(root.compile()).decode
+
+
+def _run(root: _Node, decode: Callable[[Buffer], Any], records: Iterable[Buffer]) -> None:
     """Decode records by a plan, which collects their values."""
-    decode = msgspec.msgpack.Decoder(root.compile()).decode
     remaining = iter(records)
     while batch := list(islice(remaining, BATCH)):
+        root.lengths += map(len, batch)
         try:
             root.collect(list(map(decode, batch)))
         except MSGSPEC_ERRORS:
@@ -235,7 +255,8 @@ def _assemble(kind: RecordType, levels: Sequence[_Level], mask: Mask) -> pa.Tabl
         for name, path in level.columns.items():
             if isinstance(path, Path):
                 leaf = level.item.at(path.keys)
-                if level.container is None and len(path.keys) == 1 and not path.rest:  # as in the stored table
+                is_field_of_record = level.container is None and len(path.keys) == 1 and not path.rest
+                if is_field_of_record and not path.type.nested:  # as in the stored table
                     columns[name] = decode_column(leaf.packed, path.field, None if path.keys[0] in kind.key else mask)
                 else:
                     columns[name] = _column(leaf, path, mask)
@@ -245,6 +266,8 @@ def _assemble(kind: RecordType, levels: Sequence[_Level], mask: Mask) -> pa.Tabl
 
 
 def _own_column(level: _Level, what: Own, mask: Mask) -> pa.Array:
+    if what is Own.SIZE:
+        return pa.array(np.array(level.item.lengths, "int64") + 1)
     if what is Own.NUMBER or level.container is None:
         return pa.array(np.arange(level.item.count))
     if what is Own.KEY:

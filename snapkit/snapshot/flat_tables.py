@@ -1,10 +1,12 @@
 """Declares the flat tables, which have one row for each task, event, port and so on inside the stored records.
 
 To add one, add an entry to `FLAT_TABLES`. Missing or empty strings are NaN, and all integers are Int64.
+The store of `fleet` caches their rows, so a change of a table needs a migration of `formats.STORE`.
 """
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
@@ -14,16 +16,18 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from snapkit.errors import RecordError
+from snapkit.report.dataframe import STR
 from snapkit.schema.codec import Buffer, Mask
 from snapkit.schema.credentials import mask_credentials
 from snapkit.schema.types import BY_TABLE, RecordType
 from snapkit.snapshot.arrow_frames import to_frame
-from snapkit.snapshot.decoder import Own, Selection, read
+from snapkit.snapshot.decoder import Own, Reader, Selection
 from snapkit.snapshot.tables import TEXT
 from snapkit.snapshot.template_references import references
 
 KEY, NUMBER, VALUE = Own.KEY, Own.NUMBER, Own.VALUE
 ENDED = ["complete", "failed", "lost"]  # the scheduler counts the resources of all other allocations
+COUNTS = ("Running", "Starting", "Failed", "Queued")  # of a task group, in its job's summary
 #: The columns with the key of the record that a row comes from, by the first of the `sources` of its table.
 KEY_COLUMNS = {"jobs": ("Namespace", "JobID"), "allocs": ("AllocID",), "nodes": ("NodeID",), "evals": ("EvalID",)}
 
@@ -46,17 +50,37 @@ class FlatTable:
 
     def frame(self, records_of: Callable[[RecordType], Iterable[Buffer]], mask: Mask) -> pd.DataFrame:
         """Compute the table."""
-        parts = []
-        for source in self.sources:  # the selections of one table are next to each other
-            kind = BY_TABLE[source]
-            selections = [each for each in self.selections if each.table == source]
-            parts += read(kind, records_of(kind), selections, None if self.from_secrets else mask)
-        frame = self.combine(*map(_plain_frame, parts))
+        reader = FlatReader([self])
+        for source in self.sources:
+            reader.take(source, records_of(BY_TABLE[source]))
+        return reader.frame(self, mask)
+
+
+class FlatReader:
+    """Computes some flat tables from records that arrive in batches. Each record is decoded once."""
+
+    def __init__(self, tables: Iterable[FlatTable]) -> None:
+        by_source = defaultdict(list)
+        for table in tables:
+            for selection in table.selections:
+                by_source[selection.table].append(selection)
+        self._readers = {source: Reader(BY_TABLE[source], selections) for source, selections in by_source.items()}
+
+    def take(self, source: str, records: Iterable[Buffer]) -> None:
+        """Decode the next records of a stored table, if a flat table needs them."""
+        if source in self._readers:
+            self._readers[source].take(records)
+
+    def frame(self, table: FlatTable, mask: Mask) -> pd.DataFrame:
+        """Return one of the tables, after the last record."""
+        mask_of_parts = None if table.from_secrets else mask
+        parts = [self._readers[each.table].table(each, mask_of_parts) for each in table.selections]
+        frame = table.combine(*map(_plain_frame, parts))
         frame = frame[[name for name in frame.columns if not name.startswith("_")]].reset_index(drop=True)
-        if self.from_secrets:
-            names = frame[self.from_secrets]
+        if table.from_secrets:
+            names = frame[table.from_secrets]
             shown = {name: mask_credentials(name, mask, free_text=True) for name in names.dropna().unique()}
-            frame[self.from_secrets] = names.map(shown).astype("str")
+            frame[table.from_secrets] = names.map(shown).astype(STR)
         return frame
 
 
@@ -78,7 +102,7 @@ def _plain_frame(table: pa.Table) -> pd.DataFrame:
 
 def _text(frame: pd.DataFrame, **values: Any) -> pd.DataFrame:
     """Return a DataFrame with more string columns. They have that dtype even without rows."""
-    return frame.assign(**{name: pd.Series(value, frame.index, dtype="str") for name, value in values.items()})
+    return frame.assign(**{name: pd.Series(value, frame.index, dtype=STR) for name, value in values.items()})
 
 
 def _holds_resources(allocs: pd.DataFrame) -> pd.Series[Any]:
@@ -86,6 +110,18 @@ def _holds_resources(allocs: pd.DataFrame) -> pd.Series[Any]:
 
 
 # -- how the selections of a table are combined
+
+
+def _job_counts(groups: pd.DataFrame, summaries: pd.DataFrame) -> pd.DataFrame:
+    """Add the summary that `nomad job status` prints to each group, and derive what the scheduler wants to run."""
+    is_parameterized = groups["_parameterized"].notna() & ~groups["_dispatched"].fillna(False)
+    is_parent = is_parameterized | groups["_periodic"].notna()  # only its children run
+    is_system = groups["_type"].isin(["system", "sysbatch"])  # no record has the number of feasible nodes
+    desired = groups["Desired"].mask(is_system)
+    desired = desired.mask(is_parent | groups["_stopped"].fillna(False), 0)
+    key = ["Namespace", "JobID", "TaskGroup"]
+    counts = groups.assign(Desired=desired).merge(summaries.drop_duplicates(key, keep="last"), how="left", on=key)
+    return counts.fillna(dict.fromkeys(COUNTS, 0))
 
 
 def _task_states(states: pd.DataFrame, events: pd.DataFrame, tasks: pd.DataFrame) -> pd.DataFrame:
@@ -136,15 +172,22 @@ def _node_resources(nodes: pd.DataFrame, *of_allocs: pd.DataFrame) -> pd.DataFra
         allocated = of_nodes(by_node[name].sum())
         nodes[f"Capacity{name}"], nodes[f"Reserved{name}"] = capacity, reserved
         nodes[f"Allocated{name}"], nodes[f"Free{name}"] = allocated, capacity - reserved - allocated
-    return nodes
+    is_eligible = (nodes["Status"] == "ready") & (nodes["_eligibility"] != "ineligible") & nodes["_drain"].isna()
+    return nodes.assign(Schedulable=is_eligible.astype("boolean"))
 
 
-def _ports(allocs: pd.DataFrame, *sources: pd.DataFrame) -> pd.DataFrame:
-    """List each port once. Nomad stores most twice, and only Shared.Ports has the address of each host network."""
-    ports = pd.concat(sources).drop_duplicates(["_alloc", "Label", "Port"])
+def _ports(allocs: pd.DataFrame, shared: pd.DataFrame, *of_networks: pd.DataFrame) -> pd.DataFrame:
+    """List each port once. Nomad stores most twice, and only Shared.Ports has the address of each host network.
+
+    `of_networks` has the reserved ports of some networks, then their dynamic ports, and so on.
+    """
+    key = ["_alloc", "Label", "Port"]
+    static = pd.concat(of_networks[::2])[key].drop_duplicates()
+    ports = pd.concat([shared, *of_networks]).drop_duplicates(key)
     ports["To"] = ports["To"].where(ports["To"].fillna(0) > 0)
-    ports = allocs.merge(ports, on="_alloc")
-    return ports.assign(HoldsResources=_holds_resources(ports)).drop(columns="ClientStatus")
+    ports = allocs.merge(ports, on="_alloc").merge(static, how="left", on=key, indicator="_found")
+    is_static = (ports["_found"] == "both").astype("boolean")
+    return ports.assign(HoldsResources=_holds_resources(ports), Static=is_static).drop(columns="ClientStatus")
 
 
 def _job_references(
@@ -169,7 +212,7 @@ def _job_references(
     ]
     columns = ["Namespace", "JobID", "TaskGroup", "Task", "Kind", "Name", "Via"]
     ordered = pd.concat(parts).sort_values("_job", kind="stable")
-    return ordered[columns].astype("str").drop_duplicates()
+    return ordered[columns].astype(STR).drop_duplicates()
 
 
 def _placement_failures(
@@ -229,6 +272,25 @@ FLAT_TABLES: Mapping[str, FlatTable] = {
     "task_groups": FlatTable(
         "a task group of a job",
         (_GROUPS.plus(Count="Count", NetworkMode="Networks[0].Mode", DiskMB="EphemeralDisk.SizeMB"),),
+    ),
+    "job_counts": FlatTable(
+        "a task group of a job, with its numbers of allocations",
+        (
+            Selection.of(
+                "jobs",
+                Namespace="Namespace",
+                JobID="ID",
+                _type="Type",
+                _stopped="Stop",
+                _periodic="Periodic",
+                _parameterized="ParameterizedJob",
+                _dispatched="Dispatched",
+            ).each("TaskGroups", TaskGroup="Name", Desired="Count"),
+            Selection.of("job_summaries", Namespace="Namespace", JobID="JobID").each(
+                "Summary", TaskGroup=KEY, **{name: name for name in COUNTS}
+            ),
+        ),
+        _job_counts,
     ),
     "tasks": FlatTable(
         "a task of a job",
@@ -296,6 +358,8 @@ FLAT_TABLES: Mapping[str, FlatTable] = {
                 NodePool="NodePool",
                 NodeClass="NodeClass",
                 Status="Status",
+                _eligibility="SchedulingEligibility",
+                _drain="DrainStrategy",
                 CapacityCPU="NodeResources.Cpu.CpuShares",
                 ReservedCPU="ReservedResources.Cpu.CpuShares",
                 CapacityMemoryMB="NodeResources.Memory.MemoryMB",

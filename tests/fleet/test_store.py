@@ -11,6 +11,7 @@ import sys
 import tarfile
 import time
 from collections import Counter
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -30,6 +31,7 @@ from snapkit.fleet.catalog import LeftOutWarning
 from snapkit.fleet.store import FILE, Store, StoreError
 from snapkit.snapshot import extract
 from snapkit.snapshot.extract import EXTRACTED
+from snapkit.snapshot.flat_tables import FLAT_TABLES
 
 from ..conftest import ARCHIVES, path_of
 from .series import HERE, START, THERE, damaged, hourly, made, written
@@ -103,6 +105,7 @@ def test_the_store_can_be_opened_with_duckdb(tmp_path: Path) -> None:
             "snapshots",
             "indexes",
             *EXTRACTED,
+            *FLAT_TABLES,
         }
 
 
@@ -120,9 +123,8 @@ def decoded(monkeypatch: pytest.MonkeyPatch) -> Counter[str]:
     return counts
 
 
-@pytest.mark.parametrize("store", ["store", None])
-def test_a_query_extracts_only_its_tables(store: str | None, tmp_path: Path, decoded: Counter[str]) -> None:
-    catalog = Catalog(WEEK, store=store and tmp_path / store)
+def test_without_a_store_a_query_extracts_only_its_tables(decoded: Counter[str]) -> None:
+    catalog = Catalog(WEEK)
     assert len(catalog.history("jobs", "shop/web")) == 3
     assert set(decoded) == {"jobs", "cluster_metadata"}
     catalog.sql("FROM snapshots")
@@ -136,21 +138,21 @@ def test_a_query_extracts_only_its_tables(store: str | None, tmp_path: Path, dec
             assert count == len(snapshot.allocs)
 
 
-def test_a_refresh_completes_a_store_without_extra_work_or_spans(tmp_path: Path, decoded: Counter[str]) -> None:
-    def spans(name: str) -> list[Any]:
-        with Store(tmp_path / name, b"key").reader() as connection:
+def test_tables_that_are_added_later_need_no_extra_work_or_spans(tmp_path: Path, decoded: Counter[str]) -> None:
+    def spans(*queries: Sequence[str]) -> list[Any]:
+        catalog = Catalog(str(tmp_path / "snaps"), key="key")
+        for tables in queries:
+            catalog.sql(" UNION ALL ".join(f"SELECT File FROM {table}" for table in tables))
+        with Store(catalog.folder, b"key").reader() as connection:
             return connection.execute("FROM spans ORDER BY ALL").fetchall()
 
     for number, day in enumerate(("monday", "tuesday", "wednesday")):
         written(tmp_path / "snaps", f"{number}.snap", path_of(f"v2.0.5/{day}").read_bytes())
-    source = str(tmp_path / "snaps")
-    Catalog(source, store=tmp_path / "at once", key="key").refresh()
-    at_once = decoded.copy()
+    at_once = spans(["jobs", "allocs", "ports"])
+    decoded_at_once = decoded.copy()
     decoded.clear()
-    Catalog(source, store=tmp_path / "later", key="key").history("jobs", "shop/web")
-    Catalog(source, store=tmp_path / "later", key="key").refresh()
-    assert decoded == at_once
-    assert spans("later") == spans("at once") != []
+    assert spans(["jobs"], ["ports"], ["allocs"]) == at_once != []
+    assert decoded == decoded_at_once
 
 
 def test_queries_work_while_another_process_writes(tmp_path: Path) -> None:

@@ -128,7 +128,7 @@ def test_it_starts_with_the_overview(opened: Callable[[str], snapkit.Snapshot]) 
 def test_tables_are_grouped_under_headings(friday: SnapshotBrowser) -> None:
     names = list(friday.tables.frame.index)
     headings = [name for name in names if name not in friday._snapshot.tables.index]
-    assert headings[-10:] == ["Flat tables", *FLAT_TABLES]
+    assert headings[-1 - len(FLAT_TABLES) :] == ["Flat tables", *FLAT_TABLES]
     assert headings[:-10] == [
         "Overview",
         "Jobs by node",

@@ -204,7 +204,8 @@ def facts_of_value(value: Any) -> Iterator[str]:
         for name, dtype in value.dtypes.items():
             yield f"{name} {DTYPES.get(dtype.kind, 'text')}"
     else:
-        yield from sorted(name for name in (value if isinstance(value, dict) else dir(value)) if name[0] != "_")
+        names = value if isinstance(value, dict) else {*dir(value), *dir(type(value))}  # an instance may hide some
+        yield from sorted(name for name in names if name[0] != "_")
 
 
 def facts_of_output(ran: Any) -> Iterator[str]:

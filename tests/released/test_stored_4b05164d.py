@@ -63,6 +63,17 @@ def test_a_query_sees_the_records_of_every_backup(store):
     assert {row["File"]: row["n"] for row in rows} == {file: len(snapkit.open(file).acl_tokens) for file in GOOD}
 
 
+@pytest.mark.parametrize("store", ["fleet", "fleet-migrated", "fleet-partial"])
+def test_a_store_gets_a_flat_table_when_a_query_needs_it(store):
+    unpack(store)
+    snapkit.Catalog("backups/*.snap", store=store).refresh()
+    assert snapkit.Catalog("backups/*.snap", store=store).refresh().read_now == []
+    query = "SELECT File, count(*) AS n FROM tasks GROUP BY ALL"
+    assert run("fleet", "sql", "backups/*.snap", query, "--store", store).status == 0
+    with duckdb.connect(f"{store}/fleet.duckdb", read_only=True) as connection:
+        assert dict(connection.sql(query).fetchall()) == {file: len(snapkit.open(file).tasks) for file in GOOD}
+
+
 def test_the_metrics_have_the_same_samples():
     def samples(path):
         families = text_string_to_metric_families(Path(path).read_text())

@@ -1,6 +1,7 @@
 """Flat tables and dotted columns, on every release and on odd records."""
 
 import json
+import re
 
 import pandas as pd
 import pytest
@@ -226,6 +227,20 @@ def test_a_column_that_is_not_loaded_gets_a_hint(opened):
         _ = snap.jobs.ID
     with pytest.raises(KeyError, match=r'snap.table\("nodes", \["Meta"\]\)'):
         snap.nodes["Meta"]
+
+
+def test_the_documented_joins_keep_their_rows(opened):
+    """The sample has sidecars, with which an allocation's CPU and memory differ from those of each of its tasks."""
+    page = (DATA.parent / "docs" / "tables.md").read_text(encoding="utf-8")
+    joins = re.findall(r"^snap\.(\w+)(\.(?:merge|join)\(.*)$", page, re.M)
+    snap = opened("larger/larger")
+    assert len(joins) > 5
+    assert snap.tasks.Lifecycle.notna().any()
+    for table, join in joins:
+        joined = eval(f"snap.{table}{join}", {"snap": snap, "group": ["Namespace", "JobID", "TaskGroup"]})
+        added = joined.columns.difference(snap[table].columns)
+        assert len(joined) == len(snap[table]), join
+        assert joined[added].notna().any(axis="columns").all(), join
 
 
 def test_the_manual_lists_the_columns_of_each_flat_table(empty):

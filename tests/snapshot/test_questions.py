@@ -1,4 +1,4 @@
-"""Fifteen everyday questions, answered with pandas and compared with Nomad's responses for the larger sample."""
+"""Everyday questions, answered with pandas and compared with Nomad's responses for the larger sample."""
 
 import gzip
 import json
@@ -184,3 +184,52 @@ def test_why_can_jobs_not_be_placed(snap):
         for group, metric in each["FailedTGAllocs"].items()
         for reason, nodes in ((metric["ConstraintFiltered"] or {}) | (metric["DimensionExhausted"] or {})).items()
     )
+
+
+def test_how_many_more_tasks_fit(snap):
+    nodes = snap.node_resources.query("Schedulable")
+    answer = (nodes.FreeMemoryMB // 512).sum()
+
+    ready = [node for node in API["nodes"] if node["Status"] == "ready"]
+    names = [node["Name"] for node in ready if node["SchedulingEligibility"] == "eligible" and not node["Drain"]]
+    assert len(names) < len(ready)
+    assert answer == sum(API["gauges"][name]["client.unallocated.memory"] // 512 for name in names)
+    assert nodes.FreeMemoryMB.sum() == 34_144
+
+
+def test_which_ports_are_static(snap):
+    answer = snap.ports.query("Static and HoldsResources")[["AllocID", "Port"]]
+
+    networks = [(alloc["ID"], network) for alloc in LIVE for network in alloc["Resources"]["Networks"] or ()]
+    assert rows(answer) == Counter((id_, p["Value"]) for id_, each in networks for p in each.get("ReservedPorts", []))
+
+
+def test_how_many_allocations_are_desired_and_running(snap):
+    answer = snap.job_counts.set_index(["JobID", "TaskGroup"])
+
+    assert list(answer.index) == [(job["ID"], group["Name"]) for job, group in GROUPS]
+    for column, status in (("Running", "running"), ("Starting", "pending"), ("Failed", "failed")):
+        expected = Counter((each["JobID"], each["TaskGroup"]) for each in ALLOCS if each["ClientStatus"] == status)
+        assert answer[column][answer[column] > 0].to_dict() == expected
+    for job, group in GROUPS:
+        desired = answer.Desired[job["ID"], group["Name"]]
+        if job["Stop"] or job["Periodic"] or (job["ParameterizedJob"] and not job["Dispatched"]):
+            assert desired == 0
+        elif job["Type"] in ("system", "sysbatch"):
+            assert desired is pd.NA
+        else:
+            assert desired == group["Count"]
+    blocked = {each["JobID"] for each in API["evaluations"] if each["Status"] == "blocked"}
+    assert set(snap.job_counts.query("Queued > 0").JobID) == blocked
+
+
+def test_what_is_the_memory_trend():
+    files = sorted((DATA / "v2.0.5").glob("*.snap"))
+    query = "SELECT File, sum(MemoryMB) AS MB FROM alloc_resources WHERE HoldsResources GROUP BY ALL"
+    answer = snapkit.Catalog(files).sql(query)
+
+    for file in files:
+        with snapkit.open(file) as snapshot:
+            live = [alloc for alloc in snapshot.objects("allocs") if alloc["ClientStatus"] in ("running", "pending")]
+        expected = sum(alloc["Resources"]["MemoryMB"] for alloc in live)
+        assert answer.set_index("File").MB[str(file)] == expected

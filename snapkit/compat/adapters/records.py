@@ -20,6 +20,7 @@ from snapkit.fleet.catalog import Catalog
 from snapkit.fleet.growth import By, Measure, chart_data
 from snapkit.fleet.history import History, _full_key
 from snapkit.fleet.schema import require_table
+from snapkit.report.dataframe import STR
 from snapkit.report.frames import typed_frame
 from snapkit.snapshot import Snapshot, open_snapshot
 from snapkit.snapshot.extract import EXTRACTED
@@ -58,7 +59,7 @@ def extract(catalog: Catalog, tables: Sequence[str] | None = None, *, progress: 
     """Store the records of all backups now, not at the first query. Return the Status of each backup."""
     names = list(tables or EXTRACTED)
     before = catalog._store.load()
-    catalog._queried |= {require_table(name).table for name in names}
+    catalog._tables |= {require_table(name).table for name in names}
     catalog.refresh(progress=progress)
     with catalog._query_connection(*names) as connection:
         counts = {file: numbers for file, *numbers in connection.execute(_COUNTS, {"t": names}).fetchall()}
@@ -80,14 +81,14 @@ def extract(catalog: Catalog, tables: Sequence[str] | None = None, *, progress: 
 # -- results with more columns
 
 
-def _of_files(files: pd.Series[str], backups: Mapping[str, Backup], field: str, dtype: str) -> pd.Series[Any]:
+def _of_files(files: pd.Series[str], backups: Mapping[str, Backup], field: str, dtype: Any) -> pd.Series[Any]:
     """Return a field of the backup in each file."""
     return pd.Series([getattr(backups[file], field) for file in files], index=files.index, dtype=dtype)
 
 
 def _with_ends(frame: pd.DataFrame, backups: Mapping[str, Backup], first: str, last: str) -> pd.DataFrame:
     """Add ClusterID, and for each end of a period the index and file: FromIndex and FromSnapshot for FromFile."""
-    columns = {"ClusterID": _of_files(frame[f"{first}File"], backups, "cluster_id", "str")}
+    columns = {"ClusterID": _of_files(frame[f"{first}File"], backups, "cluster_id", STR)}
     for end in (first, last):
         columns[f"{end}Index"] = _of_files(frame[f"{end}File"], backups, "index", "UInt64")
         columns[f"{end}Snapshot"] = frame[f"{end}File"]
@@ -112,7 +113,7 @@ class _History(History):
     def changes(self) -> pd.DataFrame:
         changes = super().changes
         files = changes["State"].map(lambda number: self.state_list[number].points[0].file)
-        return changes.assign(ClusterID=_of_files(files, self._backups, "cluster_id", "str"))
+        return changes.assign(ClusterID=_of_files(files, self._backups, "cluster_id", STR))
 
     def to_json(self) -> dict[str, Any]:
         document = super().to_json()
