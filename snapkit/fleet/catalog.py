@@ -34,7 +34,7 @@ from snapkit.fleet.protection import Cluster
 from snapkit.fleet.retention import Keep
 from snapkit.fleet.schema import StoreMetadata, require_table, select_snapshots
 from snapkit.fleet.store import TIMEOUT, Store
-from snapkit.parameters import as_flag, as_path, expand_home, normalize_arguments
+from snapkit.parameters import as_flag, as_path, normalize_arguments
 from snapkit.progress import with_progress
 from snapkit.report.dataframe import STR
 from snapkit.report.findings import findings_frame
@@ -75,7 +75,7 @@ class Catalog:
     @normalize_arguments
     def __init__(
         self,
-        sources: str | Sequence[str],
+        sources: str | os.PathLike[str] | Sequence[str | os.PathLike[str]],
         *,
         store: str | os.PathLike[str] | None = None,
         workers: Workers = 1,
@@ -106,7 +106,7 @@ class Catalog:
         """
         if isinstance(sources, str | os.PathLike):
             sources = [sources]
-        self._sources = [expand_home(source) for source in sources]
+        self._sources = [os.fspath(source) for source in sources]
         if not self._sources or not all(self._sources):
             raise SnapshotError("No backups were specified", "", "Example: 'backups/*/*.snap'")
         parse_target(target)  # raises an error if there is no such release

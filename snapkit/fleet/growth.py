@@ -9,6 +9,7 @@ import pandas as pd
 
 from snapkit.fleet.backup import Backup, created_at
 from snapkit.fleet.flat_rows import JOB_SIZES, JOB_TABLES
+from snapkit.report.dataframe import STR
 from snapkit.report.frames import own_frame, typed_frame
 from snapkit.snapshot.ids import RUN
 
@@ -26,7 +27,7 @@ def table_sizes(backups: Iterable[tuple[Backup, str]], measure: Measure) -> pd.D
         for backup, cluster in backups
         for table in backup.tables
     ]
-    return own_frame(pd.DataFrame(rows, columns=["Cluster", "Created", "Name", "Size"]))
+    return _sizes_frame(pd.DataFrame(rows, columns=["Cluster", "Created", "Name", "Size"]))
 
 
 def job_sizes(
@@ -53,7 +54,11 @@ def job_sizes(
         "FROM sizes j JOIN selected s ON s.series = j.series AND s.number >= j.first AND s.number < j.until "
         "WHERE j.job IS NOT NULL GROUP BY ALL"
     )
-    return own_frame(result.df())
+    return _sizes_frame(result.df())
+
+
+def _sizes_frame(sizes: pd.DataFrame) -> pd.DataFrame:
+    return own_frame(sizes.astype({"Cluster": STR, "Name": STR}))
 
 
 def growth(sizes: pd.DataFrame) -> pd.DataFrame:

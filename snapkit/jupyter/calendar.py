@@ -21,6 +21,7 @@ from snapkit.jupyter.browser import Browser
 from snapkit.jupyter.grid import Grid, omitted_rows_note
 from snapkit.jupyter.widgets import prose
 from snapkit.overview.case import Examined, Mark
+from snapkit.report.dataframe import STR
 from snapkit.report.html import COLOURS, RED, brief, escaped, label, plain, table
 
 DAYS = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")
@@ -50,7 +51,7 @@ class BackupCalendar(Browser):
         self._night: Night | None = None  # the selected one
         self._good_night: Night | None = None  # the one with a good backup that was selected last
         self._pair: Sequence[Night] = ()  # the two good nights that the button compares
-        self._calendar = pd.DataFrame(self._weeks(), columns=["Cluster", "Week of", *DAYS], dtype="str")
+        self._calendar = pd.DataFrame(self._weeks(), columns=["Cluster", "Week of", *DAYS], dtype=STR)
         self._calendar = self._calendar.set_index(["Cluster", "Week of"])
         self.grid = Grid(self._calendar, on_select=self._on_select, label="Backups by day", by_cell=True)
         self._lay_out([prose(self._header())], [self.grid.widget], {"Compare": self._compare})

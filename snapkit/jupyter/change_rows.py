@@ -22,6 +22,7 @@ from snapkit.jupyter.grid_columns import truncate
 from snapkit.jupyter.tree import Node, TreeBuilder, record_kind
 from snapkit.jupyter.widgets import sentences
 from snapkit.overview.case import facts_of
+from snapkit.report.dataframe import STR
 from snapkit.report.html import BLUE, COLOURS, GREEN, RED, brief, escaped, label, table
 from snapkit.report.text import counted, key_text
 from snapkit.snapshot import Snapshot
@@ -68,8 +69,8 @@ class ActionRows(ChangeRows):
         self.objects = list(zip(ordered["Table"], ordered["Key"], strict=True))
         categories = ["permissions" if name in ACL_TABLES else noun(name) for name, _ in self.objects]
         lines = [actions.lines[action] for action in self._positions]
-        frame = pd.DataFrame(lines, columns=["When (UTC)", "Token", "What"], dtype="str")
-        frame["About"] = pd.array(categories, dtype="str")
+        frame = pd.DataFrame(lines, columns=["When (UTC)", "Token", "What"], dtype=STR)
+        frame["About"] = pd.array(categories, dtype=STR)
         self.frame = frame[
             ["About", "What", "When (UTC)", "Token"]
         ]  # the first columns stay visible beside the details
@@ -115,7 +116,7 @@ class ObjectRows(ChangeRows):
         routine = objects["Routine"].map({True: ", routine", False: ""})
         labels = [f"{SIGNS[change]} {change}{more}" for change, more in zip(objects["Change"], routine, strict=True)]
         fields = objects["Fields"].where(objects["Change"] == "changed")
-        frame = objects.assign(Change=pd.array(labels, dtype="str"), Fields=fields)
+        frame = objects.assign(Change=pd.array(labels, dtype=STR), Fields=fields)
         self.frame = frame[["Change", "Table", "Key", "Name", "Fields", "Index"]].reset_index(drop=True)
 
     def detail(self, position: int) -> str:
@@ -156,7 +157,7 @@ class LeadRows(ChangeRows):
         self._leads = triage.finding_list
         self._files = [(each.meta.index or 0, each.meta.source) for each in snapshots]
         rows = [(lead.severity, lead.title, lead.message) for lead in self._leads]
-        self.frame = pd.DataFrame(rows, columns=["Severity", "What", "How"], dtype="str")
+        self.frame = pd.DataFrame(rows, columns=["Severity", "What", "How"], dtype=STR)
         paths = [lead.place.partition("/") for lead in self._leads]  # such as `jobs/shop/web`
         self.objects = [(name, split_key(name, key)) for name, _, key in paths]
 

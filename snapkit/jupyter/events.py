@@ -27,6 +27,7 @@ from snapkit.jupyter.grid_columns import Mask, text_of
 from snapkit.jupyter.widgets import choice, create_widget, strip
 from snapkit.overview.case import Mark, examined, source_code
 from snapkit.overview.timeline_svg import timeline_svg
+from snapkit.report.dataframe import STR
 from snapkit.report.html import brief, escaped, plain, render, time_element
 from snapkit.report.text import format_time
 from snapkit.snapshot import Snapshot
@@ -384,7 +385,7 @@ def _tokens(events: pd.DataFrame) -> pd.Series[Any]:
     """Return the AccessorID that belongs to each event: the token that it is about, or the one that was used."""
     used = events.get("Token", pd.Series("", index=events.index)).fillna("")
     subject = events["Key"].map(lambda key: key[0] if len(key) == 1 else "")
-    return used.where(events["Table"] != "acl_tokens", subject).astype("str")
+    return used.where(events["Table"] != "acl_tokens", subject).astype(STR)
 
 
 def _names(events: pd.DataFrame) -> dict[Any, str]:
@@ -417,4 +418,4 @@ def _when(events: pd.DataFrame) -> pd.Series[Any]:
             (first.str[:4] == last.str[:4], first + " to " + last.str[5:]),
         ]
     )
-    return when.astype("str").rename("When (UTC)")
+    return when.astype(STR).rename("When (UTC)")

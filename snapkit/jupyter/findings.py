@@ -13,6 +13,7 @@ from snapkit.jupyter.browser import Browser, snapshot_stem, write_new
 from snapkit.jupyter.grid import Grid, omitted_rows_note
 from snapkit.jupyter.widgets import button, choice, hide_static, prose, set_visible, strip
 from snapkit.overview.case import Examined, Mark
+from snapkit.report.dataframe import STR
 from snapkit.report.findings import SEVERITIES, Finding, Report, Severity, by_kind
 from snapkit.report.html import COLOURS, brief, escaped, label, plain, render
 from snapkit.report.text import counted
@@ -66,7 +67,7 @@ class ReportBrowser(Browser):
         self._findings = [first for first, *_ in groups]  # of each row
         names = ("severity", "message", "place", "check")
         columns = {name.title(): [getattr(each, name) for each in self._findings] for name in names}
-        frame = pd.DataFrame(columns, dtype="str")
+        frame = pd.DataFrame(columns, dtype=STR)
         if len(groups) < len(self._all):
             frame.insert(1, "Count", list(map(len, groups)))
         self.grid.show(frame, filter=filter)

@@ -20,6 +20,7 @@ import pandas as pd
 
 from snapkit.errors import SnapshotError, suggest
 from snapkit.overview.health import TONES, Tone
+from snapkit.report.dataframe import STR
 from snapkit.report.html import plain
 from snapkit.report.text import size_text
 from snapkit.schema.codec import go_duration
@@ -85,7 +86,7 @@ class Column:
         """Return the positions, sorted by value. The worst state is first, and rows without a value are last."""
         keys = self.series
         if self.kind == "object":
-            keys = keys.map(text_of).astype("str").replace("", None)
+            keys = keys.map(text_of).astype(STR).replace("", None)
         elif self.kind == "text" and self.name in STATES:
             keys = keys.map({text: f"{_rank(text)} {text}" for text in keys.dropna().unique()})
         return keys.sort_values(ascending=not descending, kind="stable").index.to_numpy()
@@ -135,10 +136,10 @@ class Column:
             case "text":
                 return self.series
             case "time":
-                return self.series.dt.tz_localize(None).astype("datetime64[s]").astype("str")
+                return self.series.dt.tz_localize(None).astype("datetime64[s]").astype(STR)
             case "duration":
-                return self.series.map(text_of).astype("str")
-        return self.series.astype("str").str.removesuffix(".0")
+                return self.series.map(text_of).astype(STR)
+        return self.series.astype(STR).str.removesuffix(".0")
 
     def _normalized(self, word: str) -> str:
         """Normalize a word of a filter like `_strings`, so that `1,000`, `22:08:21Z` and `true` are found."""

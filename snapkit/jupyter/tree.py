@@ -21,6 +21,7 @@ from snapkit.errors import SnapshotError
 from snapkit.jupyter.browser import is_recoverable
 from snapkit.jupyter.grid_columns import Column, columns, truncate
 from snapkit.overview.health import TONES, failure_reason
+from snapkit.report.dataframe import STR
 from snapkit.report.html import brief, plain
 from snapkit.report.text import size_text
 from snapkit.schema.codec import go_duration
@@ -152,7 +153,7 @@ class RecordReader:
         if record.table not in self._names:
             with suppress(SnapshotError):
                 frame = self._snapshot.table(record.table, kind.description)[list(kind.description)]
-                texts = frame.astype("str").fillna("").agg(" ".join, axis=1)
+                texts = frame.astype(STR).fillna("").agg(" ".join, axis=1)
                 self._names[record.table] = dict(zip(map(key_parts, frame.index), texts, strict=True))
         return record._replace(name=brief(self._names.get(record.table, {}).get(record.key, "").strip(), 60))
 

@@ -18,6 +18,7 @@ from snapkit.analysis.health.tasks import failure
 from snapkit.analysis.health.words import JobHealth
 from snapkit.analysis.health.workload import STATES, NodeHealth, Workload
 from snapkit.errors import SnapshotError
+from snapkit.report.dataframe import STR
 from snapkit.report.frames import TIME, own_frame, typed_frame
 from snapkit.schema.credentials import mask_credentials
 from snapkit.snapshot import Snapshot
@@ -62,8 +63,8 @@ def why_failed(workload: Workload, alloc: Alloc) -> str:
 def add_health(table: pd.DataFrame, health: Mapping[Any, JobHealth | NodeHealth]) -> pd.DataFrame:
     """Return the table `jobs` or `nodes` with the columns Health and Why in front."""
     known = [health.get(key) for key in table.index]
-    table.insert(0, "Why", pd.Series([(each and each.why) or None for each in known], table.index, dtype="str"))
-    table.insert(0, "Health", pd.Series([each and each.state for each in known], table.index, dtype="str"))
+    table.insert(0, "Why", pd.Series([(each and each.why) or None for each in known], table.index, dtype=STR))
+    table.insert(0, "Health", pd.Series([each and each.state for each in known], table.index, dtype=STR))
     return table
 
 
@@ -103,7 +104,7 @@ def volume_claims(snapshot: Snapshot) -> dict[tuple[str, str], str]:
 def job_health(snapshot: Snapshot) -> pd.DataFrame:
     """Return the health of each job with the legacy states. `snapkit.health()` is more precise."""
     jobs = add_health(snapshot.table("jobs", ["Type", "Priority"]), Workload(snapshot).jobs)
-    jobs["Health"] = jobs["Health"].map(LEGACY_STATES).astype("str")
+    jobs["Health"] = jobs["Health"].map(LEGACY_STATES).astype(STR)
     return jobs.sort_values("Health", key=lambda states: states.map([*LEGACY_STATES.values()].index), kind="stable")
 
 

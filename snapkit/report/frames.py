@@ -20,6 +20,8 @@ def typed_frame(
     """Return rows as a DataFrame. `columns` has the dtype of each column, or only names if all are text."""
     import pandas as pd
 
+    from snapkit.report.dataframe import STR
+
     if not isinstance(columns, Mapping):
         columns = dict.fromkeys(columns, "str")
     values = [[row[name] for name in columns] if isinstance(row, Mapping) else row for row in rows]
@@ -30,7 +32,7 @@ def typed_frame(
             times: Any = pd.to_datetime(pd.Series(column, dtype="object"), utc=True, errors="coerce")
             frame[name] = times.astype(dtype)
         else:
-            frame[name] = pd.Series(column, dtype=dtype)
+            frame[name] = pd.Series(column, dtype=STR if dtype == "str" else dtype)
     return own_frame(pd.DataFrame(frame, columns=list(columns)))
 
 
@@ -38,11 +40,11 @@ def own_frame(frame: pd.DataFrame) -> pd.DataFrame:
     """Convert to snapkit's exportable DataFrame subclass, and add KeyText if there is a Key column."""
     import pandas as pd
 
-    from snapkit.report.dataframe import DataFrame
+    from snapkit.report.dataframe import STR, DataFrame
 
     frame = DataFrame(frame)
     if "Key" in frame and frame["Key"].dtype == "object":
         key_strings = [key_text(key) if isinstance(key, tuple) else None for key in frame["Key"].tolist()]
         frame = frame.drop(columns=KEY_TEXT, errors="ignore")
-        frame[KEY_TEXT] = pd.Series(key_strings, frame.index, dtype="str").array
+        frame[KEY_TEXT] = pd.Series(key_strings, frame.index, dtype=STR).array
     return frame

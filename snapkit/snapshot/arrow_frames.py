@@ -9,10 +9,10 @@ import numpy as np
 import pandas as pd
 import pyarrow as pa
 
-from snapkit.report.dataframe import DataFrame
+from snapkit.report.dataframe import STR, DataFrame
 
 _DTYPES = {
-    pa.large_string(): pd.StringDtype("pyarrow", na_value=np.nan),
+    pa.large_string(): STR,
     pa.large_binary(): pd.ArrowDtype(pa.large_binary()),
     pa.bool_(): pd.BooleanDtype(),
     pa.float64(): pd.Float64Dtype(),

@@ -264,7 +264,7 @@ class Snapshot:
         if columns is None and not reveal and not metadata:
             if table not in self._frames:
                 self._frames[table] = self._frame(table, None, self._mask)
-            return self._frames[table].copy(deep=False)  # pandas copies on write
+            return self._frames[table].copy()  # this shares the strings, which Arrow never changes
         return self._frame(table, columns, self._mask_unless(reveal, metadata))
 
     def _frame(self, table: str, columns: Sequence[str] | None, mask: Mask) -> pd.DataFrame:

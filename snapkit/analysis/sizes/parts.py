@@ -13,6 +13,7 @@ import pandas as pd
 
 from snapkit.analysis.sizes.fields import by_field, items_of_lists, packed, records_by_type, table_in_errors, unpacked
 from snapkit.errors import SnapshotError
+from snapkit.report.dataframe import STR
 from snapkit.report.frames import own_frame, typed_frame
 from snapkit.schema.codec import Buffer, number_field, text
 from snapkit.schema.types import BY_TABLE, RecordType, fields, record_type
@@ -211,7 +212,7 @@ def _frame(labels: Mapping[str, Sequence[Any]], sizes: Sequence[int]) -> pd.Data
     frame: dict[str, Any] = {}
     for name in ("Namespace", "Job", "Group"):
         names = [text(value) if isinstance(value, bytes) else None for value in labels.get(name, unknown)]
-        frame[name] = pd.array(names, dtype="str")
+        frame[name] = pd.array(names, dtype=STR)
     frame["Version"] = pd.array(list(map(number_field, labels.get("Version", unknown))), dtype="Int64")
     frame["Count"] = pd.array([1] * len(sizes), dtype="Int64")
     frame["Bytes"] = pd.array(sizes, dtype="Int64")

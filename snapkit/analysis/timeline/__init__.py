@@ -29,6 +29,7 @@ from snapkit.errors import SnapshotError
 from snapkit.files import publish, refuse_existing, temporary_name
 from snapkit.parameters import normalize_arguments
 from snapkit.progress import with_progress
+from snapkit.report.dataframe import STR
 from snapkit.report.frames import KEY_TEXT, own_frame
 from snapkit.report.spreadsheets import sanitize_table
 from snapkit.report.text import printable_json
@@ -111,15 +112,15 @@ def _date(events: Sequence[Event], clock: Clock, max_messages: int | None) -> pd
             "Time": times(timestamps),
             "TimeEarliest": times(np.where(exact, timestamps, earliest)),
             "TimeLatest": times(np.where(exact, timestamps, latest)),
-            "Kind": pd.array([event.kind for event in events], dtype="str"),
-            "Table": pd.array([event.table for event in events], dtype="str"),
+            "Kind": pd.array([event.kind for event in events], dtype=STR),
+            "Table": pd.array([event.table for event in events], dtype=STR),
             "Key": pd.Series([event.key for event in events], dtype="object"),
-            "Namespace": pd.array([event.namespace for event in events], dtype="str"),
-            "Job": pd.array([event.job for event in events], dtype="str"),
-            "Node": pd.array([event.node for event in events], dtype="str"),
-            "Message": pd.array(messages, dtype="str"),
+            "Namespace": pd.array([event.namespace for event in events], dtype=STR),
+            "Job": pd.array([event.job for event in events], dtype=STR),
+            "Node": pd.array([event.node for event in events], dtype=STR),
+            "Message": pd.array(messages, dtype=STR),
             "Index": pd.array([index or None for index in indexes.tolist()], dtype="UInt64"),
-            "Token": pd.array([event.token for event in events], dtype="str"),
+            "Token": pd.array([event.token for event in events], dtype=STR),
         }
     )
     return own_frame(frame.iloc[order].reset_index(drop=True))

@@ -17,6 +17,7 @@ from snapkit.fleet.check import check
 from snapkit.fleet.gaps import MAX_TIMES, MIN_GAP, RECENT_INTERVALS, parse_interval
 from snapkit.fleet.protection import Decision, decide
 from snapkit.fleet.retention import Keep, parse_rule, reasons
+from snapkit.report.dataframe import STR
 from snapkit.report.frames import TIME, typed_frame
 from snapkit.version import __version__
 
@@ -231,7 +232,7 @@ def prune(catalog: Catalog, keep: str | Keep, now: datetime | None = None) -> pd
     ]
     if result.pruned:
         catalog.refresh()
-    return decided.assign(Removed=removed, Error=pd.array(errors, dtype="str"))
+    return decided.assign(Removed=removed, Error=pd.array(errors, dtype=STR))
 
 
 def _decided(backups: Sequence[Backup], decisions: Iterable[Decision]) -> pd.DataFrame:
