@@ -25,7 +25,8 @@ def check_arguments(options: Callable[..., Any]) -> Callable[[F], F]:
         own = [one.name for one in inspect.signature(function).parameters.values() if one.kind is not one.VAR_KEYWORD]
         forwarded = options.__annotations__ if is_typeddict(options) else inspect.signature(options).parameters
         known = list(dict.fromkeys([*own, *forwarded]))
-        annotations = {name: one.__forward_arg__ for name, one in forwarded.items()} if is_typeddict(options) else {}
+        typed = options.__annotations__ if is_typeddict(options) else {}
+        annotations = {name: annotation.__forward_arg__ for name, annotation in typed.items()}
         normalized = normalize_arguments(function, annotations)
 
         @wraps(function)

@@ -17,7 +17,7 @@ from snapkit.errors import SnapshotError
 F = TypeVar("F", bound=Callable[..., Any])
 
 _FLAGS = {"": False, "0": False, "false": False, "no": False, "1": True, "true": True, "yes": True}
-_PATH_TYPES = re.compile(r"\b(PathLike|Path|Source|Identity)\b")
+_PATH_TYPES = re.compile(r"\b(PathLike|Path|Source)\b")
 
 
 def as_flag(name: str, value: object) -> bool:
@@ -38,6 +38,14 @@ def as_number(name: str, value: object) -> float:
     raise SnapshotError(f"The parameter {name} is {value!r:.40}.", "", "Set it to a number, 0 or more.")
 
 
+def as_count(name: str, value: object) -> int:
+    """Return a parameter that is a whole number, 1 or more."""
+    with suppress(ValueError):
+        if (number := float(str(value))) >= 1 and number.is_integer():
+            return int(number)
+    raise SnapshotError(f"The parameter {name} is {value!r:.40}.", "", "Set it to a whole number, 1 or more.")
+
+
 def as_text(value: object) -> str:
     """Return a parameter as a string without surrounding spaces. None gives ""."""
     return "" if value is None else str(value).strip()
@@ -50,16 +58,42 @@ def as_list(value: object) -> list[str]:
     return re.findall(r"[^,\s]+", as_text(value))
 
 
-def expand_home(location: str | os.PathLike[str]) -> str:
-    """Return a path, pattern or URL with a leading `~` expanded, unless a file has this very name."""
-    text = os.fspath(location)
-    if not text.startswith("~") or os.path.lexists(text):
-        return text
-    return os.path.expanduser(text)  # noqa: PTH111 - Path would raise for an unknown user
+def as_target(name: str, value: object) -> str | None:
+    """Return a parameter for which None selects the sample. An empty string, from an unset variable, is an error."""
+    if value is not None and not as_text(value):
+        raise SnapshotError(f"The parameter {name} is empty.", "", "Set it, or use None for the sample.")
+    return as_text(value) or None
 
 
-def as_path(path: str | os.PathLike[str]) -> Path:
-    """Return a local path with a leading `~` expanded."""
+def is_number_of(given: object, short_id: str) -> bool:
+    """Whether a parameter is the number into which papermill or YAML turns a short ID.
+
+    papermill passes `01234567` as 1234567 (from YAML as an octal number), and `1234e012` as a float.
+    """
+    if isinstance(given, bool) or not isinstance(given, int | float):
+        return False
+    conversions: list[Callable[[str], float]] = [float]
+    if short_id.startswith("0"):
+        conversions += [partial(int, base=8), partial(int, base=0)]
+    for convert in conversions:
+        with suppress(ValueError):
+            if convert(short_id) == given:
+                return True
+    return False
+
+
+def expand_home(location: str | os.PathLike[str] | int) -> str:
+    """Return a path, pattern or URL with `~` expanded and without surrounding spaces, unless a file has this very name.
+
+    papermill turns a name such as `20261109` into a number.
+    """
+    text = str(location) if isinstance(location, int) else os.fspath(location)
+    expanded = os.path.expanduser(text.strip())  # noqa: PTH111 - Path would raise for an unknown user
+    return text if expanded == text or os.path.lexists(text) else expanded
+
+
+def as_path(path: str | os.PathLike[str] | int) -> Path:
+    """Return a local path, as `expand_home()` reads it."""
     return Path(expand_home(path))
 
 
@@ -110,7 +144,7 @@ def _flag_or_other(name: str, annotation: str, value: object) -> object:
 
 
 def _with_home(value: object) -> object:
-    if isinstance(value, str):
+    if isinstance(value, str | int) and not isinstance(value, bool):
         return expand_home(value)
     if isinstance(value, Path):
         return as_path(value)

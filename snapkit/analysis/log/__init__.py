@@ -19,8 +19,8 @@ from snapkit.analysis.log.versions import DELETIONS, REJECTED, ObjectVersions, O
 from snapkit.analysis.records.changed_fields import describe_changes, noun
 from snapkit.analysis.records.one_cluster import require_one_cluster
 from snapkit.archive import Source, copies
-from snapkit.errors import NotInSnapshotError, SnapshotError, SourceError
-from snapkit.parameters import normalize_arguments
+from snapkit.errors import AmbiguousError, NotInSnapshotError, SnapshotError, SourceError, suggest
+from snapkit.parameters import as_text, is_number_of, normalize_arguments
 from snapkit.progress import with_progress
 from snapkit.raftlog.continuity import continuity
 from snapkit.raftlog.entries import CONFIGURATION, Entries, Entry, read_entries
@@ -247,6 +247,22 @@ class Log:
         """The name of each ACL token in the log and its snapshots, by AccessorID."""
         return self._authors.names["acl_tokens"]
 
+    def find_accessor(self, accessor: str) -> str:
+        """Return the AccessorID of a token, given its name or at least the first four characters of this ID.
+
+        Raises:
+            NotInSnapshotError: Neither the log nor its snapshots have such a token.
+            AmbiguousError: Several tokens match.
+        """
+        names = dict(zip(self.writes["Accessor"], self.writes["Token"], strict=True)) | dict(self.tokens)
+        found = [id_ for id_, name in names.items() if id_ and _is_token(accessor, id_, name)]
+        if not found:
+            advice = suggest(as_text(accessor), sorted(filter(None, set(names.values()))))
+            raise NotInSnapshotError("The log has no token with this name or AccessorID.", "accessor", advice)
+        if len(found) > 1:
+            raise AmbiguousError(f"{len(found)} tokens match.", "accessor", suggest("", found))
+        return found[0]
+
     def records(self, table: str, index: int) -> dict[tuple[Any, ...], bytes]:
         """Return the objects of a table as they were right after an entry, by key.
 
@@ -435,8 +451,9 @@ def select(
         until: Only writes at this time or earlier.
     """
     if tokens:
-        prefixes = tuple(token for token in tokens if len(token) >= 4)
-        frame = frame[frame["Token"].isin([*tokens]) | frame["Accessor"].str.startswith(prefixes)]
+        authors = list(zip(frame["Accessor"], frame["Token"], strict=True))
+        chosen = {author for author in set(authors) if any(_is_token(token, *author) for token in tokens)}
+        frame = frame.loc[[author in chosen for author in authors]]
     if namespace is not None:
         frame = frame.loc[[each == namespace for each in namespaces(frame)]]
     if since is not None:
@@ -444,6 +461,13 @@ def select(
     if until is not None:
         frame = frame[frame["Time"] <= until]
     return frame
+
+
+def _is_token(given: object, accessor: str, name: str) -> bool:
+    """Whether a parameter is the name of a token, or at least the first four characters of its AccessorID."""
+    text = as_text(given)
+    is_prefix = len(text) >= 4 and accessor.lower().startswith(text.lower())
+    return name in (given, text) or is_prefix or is_number_of(given, accessor[:8])
 
 
 def namespaces(frame: pd.DataFrame) -> list[str | None]:
