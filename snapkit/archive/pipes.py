@@ -20,6 +20,9 @@ T = TypeVar("T")
 
 BUFFER = 256 << 10  # bytes of the write buffer
 EXIT_TIMEOUT = 1.0  # seconds to wait for an aborted thread, which may hang in a read
+#: Seconds between two checks for a signal. One that arrives just before a wait, or in another thread, does not end the
+#: wait. Without a timeout, that Ctrl-C would be lost.
+SIGNAL_INTERVAL = 0.1
 
 
 class _BackgroundCall(threading.Thread, Generic[T]):
@@ -39,7 +42,8 @@ class _BackgroundCall(threading.Thread, Generic[T]):
             self._error = error
 
     def result(self) -> T:
-        self.join()
+        while self.is_alive():
+            self.join(SIGNAL_INTERVAL)
         if self._error is not None:
             raise self._error
         return self._result
@@ -157,7 +161,13 @@ def prefetch(chunks: Iterator[bytes]) -> Iterator[Iterator[bytes]]:
 
 def _taken_from(queue: Queue[bytes | BaseException | None]) -> Iterator[bytes]:
     """Yield the chunks in a queue until None. Raise an exception that is in the queue."""
-    while (chunk := queue.get()) is not None:
+    while True:
+        try:
+            chunk = queue.get(timeout=SIGNAL_INTERVAL)
+        except Empty:
+            continue
+        if chunk is None:
+            return
         if isinstance(chunk, BaseException):
             raise chunk
         yield chunk

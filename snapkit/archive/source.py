@@ -16,7 +16,7 @@ from snapkit.archive.age import Identity
 from snapkit.archive.model import BLOCK, CHUNK, DEFAULT_LIMITS, Limits, Progress, Source
 from snapkit.archive.other_files import reject_other_nomad_file
 from snapkit.archive.spool import Spool
-from snapkit.archive.storage import NamedStream, describe, open_remote
+from snapkit.archive.storage import NamedStream, describe, open_remote, read_interruptibly
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.files import read_errors
 
@@ -121,7 +121,7 @@ class PeekedStream:
         if self._unread:
             chunk, self._unread = self._unread[:size], self._unread[size:]
         else:
-            chunk = self._stream.read(size)
+            chunk = read_interruptibly(self._stream, size)
         self._done += len(chunk)
         if self._progress is not None and chunk:
             self._progress(self._done, self._size)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import hashlib
+import io
 import os
 import re
 import shutil
@@ -81,6 +82,16 @@ def file_system(address: str, options: Mapping[str, Any] = _NO_OPTIONS) -> tuple
     return system, path
 
 
+def read_interruptibly(stream: IO[bytes], size: int) -> bytes:
+    """Read from a stream. For a pipe, Python's own `read()` would wait for more bytes without handling a Ctrl-C."""
+    if type(stream) is not io.BufferedReader or size < 0 or stream.seekable():
+        return stream.read(size)
+    data = bytearray()
+    while len(data) < size and (chunk := stream.read1(size - len(data))):
+        data += chunk
+    return bytes(data)
+
+
 class NamedStream:
     """A stream with a name for messages."""
 
@@ -89,7 +100,7 @@ class NamedStream:
         self._stream = stream
 
     def read(self, size: int = -1) -> bytes:
-        return self._stream.read(size)
+        return read_interruptibly(self._stream, size)
 
     @property
     def stream(self) -> IO[bytes]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import signal
 import sys
 import threading
 from collections.abc import Callable, Iterator
@@ -13,7 +14,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from snapkit.archive.pipes import Consumer, WriterAbortedError, stream_from
+from snapkit.archive.pipes import Consumer, WriterAbortedError, prefetch, stream_from
 
 LONG = os.urandom(1 << 20)  # larger than a pipe and its buffers
 
@@ -127,3 +128,30 @@ def test_errors_of_the_reader_are_raised_unchanged() -> None:
 
     with pytest.raises(ZeroDivisionError):
         read(lambda: 1 // 0)
+
+
+def test_a_signal_that_another_thread_receives_ends_the_wait_for_a_chunk():
+    is_over = threading.Event()
+    waits = []
+    is_reading = False
+
+    def stalled():
+        while sys._current_frames()[threading.main_thread().ident].f_code.co_name != "wait" or not is_reading:
+            is_over.wait(0.01)
+        signal.pthread_kill(threading.get_ident(), signal.SIGUSR1)
+        waits.append(is_over.wait(10))
+        yield b""
+
+    previous = signal.signal(signal.SIGUSR1, signal.default_int_handler)
+    try:
+        with prefetch(stalled()) as chunks:
+            is_reading = True
+            with pytest.raises(KeyboardInterrupt):
+                next(chunks)
+        assert waits == [], "the wait ended only with the next chunk"
+    finally:
+        is_over.set()
+        signal.signal(signal.SIGUSR1, previous)
+        for thread in threading.enumerate():
+            if thread.name == "snapkit-prefetch":
+                thread.join()

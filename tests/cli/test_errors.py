@@ -15,6 +15,7 @@ from typing import Any
 import pytest
 
 from tests import forge
+from tests.ports import free_port
 
 from ..conftest import path_of
 from . import command, environment, failed, fine, run, spawn
@@ -290,7 +291,7 @@ def test_a_pipe_to_head_works(tmp_path: Path) -> None:
 # -- Ctrl-C
 
 
-@pytest.mark.parametrize("subcommand", [["inspect"], ["show"], ["export", "DEST"]], ids=" ".join)
+@pytest.mark.parametrize("subcommand", [["inspect"], ["show"], ["export", "DEST"], ["restore", "--plan"]], ids=" ".join)
 def test_ctrl_c_ends_a_command_that_waits_for_input(subcommand: list[str], tmp_path: Path) -> None:
     folders = [tmp_path / "tmp", tmp_path / "out"]
     for folder in folders:
@@ -302,7 +303,7 @@ def test_ctrl_c_ends_a_command_that_waits_for_input(subcommand: list[str], tmp_p
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
-        env=environment(TMPDIR=folders[0]),
+        env=environment(TMPDIR=folders[0], NOMAD_ADDR=f"http://127.0.0.1:{free_port()}"),
         cwd=folders[1],
     )
     assert process.stdin
