@@ -61,7 +61,7 @@ MANAGEMENT_TITLE = "Management rights"  # scripts select the part by this title.
 @dataclass(frozen=True, slots=True)
 class OverviewRow:
     state: str  # such as `failed`. For a job, the legacy state from `LEGACY_STATES`
-    cells: tuple[str, ...]  # the other cells
+    cells: tuple[str, ...]  # the other cells. Programs rely on their positions, so a new one goes at the end
     link: tuple[str, ...] = ()  # the table and key of the object that the first cell names. Empty: none
     health: str = ""  # the state of a job as in `snapkit.health()`. Empty: it is not a job
 
@@ -87,6 +87,13 @@ class OverviewPart:
     def heading(self) -> str:
         """The title for display."""
         return "Management access" if self.title == MANAGEMENT_TITLE else self.title
+
+    def to_json(self) -> dict[str, Any]:
+        """Return JSON-serializable data. In each row, `fields` has the values by column name."""
+        document = asdict(self)
+        for row, data in zip(self.rows, document["rows"], strict=True):
+            data["fields"] = dict(zip(self.columns, (row.word, *row.cells), strict=True))
+        return document
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,7 +146,7 @@ class Overview:
             "source": self.source,
             "created": self.created and self.created.isoformat(),
             "facts": dict(self.facts),
-            "parts": [asdict(part) for part in self.parts],
+            "parts": [part.to_json() for part in self.parts],
         }
 
     def _facts(self, now: datetime | None) -> Iterator[tuple[str, str]]:

@@ -170,3 +170,10 @@ def test_critical_facts_come_first() -> None:
     assert overview(snapkit.open(path_of("v2.0.5/monday"))).alerts == ()
     larger = overview(snapkit.open(path_of("larger/larger")))
     assert larger.alerts == ("1 node down or disconnected: app-3.", "1 job failed: data/import-stock.")
+
+
+def test_the_json_has_named_fields(opened):
+    jobs, nodes, _, managers = overview(opened("v2.0.5/thursday")).to_json()["parts"]
+    assert jobs["rows"][0]["fields"].items() >= {"Health": "degraded", "Job": "payments/payments"}.items()
+    assert nodes["rows"][1]["fields"].items() >= {"Node": "client0", "Allocations": "7 running"}.items()
+    assert managers["rows"][0]["fields"]["Who"] == "Bootstrap Token"
