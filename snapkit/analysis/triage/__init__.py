@@ -22,7 +22,6 @@ from snapkit.analysis.records.changed_fields import content_of, split_path
 from snapkit.analysis.triage.action_texts import MAX_NAMES, ActionTexts
 from snapkit.analysis.triage.context import ClusterActions
 from snapkit.analysis.triage.findings import Triage, TriageFinding
-from snapkit.analysis.triage.python_steps import python_step
 from snapkit.analysis.triage.rule_files import FactFinder, Facts, Rule, load_rules
 from snapkit.analysis.triage.scoring import (
     POINTS,
@@ -39,6 +38,7 @@ from snapkit.compat.rule_ids import with_old_ids
 from snapkit.errors import SnapshotError
 from snapkit.parameters import normalize_arguments
 from snapkit.progress import phase
+from snapkit.remedies import REMEDIES
 from snapkit.report.findings import Severity
 from snapkit.report.text import key_text, listed
 from snapkit.schema.codec import pack
@@ -239,7 +239,7 @@ def _next_step(rule: Rule, action: Action, snapshots: Sequence[Snapshot], log: L
     with_version = [each for each, record in zip(with_object, records, strict=True) if record in same]
     command = rule.next
     if log is not None and action.key and not with_version:
-        command = f"snapkit history {{table}}/{{key}} {'{files} ' if with_object else ''}--log {{log}}"
+        command = REMEDIES["history_with_log" if with_object else "history_in_log"]["command"]
     sources = [snapshot.meta.source for snapshot in snapshots]
     values = {
         "first": sources[0],
@@ -254,12 +254,31 @@ def _next_step(rule: Rule, action: Action, snapshots: Sequence[Snapshot], log: L
     files = sources
     if len(sources) > MAX_FILES:  # only those around the action
         files = [each.meta.source for each in snapshots if each.meta.index in action.between] or sources[-1:]
-    code = python_step(command, values, files, action.key)
+    code = _in_python(command, values, files, action.key)
     if any(str(part).startswith("-") for part in action.key):  # it would be parsed as an option
         return "", code
     quoted = {name: shlex.quote(value) for name, value in values.items()}
     quoted["files"] = _files(sources)
     return re.sub(r"{(\w+)}", lambda match: quoted[match[1]], command), code
+
+
+def _in_python(command: str, values: Mapping[str, str], files: Sequence[str], key: Sequence[object]) -> str:
+    """Return the Python spelling of the remedy that has this command. Empty for a command of a user's own.
+
+    Each value becomes a literal, so it can't become code.
+    """
+    general = command.replace(values["table"], "{table}")  # A user's rule may name its table.
+    remedies = [each for each in REMEDIES.values() if each["command"] in (command, general)]
+    if not remedies:
+        return ""
+    literals = {name: repr(value) for name, value in values.items()}
+    literals["object"] = repr(f"{values['table']}/{values['key']}")
+    literals["namespace"] = repr(next(iter(key), ""))
+    literals["key_parts"] = ", ".join(map(repr, key))
+    literals["files"] = ", ".join(map(repr, files))
+    literals["before"] = repr(files[0])
+    literals["after"] = repr(files[-1])
+    return remedies[0].get("python", "").format(**literals)
 
 
 def _files(sources: Sequence[str]) -> str:

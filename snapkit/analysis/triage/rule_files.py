@@ -29,6 +29,7 @@ from snapkit.compat import rule_words
 from snapkit.errors import SnapshotError
 from snapkit.files import open_regular
 from snapkit.parameters import as_path
+from snapkit.remedies import REMEDIES
 from snapkit.report.findings import SEVERITIES, Severity
 from snapkit.report.text import key_text
 from snapkit.snapshot.conditions import Condition, parse_condition
@@ -228,7 +229,11 @@ def _condition(text: str) -> Condition:
 
 
 def _valid_command(command: str) -> str:
-    """Return the `next` command of a rule. Raise ValueError if it has an unknown placeholder."""
+    """Return the `next` command of a rule, which may name a remedy. Raise ValueError for an unknown placeholder."""
+    if named := re.fullmatch(r"{(\w+)}", command):
+        spellings = REMEDIES.get(named[1], {})
+        if "python" in spellings:
+            command = spellings["command"]
     if unknown := set(re.findall(r"{(\w+)}", command)) - PLACEHOLDERS:
         raise ValueError(f"unknown placeholder {{{min(unknown)}}}")
     return command

@@ -6,7 +6,7 @@ import re
 import pytest
 
 import snapkit
-from snapkit.analysis.triage.python_steps import python_step
+from snapkit.analysis.triage import _in_python
 from snapkit.analysis.triage.rule_files import load_rules
 
 from ...conftest import DATA
@@ -41,11 +41,17 @@ def test_every_rule_has_a_step_in_python_in_which_names_stay_text():
     hostile = "x'\"); import os  # {files}\n"
     values = dict.fromkeys(("first", "last", "file", "table", "key", "name", "token", "log"), hostile)
     for rule in load_rules():
-        code = python_step(rule.next, values, [hostile, hostile], (hostile, hostile))
+        code = _in_python(rule.next, values, [hostile, hostile], (hostile, hostile))
         assert code.startswith(("snapkit.", "events = snapkit.")), rule.id
         assert not [node for node in ast.walk(ast.parse(code)) if isinstance(node, ast.Import)]
 
 
 @pytest.mark.parametrize("command", ["", "nomad job status {name}", "snapkit show 'unclosed", "snapkit sizes {file}"])
 def test_another_command_has_no_step_in_python(command):
-    assert python_step(command, {"name": "web", "file": "a.snap"}, ["a.snap"], ("shop", "web")) == ""
+    assert _in_python(command, {"name": "web", "file": "a.snap", "table": "jobs"}, ["a.snap"], ("shop", "web")) == ""
+
+
+def test_a_users_rule_with_the_command_of_a_remedy_has_its_step_in_python():
+    values = {"file": "a.snap", "table": "jobs", "key": "shop/web"}
+    code = _in_python("snapkit show {file} jobs {key}", values, ["a.snap"], ("shop", "web"))
+    assert code == "snapkit.open('a.snap').get('jobs', 'shop', 'web')"
