@@ -289,7 +289,6 @@ def _require_confirmation(client: Client, typed: str) -> None:
 
 def _show(recovery: Recovery, json_: bool, reveal: bool) -> None:
     """Print a line for each object, the fields that change in live ones, and the items of variables."""
-    from snapkit.analysis.diff.result import field_lines
     from snapkit.snapshot.export import records
 
     steps, fields, tokens = recovery.steps, recovery.fields, recovery.tokens(reveal=reveal)
@@ -298,7 +297,7 @@ def _show(recovery: Recovery, json_: bool, reveal: bool) -> None:
         frames = {"Steps": steps, "Fields": fields, "Tokens": tokens.reset_index()}
         print_json(summary | {name: list(records(frame)) for name, frame in frames.items()})
         return
-    for step in steps.to_dict("records"):
+    for step, planned in zip(steps.to_dict("records"), recovery._steps, strict=True):
         if step["Action"] == "same" and len(steps) > MAX_LISTED:
             continue
         symbol, description = ACTIONS[step["Action"]]
@@ -307,11 +306,8 @@ def _show(recovery: Recovery, json_: bool, reveal: bool) -> None:
             line += f" ({step['Note']})"
         echo(line)
         if not step["Result"] and (step["Action"] in ("update", "keep") or step["Table"] == "variables"):
-            changes = fields[(fields["Table"] == step["Table"]) & (fields["Target"] == step["Target"])]
-            for path, live, written in zip(changes["Path"], changes["Live"], changes["Written"], strict=True):
-                kind = "added" if live is None else "changed"
-                change = {"Path": path, "Change": kind, "Before": live, "After": written, "Diff": ""}
-                echo(*field_lines(change))
+            for change in recovery._changes(planned):
+                echo(f"    {change}")
     same = int((steps["Action"] == "same").sum())
     if same and len(steps) > MAX_LISTED:
         echo(f"{counted(same, 'more object')} unchanged")

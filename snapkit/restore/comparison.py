@@ -6,6 +6,9 @@ import json
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from snapkit.analysis.diff.result import short_value
+from snapkit.analysis.records.changed_fields import describe_change
+from snapkit.analysis.records.field_diff import FieldChange
 from snapkit.analysis.records.field_diff import differences as field_differences
 from snapkit.errors import RecordError
 from snapkit.restore.api_objects import REDACTED, ApiObject, Object, as_record, job_body
@@ -24,13 +27,29 @@ def differences(obj: ApiObject, live: Object | None, mask: Mask) -> Iterator[tup
         values = to_json(as_record(obj.body, kind.type), kind.type, mask)
         yield from ((name, None, value) for name, value in values.items() if value and obj.body.get(name))
         return
+    for change in _field_changes(obj, live):
+        yield change.path, *change.values(mask)
+
+
+def described_differences(obj: ApiObject, live: Object | None, mask: Mask) -> list[str]:
+    """Return what a recovery would change in a live object, as `diff` shows it: `front Count 2 → 3`."""
+    if obj.table == "variables":
+        items = differences(obj, live, mask)
+        return [f"{path} {short_value(was or 'none')} → {short_value(now or 'none')}" for path, was, now in items]
+    if live is None:
+        return []
+    return [describe_change(change, mask) for change in _field_changes(obj, live)]
+
+
+def _field_changes(obj: ApiObject, live: Object) -> Iterator[FieldChange]:
+    kind = BY_TABLE[obj.table]
     bodies = [{name: live.get(name) for name in (*kind.settable, *obj.body)}, obj.body]
     if obj.table == "jobs":
         bodies = [_complete_job(obj, body) for body in (job_body(live), obj.body)]
     before, after = (pack(as_record(body, kind.type)) for body in bodies)
     for change in field_differences(before, after, kind.type):
         if change.values(None)[0] != REDACTED:  # the server redacts this secret, so it can't be compared
-            yield change.path, *change.values(mask)
+            yield change
 
 
 def _different_items(live: Mapping[str, str], saved: Mapping[str, str], mask: Mask) -> Iterator[tuple[str, Any, Any]]:

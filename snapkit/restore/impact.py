@@ -8,16 +8,18 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from functools import cache
 from typing import Any, Literal, TypeAlias
 
 from snapkit.analysis.diff.compare import compare
+from snapkit.analysis.records.changed_fields import changes_of, describe_change
+from snapkit.analysis.records.field_diff import differences
 from snapkit.client.result import last_writes
 from snapkit.progress import phase
 from snapkit.schema.codec import Buffer, pick
-from snapkit.schema.types import TYPES
+from snapkit.schema.types import BY_TABLE, TYPES
 from snapkit.snapshot import Snapshot
 
 ChangeKind: TypeAlias = Literal["comes back", "goes away", "changes"]
@@ -40,7 +42,7 @@ class Effect:
     name: str  # if the key is an ID
     live: int | None  # the index of the last write to the live object, if it is known
     what: str  # the fields that change, in the form that the plan ID hashes
-    #: The same for display, with short values: `TaskGroups["web"].Count 2 → 4`. Plans of earlier versions lack it.
+    #: The same for display, as `diff` shows it: `web Count 2 → 4`. Plans of earlier versions lack it.
     values: str = field(default="", compare=False)
 
     @property
@@ -67,24 +69,48 @@ class Effect:
 def effects(live: Snapshot, backup: Snapshot) -> list[Effect]:
     """Return the effects of restoring a backup into a cluster with the state `live`."""
     changes = compare(live, backup, tables=MANAGED)
-    fields: defaultdict[tuple[str, Any], list[tuple[str, str]]] = defaultdict(list)  # `_describe_change()`, by object
+    paths: defaultdict[tuple[str, Any], list[tuple[str, str]]] = defaultdict(
+        list
+    )  # by object: path, and text in the ID
     row: Any
     for row in changes.fields.itertuples():
         if row.Path == "Hash" or (row.Table in _RUNTIME and _RUNTIME[row.Table].match(row.Path)):
             continue  # servers compute hashes from the other fields
-        fields[row.Table, row.Key].append(_describe_change(row.Path, row.Before, row.After))
+        paths[row.Table, row.Key].append((row.Path, _text_in_plan_id(row.Path, row.Before, row.After)))
     jobs = live.records("jobs"), backup.records("jobs")
     write_indexes = cache(lambda table: last_writes(live, table, LAST_WRITE.get(table, "ModifyIndex")))
     result = []
     for row in changes.objects.itertuples():
-        changed = fields[row.Table, row.Key]
+        changed = paths[row.Table, row.Key]
         is_child = row.Table == "jobs" and any(_has_parent(side[row.Key]) for side in jobs if row.Key in side)
         if is_child or (row.Change == "changed" and not changed):
             continue
-        happens, index = CHANGE_KINDS[row.Change], write_indexes(row.Table).get(row.Key)
-        what, values = "; ".join(what for what, _ in changed), "; ".join(values for _, values in changed)
-        result.append(Effect(row.Table, tuple(map(str, row.Key)), happens, row.Name, index, what, values))
+        values = ""
+        if row.Change == "changed":
+            values = _described(row.Table, row.Key, live, backup, dict(changed))
+        effect = Effect(
+            table=row.Table,
+            key=tuple(map(str, row.Key)),
+            happens=CHANGE_KINDS[row.Change],
+            name=row.Name,
+            live=write_indexes(row.Table).get(row.Key),
+            what="; ".join(text for _, text in changed),
+            values=values,
+        )
+        result.append(effect)
     return result
+
+
+def _described(table: str, key: Any, live: Snapshot, backup: Snapshot, paths: Collection[str]) -> str:
+    """Return the changes of an object as `diff` shows them. If it shows none, those of `paths` other than stamps."""
+    before = bytes(live.records(table)[key])
+    after = bytes(backup.records(table)[key])
+    changes = changes_of(table, before, after)
+    if not changes:
+        stored = differences(before, after, BY_TABLE[table].type)
+        changes = [each for each in stored if each.path in paths and not each.path.endswith(("Index", "Time"))]
+    texts = dict.fromkeys(describe_change(change, live.mask) for change in changes)
+    return ", ".join(texts) or "only the time of the last write"
 
 
 #: Fields that servers and clients set. They change without a restore, too.
@@ -111,18 +137,13 @@ _FIELDS_IN_PLAN_ID = (
     "ClusterID",
     "Enabled",
 )
-_SHORT_VALUE = re.compile(r"(?!masked:)[^\s{\[]{1,40}")  # one short word, and not a secret or a list
 
 
-def _describe_change(path: str, before: Any, after: Any) -> tuple[str, str]:
-    """Return a changed field for `Effect.what` and `.values`: `Priority 50 becomes 60` and `Priority 50 → 60`."""
-    what = values = path
+def _text_in_plan_id(path: str, before: Any, after: Any) -> str:
+    """Return a changed field for `Effect.what`, such as `Priority 50 becomes 60`. Stored plans depend on this text."""
     if path in _FIELDS_IN_PLAN_ID and all(value is None or isinstance(value, str | int) for value in (before, after)):
-        what = f"{path} {before} becomes {after}"
-    old, new = ("none" if value is None else str(value) for value in (before, after))
-    if not path.endswith(("Index", "Time")) and _SHORT_VALUE.fullmatch(old) and _SHORT_VALUE.fullmatch(new):
-        values = f"{path} {old} → {new}"
-    return what, values
+        return f"{path} {before} becomes {after}"
+    return path
 
 
 def _has_parent(job: Buffer) -> bool:

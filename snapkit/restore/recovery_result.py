@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -19,6 +18,7 @@ from snapkit.report.frames import typed_frame
 from snapkit.report.html import plain, render
 from snapkit.report.text import counted, listed
 from snapkit.restore.api_objects import ApiObject, Object
+from snapkit.restore.comparison import described_differences
 from snapkit.schema.codec import Mask
 
 MAX_ROWS = 30  # objects, and fields of each, shown in a notebook
@@ -180,8 +180,14 @@ class Recovery:
             notes.append("`nomad acl token info ID` shows the secret of a new token")
         return joined(*notes)
 
+    def _changes(self, step: Step) -> list[str]:
+        """Return the differences of a step as lines of text."""
+        if not step.fields:
+            return []
+        return described_differences(step.obj, step.live, self._mask)
+
     def _repr_html_(self) -> str:
-        return render("recovery.html", recovery=self, steps=self._steps, difference=_difference, most=MAX_ROWS)
+        return render("recovery.html", recovery=self, steps=self._steps, changes_of=self._changes, most=MAX_ROWS)
 
 
 def _name(step: Step) -> str:
@@ -190,16 +196,6 @@ def _name(step: Step) -> str:
 
 def _names(steps: Sequence[Step]) -> str:
     return listed([_name(step) for step in steps], most=5)
-
-
-def _difference(path: str, live: Any, written: Any) -> str:
-    """Return a difference as one line for a notebook."""
-    texts = []
-    for value in (live, written):
-        if not isinstance(value, str):
-            value = json.dumps(value, ensure_ascii=False)
-        texts.append(plain(value)[:200])
-    return f"{path}: {' → '.join(texts)}"
 
 
 def joined(*notes: str) -> str:

@@ -135,7 +135,7 @@ def test_diff_can_select_tables_and_include_routine_updates() -> None:
 def test_secrets_are_masked_by_default() -> None:
     monday = path_of("v2.0.5/monday")
     assert "shop/web:1." not in differs("--all", monday, TUESDAY) + differs("--json", monday, TUESDAY)
-    assert "Env.IMAGE: shop/web:1.4.2 -> shop/web:1.5.0" in differs("--all", "--reveal", monday, TUESDAY)
+    assert "Env.IMAGE: shop/web:1.4.2 → shop/web:1.5.0" in differs("--all", "--reveal", monday, TUESDAY)
     assert "shop/web:1." not in differs(monday, TUESDAY)
     assert "Env.IMAGE shop/web:1.4.2 → shop/web:1.5.0" in " ".join(differs("--reveal", monday, TUESDAY).split())
 

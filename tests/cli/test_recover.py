@@ -57,7 +57,7 @@ def test_a_dry_run_exits_with_1_if_a_live_object_differs(friday: ServedCluster) 
     ran = run("recover", "--dry-run", THURSDAY, "jobs", "shop", "web")
     assert (ran.status, ran.err) == (1, "")
     assert "! jobs shop/web: differs. Add --overwrite to replace it" in ran.out
-    assert 'TaskGroups["front"].Count: 2 -> 4' in ran.out
+    assert "front Count 2 → 4" in ran.out
     said = failed(run("recover", "--confirm", friday.address, THURSDAY, "jobs", "shop", "web"))
     assert "The live object differs in" in said
     assert "replace it with --overwrite" in said
@@ -101,7 +101,7 @@ def test_a_terminal_shows_the_plan_and_asks_for_confirmation(friday: ServedClust
     out, err = process.communicate(timeout=60)
     os.close(ours)
     assert process.returncode == status, err
-    assert "Type the cluster's address to write this" in err
+    assert "Type the cluster's address or ID to write this" in err
     assert "masked:" in out
     assert ("payments" in jobs(friday)) == (status == 0)
 

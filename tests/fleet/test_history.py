@@ -159,7 +159,7 @@ def test_a_history_has_a_text_and_an_html_representation(week: Catalog) -> None:
     found = week.history("jobs", "shop", "web")
     assert repr(found) == "<History of jobs shop/web: 3 states>"
     text = found.to_text()
-    assert 'TaskGroups["front"].Count: 3 -> 4' in text
+    assert 'TaskGroups["front"].Count: 3 → 4' in text
     page = html.unescape(found._repr_html_())
     assert re.search(r'"front"].Count: <span style="color:[^>]+>3</span> → <span style="color:[^>]+>4<', page)
     assert f"restore it from {WEEK[-1]}" in text

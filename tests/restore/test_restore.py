@@ -123,8 +123,7 @@ def test_preflight_lists_what_a_restore_brings_back() -> None:
     assert report.target == "2.0.5"
     assert found(report, "preflight.jobs") == [
         "table jobs, shop/web: The restore reverts it. Fields: "
-        'TaskGroups["front"].Count 2 → 4; TaskGroups["front"].Tasks["server"].Env.IMAGE; '
-        'TaskGroups["cache"].Count 1 → 5; Version 3 → 2; SubmitTime.',
+        "front Count 2 → 4, Env.IMAGE changed, cache Count 1 → 5.",
         "table jobs, payments/payments: It is only in the backup, so it will be restored.",
     ]
     assert found(report, "preflight.variables") == [

@@ -413,8 +413,8 @@ def field_lines(row: Mapping[str, Any]) -> Iterator[str]:
     lines = {
         "added": f"+ {path}: {after}",
         "removed": f"- {path}: {before}",
-        "changed": f"{path}: {before} -> {after}",
-        "moved": f"{path}: order {before} -> {after}",
+        "changed": f"{path}: {before} → {after}",
+        "moved": f"{path}: order {before} → {after}",
         "summary": f"{path}: {after}",
     }
     yield plain(f"    {lines[row['Change']]}")

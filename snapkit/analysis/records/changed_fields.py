@@ -152,7 +152,7 @@ def noun(table: str) -> str:
 
 def describe_changes(table: str, before: bytes, after: bytes, mask: Mask) -> str:
     """Return the differences between two versions of an object as one line: `image 1.4.2 → 1.5.0, Count 2 → 4`."""
-    parts = dict.fromkeys(_describe(change, mask) for change in changes_of(table, before, after))
+    parts = dict.fromkeys(describe_change(change, mask) for change in changes_of(table, before, after))
     return listed(list(parts), MAX_CHANGES)
 
 
@@ -165,7 +165,7 @@ def describe_programs(job: bytes) -> str:
     return listed(parts, MAX_PARTS)
 
 
-def _describe(change: FieldChange, mask: Mask) -> str:
+def describe_change(change: FieldChange, mask: Mask) -> str:
     """Return a change as `Count 2 → 4`, or as `Count changed` if its values are secret or long."""
     label = _label(change.path)
     values: Sequence[Any] = change.values(mask)
