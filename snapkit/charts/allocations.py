@@ -14,6 +14,7 @@ from snapkit.charts.chart import (
     PALE,
     QUIET,
     ROW,
+    STRONG,
     Chart,
     date_axis,
     empty_chart,
@@ -29,9 +30,10 @@ if TYPE_CHECKING:
 
 #: The colours of the newest versions of a job, the newest first. Older versions are grey.
 VERSIONS = ("#4c8bf5", "#5fc2b0", "#b79ae8", "#e3b95c")
-OLDER = "#b5b5b5"
+OLDER = "#999999"
 FAILED = ("failed", "lost")
 TERMINAL = (*FAILED, "complete")
+COLUMNS = ["Name", "NodeName", "Job.Version", "ClientStatus", "CreateTime", "End", "Restarts", "ExitCode"]
 
 
 def allocation_chart(snapshot: Source | Snapshot, job: str | None = None, *, most: int = 25) -> Chart:
@@ -59,13 +61,15 @@ def allocation_chart(snapshot: Source | Snapshot, job: str | None = None, *, mos
         elif len(allocs):
             key = _least_stable_job(allocs)
         else:
-            return empty_chart("Allocations over time", "The cluster has no allocations.")
+            return empty_chart(
+                "Allocations over time", "The cluster has no allocations.", allocs.reindex(columns=COLUMNS)
+            )
         events = opened.table("task_events")
         taken = opened.meta.created
     title = f"Allocations of {short('/'.join(key), 50)} over time"
     allocs = allocs[(allocs["Namespace"] == key[0]) & (allocs["JobID"] == key[1]) & allocs["CreateTime"].notna()]
     if allocs.empty:
-        return empty_chart(title, "The job has no allocations.")
+        return empty_chart(title, "The job has no allocations.", allocs.reindex(columns=COLUMNS))
     if len(allocs) > most:
         title += f": the {most} worst or newest of {len(allocs):,}"
     allocs = allocs.sort_values(["Failures", "CreateTime"], kind="stable").tail(most)
@@ -81,7 +85,7 @@ def allocation_chart(snapshot: Source | Snapshot, job: str | None = None, *, mos
         rows = restarts["AllocID"].map(allocs["Row"])
         if len(restarts):
             axes.plot(
-                _naive(restarts["Time"]), rows.to_numpy(), "|", color="black", markersize=9, label="recent restart"
+                _naive(restarts["Time"]), rows.to_numpy(), "|", color=STRONG, markersize=9, label="recent restart"
             )
         if len(failed):
             axes.plot(_naive(failed["End"]), failed["Row"].to_numpy(), "X", color=BAD, label="failed or lost")
@@ -94,7 +98,7 @@ def allocation_chart(snapshot: Source | Snapshot, job: str | None = None, *, mos
         date_axis(axes)
         axes.figure.legend(loc="outside lower left", ncols=8, handlelength=1.2, columnspacing=1.2)
 
-    return Chart(draw, ROW * len(allocs) + 1.15, title)
+    return Chart(draw, ROW * len(allocs) + 1.15, title, allocs[COLUMNS])
 
 
 def _allocations(snapshot: Snapshot) -> pd.DataFrame:

@@ -8,7 +8,9 @@ from typing import TYPE_CHECKING, NamedTuple
 import pandas as pd
 
 from snapkit.archive import Source
-from snapkit.charts.chart import BAD, FILL, INK, PALE, ROW, Chart, empty_chart, label_rows, require_rows, short
+from snapkit.charts.chart import BAD, FILL, INK, PALE, QUIET, ROW, Chart, empty_chart, label_rows, require_rows, short
+from snapkit.charts.node_groups import MAX_NODES, group_nodes
+from snapkit.report.dataframe import STR
 from snapkit.snapshot import Snapshot, enter_snapshot
 
 if TYPE_CHECKING:
@@ -16,70 +18,108 @@ if TYPE_CHECKING:
 
 TITLE = "Allocated and available CPU and memory, by node"
 FULL = 0.9  # the utilization at which a bar turns red
+MAX_GROUPS = 6  # rows for the other nodes of a large cluster
 PANEL = 2.05  # the distance between the bars of CPU and memory. A full bar is 1 long
 
 
 class Resource(NamedTuple):
     heading: str
     column: str  # the suffix of its column names in `node_resources`
-    unit: str
-    divisor: int  # from MHz or MB to `unit`
+    units: tuple[str, str]  # for a node, and for a large group
+    divisor: int  # from MHz or MB to the first unit, and from this to the second
 
 
-RESOURCES = (Resource("CPU", "CPU", "GHz", 1000), Resource("Memory", "MemoryMB", "GiB", 1024))
+RESOURCES = (Resource("CPU", "CPU", ("GHz", "THz"), 1000), Resource("Memory", "MemoryMB", ("GiB", "TiB"), 1024))
 
 
 def capacity_chart(snapshot: Source | Snapshot, *, most: int = 20) -> Chart:
     """Return a chart of each node's allocated CPU and memory, as a share of its capacity. The fullest is first.
 
+    A node that accepts no work, such as a draining one, is grey, and has its state in its label.
+
     Args:
         snapshot: Any source that `open()` accepts, or an open Snapshot (which stays open).
-        most: The maximum number of nodes to show individually. The rest are aggregated in one row.
+        most: The maximum number of nodes to show individually. The rest are summed, by pool or datacenter in a large
+            cluster.
     """
     require_rows(most)
     with ExitStack() as stack:
-        nodes = enter_snapshot(stack, snapshot).table("node_resources")
+        nodes = _nodes(enter_snapshot(stack, snapshot))
     is_down = nodes["Status"] == "down"  # a down node has no capacity
     title = f"{TITLE} (without {int(is_down.sum()):,} down)" if is_down.any() else TITLE
-    if is_down.all():
-        return empty_chart(title, "All nodes are down." if len(nodes) else "The cluster has no nodes.")
-    amounts = _amounts(nodes[~is_down])
-    if len(amounts) > most + 1:
-        others = amounts.iloc[most:].sum().to_frame(f"{len(amounts) - most:,} other nodes").T
-        amounts = pd.concat([amounts.iloc[:most], others])
+    rows = _rows(nodes[~is_down], most)
+    if rows.empty:
+        return empty_chart(title, "All nodes are down." if len(nodes) else "The cluster has no nodes.", rows)
 
     def draw(axes: Axes) -> None:
         for panel, resource in enumerate(RESOURCES):
-            _draw_bars(axes, amounts[resource.column], resource, panel * PANEL)
-        label_rows(axes, list(amounts.index))
+            _draw_bars(axes, rows, resource, panel * PANEL)
+        label_rows(axes, list(rows["Name"]))
         axes.set_xlim(0, 2 * PANEL)
         axes.xaxis.set_visible(False)
         axes.spines["bottom"].set_visible(False)
 
-    return Chart(draw, ROW * len(amounts) + 0.6, title)
+    return Chart(draw, ROW * len(rows) + 0.6, title, rows)
 
 
-def _amounts(nodes: pd.DataFrame) -> pd.DataFrame:
-    """Return the allocated and the total amount of each resource by the node's label, the fullest node first."""
-    columns, shares = {}, []
+def _nodes(snapshot: Snapshot) -> pd.DataFrame:
+    """Return `node_resources` with the label and the total amounts of each node, the fullest node first."""
+    nodes = snapshot.table("node_resources")
+    is_draining = snapshot.table("nodes", ["DrainStrategy"])["DrainStrategy"].notna().to_numpy()
+    states = nodes["Status"].fillna("unknown").replace("ready", "ineligible").mask(is_draining, "draining")
+    names = nodes["Name"].fillna(nodes["NodeID"]).fillna("")
+    labels = [
+        short(name) if is_schedulable else f"{short(name)} ({short(state)})"
+        for name, state, is_schedulable in zip(names, states, nodes["Schedulable"], strict=True)
+    ]
+    nodes = nodes.assign(Name=pd.array(labels, dtype=STR), Nodes=1)
+    shares = []
     for resource in RESOURCES:
-        allocated, free = (nodes[kind + resource.column].fillna(0).astype(float) for kind in ("Allocated", "Free"))
-        columns[resource.column, "allocated"], columns[resource.column, "total"] = allocated, allocated + free
-        shares.append((allocated / (allocated + free)).fillna(0))
-    names = nodes["Name"].fillna(nodes["NodeID"]).fillna("").map(short)
-    labels = names.where(nodes["Status"] == "ready", names + " (" + nodes["Status"].fillna("unknown").map(short) + ")")
+        allocated = nodes[f"Allocated{resource.column}"]
+        total = nodes[f"Total{resource.column}"] = allocated + nodes[f"Free{resource.column}"].fillna(0)
+        shares.append((allocated.astype(float) / total.astype(float)).fillna(0))
     fullest = pd.concat(shares, axis=1).max(axis=1)
-    order = pd.DataFrame({"share": -fullest, "name": names}).sort_values(["share", "name"])
-    return pd.DataFrame(columns).loc[order.index].set_axis(labels[order.index].tolist())
+    return nodes.assign(Share=fullest).sort_values(["Share", "Name"], ascending=[False, True])
 
 
-def _draw_bars(axes: Axes, amounts: pd.DataFrame | pd.Series[float], resource: Resource, left: float) -> None:
+def _rows(nodes: pd.DataFrame, most: int) -> pd.DataFrame:
+    """Return a row for each of the first nodes, and sums of the others. Those that accept no work have their own."""
+    summed = ["Nodes", *(kind + resource.column for resource in RESOURCES for kind in ("Allocated", "Total"))]
+    rows, others = [nodes.iloc[:most]], nodes.iloc[most:]
+    usable = others[others["Schedulable"]]
+    groups = {"other nodes": usable}
+    if len(nodes) > MAX_NODES and len(usable):
+        groups = {f"more in {name}": group for name, group in usable.groupby(group_nodes(usable, MAX_GROUPS))}
+    groups["more, not schedulable"] = others[~others["Schedulable"]]
+    for name, group in groups.items():
+        row = group.head(1)
+        if len(group) > 1:
+            row = row.assign(Name=f"{len(group):,} {name}", **{column: group[column].sum() for column in summed})
+        rows.append(row)
+    types = {"Name": STR, "Schedulable": "boolean", **dict.fromkeys(summed, "Int64")}
+    return pd.concat([row[list(types)].astype(types) for row in rows], ignore_index=True)
+
+
+def _draw_bars(axes: Axes, rows: pd.DataFrame, resource: Resource, left: float) -> None:
     axes.text(left, -0.65, resource.heading, va="bottom")
-    for row, (allocated, total) in enumerate(amounts.to_numpy() / resource.divisor):
+    amounts = rows[[f"Allocated{resource.column}", f"Total{resource.column}"]].to_numpy(float) / resource.divisor
+    for row, (allocated, total) in enumerate(amounts):
         share = allocated / total if total > 0 else 0
-        is_full = share >= FULL
-        axes.barh(row, 1, left=left, height=0.7, color=PALE)
-        axes.barh(row, min(max(share, 0), 1), left=left, height=0.7, color=BAD if is_full else FILL)
-        style = {"color": BAD if is_full else INK, "va": "center", "fontsize": 8}
+        bar, ink = (BAD, BAD) if share >= FULL else (FILL, INK)
+        if rows["Schedulable"][row]:
+            axes.barh(row, 1, left=left, height=0.7, color=PALE)
+        else:  # nothing is available
+            bar = ink = QUIET
+        axes.barh(row, min(max(share, 0), 1), left=left, height=0.7, color=bar)
+        style = {"color": ink, "va": "center", "fontsize": 8}
         axes.text(left + 1.22, row, f"{share:.0%}", style, ha="right", fontweight="bold")
-        axes.text(left + 1.27, row, f"{allocated:,.1f} of {total:,.1f} {resource.unit}", style)
+        axes.text(left + 1.27, row, _amount_text(allocated, total, resource), style)
+
+
+def _amount_text(allocated: float, total: float, resource: Resource) -> str:
+    """Return `8.4 of 15.5 GHz`, with about three digits."""
+    unit = resource.units[0]
+    if total >= resource.divisor:
+        allocated, total, unit = allocated / resource.divisor, total / resource.divisor, resource.units[1]
+    digits = 0 if total >= 100 else 1
+    return f"{allocated:,.{digits}f} of {total:,.{digits}f} {unit}"

@@ -1,7 +1,7 @@
 """Draws charts with matplotlib. They need no network, and their output is deterministic.
 
-The background is white, because an image can't adapt to the theme of the page, and no text color is readable on both
-light and dark backgrounds.
+A chart is drawn on white. In a notebook or a page, CSS replaces its colours with those in `DARK` if the theme is dark.
+A saved file and the PNG stay white.
 """
 
 from __future__ import annotations
@@ -17,15 +17,26 @@ from typing import TYPE_CHECKING, Any
 from snapkit.errors import SnapshotError, requires
 from snapkit.files import atomic
 from snapkit.parameters import normalize_arguments
+from snapkit.report.frames import own_frame
 from snapkit.report.html import escaped, plain
 
 if TYPE_CHECKING:
+    import pandas as pd
     from matplotlib.axes import Axes
 
 INK = "#4d4d4d"
 FILL = "#4c8bf5"
 BAD, WARN, GOOD, QUIET = "#c62f35", "#a86200", "#2b7f47", "#737373"  # each is readable as text on white
-PALE = "#e6e6e6"
+NOTE = "#2f6bc0"
+STRONG, PALE, SHADE, PAPER = "#1a1a1a", "#e6e6e6", "#f4f4f4", "#ffffff"
+FILLS = {BAD: "#f3a6a8", WARN: "#f7cf7c", GOOD: "#a8dab5", QUIET: "#d5d5d5"}  # behind text, by the colour of a state
+#: A colour -> its replacement in a dark theme. All others must be visible in both themes.
+DARK = {
+    **{INK: "#d0d0d0", STRONG: "#ffffff", PALE: "#383838", SHADE: "#222222", PAPER: "#111111"},
+    **{BAD: "#ff8585", WARN: "#e8b04e", GOOD: "#6fcf8e", QUIET: "#a3a3a3", NOTE: "#82b1ff"},
+    **{FILLS[BAD]: "#7a2a2d", FILLS[WARN]: "#6e5110", FILLS[GOOD]: "#24573a", FILLS[QUIET]: "#4a4a4a"},
+}
+_PAINT = re.compile(rf"(fill|stroke): ({'|'.join(DARK)})(?=[^<>]*>)")  # in a tag, not in a label
 WIDTH = 8.5  # inches
 ROW = 0.23  # inches
 IMAGE_SUFFIXES = (".svg", ".png")
@@ -51,13 +62,26 @@ _NOT_INLINE = re.compile(r'<metadata>.*?</metadata>|<style.*?</style>| clip-path
 class Chart:
     """A chart that a notebook shows, and that can be saved as SVG or PNG."""
 
-    def __init__(self, draw: Callable[[Axes], None], height: float, title: str) -> None:
+    def __init__(
+        self, draw: Callable[[Axes], None], height: float, title: str, data: pd.DataFrame | None = None
+    ) -> None:
         self._draw = draw
+        self._data = data
         self._height = height  # inches
         self._title = title
 
+    def to_frame(self) -> pd.DataFrame:
+        """Return the data that the chart shows, with the same selection and groups."""
+        import pandas as pd
+
+        return own_frame(pd.DataFrame(self._data, copy=True))
+
     def _repr_svg_(self) -> str:
-        return self._rendered("svg").decode("utf-8")
+        """Return the chart as an image. Its media query gets the colour scheme of the page that embeds it."""
+        svg = self._rendered("svg").decode("utf-8")
+        paints = sorted(set(_PAINT.findall(svg)))
+        rules = "".join(f'[style*="{name}: {light}"]{{{name}:{DARK[light]}!important}}' for name, light in paints)
+        return svg.replace("</style>", f"@media screen and (prefers-color-scheme:dark){{{rules}}}</style>", 1)
 
     def _repr_png_(self) -> bytes:
         """Return the chart as PNG. JupyterLab shows no SVG in an untrusted notebook until it is run."""
@@ -73,10 +97,10 @@ class Chart:
 
     def to_html(self) -> str:
         """Return the chart as an `<svg>` element for a page. It is self-contained, and shrinks to the page's width."""
-        svg = self._repr_svg_()
+        svg = _PAINT.sub(_for_both_themes, self._rendered("svg").decode("utf-8"))
         head, content = svg[svg.index("<svg") :].split(">", 1)
         box = head.partition('viewBox="')[2].partition('"')[0]
-        size = f"width:{WIDTH}in;max-width:100%;height:auto;display:block;background:#fff"
+        size = f"width:{WIDTH}in;max-width:100%;height:auto;display:block"
         attributes = f'role="img" aria-label="{escaped(self._title)}" viewBox="{box}" style="{size}"'
         return f"<svg {attributes}>{_NOT_INLINE.sub('', content)}"
 
@@ -113,6 +137,12 @@ class Chart:
         return file.getvalue()
 
 
+def _for_both_themes(paint: re.Match[str]) -> str:
+    """Return a declaration that follows the page's colour scheme, after the one for browsers that can't."""
+    name, light = paint.groups()
+    return f"{paint[0]}; {name}: light-dark({light},{DARK[light]})"
+
+
 def date_axis(axes: Axes) -> None:
     """Label the x axis with UTC times."""
     from matplotlib.dates import AutoDateLocator, ConciseDateFormatter
@@ -140,21 +170,24 @@ def short(text: str, limit: int = 36) -> str:
     return f"{text[: limit // 2]}…{text[-(limit - limit // 2 - 1) :]}"
 
 
-def label_rows(axes: Axes, left: Sequence[str], right: Sequence[tuple[str, str]] = ()) -> None:
-    """Label the rows 0, 1, … from the top down. `right` has a label and its color for each row."""
-    axes.set_yticks(range(len(left)), left)
+def label_rows(
+    axes: Axes, left: Sequence[str], right: Sequence[tuple[str, str]] = (), positions: Sequence[float] = ()
+) -> None:
+    """Label the rows from the top down. They are at `positions`, or at 0, 1, … `right` has labels and their colours."""
+    positions = positions or range(len(left))
+    axes.set_yticks(positions, left)
     axes.set_ylim(len(left) - 0.5, -0.5)
     axes.tick_params(axis="y", length=0)
     axes.spines["left"].set_visible(False)
-    for row, (text, colour) in enumerate(right):
-        axes.text(1.015, row, text, color=colour, va="center", fontsize=8, transform=axes.get_yaxis_transform())
+    for position, (text, colour) in zip(positions, right, strict=False):
+        axes.text(1.015, position, text, color=colour, va="center", fontsize=8, transform=axes.get_yaxis_transform())
 
 
-def empty_chart(title: str, reason: str) -> Chart:
+def empty_chart(title: str, reason: str, data: pd.DataFrame | None = None) -> Chart:
     """Return a chart that only shows why there is no data."""
 
     def draw(axes: Axes) -> None:
         axes.set_axis_off()
         axes.text(0, 0.5, reason, va="center")
 
-    return Chart(draw, 0.7, title)
+    return Chart(draw, 0.7, title, data)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from snapkit.charts.chart import FILL, INK, Chart, date_axis, short
+from snapkit.charts.chart import FILL, INK, WARN, Chart, date_axis, short
 from snapkit.report.text import key_text
 
 if TYPE_CHECKING:
@@ -32,7 +32,7 @@ def bar_chart(values: pd.Series[Any], title: str) -> Chart:
         axes.xaxis.set_visible(False)
         axes.margins(x=0.12)
 
-    return Chart(draw, 0.28 * len(values) + 0.7, title)
+    return Chart(draw, 0.28 * len(values) + 0.7, title, values.to_frame(values.name or "Value"))
 
 
 def _label(label: Any) -> str:
@@ -52,9 +52,10 @@ def timeline_chart(events: pd.DataFrame, title: str = "Events by kind, UTC") -> 
         events: The result of `timeline()`, or a frame with its columns Kind, Time, TimeEarliest and TimeLatest.
         title: The title.
     """
+    events = events.reset_index(drop=True)
     # All times are UTC. NumPy datetimes are timezone-naive.
-    events = events.assign(**{name: events[name].dt.tz_localize(None) for name in TIMES})
-    dated = events[events["TimeEarliest"].notna() & events["TimeLatest"].notna() | events["Time"].notna()]
+    naive = events.assign(**{name: events[name].dt.tz_localize(None) for name in TIMES})
+    dated = naive[naive["TimeEarliest"].notna() & naive["TimeLatest"].notna() | naive["Time"].notna()]
     snapshots = dated[(dated["Kind"] == "snapshot.taken") & dated["Time"].notna()]
     taken = []  # the time and the name of each snapshot, which gets a vertical line
     if "Key" in dated:
@@ -62,6 +63,7 @@ def timeline_chart(events: pd.DataFrame, title: str = "Events by kind, UTC") -> 
     if len(snapshots) > 1:
         begin, end = snapshots["Time"].min(), snapshots["Time"].max()
         dated = dated[(dated["TimeLatest"] >= begin) & (dated["TimeEarliest"] <= end)]
+    shown = events.loc[dated.index]
     kinds = list(dict.fromkeys(dated["Kind"]))
     known = dated[dated["Time"].notna()]
     windows = dated[dated["Time"].isna()]
@@ -70,7 +72,7 @@ def timeline_chart(events: pd.DataFrame, title: str = "Events by kind, UTC") -> 
         row_of = {kind: row for row, kind in enumerate(reversed(kinds))}
         axes.scatter(known["Time"].to_numpy(), known["Kind"].map(row_of).to_numpy(), s=14, color=FILL)
         starts, ends = windows["TimeEarliest"].to_numpy(), windows["TimeLatest"].to_numpy()
-        axes.hlines(windows["Kind"].map(row_of).to_numpy(), starts, ends, color="#b26a00", linewidth=4, alpha=0.6)
+        axes.hlines(windows["Kind"].map(row_of).to_numpy(), starts, ends, color=WARN, linewidth=4, alpha=0.6)
         for moment, key in taken:
             axes.axvline(moment, color=INK, linewidth=0.8)
             axes.text(moment, len(kinds) - 0.4, short(key_text(key)), rotation=90, fontsize=7, ha="right", va="top")
@@ -79,7 +81,7 @@ def timeline_chart(events: pd.DataFrame, title: str = "Events by kind, UTC") -> 
         axes.grid(axis="y", color=INK, alpha=0.2)
         date_axis(axes)
 
-    return Chart(draw, 0.22 * len(kinds) + 1.0, title)
+    return Chart(draw, 0.22 * len(kinds) + 1.0, title, shown)
 
 
 def growth_chart(values: pd.DataFrame, title: str) -> Chart:
@@ -102,4 +104,4 @@ def growth_chart(values: pd.DataFrame, title: str) -> Chart:
         axes.grid(axis="y", color=INK, alpha=0.2)
         date_axis(axes)
 
-    return Chart(draw, 3.2, title)
+    return Chart(draw, 3.2, title, values)

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections import Counter
+import textwrap
+from collections import Counter, defaultdict
 from collections.abc import Mapping
 from contextlib import ExitStack
-from itertools import groupby
+from itertools import accumulate, groupby
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from snapkit.analysis.health.evidence import JobKey
@@ -13,11 +14,14 @@ from snapkit.analysis.health.workload import NOT_FINE, STATES, Workload
 from snapkit.archive import Source
 from snapkit.charts.chart import (
     BAD,
+    FILLS,
     GOOD,
     INK,
     PALE,
+    PAPER,
     QUIET,
     ROW,
+    STRONG,
     WARN,
     Chart,
     empty_chart,
@@ -25,21 +29,25 @@ from snapkit.charts.chart import (
     require_rows,
     short,
 )
-from snapkit.report.html import brief, plain
+from snapkit.charts.node_groups import MAX_NODES, group_nodes
+from snapkit.report.frames import typed_frame
 from snapkit.report.text import counted
 from snapkit.snapshot import Snapshot, enter_snapshot
 
 if TYPE_CHECKING:
+    import pandas as pd
     from matplotlib.axes import Axes
 
 TITLE = "Jobs on nodes, by health"
-MAX_NODES = 14  # shown individually
+MAX_GROUPS = 9  # columns of a large cluster
+LINE = 0.6  # the height that each further line of a reason adds to its row
+COLUMNS = {**dict.fromkeys(("Job", "State", "Why", "Nodes", "NodeState"), "str"), "Running": "Int64", "Failed": "Int64"}
 COLOURS = {
     **dict.fromkeys((*NOT_FINE, "unhealthy"), WARN),
     **dict.fromkeys(("healthy", "deploying", "scheduled", "fine"), GOOD),
     "failed": BAD,
 }
-FILLS = {BAD: "#f3a6a8", WARN: "#f7cf7c", GOOD: "#a8dab5", QUIET: "#d5d5d5"}  # by the colour of the text
+Cells = Counter[tuple[int, int]]  # allocations by row and column
 
 
 class Label(NamedTuple):
@@ -47,15 +55,16 @@ class Label(NamedTuple):
 
     name: str
     state: str = ""
-    why: str = ""
+    why: str = ""  # of a job: its reason. Of a group of nodes: how many there are, and in which states
 
 
 def placement_chart(snapshot: Source | Snapshot, *, most: int = 25) -> Chart:
-    """Return a map with a row for each job and a column for each node. The worst jobs and nodes are first.
+    """Return a map with a row for each job and a column for each node. The worst jobs are first.
 
     A cell has the number of running allocations, in the colour of the job's health. A cross marks where allocations of
     an unhealthy job failed or were lost. Runs of periodic and dispatched jobs count for their parent. Jobs without
-    problems or running allocations, such as finished ones, are omitted.
+    problems or running allocations, such as finished ones, are omitted. A large cluster has a column for each pool or
+    datacenter.
 
     Args:
         snapshot: Any source that `open()` accepts, or an open Snapshot (which stays open).
@@ -81,24 +90,50 @@ def chart_of_workload(workload: Workload, limit: int) -> Chart:
             failed[job, alloc.NodeID] += 1
     row_of, rows = _rows(workload, unhealthy, running, limit)
     if not rows:
-        return empty_chart(TITLE, "No jobs are running or unhealthy.")
-    column_of, columns = _columns(workload, running, failed)
-    cells: Counter[tuple[int, int]] = Counter()
-    for (job, node), count in running.items():
-        cells[row_of[job], column_of[node]] += count
-    crosses = {(row_of[job], column_of[node]) for job, node in failed}
-    longest = max((len(column.name) for column in columns), default=0)
-    is_upright = len(columns) * max(longest, len("disconnected")) <= 40  # whether the names fit side by side
-    room = 62 if len(columns) <= 4 else 72 - 2 * max(len(columns), 7)  # characters for the reason
+        return empty_chart(TITLE, "No jobs are running or unhealthy.", typed_frame(COLUMNS, []))
+    column_of, columns = _columns(workload, {node for _, node in (*running, *failed)})
+    cells: Cells = Counter()
+    crosses: Cells = Counter()
+    for counts, by_node in ((cells, running), (crosses, failed)):
+        for (job, node), count in by_node.items():
+            counts[row_of[job], column_of[node]] += count
+    headings = list(map(_heading, columns))
+    widest = max((len(line) for heading in headings for line in heading), default=0)
+    is_upright = len(columns) * (widest + 1) <= 62  # whether the headings fit side by side
+    room = 56 if len(columns) <= 2 else 54 - len(columns)  # characters in a line of a reason
+    reasons = [_wrapped_reason(row, room) for row in rows]
+    heights = [1 + LINE * (len(lines) - 1) for lines in reasons]
+    positions = [end - height / 2 for end, height in zip(accumulate(heights), heights, strict=True)]
 
     def draw(axes: Axes) -> None:
-        _draw_cells(axes, rows, cells, crosses)
-        reasons = [brief(plain(": ".join(filter(None, (row.state, row.why)))), room) for row in rows]
-        colours = [COLOURS.get(row.state, QUIET) for row in rows]
-        label_rows(axes, [row.name for row in rows], list(zip(reasons, colours, strict=True)))
+        _draw_cells(axes, rows, positions, cells, crosses)
+        texts = [("\n".join(lines), COLOURS.get(row.state, QUIET)) for lines, row in zip(reasons, rows, strict=True)]
+        label_rows(axes, [short(row.name, 30) for row in rows], texts, positions)
+        axes.set_ylim(sum(heights), 0)
         _label_columns(axes, columns, is_upright)
 
-    return Chart(draw, ROW * len(rows) + (0.95 if is_upright else 1.25 + 0.04 * longest), TITLE)
+    if is_upright:
+        margin = 0.7 + 0.13 * max(map(len, headings), default=0)
+    else:
+        margin = 0.9 + 0.045 * max(len(line) for column in columns for line in _heading(column, is_upright=False))
+    return Chart(draw, ROW * sum(heights) + margin, TITLE, _data(rows, columns, cells, crosses))
+
+
+def _wrapped_reason(row: Label, width: int) -> list[str]:
+    """Return the lines of a job's state and its whole reason. Only an overlong word is shortened."""
+    words = ": ".join(filter(None, (row.state, row.why))).split()
+    text = " ".join(short(word, 2 * width) for word in words)
+    return textwrap.wrap(text, width, break_on_hyphens=False) or [""]
+
+
+def _data(rows: list[Label], columns: list[Label], cells: Cells, crosses: Cells) -> pd.DataFrame:
+    """Return a row for each cell, and for each job that has none."""
+    data: list[tuple[Any, ...]] = []
+    for row, job in enumerate(rows):
+        counts = [(nodes, cells[row, column], crosses[row, column]) for column, nodes in enumerate(columns)]
+        filled = [(nodes.name, nodes.why or nodes.state, *numbers) for nodes, *numbers in counts if any(numbers)]
+        data += [(*job, *cell) for cell in filled or [(None, None, 0, 0)]]
+    return typed_frame(COLUMNS, data)
 
 
 def _rows(
@@ -110,7 +145,7 @@ def _rows(
         sizes[job] += count
     health = workload.jobs
     jobs = sorted(unhealthy | set(sizes), key=lambda job: (STATES.index(health[job].state), -sizes[job], job))
-    labels = [Label(short("/".join(job), 30), health[job].state, health[job].why * (job in unhealthy)) for job in jobs]
+    labels = [Label("/".join(job), health[job].state, health[job].why * (job in unhealthy)) for job in jobs]
     if len(jobs) <= limit + 2:
         return {job: row for row, job in enumerate(jobs)}, labels
     row_of, labels = {job: row for row, job in enumerate(jobs[:limit])}, labels[:limit]
@@ -121,34 +156,58 @@ def _rows(
     return row_of, labels
 
 
-def _columns(
-    workload: Workload, running: Mapping[tuple[JobKey, str], int], failed: Mapping[tuple[JobKey, str], int]
-) -> tuple[dict[str, int], list[Label]]:
-    """Return the column of each node by its ID, and the labels of the columns."""
-    nodes = {id: Label(short(id[:8]), "removed") for _, id in (*running, *failed)}  # unless the snapshot has the node
-    nodes |= {id: Label(short(node.name or id, 20), short(node.state, 12)) for id, node in workload.nodes.items()}
-    ids = sorted(nodes, key=lambda id: (nodes[id].name, id))
-    labels = [nodes[id] for id in ids]
-    if len(ids) > MAX_NODES + 1:
-        failures, jobs = (Counter(id for _, id in cells) for cells in (failed, running))
-        ids.sort(key=lambda id: (-failures[id], nodes[id].state == "ready", -jobs[id]))
-        labels = [*(nodes[id] for id in ids[:MAX_NODES]), Label(f"{len(ids) - MAX_NODES:,} other nodes", "ready")]
-    return {id: min(column, len(labels) - 1) for column, id in enumerate(ids)}, labels
+def _columns(workload: Workload, used: set[str]) -> tuple[dict[str, int], list[Label]]:
+    """Return the column of each node by its ID, and the labels of the columns. `used` nodes have allocations."""
+    nodes = {id: Label(id[:8], "removed") for id in used}  # unless the snapshot has the node
+    nodes |= {id: Label(node.name or id, node.state) for id, node in workload.nodes.items()}
+    if len(nodes) <= MAX_NODES:
+        ids = sorted(nodes, key=lambda id: (nodes[id].name, id))
+        return {id: column for column, id in enumerate(ids)}, [nodes[id] for id in ids]
+    groups = group_nodes(workload.snapshot.table("nodes", ["NodePool", "Datacenter"]), MAX_GROUPS)
+    group_of = groups.to_dict()
+    is_uniform = groups.nunique() == 1  # then only their states tell the nodes apart
+    members = defaultdict(list)
+    for id, node in nodes.items():
+        members[node.state if is_uniform else group_of.get(id, "removed")].append(id)
+    names = sorted(members)
+    labels = [_group_label(name, Counter(nodes[id].state for id in members[name])) for name in names]
+    return {id: column for column, name in enumerate(names) for id in members[name]}, labels
 
 
-def _draw_cells(
-    axes: Axes, rows: list[Label], cells: Mapping[tuple[int, int], int], crosses: set[tuple[int, int]]
-) -> None:
+def _group_label(name: str, states: Counter[str]) -> Label:
+    """Return the label of a group of nodes, such as `500 nodes, 3 down`. Its state is the worst of theirs."""
+    worst = min(states, key=lambda state: [BAD, WARN, INK].index(_node_colour(state)))
+    others = [f"{count:,} {state}" for state, count in states.most_common() if state not in ("ready", name)]
+    return Label(name, worst, ", ".join([counted(states.total(), "node"), *others]))
+
+
+def _heading(column: Label, is_upright: bool = True) -> list[str]:
+    """Return the lines above a column. A slanted heading has fewer and longer ones."""
+    if column.why:
+        details = column.why.split(", ")[:4] if is_upright else [column.why]
+        return [short(line, 44) for line in (column.name, *details)]
+    parts = [short(column.name, 20)]
+    if column.state != "ready":
+        parts.append(short(column.state, 12))
+    return parts if is_upright else [", ".join(parts)]
+
+
+def _node_colour(state: str) -> str:
+    return {"ready": INK, "draining": WARN, "ineligible": WARN}.get(state, BAD)
+
+
+def _draw_cells(axes: Axes, rows: list[Label], positions: list[float], cells: Cells, crosses: Cells) -> None:
     from matplotlib.lines import Line2D
     from matplotlib.patches import Rectangle
 
     for (row, column), count in cells.items():
         fill = FILLS[COLOURS.get(rows[row].state, QUIET)]
-        axes.add_artist(Rectangle((column - 0.46, row - 0.43), 0.92, 0.86, facecolor=fill))
-        text = str(count) if count < 1000 else f"{count // 1000}k"
-        axes.text(column, row, text, color="black", ha="center", va="center_baseline", fontsize=7.5)
-    points = [(column + 0.36 * ((row, column) in cells), row) for row, column in sorted(crosses)]  # beside a number
-    cross: Any = {"marker": "X", "linestyle": "", "color": BAD, "markeredgecolor": "white", "markersize": 8}
+        axes.add_artist(Rectangle((column - 0.46, positions[row] - 0.43), 0.92, 0.86, facecolor=fill))
+        text = str(count) if count < 10_000 else f"{count // 1000}k"
+        axes.text(column, positions[row], text, color=STRONG, ha="center", va="center_baseline", fontsize=7.5)
+    # A cross is beside the number, if there is one.
+    points = [(column + 0.36 * ((row, column) in cells), positions[row]) for row, column in sorted(crosses)]
+    cross: Any = {"marker": "X", "linestyle": "", "color": BAD, "markeredgecolor": PAPER, "markersize": 8}
     axes.plot([x for x, _ in points], [y for _, y in points], **cross)
     keys = {
         "running allocations of a healthy job": Rectangle((0, 0), 1, 1, facecolor=FILLS[GOOD]),
@@ -160,12 +219,11 @@ def _draw_cells(
 
 def _label_columns(axes: Axes, columns: list[Label], is_upright: bool) -> None:
     axes.xaxis.tick_top()
-    separator = "\n" if is_upright else ", "
-    names = [name if state == "ready" else f"{name}{separator}{state}" for name, state, _ in columns]
+    names = ["\n".join(_heading(column, is_upright)) for column in columns]
     slant: Any = {} if is_upright else {"rotation": 45, "ha": "left", "rotation_mode": "anchor"}
     axes.set_xticks(range(len(columns)), names, fontsize=8, **slant)
     for text, column in zip(axes.get_xticklabels(), columns, strict=True):
-        text.set_color({"ready": INK, "draining": WARN, "ineligible": WARN}.get(column.state, BAD))
+        text.set_color(_node_colour(column.state))
     axes.set_xlim(-0.5, max(len(columns), 1) - 0.5)
     axes.tick_params(length=0)
     axes.spines["bottom"].set_visible(False)

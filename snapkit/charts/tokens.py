@@ -16,9 +16,11 @@ from snapkit.archive import Source
 from snapkit.charts.chart import (
     BAD,
     INK,
+    NOTE,
     PALE,
     QUIET,
     ROW,
+    SHADE,
     WARN,
     Chart,
     date_axis,
@@ -27,6 +29,7 @@ from snapkit.charts.chart import (
     require_rows,
     short,
 )
+from snapkit.report.frames import TIME, typed_frame
 from snapkit.report.text import counted, told_apart
 from snapkit.snapshot import Snapshot, enter_snapshot
 
@@ -38,7 +41,10 @@ if TYPE_CHECKING:
 TITLE = "Who did what, by token"
 UNKNOWN = "token not recorded"
 MAX_LANES = 10
-COLOURS = {"error": BAD, "warning": WARN, "note": "#2f6bc0", "": QUIET}  # by severity
+COLUMNS = {
+    "Token": "str", "Action": "str", "TimeEarliest": TIME, "TimeLatest": TIME, "Finding": "Int64", "Severity": "str"
+}  # fmt: skip
+COLOURS = {"error": BAD, "warning": WARN, "note": NOTE, "": QUIET}  # by severity
 
 
 class Mark(NamedTuple):
@@ -80,8 +86,9 @@ def token_chart(*snapshots: Source | Snapshot, log: Log | None = None, most: int
         marks, undated = _marks(opened, log)
         taken: list[Any] = [each.meta.created.tz_localize(None) for each in opened if each.meta.created is not None]
     title = f"{TITLE} (without {counted(undated, 'action')} at an unknown time)" if undated else TITLE
+    data = typed_frame(COLUMNS, [(*mark[:4], mark.finding or None, mark.severity or None) for mark in marks])
     if not marks:
-        return empty_chart(title, "The snapshots show no action by a user.")
+        return empty_chart(title, "The snapshots show no action by a user.", data)
     rows = list(_rows(marks, most))
 
     def draw(axes: Axes) -> None:
@@ -95,7 +102,7 @@ def token_chart(*snapshots: Source | Snapshot, log: Log | None = None, most: int
         date_axis(axes)
         _draw_legend(axes, marks, bool(taken))
 
-    return Chart(draw, ROW * len(rows) + 1.15, title)
+    return Chart(draw, ROW * len(rows) + 1.15, title, data)
 
 
 def _marks(snapshots: Sequence[Snapshot], log: Log | None) -> tuple[list[Mark], int]:
@@ -179,7 +186,7 @@ def _draw_lanes(axes: Axes, rows: Sequence[Row]) -> None:
     for number, (lane, of_lane) in enumerate(groupby(row.lane for row in rows)):
         height = len(list(of_lane))
         if number % 2 == 0:
-            axes.axhspan(len(names) - 0.5, len(names) + height - 0.5, color="#f4f4f4", linewidth=0, zorder=0)
+            axes.axhspan(len(names) - 0.5, len(names) + height - 0.5, color=SHADE, linewidth=0, zorder=0)
         names += [short(lane, 26), *[""] * (height - 1)]
     label_rows(axes, names, [(row.text, COLOURS[row.severity]) for row in rows])
 

@@ -10,7 +10,7 @@ from xml.etree import ElementTree as ET
 import pandas as pd
 import pytest
 
-from snapkit.charts.chart import INK
+from snapkit.charts.chart import DARK, INK
 from snapkit.errors import SnapshotError, TargetExistsError
 from snapkit.jupyter import Chart, bar_chart, growth_chart, timeline_chart
 
@@ -65,6 +65,21 @@ def test_a_chart_has_its_own_background_with_enough_contrast(chart: Chart) -> No
     assert re.search(r'<g id="patch_1">\s*<path d="[^"]+" style="fill: #ffffff"/>', text)  # It covers the whole chart.
     assert INK in text
     assert int(INK[1:3], 16) <= 0x76  # As a grey value, this has a contrast of 4.5 to 1 on white.
+
+
+def test_a_chart_has_dark_colours_in_a_notebook_and_in_a_page_but_not_in_a_file(tmp_path: Path) -> None:
+    chart = bar_chart(pd.Series([1], index=[f"fill: {INK}"]), "Bytes")
+    chart.save(tmp_path / "a.svg")
+    assert DARK[INK] in svg(chart)
+    assert DARK[INK] in chart.to_html()
+    assert f">fill: {INK}<" in chart.to_html()
+    assert DARK[INK] not in (tmp_path / "a.svg").read_text()
+
+
+def test_a_chart_returns_its_data() -> None:
+    assert CHARTS["bars"].to_frame()["Value"].to_dict() == {"allocs": 3, "jobs": 12_345}
+    assert CHARTS["growth"].to_frame()["allocs"].tolist() == [1, 2]
+    pd.testing.assert_frame_equal(CHARTS["timeline"].to_frame(), EVENTS)
 
 
 def test_the_values_of_a_chart_are_also_text() -> None:

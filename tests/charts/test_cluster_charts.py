@@ -14,6 +14,7 @@ from snapkit.charts.tokens import Mark, _rows
 from .. import samples
 from ..conftest import DATA, path_of
 
+LARGER = DATA / "larger" / "larger.snap"
 HOSTILE = "$\\frac{$ <script>alert(1)</script>\x1b\u202e 節點 " * 20
 
 
@@ -23,13 +24,14 @@ def labels(chart, colour=""):
     return [html.unescape(text) for attributes, text in texts if colour in attributes]
 
 
-def cluster(names):
+def cluster(names, datacenters=2, pools=1):
     """Return a snapshot with a node, a job and an allocation for each name. The last is failed, on a full node."""
     nodes, jobs, allocs = [], [], []
     for number, name in enumerate(names):
         is_last = number == len(names) - 1
         capacity = {"Cpu": {"CpuShares": 1000}, "Memory": {"MemoryMB": 1024}}
         node = {"ID": f"n{number}", "Name": name, "Status": "ready", "SchedulingEligibility": "eligible"}
+        node |= {"Datacenter": f"dc{number % datacenters}", "NodePool": f"p{number % pools}"}
         nodes.append(node | {"NodeResources": capacity})
         group = {"Name": "g", "Count": 2 if is_last else 1}
         jobs.append({"Namespace": "ns", "ID": name, "Type": "service", "TaskGroups": [group]})
@@ -51,15 +53,54 @@ def test_capacity_shows_the_fullest_of_1000_nodes_and_sums_up_the_others():
     chart = snapkit.capacity_chart(large(), most=5)
     texts = labels(chart)
     assert [text for text in texts if text.startswith("x")] == ["x0999", "x0000", "x0001", "x0002", "x0003"]
-    assert {"995 other nodes", "95%", "99.5 of 995.0 GHz", "248.8 of 995.0 GiB"} <= set(texts)
+    assert {"498 more in dc0", "497 more in dc1", "95%", "50 of 498 GHz"} <= set(texts)
+    assert chart.to_frame()[["Nodes", "AllocatedMemoryMB"]].sum().tolist() == [1000, 1000 * 256]
+
+
+@pytest.mark.parametrize("most", [1, 20])
+def test_capacity_does_not_offer_a_draining_node(most):
+    rows = snapkit.capacity_chart(LARGER, most=most).to_frame()
+    usable = rows[rows.Schedulable]
+    assert (usable.TotalMemoryMB - usable.AllocatedMemoryMB).sum() == 34_144
+    assert rows.Name[~rows.Schedulable].str.contains("draining|ineligible|not schedulable").all()
 
 
 def test_the_map_shows_the_worst_of_1000_jobs_and_nodes():
     texts = labels(snapkit.placement_chart(large(), most=5))
     assert next(text for text in texts if text.startswith("ns/")) == "ns/x0999"
-    assert next(text for text in texts if text.startswith("x")) == "x0999"
-    assert {"995 other jobs", "986 other nodes", "fine"} <= set(texts)
+    assert {"995 other jobs", "dc0", "dc1", "500 nodes", "fine"} <= set(texts)
     assert sum(int(text) for text in texts if text.isdigit()) == 1000, "each running allocation is in one cell"
+
+
+@pytest.mark.parametrize(
+    ("datacenters", "pools", "first", "count"),
+    [(1, 1, "ready", 1), (1, 3, "pool p0", 3), (2, 3, "p0/dc0", 6), (5, 4, "dc0", 5), (20, 1, "dc0", 9)],
+)
+def test_a_large_cluster_is_grouped_as_finely_as_fits(datacenters, pools, first, count):
+    rows = snapkit.placement_chart(cluster([f"x{number}" for number in range(60)], datacenters, pools)).to_frame()
+    assert (rows.Nodes.min(), rows.Nodes.nunique()) == (first, count)
+    assert (rows.Running.sum(), rows.Failed.sum()) == (60, 1)
+
+
+def test_the_map_has_each_reason_in_full():
+    chart = snapkit.placement_chart(LARGER)
+    text = "".join("".join(labels(chart)).split())
+    reasons = (
+        snapkit.health(LARGER)
+        .query("State in ('failed', 'degraded', 'waiting') ")
+        .fillna("")
+        .query("ParentID == ''")
+        .Why
+    )
+    assert reasons.str.len().max() > 60
+    assert all("".join(why.split()) in text for why in reasons)
+
+
+def test_the_data_of_a_chart_has_the_same_columns_without_rows():
+    empty, monday = samples.archive({"namespaces": [{"Name": "n"}]}), path_of("v2.0.5/monday")
+    for chart in (snapkit.placement_chart, snapkit.capacity_chart, snapkit.allocation_chart, snapkit.token_chart):
+        without, with_rows = chart(empty).to_frame(), chart(monday).to_frame()
+        assert (len(without), len(with_rows) > 0, list(without)) == (0, True, list(with_rows))
 
 
 def test_the_map_names_the_reason_and_the_state_of_a_node():
