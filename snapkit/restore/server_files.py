@@ -20,6 +20,8 @@ from snapkit.report.server_status import RaftPeer
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.root_keys import SUFFIX
 
+GOSSIP_KEYS = "serf.keyring"  # After a key rotation, only this file has the current key.
+
 
 def save_state(snapshot: Snapshot, directory: Path, meta: Mapping[str, Any]) -> None:
     """Write a snapshot to raft/snapshots as a server does, with a checksum in its metadata."""
@@ -37,7 +39,7 @@ def save_state(snapshot: Snapshot, directory: Path, meta: Mapping[str, Any]) -> 
 def write_server_directory(snapshot: Snapshot, directory: Path, server: RaftPeer, old: DataDirectory) -> None:
     """Write the `server` subdirectory of a data directory, for a single-server cluster with this state.
 
-    It gets the keystore of the old directory, and uses the same log store.
+    It gets the keystore and the gossip keys of the old directory, and uses the same log store.
     """
     raft = directory / "raft"
     directory.mkdir(mode=0o700)
@@ -55,7 +57,13 @@ def write_server_directory(snapshot: Snapshot, directory: Path, server: RaftPeer
         (directory / "node-id").write_text(server.id)
     (directory / "keystore").mkdir(mode=0o700)
     for file in old.keystore.glob(f"*{SUFFIX}"):
-        copy = directory / "keystore" / file.name
-        copy.touch(mode=0o600)
-        with open_regular(file) as key:
-            copy.write_bytes(key.read())
+        _copy_secret(file, directory / "keystore")
+    if (old.server / GOSSIP_KEYS).exists():
+        _copy_secret(old.server / GOSSIP_KEYS, directory)
+
+
+def _copy_secret(file: Path, directory: Path) -> None:
+    copy = directory / file.name
+    copy.touch(mode=0o600)
+    with open_regular(file) as source:
+        copy.write_bytes(source.read())

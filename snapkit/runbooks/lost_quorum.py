@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -11,29 +11,36 @@ from typing import Any
 
 from snapkit.checks import verify
 from snapkit.client.client import Client
-from snapkit.client.cluster_errors import ClusterError, ServerError, TLSError
+from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError, ServerError, TLSError
 from snapkit.client.result import grew_from
-from snapkit.parameters import as_list
+from snapkit.errors import SnapshotError
+from snapkit.parameters import as_list, as_path
+from snapkit.report.server_status import current_peers
 from snapkit.report.text import counted
 from snapkit.restore.peers import write_peers
 from snapkit.restore.preflight_inputs import region_servers
+from snapkit.restore.remaining_peers import remaining_peers
 from snapkit.runbooks.runbook import Runbook, step
-from snapkit.runbooks.verdict import Code, Table, Verdict
+from snapkit.runbooks.verdict import Code, Detail, StepFailedError, Table, Verdict
 from snapkit.snapshot import open_snapshot
 
 GOSSIP_TIMEOUT = 90.0  # seconds in which the servers notice that others have failed
+_UNKNOWN_TOKEN = (
+    "A server that restarted without a leader may recognize no token. In that case, set `data_dirs` to the data "
+    "directory of each survivor, or to copies, and run all cells again."
+)
 
 
 @dataclass(frozen=True, slots=True)
 class Survivor:
-    """A server that responds."""
+    """A server that responds, or whose data directory was given."""
 
-    client: Client
+    client: Client | None
     name: str
     id: str  # in Raft's configuration
     rpc: str  # its RPC address
     position: tuple[int, int]  # the term and the index of its last log entry
-    data_dir: str
+    data_dir: str  # its `server` directory, on its own machine
 
 
 class LostQuorum(Runbook):
@@ -42,57 +49,100 @@ class LostQuorum(Runbook):
     survivors: Sequence[Survivor] = ()  #: The servers that respond, the most recent log first
     _lost: Sequence[str] = ()
     _has_leader = False
+    _saved: Path | None = None  # the state of the first survivor, if it could be saved
 
-    @property
-    def _saved(self) -> Path:
-        return self.work / "quorum-lost.snap"
+    def check_parameters(self, parameters: Mapping[str, Any]) -> None:
+        """Also check `servers`."""
+        super().check_parameters(parameters)
+        if not self.practice:
+            for address in as_list(parameters.get("servers")):
+                self.client_with("").at(address)
 
     @step("Find the surviving servers")
-    def find_survivors(self, servers: str | Sequence[str] = ()) -> Verdict:
+    def find_survivors(self, servers: str | Sequence[str] = (), data_dirs: str | Sequence[str] = ()) -> Verdict:
         """Query each server's Raft state, and fail if a running server is not in `servers`.
 
         Args:
             servers: The HTTP addresses of the other servers. Those that don't respond count as lost.
+            data_dirs: The data directories of all survivors, or copies. They are read instead of querying the servers.
         """
+        self.cluster_id = ""
         if self.practice:
             from snapkit.server.cluster import Faults  # needs the extra `serve`
 
             self.served.faults = Faults(no_leader=True)
-        self.client = self.log_in()
-        peers = self.client.get("/v1/operator/raft/configuration", stale=True).value["Servers"]
-        responding = [self._query_server(self.client, peers)]
-        for address in [] if self.practice else as_list(servers):
-            client = self.client.at(address)
-            try:
-                responding.append(self._query_server(client, peers))
-            except ClusterError as error:
-                if isinstance(error, ServerError | TLSError):  # a server is listening there
-                    raise
-        self.survivors = sorted(
-            {each.id: each for each in responding}.values(), key=lambda each: each.position, reverse=True
-        )
-        alive = {survivor.id for survivor in self.survivors}
-        self._lost = [f"{peer['Node']} ({peer['Address']})" for peer in peers if peer["ID"] not in alive]
-        rows: list[Sequence[object]] = [(f"{s.name} ({s.rpc})", "responding", s.position[1]) for s in self.survivors]
-        table = Table(
-            "Servers", ("Server", "State", "Last Raft index"), rows + [(n, "no response", "") for n in self._lost]
-        )
+        self.client = self.client_with("")
         self._has_leader = bool(self._leader())
+        directories = [] if self.practice else as_list(data_dirs)
+        if directories:
+            peers, survivors = self._read_directories(directories)
+        else:
+            peers, survivors = self._query_servers([] if self.practice else as_list(servers))
+        by_id = {survivor.id: survivor for survivor in survivors}
+        self.survivors = sorted(by_id.values(), key=lambda survivor: survivor.position, reverse=True)
+        self._lost = [f"{peer['Node']} ({peer['Address']})" for peer in peers if peer["ID"] not in by_id]
+        rows: list[Sequence[object]] = [(f"{s.name} ({s.rpc})", "survived", s.position[1]) for s in self.survivors]
+        rows += [(name, "lost", "") for name in self._lost]
+        table = Table("Servers", ("Server", "State", "Last Raft index"), rows)
         if self._has_leader:
             return self.ok("The cluster has a leader, so it needs no peers.json. The next steps only check it.")
+        voters = {peer["ID"] for peer in peers if peer["Voter"]}
+        surviving_voters = len(voters & by_id.keys())
+        text = f"There is no leader. {surviving_voters} of {counted(len(voters), 'voter')} survived"
+        if surviving_voters > len(voters) // 2 and not self.practice:
+            advice = "Start them all, and check the network between them and their logs. peers.json would not help."
+            self.fail(f"{text}, which is a quorum.", advice, table)
+        if directories:
+            return self.ok(f"{text}.", "No server was queried. Make sure that the others are off.", table, warn=True)
         if unlisted := self.wait_until_empty(self._unlisted_servers, GOSSIP_TIMEOUT):
             advice = "Add their HTTP addresses to `servers`. If they have only just failed, run this cell again."
             self.fail(f"Nomad lists more servers as alive: {', '.join(unlisted)}.", advice, table)
-        voters = {peer["ID"] for peer in peers if peer["Voter"]}
-        text = f"There is no leader. {len(alive & voters)} of {counted(len(voters), 'voter')} responded"
-        if len(alive & voters) > len(voters) // 2 and not self.practice:
-            advice = "Check the network between them, and their logs. peers.json would not help."
-            self.fail(f"{text}, which is a quorum.", advice, table)
         return self.ok(f"{text}.", table)
+
+    def _query_servers(self, addresses: Sequence[str]) -> tuple[list[dict[str, Any]], list[Survivor]]:
+        """Return the Raft configuration, and the servers that respond."""
+        try:
+            self.client = self.log_in()
+        except StepFailedError as error:
+            if self._has_leader:
+                raise
+            self.fail(error.message, f"Check NOMAD_TOKEN. {_UNKNOWN_TOKEN}")
+        peers = self.client.get("/v1/operator/raft/configuration", stale=True).value["Servers"]
+        survivors = [self._query_server(self.client, peers)]
+        for address in addresses:
+            client = self.client.at(address)
+            try:
+                survivors.append(self._query_server(client, peers))
+            except PermissionDeniedError:
+                self.fail(f"{client.address} does not accept your token.", _UNKNOWN_TOKEN)
+            except (ServerError, TLSError):  # a server is listening there
+                raise
+            except ClusterError:
+                continue
+        return peers, survivors
+
+    def _read_directories(self, directories: Sequence[str]) -> tuple[list[dict[str, Any]], list[Survivor]]:
+        """Return the Raft configuration, and the servers that own these data directories."""
+        reports = [verify(as_path(directory)) for directory in directories]
+        addresses, _ = remaining_peers(reports, {})
+        statuses = {report.source: report.server for report in reports if report.server is not None}
+        survivors = []
+        for directory, status in statuses.items():
+            name = f"the server of {directory}"
+            position = (status.term, status.index)
+            rpc = addresses[status.node_id]
+            survivors.append(Survivor(None, name, status.node_id, rpc, position, "DATA_DIR/server"))
+            self.cluster_id = self.cluster_id or status.cluster_id
+        configuration = [
+            {"ID": peer.id, "Node": peer.id[:8], "Address": peer.address, "Voter": peer.voter}
+            for peer in current_peers(statuses)
+        ]
+        return configuration, survivors
 
     def _query_server(self, client: Client, peers: Sequence[dict[str, Any]]) -> Survivor:
         agent = client.get("/v1/agent/self").value
-        raft, tags = agent["stats"].get("raft"), agent["member"].get("Tags") or {}
+        raft = agent["stats"].get("raft")
+        tags = agent["member"].get("Tags") or {}
         rpc = f"{tags.get('rpc_addr')}:{tags.get('port')}"
         peer = next((peer for peer in peers if peer["ID"] in (tags.get("id"), rpc)), None)
         if raft is None or peer is None:
@@ -117,21 +167,52 @@ class LostQuorum(Runbook):
 
     @step("Save the state", after="Find the surviving servers")
     def save_state(self) -> Verdict:
-        """Save the state of the survivor with the most recent log. This works without a leader."""
+        """Save the state of the survivor with the most recent log. This needs no leader, but fails after a restart."""
+        self._saved = self._saved_earlier()
         if self._has_leader:
             return self.ok("Nothing was saved, because the cluster has a leader.")
         newest = self.survivors[0]
-        if self._saved.exists():
-            self._saved.rename(self.new_file(self._saved.name))
-        newest.client.save(self._saved, stale=True)
-        report = verify(self._saved)
+        if newest.client is None:
+            return self._not_saved("Nothing was saved, because no server was queried.")
+        path = self.new_file("quorum-lost.snap")
+        try:
+            newest.client.save(path, stale=True)
+        except ServerError as error:
+            reason = error.message
+            if "nothing new to snapshot" in error.body:
+                reason = "It has restarted, and loads its Raft log only once there is a leader."
+            return self._not_saved(f"{newest.name} can't save its state. {reason}")
+        report = verify(path)
         if not report.ok:
             advice = "Copy the data directory of each survivor, and follow docs/broken-server.md."
             self.fail(f"The state of {newest.name} is damaged.", advice, self.findings("Findings", report.finding_list))
-        with open_snapshot(self._saved) as saved:
-            self.cluster_id, index = saved.meta.cluster_id or "", saved.meta.index
-        text = f"Saved the state of {newest.name} at index {index} to `{self._saved}`. It passes verification."
+        self._saved = path
+        with open_snapshot(path) as saved:
+            self.cluster_id = saved.meta.cluster_id or ""
+            text = f"Saved the state of {newest.name} at index {saved.meta.index} to `{path}`. It passes verification."
         return self.ok(text, "Writes that only the lost servers had are missing.")
+
+    def _saved_earlier(self) -> Path | None:
+        """Return the newest state that an earlier run has saved, unless it is from another outage."""
+        ids = {survivor.id for survivor in self.survivors}
+        paths = sorted(self.work.glob("quorum-lost*.snap"), key=lambda path: path.stat().st_mtime_ns, reverse=True)
+        for path in paths:
+            with suppress(SnapshotError), open_snapshot(path) as saved:
+                if self._has_leader or ids & {server["ID"] for server in saved.meta.servers}:
+                    self.cluster_id = saved.meta.cluster_id or ""
+                    return path
+        return None
+
+    def _not_saved(self, text: str) -> Verdict:
+        """Return the warning for a state that could not be saved. The cluster ID is then only on the server's disk."""
+        newest = self.survivors[0]
+        if not self.cluster_id:
+            with suppress(SnapshotError):  # The runbook may run on another machine.
+                status = verify(newest.data_dir).server
+                if status is not None and status.node_id == newest.id:
+                    self.cluster_id = status.cluster_id
+        advice = "The recovery does not need it. But don't skip the copy of the data directory in the next step."
+        return self.ok(text, advice, warn=True)
 
     @step("Generate peers.json", after="Save the state")
     def write_peers(self) -> Verdict:
@@ -139,16 +220,20 @@ class LostQuorum(Runbook):
         if self._has_leader:
             return self.ok("No peers.json was written, because the cluster has a leader.")
         names = ", ".join(survivor.name for survivor in self.survivors)
-        self.require_confirmation(f"This peers.json keeps {names}, and removes {', '.join(self._lost) or 'none'}.")
+        change = f"This peers.json keeps {names}, and removes {', '.join(self._lost) or 'none'}."
+        details: list[Detail] = []
+        is_unchecked = not self.cluster_id and self._confirm != "" and not self.practice
+        if is_unchecked:  # The file changes nothing until the operator installs it.
+            details.append(f"`confirm` was not checked, because no server could tell the cluster's ID. {change}")
+        else:
+            self.require_confirmation(change, self.cluster_id or self.survivors[0].id)
         path = self.work / "peers.json"
         content = write_peers(path, {survivor.id: survivor.rpc for survivor in self.survivors}, overwrite=True)
-        details: list[str | Code] = [
-            Code(content),
-            f"1. Stop Nomad on all of these: {names}. Keep the lost servers off.",
-        ]
+        details += [Code(content), f"1. Stop Nomad on all of these: {names}. Keep the lost servers off."]
         for survivor in self.survivors:
             directory = survivor.data_dir
-            backup, raft = shlex.quote(f"{directory}.before-peers"), shlex.quote(f"{directory}/raft")
+            backup = shlex.quote(f"{directory}.before-peers")
+            raft = shlex.quote(f"{directory}/raft")
             commands = [
                 f"cp -a {shlex.quote(directory)} {backup}",
                 f"cp peers.json {raft}/",
@@ -156,24 +241,28 @@ class LostQuorum(Runbook):
             ]
             details += [f"2. Copy the file to {survivor.name}, and run there:", Code("\n".join(commands))]
         details.append("3. Start Nomad on all of them. The next cell waits for that.")
-        return self.ok(f"Wrote `{path}` for {counted(len(self.survivors), 'server')}. Now install it:", *details)
+        text = f"Wrote `{path}` for {counted(len(self.survivors), 'server')}. Now install it:"
+        return self.ok(text, *details, warn=is_unchecked)
 
     @step("Check the result", after="Generate peers.json")
     def check(self) -> Verdict:
-        """Wait for a leader, and check that the cluster still has the saved state."""
+        """Wait for a leader, and check that each survivor is a voter, and that the cluster has the saved state."""
         if self.practice:
             return self.not_tried("A served snapshot can't be restarted with a peers.json.")
         if self.wait_until_empty(lambda: [] if self._leader() else ["no leader"]):
             advice = f"Install {self.work / 'peers.json'} as described in the previous step. Then run this cell again."
             self.fail(f"There is no leader after {self.timeout:g} seconds.", advice)
-        peers = self.client.get("/v1/operator/raft/configuration").value["Servers"]
-        table = Table(
-            "Servers", ("Server", "Address", "Leader"), [(p["Node"], p["Address"], p["Leader"]) for p in peers]
-        )
-        if missing := [s.name for s in self.survivors if s.id not in {peer["ID"] for peer in peers}]:
-            self.fail(f"These survivors are not in the cluster: {', '.join(missing)}.", "Check their logs.", table)
+        self.client = self.log_in()
+        missing = self.wait_until_empty(self._not_voting)
+        peers = self._peers()
+        rows = [(peer["Node"], peer["Address"], peer["Leader"]) for peer in peers]
+        table = Table("Servers", ("Server", "Address", "Leader"), rows)
+        if missing:
+            self.fail(
+                f"These survivors are not voters in the cluster: {', '.join(missing)}.", "Check their logs.", table
+            )
         text = f"The cluster has a leader and {counted(len(peers), 'server')}."
-        if self._saved.exists():
+        if self._saved is not None:
             with open_snapshot(self._saved) as saved, self.client.snapshot() as live:
                 is_same = live.meta.cluster_id == saved.meta.cluster_id
                 if not is_same or not grew_from(live, saved, saved.meta.index or 0):
@@ -182,3 +271,10 @@ class LostQuorum(Runbook):
             text += " It has the saved state."
         growth_advice = "Add servers with empty data directories, one at a time, until there are three or five."
         return self.ok(text, table, growth_advice if len(peers) < 3 else "", warn=len(peers) < 3)
+
+    def _peers(self) -> list[dict[str, Any]]:
+        return list(self.client.get("/v1/operator/raft/configuration").value["Servers"])
+
+    def _not_voting(self) -> list[str]:
+        voters = {peer["ID"] for peer in self._peers() if peer["Voter"]}
+        return [survivor.name for survivor in self.survivors if survivor.id not in voters]

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
+from typing import Any
 from urllib.parse import quote
 
 import pandas as pd
 
 from snapkit.errors import NotInSnapshotError, SnapshotError
 from snapkit.parameters import as_flag, as_list
+from snapkit.report.findings import Finding
 from snapkit.report.html import brief
 from snapkit.report.text import counted, key_text, listed
 from snapkit.restore.impact import effects
@@ -22,7 +24,11 @@ from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.verdict import Table, Verdict
 from snapkit.snapshot import Snapshot
 
+MAX_OLDER = 30  # backups that are searched for objects that the chosen one lacks
+#: Errors that stop a restore of the whole state, but leave each object readable.
+_ONLY_FOR_RESTORE = ("target.", "refs.", "state.event-sink", "state.missing-")
 _NEW_IDS = ("acl_tokens", "acl_binding_rules")  # Nomad gives these a new ID when they are created
+_OVERWRITE = "To revert the skipped objects to the backup, set `overwrite = True`, and run all cells again."
 _ACTIONS = {
     "create": "comes back",
     "update": "changes",
@@ -37,11 +43,28 @@ class RecoverObjects(Runbook):
     """Recover individual objects from a backup, and change nothing else. See `Runbook` for the parameters."""
 
     recovery: Recovery  #: The dry run of the plan
-    keeps_files = False
     _objects: Sequence[str] = ()
     _overwrite = False
     _renamed: Collection[tuple[str, ...]] = ()  # written objects that got new IDs, so they still look missing
     _staged: Sequence[tuple[str, ...]] | None = None  # the objects that a practice run has deleted
+
+    def check_parameters(self, parameters: Mapping[str, Any]) -> None:
+        """Also check `overwrite`."""
+        super().check_parameters(parameters)
+        as_flag("overwrite", parameters.get("overwrite"))
+
+    def rules_out(self, finding: Finding) -> bool:
+        """Whether objects can't be read from a backup with this finding."""
+        return super().rules_out(finding) and not finding.check.startswith(_ONLY_FOR_RESTORE)
+
+    @step("Choose the backup", after="Connect")
+    def choose_backup(self) -> Verdict:
+        """Choose the newest backup whose objects are intact. It may be from any release."""
+        self.chosen, _, skipped = self.newest_good(self.candidates())
+        text = f"{self.about(self.chosen)} Its objects are intact."
+        if skipped.rows:
+            text += f" {counted(len(skipped.rows), 'newer backup')} could not be used."
+        return self.ok(text, skipped, warn=skipped.rows)
 
     @step("What is missing?", after="Choose the backup")
     def list_missing(self, objects: str | Sequence[str] = ()) -> Verdict:
@@ -51,36 +74,55 @@ class RecoverObjects(Runbook):
             objects: The objects that a practice run deletes first. Default: a job and a variable.
         """
         with self.open_backup() as backup:
+            selected = _selected(backup, as_list(objects))
             if self.practice and self._staged is None:
-                self._staged = delete(
-                    self.served, _selected(backup, as_list(objects)) or objects_to_delete(backup, self.keystore)
-                )
+                self._staged = delete(self.served, selected or objects_to_delete(backup, self.keystore))
             finished = finished_jobs(backup)
             with self.client.snapshot() as live:
-                changes = [e for e in effects(live, backup) if e.table in TABLES and (e.table, *e.key) not in finished]
+                since_backup = effects(backup, live)
                 is_other_cluster = live.meta.cluster_id != backup.meta.cluster_id
-        labels = {"comes back": "deleted", "changes": "changed"}
-        rows = sorted(
-            (labels[e.happens], key_text((e.table, *e.key)), e.name, e.text) for e in changes if e.happens in labels
-        )
+        labels = {"goes away": "deleted", "changes": "changed"}
+        changes = {(effect.table, *effect.key): effect for effect in since_backup if effect.happens in labels}
+        changes = {key: effect for key, effect in changes.items() if effect.table in TABLES and key not in finished}
+        rows = sorted((labels[each.happens], key_text(key), each.name, each.text) for key, each in changes.items())
         rows.sort(key=lambda row: row[0] != "deleted")
         counts = Counter(row[0] for row in rows)
         text = f"Since the backup: {counted(counts['deleted'], 'object')} deleted and {counts['changed']:,} changed."
-        notes = ["The backup is from another cluster." if is_other_cluster else ""]
-        if not counts["deleted"]:
-            notes.append("If something is missing, it was deleted before this backup. Set `backup` to an older file.")
+        notes = ["The backup is from another cluster."] if is_other_cluster else []
+        is_too_new = not changes.keys() & set(selected) if as_list(objects) else not counts["deleted"]
+        if is_too_new and (older := self._older_backup(as_list(objects))):
+            notes.append(older)
         table = Table("Objects", ("Since the backup", "Object", "Name", "Fields"), rows)
-        return self.ok(text, *notes, table, warn=is_other_cluster)
+        if not counts["deleted"] and not notes:
+            advice = "If something is missing, it was deleted before this backup. Set `backup` to an older file."
+            return self.ok(text, advice, table)
+        return self.ok(text, *notes, table, warn=notes)
+
+    def _older_backup(self, objects: Sequence[str]) -> str:
+        """Return advice that names the newest older backup with objects that the cluster lacks, or ""."""
+        older = [backup for backup in self.candidates() if backup.time < self.chosen.time]
+        if not older:
+            return ""
+        with self.client.snapshot() as live:
+            for backup in older[:MAX_OLDER]:
+                with suppress(SnapshotError), self.open_backup(backup) as snapshot:
+                    selected = _selected(snapshot, objects or ["*/*/*"])
+                    missing = [key_text(each) for each in selected if each[1:] not in live.records(each[0])]
+                    if missing:
+                        return (
+                            f"The newest backup that has {listed(missing, 5)} is `{backup.name}`. Set `backup` to it."
+                        )
+        return ""
 
     def _recover(self, objects: Sequence[TableAndKey], *, dry_run: bool) -> Recovery:
         with self.open_backup() as backup:
             try:
-                overwrite = self._overwrite
                 return recover(
-                    self.client, backup, objects, dry_run=dry_run, overwrite=overwrite, keystore=self.keystore
+                    self.client, backup, objects, dry_run=dry_run, overwrite=self._overwrite, keystore=self.keystore
                 )
             except NotInSnapshotError as error:
-                self.fail(error.message, "Check `objects`, or set `backup` to a file from before the deletion.")
+                advice = "Check `objects`, or set `backup` to a file from before the deletion."
+                self.fail(error.message, self._older_backup(self._objects) or advice)
 
     @step("Plan", after="What is missing?")
     def plan(self, objects: str | Sequence[str] = (), overwrite: bool = False) -> Verdict:
@@ -104,12 +146,15 @@ class RecoverObjects(Runbook):
             self.fail(
                 self.recovery.summary, "See the notes. Add the dependencies to `objects`, or narrow it.", *details
             )
-        return self.ok(self.recovery.summary, *details, warn=(steps["Action"] == "skip").any())
+        if (steps["Action"] == "skip").any():
+            return self.ok(self.recovery.summary, _OVERWRITE, *details, warn=True)
+        return self.ok(self.recovery.summary, *details)
 
     @step("Recover", after="Plan")
     def recover(self) -> Verdict:
         """Write the objects of the plan that the cluster still lacks."""
-        planned, writes = self._writes(self.recovery), self._writes(self._recover(self._objects, dry_run=True))
+        planned = self._writes(self.recovery)
+        writes = self._writes(self._recover(self._objects, dry_run=True))
         if not writes:
             return self.ok("Nothing was written, because the cluster has all selected objects.")
         if not set(writes) <= set(planned):
@@ -151,7 +196,7 @@ class RecoverObjects(Runbook):
         actions = Counter(dry_run.steps["Action"])
         text = f"Selected objects that match the backup: {actions.total() - actions['skip']:,} of {actions.total():,}."
         if actions["skip"]:
-            text += f" {actions['skip']:,} changed since, and were skipped."
+            return self.ok(f"{text} {actions['skip']:,} changed since, and were skipped.", _OVERWRITE, warn=True)
         return self.ok(text)
 
     @step("Wait for the jobs", after="Check")
@@ -160,9 +205,14 @@ class RecoverObjects(Runbook):
         if self.practice:
             return self.not_tried("A served snapshot runs no tasks.")
         steps = self.recovery.steps
-        jobs = set(steps["Target"][(steps["Table"] == "jobs") & (steps["Action"] != "skip")])
+        jobs = steps[steps["Table"] == "jobs"]
         with self.open_backup() as backup:
-            expected = sorted(jobs & running_jobs(backup))
+            expected = sorted(set(jobs["Target"]) & running_jobs(backup))
+        skipped = set(jobs["Target"][jobs["Action"] == "skip"])
+        live = {(job["Namespace"], job["ID"]): job for job in self.client.jobs()}
+        stopped = [key_text(job) for job in expected if job in skipped and live.get(job, {}).get("Stop")]
+        if stopped:
+            self.fail(f"These jobs were stopped after the backup, and were skipped: {listed(stopped, 10)}.", _OVERWRITE)
         waiting = self.wait_until_empty(lambda: [job for job in expected if not self._runs(*job)])
         if waiting:
             advice = "`nomad job status -namespace=NAMESPACE JOB` shows why. Then run this cell again."

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-import os
+from collections.abc import Mapping
 from datetime import timedelta
+from typing import Any
 
 from snapkit.checks import verify
 from snapkit.client.isolated_server import find_nomad, read_version
-from snapkit.parameters import as_flag, as_number
+from snapkit.parameters import as_flag, as_number, as_text, expand_home
 from snapkit.report.text import counted, duration_text
 from snapkit.restore.preflight_inputs import RegionServer, oldest_release
 from snapkit.restore.rehearse import Rehearsal, run_rehearsal
@@ -29,6 +30,13 @@ class RestoreDrill(Runbook):
     rehearsal: Rehearsal  #: The result of the restore, after `restore()`
     _binary = ""
 
+    def check_parameters(self, parameters: Mapping[str, Any]) -> None:
+        """Also check `max_age_hours` and `allow_plaintext`."""
+        super().check_parameters(parameters)
+        as_flag("allow_plaintext", parameters.get("allow_plaintext"))
+        if parameters.get("max_age_hours") is not None:
+            as_number("max_age_hours", parameters["max_age_hours"])
+
     @step("Fetch the backup")
     def fetch(self, max_age_hours: float | None = None) -> Verdict:
         """Select the newest backup, even if it is damaged, and report its age.
@@ -41,8 +49,9 @@ class RestoreDrill(Runbook):
             self.connect()
             backups = filter_by_cluster(backups, self.identity, self.cluster_id)
         self.chosen = backups[0]
-        age, text = self.now - self.chosen.time, self.about(self.chosen)
-        if max_age_hours is not None and age > timedelta(hours=as_number("max_age_hours", max_age_hours)):
+        age = self.now - self.chosen.time
+        text = self.about(self.chosen)
+        if max_age_hours is not None and age / timedelta(hours=1) > as_number("max_age_hours", max_age_hours):
             self.fail(f"{text} The limit is {max_age_hours} hours.", "Check the job that saves the backups.")
         return self.ok(text, warn=max_age_hours is None and age > DAILY)
 
@@ -55,7 +64,7 @@ class RestoreDrill(Runbook):
         """
         target = ""
         if not self.practice:
-            self._binary = find_nomad(os.path.expanduser(nomad))  # noqa: PTH111 - it can be a name in PATH
+            self._binary = find_nomad(expand_home(as_text(nomad)))
             build = read_version(self._binary).removeprefix("Nomad ")
             target = oldest_release([RegionServer("", build, "alive", "")])
         report = verify(self.chosen.source, target=target or None, keystore=self.keystore, identity=self.identity)
@@ -102,7 +111,8 @@ class RestoreDrill(Runbook):
         """Report whether the restored server could decrypt one variable for each root key."""
         if self.practice:
             return self.not_tried("Only a real server proves that it can load the root keys.")
-        read, keys = self.rehearsal.variables_read, self.rehearsal.keys
+        read = self.rehearsal.variables_read
+        keys = self.rehearsal.keys
         if not keys:
             return self.ok("The backup has no variables.")
         table = Table("Variables that the server decrypted", ("Variable",), [(name,) for name in read])

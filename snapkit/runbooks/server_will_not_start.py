@@ -6,7 +6,8 @@ import os
 import re
 import shlex
 import shutil
-from collections.abc import Sequence
+import time
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import cached_property
@@ -21,7 +22,7 @@ from snapkit.client.isolated_server import find_nomad, read_version
 from snapkit.client.result import grew_from
 from snapkit.errors import SnapshotError
 from snapkit.files import read_errors
-from snapkit.parameters import as_list
+from snapkit.parameters import as_list, as_path, as_text
 from snapkit.raftlog.boltdb import BoltFile
 from snapkit.report.server_status import RaftPeer, ServerStatus
 from snapkit.report.text import counted
@@ -35,7 +36,7 @@ from snapkit.snapshot.release import KNOWN, parse
 
 #: A pattern in Nomad's output -> its cause.
 CAUSES = {
-    "invalid freelist page": "The freelist of raft.db is damaged. That alone loses no data.",
+    "invalid freelist page": "The freelist of raft.db is damaged. The next step shows whether entries are lost too.",
     "Page expected to be|invalid page type|page \\d+ already freed": "A page of raft.db is damaged.",
     "invalid database|checksum error|file size too small": "The meta pages of raft.db are damaged.",
     "failed to decode request|failed to get last log": "An entry of the Raft log is damaged.",
@@ -50,6 +51,7 @@ CAUSES = {
 }
 #: The checks whose errors a rebuild would not repair.
 NO_RESCUE = ("directory.release", "directory.keystore")
+HEALTH_TIMEOUT = 10.0  # seconds; the leader polls its followers every 2 seconds
 
 
 class ServerWillNotStart(Runbook):
@@ -58,15 +60,23 @@ class ServerWillNotStart(Runbook):
     target_parameter = "data_dir"
     status: ServerStatus  #: The verdict on the directory, after `check_directory()`
     _skipped = ""  # why the directory needs no rescue
+    _addresses: frozenset[str] = frozenset()  # this server's RPC addresses, as far as they are known
 
     def __init__(self, *, data_dir: str | os.PathLike[str] = "", **parameters: Any) -> None:
         """`data_dir`: the data directory of the stopped server, or a copy. It is only read."""
-        self.data_dir = str(data_dir or "").strip()
+        self.data_dir = as_text(data_dir)
         super().__init__(**parameters)
 
     @property
     def _uses_sample(self) -> bool:
         return True
+
+    def check_parameters(self, parameters: Mapping[str, Any]) -> None:
+        """Also check `others`."""
+        super().check_parameters(parameters)
+        for other in [] if self.practice else as_list(parameters.get("others")):
+            if not as_path(other).is_dir():
+                raise SnapshotError("There is no such directory.", other, "Correct the parameter `others`.")
 
     def start(self) -> Verdict:
         """Report whether this is a practice run or a real one."""
@@ -77,7 +87,7 @@ class ServerWillNotStart(Runbook):
 
     @cached_property
     def _path(self) -> Path:
-        return Path(self.data_dir).expanduser().absolute()
+        return as_path(self.data_dir).absolute()
 
     @property
     def _directory(self) -> DataDirectory:
@@ -127,7 +137,10 @@ class ServerWillNotStart(Runbook):
         """Check whether the installed release starts on the directory, and what is lost."""
         report = verify(self._directory.raft, target=self._installed_release())
         assert report.server is not None
-        self.status, self._skipped = report.server, ""
+        self.status = report.server
+        self._skipped = ""
+        own = [peer for peer in self.status.peers if peer.id == self.status.node_id]
+        self._addresses = frozenset(address for peer in own for address in (peer.address, peer.new_address))
         self.cluster_id = self.status.cluster_id
         findings = [each for each in report.finding_list if each.check != "archive.raft-log"]
         table = self.findings("Findings", findings)
@@ -157,32 +170,56 @@ class ServerWillNotStart(Runbook):
             others: Copies of the data directories of the other servers.
         """
         peers = [peer.address for peer in self.status.peers if peer.id != self.status.node_id]
-        if len(self.status.peers) < 2:
+        if len(self.status.peers) == 1:
             return self.ok("This is the only server in its Raft configuration.")
         if self.status.starts == "yes" and not self.status.loss:
-            return self.ok(f"The other servers are {', '.join(peers)}.")
-        if not self.practice and self.address and self._leader():
-            with self.log_in().snapshot() as live:
-                if self.cluster_id not in ("", live.meta.cluster_id):
-                    self.fail("`address` belongs to another cluster.", "Set it to a server of this one.")
-            self._skipped = "the other servers have a leader"
-            server = self._server_directory
-            text = "The other servers have a leader, so nothing is lost. Move this directory aside, and start Nomad."
-            return self.ok(text, Code(f"mv -T {server} {server}.damaged"), "It then joins, and gets their state.")
+            return self.ok(f"The other servers are {', '.join(peers) or 'unknown'}.")
+        if not self.practice and self.address and (leader := self._leader()):
+            return self._rejoin(leader)
         rows = []
         for other in [] if self.practice else as_list(others):
-            status = verify(Path(other).expanduser()).server
+            status = verify(as_path(other)).server
             if status is None or len({status.cluster_id, self.cluster_id} - {""}) > 1:
                 self.fail(f"{other} is not the data directory of a server of this cluster.", "Correct `others`.")
             rows.append((other, status.verdict, status.term, status.index))
-            own_position, other_position = (self.status.term, self.status.index), (status.term, status.index)
+            own_position = (self.status.term, self.status.index)
+            other_position = (status.term, status.index)
             if other_position > own_position or (other_position == own_position and status.starts == "yes"):
                 advice = "Start it and use the runbook lost-quorum." if status.starts == "yes" else "Rescue that one."
                 self.fail(f"{other} is at least as up to date, with entry {status.index:,}.", advice)
-        text = f"No leader was found. The other servers are {', '.join(peers)}."
+        text = f"No leader was found. The other servers are {', '.join(peers) or 'unknown'}."
         advice = "If one of them is running, set `address` to it. If one has an intact disk, add a copy to `others`."
         table = Table("Other directories", ("Directory", "Verdict", "Term", "Entry"), rows)
-        return self.ok(text, table, advice, warn=len(rows) < len(peers))
+        return self.ok(text, table, advice, warn=not peers or len(rows) < len(peers))
+
+    def _rejoin(self, leader: str) -> Verdict:
+        """Return the verdict if the cluster has a leader, from which this server can get the state."""
+        self.client = self.log_in()
+        members = [member["Tags"] for member in self.client.members()]
+        known_ids = {self.status.node_id, *(peer.id for peer in self.status.peers)}
+        if not known_ids & {tags.get("id") for tags in members}:
+            with self.client.snapshot() as live:
+                if self.cluster_id not in ("", live.meta.cluster_id):
+                    self.fail("`address` belongs to another cluster.", "Set it to a server of this one.")
+        own = [tags for tags in members if tags.get("id") == self.status.node_id]
+        self._addresses |= {f"{tags.get('rpc_addr')}:{tags.get('port')}" for tags in own}
+        if leader in self._addresses:  # `data_dir` is a copy from before the repair
+            self._skipped = "this server is running again"
+            return self.ok("This server is the leader, so it is running again.")
+        self._skipped = "the other servers have a leader"
+        server = self._server_directory
+        commands = [
+            f"mv -T {server} {server}.damaged",
+            f"mkdir -m 700 {server}",
+            f"chown --reference={server}.damaged {server}",
+            f"cp -a {server}.damaged/serf* {server}/",
+        ]
+        return self.ok(
+            "The other servers have a leader, so nothing is lost. Move this directory aside, and start Nomad.",
+            Code(" &&\n".join(commands)),
+            "The last line keeps the gossip keys and the addresses of the other servers. "
+            "The server then joins them, and gets their state. The last step waits until it is a voter.",
+        )
 
     def _leader(self) -> str:
         """Return the leader's RPC address, or "". The stale read comes first, because the other waits for seconds."""
@@ -206,14 +243,15 @@ class ServerWillNotStart(Runbook):
         if self._rescued.exists():
             self._rescued.rename(self.new_file(self._rescued.name))
         base = None if self.practice else self.backup or None
-        result = rebuild(self._directory.raft, self._rescued, base=base, release=str(release or "") or None)
+        result = rebuild(self._directory.raft, self._rescued, base=base, release=as_text(release) or None)
         report = verify(self._rescued, keystore=self._keystore)
         table = self.findings("Findings", report.finding_list, collapsed=report.ok)
         if not report.ok:
             self.fail("The rebuilt state has errors.", "Restore a backup with the runbook restore-cluster.", table)
         with open_snapshot(self._rescued) as state:
             self.cluster_id = state.meta.cluster_id or ""
-            keyring, variables = keyring_of(state, self._keystore), list(state.objects("variables", {"KeyID": None}))
+            keyring = keyring_of(state, self._keystore)
+            variables = list(state.objects("variables", {"KeyID": None}))
             locked = sum(keyring.material(str(each["KeyID"])) in ("missing", "damaged") for each in variables)
             content = f"{counted(len(state.records('jobs')), 'job')} and {counted(len(variables), 'variable')}"
         details = [result.note, f"The key of {counted(locked, 'variable')} is missing." if locked else ""]
@@ -240,7 +278,8 @@ class ServerWillNotStart(Runbook):
             write_server_directory(
                 state, new_directory, replace(own, address=own.new_address or own.address), self._directory
             )
-        old, new = self._server_directory, shlex.quote(str(new_directory))
+        old = self._server_directory
+        new = shlex.quote(str(new_directory))
         commands = [f"mv -T {old} {old}.damaged", f"cp -aT {new} {old}", f"chown -R --reference={old}.damaged {old}"]
         details: list[str | Code] = [
             "1. While Nomad is stopped, run this on the server (with its paths, if you specified a copy):",
@@ -255,8 +294,9 @@ class ServerWillNotStart(Runbook):
 
     def _own_peer(self) -> RaftPeer:
         """Return this server's member of the Raft configuration."""
-        peers, node_id = self.status.peers, self.status.node_id
-        own = next((peer for peer in peers if peer.id == node_id), peers[0] if len(peers) == 1 else None)
+        peers = self.status.peers
+        only_peer = peers[0] if len(peers) == 1 else None
+        own = next((peer for peer in peers if peer.id == self.status.node_id), only_peer)
         if own is None:
             advice = f"Restore {self._rescued} into a new server with the runbook restore-cluster."
             self.fail("The directory does not show this server's ID and address.", advice)
@@ -264,7 +304,7 @@ class ServerWillNotStart(Runbook):
 
     @step("Check the result", after="Prepare a new directory")
     def check(self) -> Verdict:
-        """Wait for a leader, and check that the cluster has the rescued state."""
+        """Wait until this server is a voter, and check that the cluster has the rescued state."""
         if self.practice:
             return self.not_tried("A practice run starts no server.")
         if not self.address:
@@ -273,26 +313,50 @@ class ServerWillNotStart(Runbook):
             advice = "Follow the previous steps, and start Nomad. Then run this cell again."
             self.fail(f"There is no leader after {self.timeout:g} seconds.", advice)
         self.client = self.log_in()
-        if self._skipped and self.wait_until_empty(self._missing_servers):
-            self.fail("The cluster has a leader, but this server has not joined.", "Start it, and read its log.")
-        with self.client.snapshot() as live:
-            text = f"The cluster has a leader and {counted(len(live.records('jobs')), 'job')}."
-            if self.cluster_id not in ("", live.meta.cluster_id):
-                self.fail(f"{text} But it is another cluster.", "Check `address`, and the server's data_dir.")
-            if not self._rescued.exists():
-                return self.ok(text)
-            with open_snapshot(self._rescued) as rescued:
-                if not grew_from(live, rescued, rescued.meta.index or 0):
-                    advice = f"Restore {self._rescued} with the runbook restore-cluster."
-                    self.fail(f"{text} But it lacks the rescued state.", advice)
-        return self.ok(f"{text} It has the rescued state.", "Save a backup now, and keep the damaged directory.")
+        name = self._wait_for_vote()
+        text = f"The cluster has a leader and {counted(len(self.client.jobs()), 'job')}."
+        if self._rescued.exists():
+            self._require_rescued_state(text)
+            text += " It has the rescued state."
+        if not name:
+            advice = "`nomad operator raft list-peers` must list it as a voter."
+            return self.ok(f"{text} This server was not checked, because its ID is unknown.", advice, warn=True)
+        advice = "Save a backup now, and keep the damaged directory." if self._rescued.exists() else ""
+        return self.ok(f"{text} {name} is running, and is a voter.", advice)
 
-    def _missing_servers(self) -> list[str]:
-        """Return this server's address, unless a server with this address is alive and in the Raft configuration."""
-        own = next((peer for peer in self.status.peers if peer.id == self.status.node_id), None)
-        if own is None or len(self.status.peers) < 2:
-            return []
-        members = self.client.get("/v1/agent/members").value["Members"]
-        tags = [member["Tags"] for member in members if member["Status"] == "alive"]
-        alive = {f"{each.get('rpc_addr')}:{each.get('port')}" for each in tags}
-        return [] if alive & {own.address, own.new_address} & set(self.client.peers()) else [own.address]
+    def _require_rescued_state(self, text: str) -> None:
+        with self.client.snapshot() as live, open_snapshot(self._rescued) as rescued:
+            if rescued.meta.cluster_id not in (None, live.meta.cluster_id):
+                self.fail(f"{text} But it is another cluster.", "Check `address`, and the server's data_dir.")
+            if not grew_from(live, rescued, rescued.meta.index or 0):
+                advice = f"Restore {self._rescued} with the runbook restore-cluster."
+                self.fail(f"{text} But it lacks the rescued state.", advice)
+
+    def _wait_for_vote(self) -> str:
+        """Wait until this server is a voter and responds to the leader, and return its name. Empty: it is unknown.
+
+        Gossip and Autopilot list a crashed server as healthy for up to a minute. But Autopilot then repeats its
+        last report, so a new value of `LastContact` proves that it runs.
+        """
+        ids = {self.status.node_id} - {""}
+        if len(self.status.peers) == 1:
+            ids.add(self.status.peers[0].id)
+        if not ids:
+            return ""
+        reports: dict[str, str] = {}
+        deadline = time.monotonic() + max(self.timeout, HEALTH_TIMEOUT)
+        while time.monotonic() < deadline:
+            servers: list[dict[str, Any]] = []
+            with suppress(ClusterError):  # during an election
+                servers = self.client.autopilot_health()["Servers"] or []
+            for server in servers:
+                if server["ID"] not in ids and server["Address"] not in self._addresses:
+                    continue
+                if not server["Voter"] or not server["Healthy"]:
+                    continue
+                first_report = reports.setdefault(server["ID"], server["LastContact"])
+                if server["Leader"] or server["LastContact"] != first_report:
+                    return str(server["Name"])
+            time.sleep(1)
+        advice = "Follow the previous steps, start Nomad, and read its log. Then run this cell again."
+        self.fail("The cluster has a leader, but this server has not joined it as a voter.", advice)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -15,6 +16,7 @@ import nbformat
 from tests.conftest import ROOT
 
 RUNBOOKS = ROOT / "notebooks" / "runbooks"
+RELEASED = ROOT / "tests" / "released" / "runbooks-4b05164d"  # the code cells of the copies that teams have
 
 
 @dataclass
@@ -24,9 +26,11 @@ class Executed:
     file: str  # the whole executed notebook
 
 
-def papermill(name: str, folder: Path, environment: dict[str, str], **parameters: Any) -> Executed:
+def papermill(
+    name: str, folder: Path, environment: dict[str, str], *, of: Path = RUNBOOKS, **parameters: Any
+) -> Executed:
     """Copy a runbook to a folder, and run it there as cron would."""
-    shutil.copy(RUNBOOKS / f"{name}.ipynb", folder)
+    shutil.copy(of / f"{name}.ipynb", folder)
     command = [sys.executable, "-m", "papermill", f"{name}.ipynb", "out.ipynb", "--no-progress-bar"]
     for parameter, value in parameters.items():
         command += ["-p", parameter, str(value)]
@@ -38,10 +42,10 @@ def papermill(name: str, folder: Path, environment: dict[str, str], **parameters
     return Executed(done.returncode, "\n".join(texts), (folder / "out.ipynb").read_text(encoding="utf-8"))
 
 
-def run_cells(name: str, *, times: int = 1, **parameters: Any) -> Any:
+def run_cells(name: str, *, times: int = 1, of: Path = RUNBOOKS, **parameters: Any) -> Any:
     """Run the cells of a runbook in this process, each step this many times. Return its `run`."""
     values: dict[str, Any] = {}
-    first, *cells = [cell.source for cell in nbformat.read(RUNBOOKS / f"{name}.ipynb", 4).cells if "outputs" in cell]
+    first, *cells = [cell.source for cell in nbformat.read(of / f"{name}.ipynb", 4).cells if "outputs" in cell]
     exec(first, values)
     assert parameters.keys() <= values.keys()
     values |= parameters
@@ -49,3 +53,25 @@ def run_cells(name: str, *, times: int = 1, **parameters: Any) -> Any:
         for _ in range(times):
             exec(cell, values)
     return values["run"]
+
+
+def plain_commands(name: str) -> dict[str, str]:
+    """Return the commands that a runbook prints, by the title of their step ("" for the introduction)."""
+    commands = {}
+    for cell in nbformat.read(RUNBOOKS / f"{name}.ipynb", 4).cells:
+        blocks = re.findall(r"^ *```sh\n(.*?)^ *```", cell.source, re.MULTILINE | re.DOTALL)
+        if cell.cell_type == "markdown" and blocks:
+            title = re.match(r"## \d+\. (.*)|", cell.source)[1]
+            commands[title or ""] = "".join(blocks)
+    return commands
+
+
+def shell(commands: str, folder: Path, nomad: str, *, check: bool = True, **variables: Any) -> str:
+    """Paste commands into a shell that has only these variables, and return their output."""
+    environment = {name: str(value) for name, value in variables.items()}
+    environment["PATH"] = f"{Path(nomad).parent}:{os.environ['PATH']}"
+    command = ["bash", "-ec" if check else "-c", commands]
+    pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
+    done = subprocess.run(command, cwd=folder, env=environment, text=True, timeout=300, check=False, **pipes)
+    assert done.returncode == 0 or not check, done.stdout
+    return done.stdout

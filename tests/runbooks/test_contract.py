@@ -55,7 +55,7 @@ def test_all_inputs_are_in_the_first_cell_and_no_cell_names_the_samples(path: Pa
     values: dict[str, object] = {}
     exec(first.source, values)
     assert first.metadata.tags == ["parameters"]
-    assert [values[name] for name in ("address", "backup", "confirm", "work")] == [""] * 4
+    assert not [name for name in ("address", "backup", "confirm", "work") if values[name]]
     assert not [word for word in ("payments", "shop", "thursday", "../") for cell in cells if word in cell.source]
 
 

@@ -43,6 +43,7 @@ def test_practice_rescues_the_sample_and_leaves_no_file(tmp_path: Path) -> None:
 
 def test_a_new_directory_needs_a_confirmation_and_is_one_that_starts(tmp_path: Path) -> None:
     disk, work = damaged_disk("1.11.3", "state-cut", tmp_path / "disk"), tmp_path / "work"
+    (disk / "server" / "serf.keyring").write_text('["rotated"]')
     before, parameters = files_of(disk), {"data_dir": disk, "work": work, "address": closed_address(), "timeout": 0}
     with pytest.raises(StepFailedError, match="nothing was written"):
         run_cells(NAME, **parameters)
@@ -51,6 +52,7 @@ def test_a_new_directory_needs_a_confirmation_and_is_one_that_starts(tmp_path: P
         run_cells(NAME, **parameters, confirm=cluster_id(disk))
     status = snapkit.verify(work).server
     assert (status.starts, status.index, status.loss) == ("yes", 89, "")
+    assert (work / "server" / "serf.keyring").read_text() == '["rotated"]'
     assert files_of(disk) == before
 
 
@@ -90,6 +92,7 @@ def test_the_runbook_leads_from_a_panic_to_a_running_server(
         second = papermill(NAME, tmp_path, environment, **parameters, timeout=90)
         assert second.status == 0, second.text
         assert f"The cluster has a leader and {jobs} jobs. It has the rescued state." in second.text
+        assert "is a voter" in second.text
         client = Client(server.address, token=token)
         assert len(client.get("/v1/jobs").value) == jobs
         assert client.get("/v1/var/app/db").value["Items"] == {"password": variable}

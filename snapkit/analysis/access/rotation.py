@@ -26,10 +26,11 @@ _CLUSTER_SECRETS = {
     "acl_auth_methods": ("auth method", "Rotate the client secret at the identity provider, and update the method."),
     "csi_volumes": ("CSI volume", "Rotate the credentials at the storage provider, and register the volume again."),
 }
+_ROTATE_VALUE = "Rotate each value where it was issued."
 _HOW = {
     "token": "Create a new token for its owner, then delete this one: nomad acl token delete ACCESSOR",
     "root key": "First replace the tokens. Then: nomad operator root keyring rotate -full (since 1.8.3, add -now)",
-    "variable": "Rotate each value where it was issued. Store it after rotating the root key.",
+    "variable": f"{_ROTATE_VALUE} Store it after rotating the root key.",
     "job": "Rotate the passwords and keys in these fields, if there are any, and submit the job again.",
     "node": "Drain and purge the client, and start it again with a new node ID and secret.",
 }
@@ -116,9 +117,9 @@ def _readable(access: Access, holder: Holder, acl: Acl) -> Iterator[_Row]:
         namespace, path = map(str, key)
         is_for_tasks = namespace in controlled and f"{path}/".startswith("nomad/jobs/")
         if acl.allow_variable(namespace, path, "read"):
-            yield "variable", key_text(key), "all items", "the token can read it", _HOW["variable"]
+            yield "variable", key_text(key), "all items", "the token can read it", _ROTATE_VALUE
         elif is_for_tasks or any(each.allow_variable(namespace, path, "read") for each in workload_acls):
-            yield "variable", key_text(key), "all items", "the token controls a task that can read it", _HOW["variable"]
+            yield "variable", key_text(key), "all items", "the token controls a task that can read it", _ROTATE_VALUE
     for key, fields in _job_fields(access.snapshot).items():
         if key[0] in controlled or acl.allow_namespace(key[0], "read-job"):
             yield "job", key_text(key), fields, "the token can read the job", _HOW["job"]
