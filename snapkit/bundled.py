@@ -4,12 +4,16 @@ from __future__ import annotations
 
 import json
 import platform
+import re
+import shutil
 from pathlib import Path
 from typing import Any
 
 from snapkit.errors import SourceError
 
 IN_LAB = Path("notebooks", "training")  # the directory of the course
+#: The files to copy from each directory. Running a notebook can leave a backup or a report beside it.
+SHARED = {"notebooks": "*.ipynb", "data": "*"}
 INSTALLED = Path(__file__).resolve().parent / "_share"  # where a wheel has the notebooks and the samples
 
 
@@ -20,6 +24,34 @@ def shared(name: str) -> Path:
         if directory.is_dir():
             return directory
     raise SourceError(f"{name}/ is missing", str(package.parent), "Reinstall snapkit.")
+
+
+def copy_shared(folder: Path, course_link: str = "") -> None:
+    """Copy the notebooks and their data to a directory. It replaces no files.
+
+    Args:
+        folder: Gets the directories `notebooks` and `data`.
+        course_link: The path from `notebooks` to a course that is elsewhere. The course is then not copied.
+    """
+    for name, pattern in SHARED.items():
+        source = shared(name)
+        for file in sorted(source.rglob(pattern)):
+            # `folder` itself can be in `data`.
+            if file.is_dir() or ".ipynb_checkpoints" in file.parts or folder.absolute() in file.parents:
+                continue
+            relative = name / file.relative_to(source)
+            target = folder / relative
+            if target.exists() or (course_link and relative.is_relative_to(IN_LAB)):
+                continue
+            target.parent.mkdir(parents=True, exist_ok=True)
+            if file.suffix == ".ipynb":
+                notebook = notebook_for_this_python(file)
+                if course_link:
+                    notebook = re.sub(r"\]\(((?:\.\./)*)training/", rf"](\1{course_link}/", notebook)
+                target.write_text(notebook, encoding="utf-8")
+            else:
+                shutil.copyfile(file, target)
+            target.chmod(0o600)  # a snapshot has every token of its cluster
 
 
 def notebook_for_this_python(path: Path) -> str:

@@ -13,7 +13,6 @@ from typing import Any
 import pytest
 
 from snapkit.errors import SnapshotError, SourceError
-from snapkit.jupyter import lab as jupyter
 from snapkit.jupyter import lab_command, lab_environment, prepare_lab, shared
 from snapkit.training import is_copy
 from snapkit.training.learner import NOT_KEPT
@@ -69,7 +68,7 @@ def test_checkpoints_are_not_copied(tmp_path: Path, monkeypatch: pytest.MonkeyPa
     (source / ".ipynb_checkpoints").mkdir(parents=True)
     (source / ".ipynb_checkpoints" / "x-checkpoint.ipynb").touch()
     (source / "x.ipynb").write_text('{"cells": [], "metadata": {}}')
-    monkeypatch.setattr(jupyter, "shared", lambda name: source)
+    monkeypatch.setattr("snapkit.bundled.shared", lambda name: source)
     prepare_lab(tmp_path / "lab")
     assert {"notebooks/x.ipynb", "data/x.ipynb"} <= set(files(tmp_path / "lab"))
     assert not list((tmp_path / "lab").rglob(".ipynb_checkpoints"))
@@ -77,7 +76,7 @@ def test_checkpoints_are_not_copied(tmp_path: Path, monkeypatch: pytest.MonkeyPa
 
 def test_a_lab_in_the_data_folder_does_not_copy_itself(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "x.snap").touch()
-    monkeypatch.setattr(jupyter, "shared", lambda name: tmp_path)
+    monkeypatch.setattr("snapkit.bundled.shared", lambda name: tmp_path)
     prepare_lab(tmp_path / "lab")
     assert (tmp_path / "lab" / "data" / "x.snap").exists()
     assert not (tmp_path / "lab" / "data" / "lab").exists()

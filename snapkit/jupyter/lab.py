@@ -4,17 +4,14 @@ from __future__ import annotations
 
 import importlib.util
 import os
-import shutil
 import sys
 from pathlib import Path
 
-from snapkit.bundled import IN_LAB, notebook_for_this_python, shared
+from snapkit.bundled import IN_LAB, copy_shared
 from snapkit.compat import with_moved_names
 from snapkit.errors import SnapshotError, how_to_install
 from snapkit.remedies import remedy
 
-#: The files to copy from each directory. Running a notebook can leave a backup or a report beside it.
-SHARED = {"notebooks": "*.ipynb", "data": "*"}
 START = "00-start-here.ipynb"
 
 __getattr__ = with_moved_names(__name__)
@@ -25,21 +22,8 @@ def prepare_lab(folder: str | os.PathLike[str]) -> Path:
     from snapkit.training.setup import prepare_training  # imports pandas
 
     folder = Path(folder)
-    prepare_training(folder / IN_LAB)  # first, because the loop below does not replace its notebooks
-    for name, pattern in SHARED.items():
-        source = shared(name)
-        for file in sorted(source.rglob(pattern)):
-            # `folder` itself can be in `data`.
-            if file.is_dir() or ".ipynb_checkpoints" in file.parts or folder.absolute() in file.parents:
-                continue
-            target = folder / name / file.relative_to(source)
-            if not target.exists():
-                target.parent.mkdir(parents=True, exist_ok=True)
-                if file.suffix == ".ipynb":
-                    target.write_text(notebook_for_this_python(file), encoding="utf-8")
-                else:
-                    shutil.copyfile(file, target)
-                target.chmod(0o600)  # a snapshot has every token of its cluster
+    prepare_training(folder / IN_LAB)  # first, because the next line replaces no files
+    copy_shared(folder)
     return folder / "notebooks"
 
 

@@ -203,8 +203,10 @@ def judge_names(answer: Any, expected_answer: Iterable[Name], what: str) -> Feed
 
 
 def judge_number(answer: Any, expected_answer: float) -> Feedback:
-    """Check that an answer is this number."""
-    text = text_of(only(answer))
+    """Check that an answer is this number, or a column with no other."""
+    values = [answer] if text_of(answer) is not None or isinstance(answer, Mapping) else items_of(answer)
+    texts = {text_of(only(value)) for value in values}  # A column may have the same number in each row.
+    text = texts.pop() if len(texts) == 1 else None
     if text is None:
         return "This is not a single number."
     number = number_of(text)

@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import NamedTuple
 
-from snapkit.bundled import IN_LAB, notebook_for_this_python, shared
+from snapkit.bundled import IN_LAB, copy_shared, notebook_for_this_python, shared
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.files import atomic
 from snapkit.remedies import remedy
@@ -16,7 +16,9 @@ from snapkit.training.exercises import PLANS
 from snapkit.training.learner import FILES, NOT_KEPT, PROGRESS, CourseFolder, is_copy, write_files
 
 FIRST_PAGE = "00-start-here.ipynb"
+GAME_DAY = "game-day.ipynb"
 OLD = "old"
+REFERENCE = "reference"  # has the other notebooks and their data, unless the course is in a lab, beside them
 
 
 def prepare_training(folder: str | os.PathLike[str]) -> Path:
@@ -27,7 +29,9 @@ def prepare_training(folder: str | os.PathLike[str]) -> Path:
         for name in sorted(path.name for path in (shared("notebooks") / "training").glob("*.ipynb")):
             if not (folder / name).exists():
                 with atomic(folder / name) as file:
-                    file.write(_original(name))
+                    file.write(_original(folder / name))
+        if not _is_in_lab(folder):
+            copy_shared(folder / REFERENCE, course_link="../..")
         for number in PLANS:
             write_files(folder, number)
         if not (folder / PROGRESS).exists():
@@ -44,8 +48,15 @@ def open_course(root: Path) -> Path:
     return prepare_training(next(filter(is_copy, candidates), candidates[-1]))
 
 
-def _original(name: str) -> bytes:
-    notebook = notebook_for_this_python(shared("notebooks") / "training" / name)
+def _is_in_lab(folder: Path) -> bool:
+    return folder.resolve().match(str(IN_LAB))
+
+
+def _original(path: Path) -> bytes:
+    """Return the content that a notebook of the course has in a new copy."""
+    notebook = notebook_for_this_python(shared("notebooks") / "training" / path.name)
+    if not _is_in_lab(path.parent):
+        notebook = notebook.replace("](../", f"]({REFERENCE}/notebooks/")
     return notebook.replace(NOT_KEPT, "").encode()  # the stored outputs are from a checkout, which keeps no progress
 
 
@@ -63,18 +74,18 @@ def reset_training(folder: str | os.PathLike[str], number: int | None = None) ->
         raise SnapshotError(f"There is no exercise {number!r:.20}.", "", f"Choose a number from 1 to {len(PLANS)}.")
     numbers = tuple(PLANS) if number is None else (number,)
     try:
-        old_folder = _move_to_old(folder, numbers, with_first_page=number is None)
+        old_folder = _move_to_old(folder, numbers, with_other_pages=number is None)
         prepare_training(folder)
     except OSError as error:
         raise SourceError(f"can't be reset ({error.strerror})", str(folder), "Check its permissions.") from error
     return Reset(numbers, old_folder)
 
 
-def _move_to_old(folder: Path, numbers: tuple[int, ...], with_first_page: bool) -> Path | None:
+def _move_to_old(folder: Path, numbers: tuple[int, ...], with_other_pages: bool) -> Path | None:
     """Move the changed files of some exercises to a new directory in `old/`, and clear their progress."""
     course = CourseFolder(folder)
     entries = course.progress()
-    names = [PLANS[number].notebook for number in numbers] + ([FIRST_PAGE] if with_first_page else [])
+    names = [PLANS[number].notebook for number in numbers] + ([FIRST_PAGE, GAME_DAY] if with_other_pages else [])
     paths = [folder / name for name in names if _is_changed(folder / name)]
     paths += [folder / FILES / str(number) for number in numbers if (folder / FILES / str(number)).exists()]
     begun = [number for number in numbers if entries.get(str(number))]
@@ -92,4 +103,4 @@ def _move_to_old(folder: Path, numbers: tuple[int, ...], with_first_page: bool) 
 
 
 def _is_changed(path: Path) -> bool:
-    return path.exists() and path.read_bytes() != _original(path.name)
+    return path.exists() and path.read_bytes() != _original(path)

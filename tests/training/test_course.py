@@ -16,7 +16,7 @@ import pytest
 
 import snapkit
 from snapkit import training
-from snapkit.jupyter.lab import shared
+from snapkit.bundled import shared
 from snapkit.training import live, story
 from snapkit.training.exercises import PLANS
 from snapkit.training.learner import is_copy
@@ -90,6 +90,17 @@ def test_each_notebook_has_the_questions_of_its_exercise(copy: Path) -> None:
         assert headings[0].startswith(f"# {plan.number}. {plan.title}")
 
 
+def test_a_copy_has_the_other_notebooks_and_each_link_leads_to_a_file(copy: Path) -> None:
+    notebooks = list(copy.rglob("*.ipynb"))
+    assert len(notebooks) == len(list(shared("notebooks").rglob("*.ipynb")))
+    for path in notebooks:
+        texts = [cell.source for cell in nbformat.read(path, 4).cells if cell.cell_type == "markdown"]
+        for link in re.findall(r"\]\(([^):#]+\.(?:ipynb|snap))\)", "\n".join(texts)):
+            target = (path.parent / link).resolve()
+            assert target.is_file(), (path, link)
+            assert target.is_relative_to(copy), (path, link)
+
+
 def test_the_trainer_s_answers_are_correct(copy: Path) -> None:
     text = (ROOT / "tests" / "training" / "solutions" / "README.md").read_text(encoding="utf-8")
     rows = re.findall(r"^\| (\d)(\w) \| (.+) \|$", text, re.M)
@@ -109,7 +120,7 @@ def test_the_trainer_s_answers_are_correct(copy: Path) -> None:
 
 def test_a_learner_s_copy_has_no_solutions() -> None:
     names = [path.name for path in (shared("notebooks") / "training").rglob("*")]
-    assert sorted(names) == ["00-start-here.ipynb", *(plan.notebook for plan in PLANS.values())]
+    assert sorted(names) == ["00-start-here.ipynb", *(plan.notebook for plan in PLANS.values()), "game-day.ipynb"]
 
 
 #: Names in the planted stories that a learner has to find.

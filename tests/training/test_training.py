@@ -127,13 +127,17 @@ def test_wrong_names_get_a_useful_answer(answer: Any, told: str) -> None:
     assert "web" not in wrong
 
 
-@pytest.mark.parametrize("answer", [1234, 1234.0, "1234", "1,234", " 1_234 ", np.int64(1234), np.array([1234]), [1234]])
+@pytest.mark.parametrize(
+    "answer", [1234, 1234.0, "1234", "1,234", " 1_234 ", np.int64(1234), np.array([1234]), [1234] * 2]
+)
 def test_a_number_is_accepted_in_any_form(answer: Any) -> None:
     assert judge_number(answer, 1234) == ""
     assert judge_number(pd.Series([answer if np.isscalar(answer) else 1234]), 1234) == ""
 
 
-@pytest.mark.parametrize("answer", [1235, -1234, "many", [1, 2], None, float("nan"), float("inf"), True, {}, "12345"])
+@pytest.mark.parametrize(
+    "answer", [1235, -1234, "many", [1234, 2], None, float("nan"), float("inf"), True, {}, "12345"]
+)
 def test_a_wrong_number_is_refused(answer: Any) -> None:
     assert "number" in judge_number(answer, 1234)
 

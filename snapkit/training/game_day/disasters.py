@@ -17,7 +17,7 @@ from snapkit.restore.restore import apply, plan
 from snapkit.runbooks.verdict import Code, Detail
 from snapkit.training.game_day.machines import Machines, server_directory
 from snapkit.training.game_day.workload import GREETING_PATH, SHOP, Workload
-from snapkit.training.game_day.world import Goal
+from snapkit.training.game_day.world import Goal, World
 
 ON_CALL = "on-call-laptop"  # the name of the trainee's token
 LOG_LINES = 3
@@ -162,8 +162,9 @@ def bad_restore(scene: Scene) -> list[Detail]:
         accept=accepted,
         allow_changes=True,
     )
+    World(scene.machines, scene.workload, scene.goal, scene.admin).new_job()  # Clients react only to the next write.
     return [
-        "Jobs have disappeared, and so have today's orders, which no backup has.",
+        "The shop is down. Jobs have disappeared, and so have today's orders, which no backup has.",
         scene.job_status(),
         'A colleague writes: "Sorry! I ran snapkit with an old backup, and thought that this was the test cluster. '
         f'Its files are in `{scene.work}`."',

@@ -23,7 +23,7 @@ OLDEST_RELEASE = (1, 4)  # the first with variables
 NODE_POOLS = (1, 6)
 KEYS_IN_RAFT = (1, 9)
 TASK_PORTS = 24  # for each client
-CLIENT_MHZ = 50  # A task without `resources` asks for 100, and so fits on no client.
+CLIENT_MHZ = 19  # The own tasks ask for 1. Others ask for 100 by default, and so fit on no client.
 
 T = TypeVar("T")
 

@@ -102,7 +102,7 @@ class Workload:
             "Driver": "raw_exec",
             "Config": {"command": sys.executable, "args": ["-I", "-S", str(TASK), str(self._records), version]},
             "Env": {"CLIENT": "${node.unique.name}"},
-            "Resources": {"CPU": 2, "MemoryMB": 64},
+            "Resources": {"CPU": 1, "MemoryMB": 64},
             "LogConfig": {"MaxFiles": 1, "MaxFileSizeMB": 1},
         }
         group: dict[str, Any] = {"Name": name, "Tasks": [task], "EphemeralDisk": {"SizeMB": 10}}

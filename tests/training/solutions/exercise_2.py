@@ -8,7 +8,7 @@ backup = snapkit.open(exercise.folder / "backup.snap", key="training")
 
 exercise.check("a", (backup.allocs["ClientStatus"] == "running").sum())
 
-exercise.check("b", backup.task_states.query("Failed").LastExitCode.unique())
+exercise.check("b", backup.task_states.query("Failed")["LastExitCode"])
 
 nodes = backup.nodes
 exercise.check("c", nodes[nodes["SchedulingEligibility"] != "eligible"]["Name"])

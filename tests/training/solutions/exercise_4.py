@@ -2,7 +2,6 @@
 
 import snapkit
 from snapkit import training
-from snapkit.analysis.access.who import subjects
 
 exercise = training.exercise(4)
 evening, night, morning = (
@@ -16,7 +15,7 @@ exercise.check("a", actions["Key"])
 [token] = set(actions["Token"]) - {"Bootstrap Token"}
 exercise.check("b", token)
 
-exercise.check("c", subjects(night).set_index("Name")["Through"][token])
+exercise.check("c", snapkit.permissions(night).set_index("Name")["Through"][token])
 
 web = snapkit.history("jobs/shop/web", evening, night, reveal=True).to_frame()
 added = {change["Path"]: change["After"] for change in web["Changes"].iloc[-1]}

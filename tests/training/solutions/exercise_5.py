@@ -2,7 +2,6 @@
 
 import snapkit
 from snapkit import training
-from snapkit.restore.recover import recover
 
 exercise = training.exercise(5)
 backup = exercise.folder / "last-night.snap"
@@ -15,6 +14,6 @@ exercise.check("a", missing["Key"])
 exercise.check("b", changes[changes["Change"] != "removed"]["Key"])
 
 wanted = [(table, *key) for table, key in zip(missing["Table"], missing["Key"], strict=True)]
-recover(client, backup, wanted, dry_run=True)
-recover(client, backup, wanted)
+snapkit.recover(client, backup, wanted, dry_run=True)
+snapkit.recover(client, backup, wanted)
 exercise.check("c")

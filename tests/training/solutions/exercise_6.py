@@ -2,7 +2,6 @@
 
 import snapkit
 from snapkit import training
-from snapkit.restore.restore import apply, plan
 
 drill = training.exercise(6)
 drill.start()  # type: ignore[attr-defined]
@@ -14,11 +13,11 @@ drill.check("a", backup)
 
 after = (drill.folder / "envelope.txt").read_text().strip()
 try:
-    planned = plan(client, backup, token_after=after)
+    planned = snapkit.plan_restore(client, backup, token_after=after)
 except snapkit.SnapshotError:  # The connection was interrupted, so try again.
-    planned = plan(client, backup, token_after=after)
+    planned = snapkit.plan_restore(client, backup, token_after=after)
 ended = planned.table[(planned.table["Table"] == "acl_tokens") & (planned.table["Happens"] == "goes away")]
-apply(
+snapkit.apply_restore(
     client,
     planned,
     backup,
