@@ -6,6 +6,9 @@ READY := $(VENV)/.ready
 PIP = PIP_CONSTRAINT=$(CURDIR)/constraints.txt PIP_BUILD_CONSTRAINT=$(CURDIR)/constraints.txt \
   $(BIN)/python -m pip install --quiet --disable-pip-version-check
 
+PYTEST = PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -q -n logical --maxprocesses 8 --dist loadfile \
+  --no-loadscope-reorder --nbval --nbval-sanitize-with tests/nbval-sanitize.cfg notebooks tests
+
 NOMAD_RELEASES := 1.11.3 1.9.7 1.7.7 1.4.9
 
 define conda_forge
@@ -15,11 +18,11 @@ micromamba create --quiet -y -p $(CURDIR)/$(1) -c conda-forge $(2)
 endef
 
 .DEFAULT_GOAL := help
-.PHONY: help demo lab test nomad check docs wheel clean
+.PHONY: help demo lab test test-all nomad check docs wheel clean
 .DELETE_ON_ERROR:
 
 help: ## this list
-	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "make %-6s %s\n", $$1, $$2 }' Makefile
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-8s %s\n", $$1, $$2 }' Makefile
 
 demo: $(READY) ## a snapshot from archive to answers, in the terminal
 	@$(BIN)/snapkit demo
@@ -27,9 +30,12 @@ demo: $(READY) ## a snapshot from archive to answers, in the terminal
 lab: $(READY) ## the notebooks, in JupyterLab
 	@$(BIN)/snapkit lab
 
-test: $(READY) ## the notebooks against their stored outputs, and the tests; what takes longest begins first
-	PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -n 4 --dist loadfile --no-loadscope-reorder -m "not slow and not nomad" \
-	  --nbval --nbval-sanitize-with tests/nbval-sanitize.cfg tests/browser notebooks tests/test_*.py tests/*/
+test: $(READY) ## the notebooks and the quick tests: about three minutes on two cores
+	@$(PYTEST) -m "not slow and not browser and not nomad"; status=$$?; \
+	  echo "Left out: the slow tests, and those that need a browser or real Nomad. 'make test-all' runs them."; exit $$status
+
+test-all: $(READY) ## all tests; it lists those that it skips for lack of Chromium or of 'make nomad'
+	$(PYTEST) $(ARGS)
 
 nomad: $(NOMAD_RELEASES:%=.nomad/%/bin/nomad) .nomad/minio/bin/minio ## real Nomad releases and MinIO, for: pytest -m nomad
 

@@ -59,7 +59,7 @@ def test_the_figures_are_those_of_the_page_about_performance() -> None:
 
 
 def make_targets() -> set[str]:
-    return set(re.findall(r"^([a-z]+):.*## ", (ROOT / "Makefile").read_text(), re.M))
+    return set(re.findall(r"^([a-z-]+):.*## ", (ROOT / "Makefile").read_text(), re.M))
 
 
 def test_the_readme_mentions_only_existing_make_targets() -> None:

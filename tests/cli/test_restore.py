@@ -51,6 +51,7 @@ def files(folder: Path) -> list[str]:
     return sorted(path.name for path in folder.iterdir())
 
 
+@pytest.mark.essential
 def test_plan_apply_and_rollback(friday: ServedCluster, tmp_path: Path) -> None:
     said = fine("restore", THURSDAY, "--plan", "-o", "plan.json")
     assert said.startswith("Plan: restore ")
