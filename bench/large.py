@@ -1,17 +1,19 @@
-"""Measures the slow operations at 16 and 160 MB of state, in CPU time against an earlier commit in the same run.
+"""Measures what users wait for at 16 and 160 MB of state, in CPU time against an earlier commit in the same run.
 
-    python -m bench.large                                # all operations, against 826a51f9
-    python -m bench.large export diff --megabytes 16     # those with one of these words, at 1.6 and 16 MB
+    python -m bench.large                                # the main operations, against 4b05164d
+    python -m bench.large export diff --megabytes 16     # all with one of these words, at 1.6 and 16 MB
 
-The inputs are Thursday's and Friday's samples, each copied many times, so they differ by one day of real changes. Each
-measurement is a new process, and includes its start and its child processes. The exceptions are `table()`, which is the
-call alone, and the served requests, which are the server's time for its first response. The lowest time counts.
+`bench/month.py` creates the inputs. One file is Friday's, and two are Thursday's and Friday's. Each measurement is a
+new process, and includes its start and its child processes. Each commit runs its own notebooks, with papermill. The
+exceptions are `table()`, which is the call alone, and the served requests, which are the server's time for its first
+response. The lowest time counts. Memory is the peak of the largest process, with its mapped files.
 """
 
 from __future__ import annotations
 
 import argparse
 import compileall
+import glob
 import io
 import os
 import shlex
@@ -21,7 +23,8 @@ import tarfile
 import tempfile
 import urllib.request
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import contextmanager, suppress
 from functools import partial
 from itertools import product
 from pathlib import Path
@@ -29,7 +32,10 @@ from typing import NamedTuple
 
 from bench.turns import ROOT
 
-MEGABYTES_PER_COPY = 0.271  # of Friday's state
+THURSDAY = "{}/week/04.snap"
+FRIDAY = "{}/week/05.snap"
+NOMAD = ROOT / ".nomad" / "1.11.3" / "bin" / "nomad"
+ALL_TABLES = "import sys, snapkit; snap = snapkit.open(sys.argv[1]); [snap[name] for name in snap.tables.index]"
 JOB = "shop/web-00001"
 TABLE_SCRIPT = """
 import sys, time, snapkit
@@ -45,7 +51,7 @@ class Setup(NamedTuple):
     """What one measurement runs on."""
 
     code: Path  # the directory with the package
-    inputs: Path  # the directory with thursday.snap and friday.snap
+    inputs: Path  # the directory with week/ and month/
     output: Path  # an empty working directory
 
 
@@ -54,11 +60,13 @@ class Usage(NamedTuple):
 
     seconds: float
     peak_bytes: int
+    temporary_bytes: int = 0  # the peak of the deleted files that the process keeps open
 
 
 def start(setup: Setup, arguments: list[str], **variables: str) -> subprocess.Popen[str]:
     """Start Python with the setup's package."""
-    environment = os.environ | {"PYTHONPATH": str(setup.code)} | variables
+    path = os.pathsep.join([str(Path(sys.executable).parent), os.environ["PATH"]])
+    environment = os.environ | {"PYTHONPATH": str(setup.code), "PATH": path} | variables
     return subprocess.Popen(
         [sys.executable, *arguments],
         cwd=setup.output,
@@ -69,33 +77,74 @@ def start(setup: Setup, arguments: list[str], **variables: str) -> subprocess.Po
     )
 
 
+def temporary_bytes(pid: int) -> int:
+    """Return the size of the deleted files that a process keeps open, which is how snapkit holds temporary files."""
+    sizes = {}
+    with suppress(OSError):  # the process has ended
+        for link in Path(f"/proc/{pid}/fd").iterdir():
+            with suppress(OSError):  # it has closed the file
+                status = link.stat()
+                if status.st_nlink == 0:
+                    sizes[status.st_ino] = status.st_size
+    return sum(sizes.values())
+
+
 def finish(process: subprocess.Popen[str]) -> tuple[Usage, str]:
     """Wait for a process, and return its usage and its output. Exit status 1 reports findings, and is no failure."""
     assert process.stdout is not None
-    with process.stdout:
-        output = process.stdout.read()
+    peak_temporary = 0
+    with process.stdout, ThreadPoolExecutor(1) as pool:
+        reading = pool.submit(process.stdout.read)
+        while not wait([reading], timeout=0.2).done:
+            peak_temporary = max(peak_temporary, temporary_bytes(process.pid))
+    output = reading.result()
     _, status, usage = os.wait4(process.pid, 0)
     process.returncode = os.waitstatus_to_exitcode(status)
     if process.returncode not in (0, 1) or "Traceback" in output:
         sys.exit(f"{process.args!r} failed with status {process.returncode}:\n{output[-2000:]}")
-    return Usage(usage.ru_utime + usage.ru_stime, usage.ru_maxrss * 1024), output
+    return Usage(usage.ru_utime + usage.ru_stime, usage.ru_maxrss * 1024, peak_temporary), output
+
+
+def words(line: str, setup: Setup) -> list[str]:
+    """Split a command line. `{}` stands for the directory of the inputs, and patterns are expanded."""
+    arguments = []
+    for word in shlex.split(line):
+        word = word.replace("{}", str(setup.inputs))
+        arguments += sorted(glob.glob(word)) if "*" in word else [word]  # noqa: PTH207 - an absolute pattern
+    return arguments
 
 
 def command(line: str, setup: Setup, **variables: str) -> Usage:
-    """Measure a snapkit command. `{}` stands for the directory of the inputs."""
-    arguments = [word.replace("{}", str(setup.inputs)) for word in shlex.split(line)]
-    return finish(start(setup, ["-m", "snapkit", *arguments], **variables))[0]
+    """Measure a snapkit command."""
+    return finish(start(setup, ["-m", "snapkit", *words(line, setup)], **variables))[0]
+
+
+def notebook(name: str, parameters: str, setup: Setup) -> Usage:
+    """Measure a notebook. `parameters` are options of papermill."""
+    path = setup.code / "notebooks" / f"{name}.ipynb"
+    arguments = ["-m", "papermill", "--no-progress-bar", str(path), "out.ipynb", *words(parameters, setup)]
+    return finish(start(setup, arguments))[0]
+
+
+def all_tables(setup: Setup) -> Usage:
+    return finish(start(setup, ["-c", ALL_TABLES, *words(FRIDAY, setup)]))[0]
+
+
+def nomad(line: str, setup: Setup) -> Usage:
+    """Measure a command of Nomad that reads a file. Its output is discarded."""
+    shell = ["sh", "-c", '"$@" >/dev/null', "sh", str(NOMAD), *words(line, setup)]
+    return finish(subprocess.Popen(shell, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True))[0]
 
 
 def nested_table(setup: Setup) -> Usage:
-    usage, output = finish(start(setup, ["-c", TABLE_SCRIPT, str(setup.inputs / "friday.snap")]))
+    usage, output = finish(start(setup, ["-c", TABLE_SCRIPT, str(setup.inputs / "week/05.snap")]))
     return usage._replace(seconds=float(output))
 
 
 @contextmanager
 def served(setup: Setup) -> Iterator[tuple[int, dict[str, str]]]:
     """Serve Friday's snapshot on loopback. Yield the server's process ID, and NOMAD_ADDR and NOMAD_TOKEN."""
-    with start(setup, ["-u", "-m", "snapkit", "serve", str(setup.inputs / "friday.snap"), "--port", "0"]) as server:
+    with start(setup, ["-u", "-m", "snapkit", "serve", str(setup.inputs / "week/05.snap"), "--port", "0"]) as server:
         assert server.stdout is not None
         try:
             exports = (line.split()[1].partition("=") for line in server.stdout if line.startswith("export "))
@@ -125,45 +174,68 @@ def request(path: str, setup: Setup) -> Usage:
 def restore_plan(setup: Setup) -> Usage:
     """Measure the client. Both commits talk to the current server."""
     with served(setup._replace(code=ROOT)) as (_, variables):
-        return command("restore {}/thursday.snap --plan", setup, **variables)
+        return command(f"restore {THURSDAY} --plan", setup, **variables)
 
 
-OPERATIONS: dict[str, Callable[[Setup], Usage]] = {
+Operation = Callable[[Setup], Usage]
+
+#: A grown state has other key IDs, which the preflight check would reject.
+RESTORE = f"-p backup {FRIDAY} -p practice True -p work work -y 'accept: [preflight.key-missing]'"
+MAIN: dict[str, Operation] = {
+    "`inspect`": partial(command, f"inspect {FRIDAY}"),
+    "`verify`": partial(command, f"verify {FRIDAY}"),
+    "open, and all tables": all_tables,
+    "`diff`": partial(command, f"diff {THURSDAY} {FRIDAY}"),
+    "`timeline`, 7 files": partial(command, "timeline {}/week/*.snap"),
+    "`why`, 7 files": partial(command, "why payments/payments-00001 {}/week/*.snap"),
+    "`triage`, 30 files": partial(command, "triage {}/month/*.snap"),
+    "`timeline`, 30 files": partial(command, "timeline {}/month/*.snap"),
+    "`why`, 30 files": partial(command, "why payments/payments-00001 {}/month/*.snap"),
+    "notebook 03": partial(notebook, "03-compare-snapshots", f"-p earlier {THURSDAY} -p later {FRIDAY}"),
+    "notebook 05, 7 files": partial(notebook, "05-forensics", "-p backups {}/week"),
+    "notebook 06, 7 files": partial(notebook, "06-fleet", "-p backups {}/week"),
+    "restore-cluster, with its served cluster": partial(notebook, "runbooks/restore-cluster", RESTORE),
+    "`nomad operator snapshot inspect`": partial(nomad, f"operator snapshot inspect {FRIDAY}"),
+}
+#: These run only if they are named.
+OTHERS: dict[str, Operation] = {
     '`table("allocs", ["TaskStates", "AllocatedResources"])`': nested_table,
-    "`export` to SQLite": partial(command, "export {}/friday.snap out.sqlite"),
-    "`redact --check`": partial(command, "redact --check {}/friday.snap"),
-    "`fleet history` of two files": partial(command, f"fleet history {{}} jobs {JOB}"),
-    "`export` to Parquet": partial(command, "export {}/friday.snap out"),
-    "`export` to CSV": partial(command, "export {}/friday.snap out --format csv"),
+    "`export` to SQLite": partial(command, f"export {FRIDAY} out.sqlite"),
+    "`export` to Parquet": partial(command, f"export {FRIDAY} out"),
+    "`export` to CSV": partial(command, f"export {FRIDAY} out --format csv"),
+    "`redact --check`": partial(command, f"redact --check {FRIDAY}"),
+    "`fleet history` of two files": partial(command, f"fleet history {{}}/week/0[45].snap jobs {JOB}"),
     "`restore --plan`": restore_plan,
-    "`history` of one job": partial(command, f"history jobs/{JOB} {{}}/thursday.snap {{}}/friday.snap"),
-    "`report`": partial(command, "report {}/friday.snap -o out.html"),
+    "`history` of one job": partial(command, f"history jobs/{JOB} {THURSDAY} {FRIDAY}"),
+    "`overview`": partial(command, f"overview {FRIDAY}"),
+    "`report`": partial(command, f"report {FRIDAY} -o out.html"),
     "served `/v1/jobs/statuses`": partial(request, "/v1/jobs/statuses?namespace=*"),
     "served `/v1/allocations?per_page=25`": partial(request, "/v1/allocations?namespace=*&per_page=25"),
-    "`inspect`": partial(command, "inspect {}/friday.snap"),
-    "`overview`": partial(command, "overview {}/friday.snap"),
-    "`verify`": partial(command, "verify {}/friday.snap"),
-    "`diff`": partial(command, "diff {}/thursday.snap {}/friday.snap"),
 }
 
 
 def check_out(commit: str, target: Path) -> None:
     """Extract the package of a commit, with the files that it reads."""
-    archive = subprocess.check_output(["git", "archive", commit, "snapkit", "docs"], cwd=ROOT)
+    archive = subprocess.check_output(["git", "archive", commit, "snapkit", "notebooks", "data"], cwd=ROOT)
     with tarfile.open(fileobj=io.BytesIO(archive)) as tar:
         tar.extractall(target, filter="data")
 
 
 def create_inputs(megabytes: float, target: Path) -> None:
-    """Create the two snapshots in child processes. The peak memory of this process would count for its children."""
-    target.mkdir()
-    copies = str(round(megabytes / MEGABYTES_PER_COPY))
-    for name in ("thursday.snap", "friday.snap"):
-        grow = [sys.executable, "-m", "bench.grow", f"data/v2.0.5/{name}", str(target / name), "--copies", copies]
-        subprocess.run(grow, cwd=ROOT, check=True, stdout=sys.stderr)
+    """Create the backups in a child process. The peak memory of this process would count for its children."""
+    if not target.exists():
+        month = [sys.executable, "-m", "bench.month", str(target), "--megabytes", str(megabytes)]
+        subprocess.run(month, cwd=ROOT, check=True)
 
 
-def lowest(operation: Callable[[Setup], Usage], codes: list[Path], inputs: Path, rounds: int) -> list[Usage]:
+def is_comparable(name: str, baseline: Path) -> bool:
+    """Whether the earlier commit has an operation."""
+    if name.startswith("`why`"):
+        return any(baseline.glob("notebooks/08-*"))
+    return not name.startswith("`nomad")
+
+
+def lowest(operation: Operation, codes: list[Path], inputs: Path, rounds: int) -> list[Usage]:
     """Return the lowest usage of each commit. They take turns."""
     usages: dict[Path, list[Usage]] = {code: [] for code in codes}
     for _, code in product(range(rounds), codes):
@@ -175,28 +247,34 @@ def lowest(operation: Callable[[Setup], Usage], codes: list[Path], inputs: Path,
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("words", nargs="*", help="Measure only the operations with one of these words.")
-    parser.add_argument("--against", default="826a51f9", help="The commit to compare with.")
+    parser.add_argument("--against", default="4b05164d", help="The commit to compare with.")
     parser.add_argument("--megabytes", type=int, default=160, help="The larger size. The smaller one is a tenth.")
     parser.add_argument("--rounds", type=int, default=2)
+    parser.add_argument("--inputs", type=Path, help="Keep the inputs in this directory, or use those that it has.")
     options = parser.parse_args()
     sizes = (options.megabytes / 10, options.megabytes)
-    chosen = [name for name in OPERATIONS if not options.words or any(word in name for word in options.words)]
+    named = {name: each for name, each in (MAIN | OTHERS).items() if any(word in name for word in options.words)}
+    chosen = named if options.words else MAIN
     with tempfile.TemporaryDirectory() as temporary:
-        directory = Path(temporary)
-        codes = [directory / "baseline", ROOT]
-        check_out(options.against, codes[0])
-        for code in codes:
+        baseline = Path(temporary, "baseline")
+        check_out(options.against, baseline)
+        for code in (baseline, ROOT):
             compileall.compile_dir(code / "snapkit", quiet=1)  # an installed package has its bytecode
-        for size in sizes:
-            create_inputs(size, directory / str(size))
+        inputs = [Path(options.inputs or temporary, f"{size:g}").absolute() for size in sizes]
+        for size, directory in zip(sizes, inputs, strict=True):
+            create_inputs(size, directory)
         headings = [f"{heading}, {size:g} MB" for size in sizes for heading in ("seconds", "share")]
-        print(f"| operation | {' | '.join(headings)} | growth | peak MB |\n{'| --- ' * 7}|")
-        for name in chosen:
-            results = [lowest(OPERATIONS[name], codes, directory / str(size), options.rounds) for size in sizes]
-            cells = [f"{now.seconds:.2f} | {ratio(now, baseline):.2f}" for baseline, now in results]
-            (_, small), (_, large) = results
-            print(f"| {name} | {' | '.join(cells)} | {ratio(large, small):.1f} | {large.peak_bytes / 1e6:.0f} |")
-            sys.stdout.flush()
+        print(f"| operation | {' | '.join(headings)} | peak MB | temporary MB |\n{'| --- ' * 7}|")
+        for name, operation in chosen.items():
+            codes = [baseline, ROOT] if is_comparable(name, baseline) else [ROOT]
+            cells = []
+            for directory in inputs:
+                *earlier, now = lowest(operation, codes, directory, options.rounds)
+                cells.append(f"{now.seconds:.2f}")
+                cells.append(f"{ratio(now, earlier[0]):.2f}" if earlier else "")
+            cells.append(f"{now.peak_bytes / 1e6:.0f}")
+            cells.append(f"{now.temporary_bytes / 1e6:.0f}" if now.temporary_bytes else "")
+            print(f"| {name} | {' | '.join(cells)} |", flush=True)
 
 
 def ratio(usage: Usage, reference: Usage) -> float:
