@@ -39,7 +39,8 @@ def open_decrypted(
     A stream that was passed in stays open. `on_wrapped` receives the name of each wrapper that was removed.
     """
     with ExitStack() as stack:  # closes all streams and copies
-        raw, size = stack.enter_context(open_source(source)), _size(source)
+        raw = stack.enter_context(open_source(source))
+        size = _size(source)
         # During the scan, `progress` receives 0 bytes, and can raise an exception to cancel.
         on_chunk = partial(progress, 0, size) if progress is not None else None
         needs_unwrapping = wrapping.is_converted_or_joined(raw, on_chunk)  # rewinds `raw` afterwards
@@ -119,7 +120,8 @@ class PeekedStream:
 
     def read(self, size: int) -> bytes:
         if self._unread:
-            chunk, self._unread = self._unread[:size], self._unread[size:]
+            chunk = self._unread[:size]
+            self._unread = self._unread[size:]
         else:
             chunk = read_interruptibly(self._stream, size)
         self._done += len(chunk)

@@ -296,7 +296,8 @@ class Client:
             saved = download(file)
             if is_directory:
                 name = self._file_name(saved)
-                path, shown = f"{path.rstrip('/')}/{name}", f"{shown.rstrip('/')}/{name}"
+                path = f"{path.rstrip('/')}/{name}"
+                shown = f"{shown.rstrip('/')}/{name}"
             file.seek(0)
             put_object(system, path, shown, file, saved.size, overwrite)
         return replace(saved, path=shown)
@@ -319,7 +320,8 @@ class Client:
         from snapkit.snapshot.opening import StateWriter  # not needed to save or restore
         from snapkit.snapshot.secrets import masker
 
-        mask, writer = masker(key), StateWriter()
+        mask = masker(key)
+        writer = StateWriter()
         with closed_on_error(writer.store), Path(os.devnull).open("wb") as discarded:
             _, container = self._receive(discarded, stale, progress, [], writer)
             return writer.snapshot(container, mask)
@@ -349,7 +351,8 @@ class Client:
         recipients: list[Recipient],
         sink: Sink | None = None,
     ) -> tuple[Saved, Archive]:
-        query, timeout = self._query({"stale": stale}, namespace=False), self._timeouts(STATE_TIMEOUT)
+        query = self._query({"stale": stale}, namespace=False)
+        timeout = self._timeouts(STATE_TIMEOUT)
         try:
             with self._connection.exchange("GET", SNAPSHOT, query, timeout=timeout) as response:
                 return receive(response, file, recipients, progress, self.address, sink)
@@ -534,7 +537,8 @@ class Client:
             method, path, self._query(query), timeout=timeout, body=body, accept=accept
         ) as response:
             content = self._content(response)
-        value, status = None, response.status_code
+        value = None
+        status = response.status_code
         if content or method == "GET":
             try:
                 value = json.loads(content)
@@ -548,7 +552,8 @@ class Client:
         return ApiResponse(value, number_in(response, "X-Nomad-Index"), known_leader, status)
 
     def _content(self, response: requests.Response) -> bytes:
-        chunks, size = [], 0
+        chunks = []
+        size = 0
         for chunk in body_of(response, decoded=True):
             chunks.append(chunk)
             size += len(chunk)

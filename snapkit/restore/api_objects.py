@@ -122,7 +122,9 @@ def _convert(
     snapshot: Snapshot, keys: Iterable[tuple[str, ...]], options: ObjectOptions
 ) -> tuple[list[ApiObject], dict[tuple[str, ...], SnapshotError]]:
     """Return the objects that can be converted, and an error for each other one, by its table and key."""
-    converted, errors, keyring = [], {}, None
+    converted = []
+    errors = {}
+    keyring = None
     for table, *names in keys:
         key = tuple(names)
         try:
@@ -215,7 +217,8 @@ def as_record(value: Any, type_: Type) -> Any:
         return {key.encode(): as_record(item, element) for key, item in value.items()} or None
     if type_.kind != "struct" or not isinstance(value, dict):
         return from_json(value, type_)
-    record, unknown = {}, dict(value)
+    record = {}
+    unknown = dict(value)
     for name, known in fields(type_.struct).items():
         item = unknown.pop(known.json or name, None)
         if not item:
@@ -302,7 +305,8 @@ def _renamed(body: Object, key: tuple[str, ...], target: tuple[str, ...], stoppe
 def parse_source(client: Client, obj: ApiObject, stopped: bool | None) -> ApiObject:
     """Return a job after the server has parsed its job file. Needed only if nothing but the job file is left."""
     assert obj.submission is not None
-    source, variables = str(obj.submission["Source"]), str(obj.submission.get("Variables") or "")
+    source = str(obj.submission["Source"])
+    variables = str(obj.submission.get("Variables") or "")
     if obj.submission["Format"] == "json":
         body = json.loads(source)
         body = body.get("Job", body)

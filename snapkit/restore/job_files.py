@@ -45,7 +45,8 @@ def _are_url_encoded(values: list[str], job: Mapping[str, Any], snapshot: Snapsh
 
 def flags_as_hcl(submission: Mapping[str, Any]) -> str:
     """Return the values of `-var` as the content of a variable file."""
-    source, lines = str(submission["Source"]), []
+    source = str(submission["Source"])
+    lines = []
     for name, value in (submission.get("VariableFlags") or {}).items():
         if not re.fullmatch(r"[\w-]+", name) or not re.search(rf"\b{name}\b", source):
             continue  # the nomad command also submits each NOMAD_VAR_ of its environment

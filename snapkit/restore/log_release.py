@@ -32,7 +32,8 @@ def check_release(nomad: str, possible: str, requested: str, client: str) -> tup
     """
     if requested and not re.fullmatch(r"\d+\.\d+\.\d+", requested):
         raise SnapshotError(f"{requested!r:.40} is not a Nomad release.", "", "Specify one such as 2.0.5.")
-    version, note = _release_of(nomad), ""
+    version = _release_of(nomad)
+    note = ""
     expected = f"a Nomad release {format_version_range(possible)}"
     if requested:
         if version != requested:
@@ -42,7 +43,8 @@ def check_release(nomad: str, possible: str, requested: str, client: str) -> tup
             note = f"The log appears to be from {expected}. If so, the result of Nomad {requested} may be wrong."
         return version, note
     if client and allows(possible, client):
-        expected, is_match = f"Nomad {client}", version == client
+        expected = f"Nomad {client}"
+        is_match = version == client
     else:
         is_match = allows(possible, version)
         note = f"Nomad {version} rebuilt this state. If the servers ran another release, it may be wrong."
@@ -70,9 +72,11 @@ def _release_of(nomad: str) -> str:
 
 
 #: The types of requests whose fields differ between releases, and how many requests are read.
-SAMPLED, SAMPLES = ("JobRegister", "NodeRegister", "ACLTokenUpsert", "EvalUpdate"), 16
+SAMPLED = ("JobRegister", "NodeRegister", "ACLTokenUpsert", "EvalUpdate")
+SAMPLES = 16
 #: A setting of the scheduler that servers write from this release on, even if it is not configured.
-SETTING, SETTING_SINCE = b"NodeLimitForFeasibilityChecks", "2.0.1"
+SETTING = b"NodeLimitForFeasibilityChecks"
+SETTING_SINCE = "2.0.1"
 
 
 def possible_releases(entries: Sequence[Entry], state: Snapshot | None) -> str:

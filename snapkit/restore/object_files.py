@@ -103,7 +103,8 @@ def _stem(obj: ApiObject) -> str:
 def _submitted_files(obj: ApiObject, stem: Path) -> Iterator[tuple[ObjectFile, bytes]]:
     """Yield the files with a job's variables, and last its job file, with the command that uses them all."""
     assert obj.submission is not None
-    source, command = str(obj.submission["Source"]), ["nomad", "job", "run"]
+    source = str(obj.submission["Source"])
+    command = ["nomad", "job", "run"]
     if obj.target[0] != "default" and not re.search(r"^\s*namespace\s*=", source, re.MULTILINE):
         command.append(f"-namespace={obj.target[0]}")
     variables = {"-var-file": str(obj.submission.get("Variables") or ""), "-var": flags_as_hcl(obj.submission)}

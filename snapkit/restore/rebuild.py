@@ -109,7 +109,8 @@ def rebuild(
         entries = [entry for entry in log.entries if entry.index <= last]
         version = ""
         if state is None or start != last:
-            client, needed = newest_client(entries, state), [entry for entry in entries if entry.index > start]
+            client = newest_client(entries, state)
+            needed = [entry for entry in entries if entry.index > start]
             nomad = _find_binary(log, client)
             version, note = check_release(nomad, possible_releases(entries, state), release or "", client)
             require_applicable(nomad, version, needed)
@@ -118,7 +119,8 @@ def rebuild(
             notes.append(note)
             replayed = _replay(nomad, folder, log.source, needed, state)
             state = stack.enter_context(open_snapshot(replayed, progress=progress))
-        meta, time = dict(state.archive.meta), state.meta.created
+        meta = dict(state.archive.meta)
+        time = state.meta.created
         if entries and (entry := entries[-1]).index == last:
             meta["ID"] = f"{entry.term}-{entry.index}-{(entry.time or 0) // 1_000_000}"
             time = None if entry.time is None else pd.Timestamp(entry.time, tz="UTC")
@@ -219,7 +221,8 @@ def _require_reachable(log: Entries, start: int, coverage: Continuity, last: int
 
 def _describe_range(log: Entries) -> str:
     """Describe the range of indexes that can be rebuilt."""
-    before, last = log.entries[0].index - 1, log.entries[-1].index
+    before = log.entries[0].index - 1
+    last = log.entries[-1].index
     if log.gaps:  # a state has to contain the last entry that is missing
         before = log.gaps[-1][1]
     advice = remedy("add_base", index=before)
@@ -233,7 +236,8 @@ def _find_binary(log: Entries, client: str) -> str:
     try:
         return find_nomad()
     except SnapshotError as error:
-        newest, last = max(_saved_states(log), default=0), log.entries[-1].index
+        newest = max(_saved_states(log), default=0)
+        last = log.entries[-1].index
         consequence = "there is no state on disk"
         if newest:
             consequence = f"the newest state on disk lacks {last - newest:,} entries"

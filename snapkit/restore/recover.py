@@ -151,7 +151,8 @@ def _compare(client: Client, obj: ApiObject, snapshot: Snapshot, overwrite: bool
     if obj.needs_parsing:
         obj = parse_source(client, obj, options.get("stopped"))
     live = find_live(client, obj)
-    fields, note = list(differences(obj, live, snapshot.mask)), joined(*obj.notes)
+    fields = list(differences(obj, live, snapshot.mask))
+    note = joined(*obj.notes)
     if live is None:
         if obj.table == "acl_roles" and (tokens := _tokens_with(snapshot, obj.key[0])):
             note = joined(
@@ -212,7 +213,8 @@ def _plan_jobs(client: Client, steps: Sequence[Step]) -> None:
             except ServerError as error:
                 if len(steps) == 1 or not _is_object_error(error):
                     raise
-                step.action, step.note = "blocked", joined(step.note, str(error))
+                step.action = "blocked"
+                step.note = joined(step.note, str(error))
 
 
 def _plan_job(client: Client, step: Step, waits_for: Sequence[tuple[str, ...]]) -> None:
@@ -254,10 +256,8 @@ def _write_all(client: Client, steps: Sequence[Step], snapshot: Snapshot, recove
             if missing is None:
                 _write(client, step, snapshot, recovery)
             else:
-                step.result, step.note = (
-                    "failed",
-                    joined(f"needs {' '.join(missing)}, which was not written", step.note),
-                )
+                step.result = "failed"
+                step.note = joined(f"needs {' '.join(missing)}, which was not written", step.note)
             if step.result == "failed":
                 rejected.add(step.obj.live_key)
 
@@ -269,19 +269,23 @@ def _write(client: Client, step: Step, snapshot: Snapshot, recovery: Recovery) -
     except SnapshotError as error:
         if _is_object_error(error):
             message = f"The cluster did not accept it ({error.message})"
-            step.result, step.note = "failed", joined(message, error.advice, step.note)
+            step.result = "failed"
+            step.note = joined(message, error.advice, step.note)
         elif _is_response_lost(error) and _is_written(client, step.obj, snapshot):
             note = "the server's response was lost, but the object exists"
-            step.result, step.note = "written", joined(step.note, note)
+            step.result = "written"
+            step.note = joined(step.note, note)
         else:
-            step.result, message = "failed", f"The cluster did not accept it ({error.message})"
+            step.result = "failed"
+            message = f"The cluster did not accept it ({error.message})"
             if _is_response_lost(error):
                 message = f"The cluster did not respond ({error.message}), so it may have been written"
                 step.result = "unclear"
             step.note = joined(step.note, str(error))
             raise recovery.error(message, step, joined(error.advice, recovery.progress)) from error
         return
-    step.result, step.index = "written", response.index
+    step.result = "written"
+    step.index = response.index
     if isinstance(response.value, dict):
         step.answer = response.value
     _read_back(client, step)
@@ -303,7 +307,8 @@ def _is_written(client: Client, obj: ApiObject, snapshot: Snapshot) -> bool:
 
 def _read_back(client: Client, step: Step) -> None:
     """Compare an object that was written with the live one. The step fails if that is absent, or has lost a value."""
-    obj, response = step.obj, step.answer or {}
+    obj = step.obj
+    response = step.answer or {}
     if obj.table == "acl_binding_rules" and response:  # these have a new ID
         obj = replace(obj, key=(str(response["ID"]),))
     elif obj.table == "acl_tokens" and response:
@@ -318,10 +323,12 @@ def _read_back(client: Client, step: Step) -> None:
     added = [path for path, _, saved in changes if obj.table == "jobs" and saved in (None, "")]
     lost = [path for path, _, _ in changes if path not in added]
     if live is None:
-        step.result, step.note = "failed", joined("The cluster accepted it, but does not have it", step.note)
+        step.result = "failed"
+        step.note = joined("The cluster accepted it, but does not have it", step.note)
     elif lost:
         message = f"It was written, but the live object differs in {listed(lost, most=5)}"
-        step.result, step.note = "failed", joined(message, step.note)
+        step.result = "failed"
+        step.note = joined(message, step.note)
     elif added:
         paths = dict.fromkeys(re.sub(r"\[\d+\]$", "", path) for path in added)
         step.note = joined(step.note, f"the server added values to {listed(list(paths), most=3)}")

@@ -189,10 +189,12 @@ def _check_keys(
     server: IsolatedServer, snapshot: Snapshot, keyring: Keyring, variables: dict[str, tuple[str, str]]
 ) -> tuple[list[Finding], tuple[str, ...]]:
     """Return the findings about the root keys that the snapshot needs, and the variables that the server decrypted."""
-    findings, read = [], []
+    findings = []
+    read = []
     keys = snapshot.keyring(keyring.keystore)
     for key_id, row in keys[keys["Orphaned"] != "unused"].iterrows():
-        place, material = f"root key {key_id}", row["Material"]
+        place = f"root key {key_id}"
+        material = row["Material"]
         if material == "external":
             findings.append(CHECKS["rehearse.key-external"].finding(place, f"Only {row['Providers']} can decrypt it"))
         elif key_id in variables:
