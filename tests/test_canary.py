@@ -204,8 +204,10 @@ def known(folder: Path) -> dict[str, list[object]]:
     table = "acl_policies"
     with snapkit.open(folder / "later.snap") as snap:
         key = [str(part) for part in next(iter(snap.records(table)), ())]
+        job = "/".join(map(str, next(iter(snap.records("jobs")), ())))
     earlier, later = folder / "earlier.snap", folder / "later.snap"
     return {
+        "JOB": [job],
         "FILE": [earlier, later],
         "EARLIER": [earlier],
         "IN": [later],
@@ -333,7 +335,7 @@ def test_a_page_of_the_viewer(view: str, folder: Path, tmp_path: Path, monkeypat
 def test_the_objects_in_a_notebook(folder: Path, tmp_path: Path) -> None:
     with snapkit.open(folder / "earlier.snap") as earlier, snapkit.open(folder / "later.snap") as later:
         compared, verified = snapkit.compare(earlier, later), snapkit.verify(folder / "later.snap")
-        for shown in (later, compared, verified, snapkit.triage(earlier, later)):
+        for shown in (later, compared, verified, snapkit.triage(earlier, later), snapkit.why("", earlier, later)):
             (tmp_path / "page.html").write_text(f"<!doctype html>{shown._repr_html_()}")
             check_file(tmp_path / "page.html")
             check(repr(shown), type(shown).__name__)

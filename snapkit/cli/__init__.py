@@ -28,6 +28,7 @@ SUBCOMMANDS = {
     "show": ("show",),
     "timeline": ("timeline",),
     "verify": ("verify",),
+    "why": ("why",),
 }
 
 

@@ -27,7 +27,7 @@ UsageError: Any = typer.BadParameter.__base__  # which typer does not export
 ORDER = {
     "Core commands": ("save", "verify", "inspect", "show", "diff", "restore", "recover", "lab"),
     "Explore": ("overview", "search", "sizes", "serve", "demo"),
-    "Investigate": ("triage", "timeline", "history", "who", "log", "case"),
+    "Investigate": ("why", "triage", "timeline", "history", "who", "log", "case"),
     "Export and share": ("report", "export", "redact"),
     "Backups and recovery": ("fleet", "rebuild"),
 }

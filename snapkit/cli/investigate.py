@@ -14,6 +14,7 @@ from snapkit.cli.inputs import opened, opened_all, opened_log, require_free
 from snapkit.cli.options import FILE, Identity, Json, Output, Overwrite, RaftLog, Reveal, Tables, argument, option
 from snapkit.cli.output import echo, json_text, output_format, print_json, print_prose, write_document
 from snapkit.cli.tables import draw_actions, show_frame
+from snapkit.cli.why import why_command
 from snapkit.errors import SnapshotError
 from snapkit.report.html import plain
 from snapkit.report.text import counted, listed
@@ -50,7 +51,7 @@ def triage(
     Exits 1 if a finding has the severity error, such as anonymous write access or a reverse shell. With several
     snapshots, only what happened after the first one counts.
     """
-    from snapkit.analysis.health.workload import Workload, headline
+    from snapkit.analysis.health.workload import NOT_FINE, Workload, headline, ranked
     from snapkit.analysis.triage import triage as run_triage
     from snapkit.analysis.triage.rule_files import load_rules
 
@@ -62,7 +63,10 @@ def triage(
         jobs = []
         with suppress(SnapshotError):  # a damaged record
             if not json_:
-                jobs = [f"Jobs: {headline(job.state for job in Workload(newest).jobs.values())}"]
+                health = Workload(newest).jobs
+                jobs = [f"Jobs: {headline(job.state for job in health.values())}"]
+                down = [key for key, job in ranked(health) if job.state in NOT_FINE and not job.parent]
+                jobs += [f"For the cause of an outage: {why_command(key, files)}" for key in down[:1]]
     if json_:
         print_json(report.findings.to_dict("records"))
     else:

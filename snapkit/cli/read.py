@@ -47,6 +47,7 @@ from snapkit.cli.output import (
     print_text,
 )
 from snapkit.cli.tables import draw, show_frame, show_rows
+from snapkit.cli.why import why_command
 from snapkit.errors import SnapshotError
 from snapkit.progress import phase, title_of
 from snapkit.report.text import counted, format_time, size_text
@@ -61,6 +62,7 @@ CHART_BARS = 20  # the largest groups, which --output draws without --limit
 @app.subcommand("overview friday.snap", "overview friday.snap --json")
 def overview(file: File, identity: Identity = None, json_: Json = False) -> None:
     """Show cluster status: jobs, nodes, recent failures, privileged tokens. Shorthand: `snapkit FILE`."""
+    from snapkit.analysis.health.workload import NOT_FINE
     from snapkit.overview.overview import overview
 
     with opened(file, identity) as snapshot:
@@ -69,11 +71,14 @@ def overview(file: File, identity: Identity = None, json_: Json = False) -> None
         print_json(result.to_json())
         return
     print_prose(result.to_text(datetime.now(UTC)))
-    name = shlex.quote(file)
-    first = next((row.link for part in result.parts for row in part.rows if row.link), ("jobs",))
+    rows = [row for part in result.parts for row in part.rows if row.link]
+    first = rows[0].link if rows else ("jobs",)
     if any(word.startswith("-") for word in first):  # a job can be called `--reveal`
         first = ("--", *first)
-    echo("", f"Details: snapkit show {name} {shlex.join(first)}", "All commands: snapkit --help")
+    echo("", f"Details: snapkit show {shlex.quote(file)} {shlex.join(first)}")
+    if worst := next((row.link[1:] for row in rows if row.health in NOT_FINE), None):
+        echo(f"Why is it down? Add earlier snapshots to: {why_command(worst, [file])}")
+    echo("All commands: snapkit --help")
 
 
 @app.subcommand("inspect friday.snap", "inspect --json friday.snap", "inspect /var/lib/nomad/server/raft")

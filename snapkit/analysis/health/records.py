@@ -100,6 +100,9 @@ class Job(msgspec.Struct, gc=False):
         """Whether its tasks run to completion."""
         return self.Type in ("batch", "sysbatch")
 
+    def group(self, name: str) -> JobGroup | None:
+        return next((group for group in self.TaskGroups or () if group.Name == name), None)
+
 
 class Periodic(msgspec.Struct, gc=False):
     Enabled: bool = False
@@ -343,6 +346,8 @@ class Deployment(msgspec.Struct, gc=False):
 class GroupSummary(msgspec.Struct, gc=False):
     """How many allocations a task group has had in each state. Nomad also counts garbage-collected ones."""
 
+    Running: int = 0
+    Complete: int = 0
     Failed: int = 0
     Lost: int = 0
 

@@ -41,6 +41,10 @@ def provides(name, *tags):
     return {"Services": [{"Name": name, "Provider": "nomad", "Tags": list(tags)}]}
 
 
+def port(number):
+    return {"Networks": [{"ReservedPorts": [{"Label": "p", "Value": number}]}]}
+
+
 def mounts(source, **fields):
     return {"Volumes": {"data": {"Name": "data", "Type": "host", "Source": source, **fields}}}
 
@@ -68,10 +72,10 @@ class Stage:
         }  # fmt: skip
         self.clients[name] = self.stack.enter_context(agents.agent(self.work, name, client=defaults | settings))
 
-    def reconfigure(self, name, **settings):
+    def reconfigure(self, name, top=None, **settings):
         client = self.clients[name]
         client.stop()
-        config = json.loads(client.config.read_text())
+        config = json.loads(client.config.read_text()) | (top or {})
         config["client"] = {key: value for key, value in (config["client"] | settings).items() if value is not None}
         client.config.write_text(json.dumps(config))
         client.start()
@@ -145,9 +149,9 @@ def first_day(stage):
         "c", node_class="db", host_volume=[{"files": [{"path": path}]}],
         host_network=[{"storage": [{"cidr": "127.0.0.0/8"}]}],
     )  # fmt: skip
-    for name in "defg":
+    for name in "defghi":
         stage.client(name)
-    agents.until(lambda: [node["Status"] for node in stage.get("nodes")] == ["ready"] * 7)
+    agents.until(lambda: [node["Status"] for node in stage.get("nodes")] == ["ready"] * 9)
     config = {"PreemptionConfig": {"ServiceSchedulerEnabled": True}}
     stage.request("PUT", "operator/scheduler/configuration", config)
     for path in ("noop", "denied", "computed", "typo", "outside", "rotated", "regrouped/app"):
@@ -166,10 +170,21 @@ def first_day(stage):
     stage.job("class", on="a-g", constraints=[where("${node.class}", "db")])
     stage.job("read-only", on="a-g", group=mounts("files"))
     stage.job("network", on="a-g", group={"Networks": [{"DynamicPorts": [{"Label": "p", "HostNetwork": "storage"}]}]})
-    stage.job("reserved-port", on="c", group={"Networks": [{"ReservedPorts": [{"Label": "p", "Value": 9100}]}]})
+    stage.job("reserved-port", on="c", group=port(9100))
     for name, nodes in {"pair": "bd", "outscaled": "ab"}.items():
         stage.job(name, on=nodes, count=2, constraints=[where("", "true", "distinct_hosts")])
     stage.job("cordoned", on="e")
+    stage.job("moved-node", on="h", top={"Datacenters": ["dc1"]})
+    stage.job("no-driver", on="i")
+    stage.job("shrunk", on="c", memory=900)
+    stage.variable("nomad/jobs/item", x="1")
+    stage.job("item", template=variable("nomad/jobs/item"), script=NEEDS_X, mode="noop")
+    stage.variable("flags/on", x="1")
+    stage.policy("flags", "list", "flags*", "read")
+    stage.job("list", template='{{ range nomadVarList "flags" }}X=1{{ end }}', script=NEEDS_X)
+    stage.variable("nomad/jobs/dispatched", x="1")
+    parameterized = {"Type": "batch", "ParameterizedJob": {"Payload": "optional"}}
+    stage.job("dispatched", template=variable("nomad/jobs/dispatched"), script="true", top=parameterized)
     for name in ("constraint", "datacenter", "driver", "collected", "paused", "deadline"):
         stage.job(name)
     stage.job("hooks", hooks=("prestart", "poststart", "poststop"))
@@ -181,8 +196,9 @@ def first_day(stage):
     stage.job("computed", template='{{ with nomadVar (printf "nomad/jobs/%s" (env "NOMAD_JOB_ID")) }}X=1{{ end }}')
     stage.job("interpolated", env={"X": "${meta.endpoint}"}, script=NEEDS_X)
     for name in ("outside", "rotated"):
-        script = f"while [ ! -e {stage.work}/broken ]; do sleep 1; done; exit 1"
-        stage.job(name, on="b", template=variable(f"nomad/jobs/{name}"), script=script)
+        script = "while [ ! -e ../../../../broken ]; do sleep 1; done; exit 1"
+        retry = {"ReschedulePolicy": {"Delay": 5 * SECOND, "DelayFunction": "constant", "Unlimited": True}}
+        stage.job(name, on="b", template=variable(f"nomad/jobs/{name}"), script=script, group=retry)
     stage.job("logs", on="ab", constraints=[where("${meta.logs}", "yes")], top={"Type": "system"})
     stage.job("cpu-hog", on="f", cpu=1000)
     stage.job("mover", on="g", memory=1200)
@@ -204,9 +220,17 @@ def later_days(stage, single):
     nodes = {name: ["nodes", [stage.node(name)], None] for name in stage.clients}
     stage.reconfigure(
         "c", node_class="database", host_volume=[{"files": [{"path": str(stage.work), "read_only": True}]}],
-        host_network=None, reserved={"reserved_ports": "9000-9200"},
+        host_network=None, reserved={"reserved_ports": "9000-9200", "memory": 1500},
     )  # fmt: skip
-    causes |= dict.fromkeys(("class", "read-only", "network", "reserved-port"), nodes["c"])
+    causes |= dict.fromkeys(("class", "read-only", "network", "reserved-port", "shrunk"), nodes["c"])
+    stage.reconfigure("h", top={"datacenter": "dc9"})
+    causes["moved-node"] = nodes["h"]
+    stage.reconfigure("i", top={"plugin": [{"raw_exec": {"config": [{"enabled": False}]}}]})
+    causes["no-driver"] = nodes["i"]
+    stage.variable("nomad/jobs/item", renamed="1")
+    causes["item"] = ["variables", ["default", "nomad/jobs/item"], None]
+    stage.request("DELETE", "var/nomad/jobs/dispatched")
+    causes["dispatched"] = ["variables", ["default", "nomad/jobs/dispatched"], None]
     stage.request("PUT", f"node/{stage.node('e')}/eligibility", {"Eligibility": "ineligible"})
     causes["cordoned"] = nodes["e"]
     stage.variable("nomad/jobs/noop", x="2", y="1", unused="1")
@@ -232,7 +256,11 @@ def later_days(stage, single):
 
     stage.meta("a", patched="1")
     stage.stop_allocations("class", "read-only", "network", "reserved-port", "computed", "denied", "interpolated")
-    for name in ("cordoned", "noop", "detached", "constraint", "queue", "cpu-hog", "report"):
+    stage.stop_allocations("shrunk", "moved-node", "no-driver")
+    stage.request("PUT", "job/dispatched/dispatch", {})
+    stage.request("DELETE", "var/flags/on")
+    causes["list"] = ["variables", ["default", "flags/on"], None]
+    for name in ("item", "cordoned", "noop", "detached", "constraint", "queue", "cpu-hog", "report"):
         stage.job(name, release=3, **({"count": 3} if name == "cpu-hog" else {}))
     causes["typo"] = stage.job("typo", template=variable("nomad/jobs/tpyo"))
     causes["regrouped"] = stage.job("regrouped", group={"Name": "web"})
@@ -260,6 +288,7 @@ def later_days(stage, single):
     stage.job("typo", release=4)
     stage.meta("b", logs="no")
     causes["logs"] = nodes["b"]
+    agents.until(lambda: stage.get(f"node/{stage.node('b')}")["Meta"]["logs"] == "no")
     stage.job("logs", release=2)
     (stage.work / "broken").touch()
     causes |= dict.fromkeys(("outside", "rotated"))

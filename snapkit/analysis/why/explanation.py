@@ -1,0 +1,121 @@
+"""The result of `why()`, as text, HTML, JSON and a table."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from itertools import groupby
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from snapkit.report import html
+from snapkit.report.text import counted, format_time
+
+if TYPE_CHECKING:
+    import pandas as pd
+
+NOTHING = "Nothing that it depends on changed in Nomad."
+
+
+class Moment(NamedTuple):
+    """The health of the job in one snapshot."""
+
+    source: str
+    time: datetime
+    state: str  # as in `health()`, or `absent`
+    why: str
+
+
+class Change(NamedTuple):
+    """A change that can explain the outage, as it is displayed."""
+
+    role: str  # `cause`, `likely cause`, `further obstacle` or `trigger`
+    link: str  # how the job depends on the object
+    when: str
+    token: str
+    summary: str
+    snapshot: int  # the position of the first snapshot that has it
+
+
+@dataclass(frozen=True, repr=False)
+class Explanation:
+    """Why a job is down: when it last worked, what is wrong now, and the changes that can explain it."""
+
+    job: str  # `namespace/ID`
+    works: bool | None  # in the last snapshot. None: it can't tell
+    moments: Sequence[Moment]  # oldest first
+    last_worked: Moment | None
+    changes: Sequence[Change]  # the most likely first
+    left_out: int  # the number of further changes
+    notes: Sequence[str]
+    _frame: pd.DataFrame = field(compare=False)
+
+    def to_frame(self) -> pd.DataFrame:
+        """Return the changes, the most likely first.
+
+        Returns:
+            The columns of `actions()`, and Dependency (str): the role of the change, and how the job depends on its
+            object, such as `cause: it reads this variable`.
+        """
+        return self._frame.copy()
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the explanation as JSON values."""
+        moments = [{**moment._asdict(), "time": moment.time.isoformat()} for moment in self.moments]
+        return {
+            "job": self.job,
+            "works": self.works,
+            "last_worked": self.last_worked and self.last_worked.source,
+            "snapshots": moments,
+            "changes": json.loads(self._frame.to_json(orient="records", date_format="iso", date_unit="ns")),
+            "left_out": self.left_out,
+            "notes": list(self.notes),
+        }
+
+    def _facts(self) -> Iterator[tuple[str, str]]:
+        now = self.moments[-1]
+        yield "Now", f"{now.state}: {now.why} ({_named(now)})"
+        if self.last_worked is not now:
+            yield "Last worked", _named(self.last_worked) if self.last_worked else "in none of these snapshots"
+        if len(self.moments) > 1:
+            runs = [(state, len(list(same))) for state, same in groupby(moment.state for moment in self.moments)]
+            yield "By snapshot", ", ".join(state if count == 1 else f"{state} ({count}x)" for state, count in runs)
+
+    def _ending(self) -> list[str]:
+        more = [f"{counted(self.left_out, 'less likely change')} left out."] if self.left_out else []
+        return [*more, *self.notes]
+
+    def to_text(self) -> str:
+        """Return the explanation for a terminal."""
+        lines = [f"Job {self.job}", *(f"{label + ':':<13} {text}" for label, text in self._facts())]
+        for number, change in enumerate(self.changes, 1):
+            lines += ["", f"{number}. {change.role.upper()}: {change.summary}"]
+            lines += [f"   Link:  {change.link}", f"   When:  {change.when}", f"   Token: {change.token}"]
+        if ending := self._ending():
+            lines += ["", *ending]
+        return "".join(f"{html.plain(line)}\n" for line in lines)
+
+    def __repr__(self) -> str:
+        return self.to_text().rstrip("\n")
+
+    def _repr_html_(self) -> str:
+        facts = [(html.label(label), html.escaped(text)) for label, text in (("Job", self.job), *self._facts())]
+        parts = [html.table(facts)]
+        rows = [
+            [str(number), *map(html.escaped, (change.role, change.summary, change.link, change.when, change.token))]
+            for number, change in enumerate(self.changes, 1)
+        ]
+        if rows:
+            parts.append(html.table(rows, ("", "Role", "Change", "Link", "When (UTC)", "Token")))
+        parts += [f"<p>{html.escaped(line)}</p>" for line in self._ending()]
+        return "\n".join(parts)
+
+
+def moment_of(source: str, time: int, state: str, why: str) -> Moment:
+    """Return a moment. `time` is in Unix nanoseconds."""
+    return Moment(source, datetime.fromtimestamp(min(time, 2**63) // 10**9, UTC), state, why)
+
+
+def _named(moment: Moment) -> str:
+    return f"{moment.source}, {format_time(moment.time)} UTC"

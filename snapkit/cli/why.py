@@ -1,0 +1,51 @@
+"""The command `why`."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Sequence
+from typing import Annotated
+
+import typer
+
+from snapkit.cli.app import app
+from snapkit.cli.inputs import opened_all, opened_log
+from snapkit.cli.options import FILE, Identity, Json, RaftLog, Reveal, argument
+from snapkit.cli.output import echo, print_json, print_prose
+
+
+@app.subcommand(
+    "why shop/web monday.snap tuesday.snap wednesday.snap",
+    "why shop/web backups/ --log /var/lib/nomad/server",
+)
+def why(
+    job: Annotated[str, argument("The job: NAMESPACE/ID, or the ID alone if it is unique.", "JOB")],
+    files: Annotated[list[str], argument(f"Snapshots of one cluster, from before the outage on. {FILE}", "FILE")],
+    log: RaftLog = None,
+    reveal: Reveal = False,
+    identity: Identity = None,
+    json_: Json = False,
+) -> None:
+    """Explain why a job is down: when it last worked, what is wrong now, and the changes that can explain it.
+
+    Exits 1 if the job does not work in the last snapshot, or if a change can explain an outage.
+    """
+    from snapkit.analysis.why import why as explain
+
+    with opened_all(files, identity) as snapshots, opened_log(log, snapshots) as raft_log:
+        explanation = explain(job, *snapshots, log=raft_log, reveal=reveal)
+    if json_:
+        print_json(explanation.to_json())
+    else:
+        print_prose(explanation.to_text())
+        if log is None and any(change.token == "unknown" for change in explanation.changes):
+            echo("", "Some authors are unknown. A server's Raft log records the token of most actions: add --log DIR.")
+    if explanation.works is False or explanation.changes:
+        raise typer.Exit(1)
+
+
+def why_command(job: Sequence[str], files: Sequence[str]) -> str:
+    """Return the command that explains a job, for the output of other commands."""
+    name = "/".join(job)
+    separator = ["--"] if name.startswith("-") else []
+    return shlex.join(["snapkit", "why", *separator, name, *files])
