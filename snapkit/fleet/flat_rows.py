@@ -45,7 +45,7 @@ class FlatExtractor:
         self._key = key
         self._known = known
         self._tables = {name: COMPUTED[name] for name in tables if name in COMPUTED}
-        self._reader = FlatReader(self._tables.values())
+        self._reader = FlatReader(self._tables.values(), masker(key))
         self._error: SnapshotError | None = None
 
     def take(self, byte: int, records: Sequence[memoryview]) -> None:
@@ -62,7 +62,7 @@ class FlatExtractor:
             raise self._error
         all_ids, streams = {}, {}
         for name, table in self._tables.items():
-            frame = self._reader.frame(table, masker(self._key))
+            frame = self._reader.frame(table)
             ids = _row_ids(frame, self._key)
             is_new = ~is_in(ids, self._known.get(name))
             rows = from_frame(frame[is_new].assign(record_id=ids[is_new]))

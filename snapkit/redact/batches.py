@@ -17,7 +17,8 @@ from snapkit.redact.profiles import Profile
 from snapkit.redact.pseudonyms import Pseudonyms
 from snapkit.redact.structs import StructRedactor
 from snapkit.redact.values import ValueRedactor
-from snapkit.schema.codec import Buffer, pack, unpack
+from snapkit.schema.codec import Buffer, pack, text, unpack
+from snapkit.schema.task_events import EventMasker
 from snapkit.schema.types import BY_BYTE, type_name
 
 
@@ -48,6 +49,7 @@ class RecordRedactor:
         self.names = Pseudonyms(pseudonym_key, algorithm, renames_claims=profile == "strict")
         self.values = ValueRedactor(profile, self.names)
         self._structs = StructRedactor(self.values)
+        self._events = EventMasker(self._replace_quote, credentials=False)  # `values` replaces the credentials
 
     def __reduce__(self) -> tuple[Callable[[bytes], RecordRedactor], tuple[bytes]]:
         # A worker gets this with each batch. It creates only one redactor, because the packed arguments are the same.
@@ -57,7 +59,13 @@ class RecordRedactor:
         """Redact a batch, unless it is already redacted."""
         if isinstance(batch, Redacted):
             return batch
-        return self.redact_with(partial(self._structs.record, batch.byte), batch)
+        redact_record = partial(self._structs.record, batch.byte)
+        if BY_BYTE[batch.byte].table == "allocs":
+            return self.redact_with(lambda alloc: redact_record(self._events.record(alloc)), batch)
+        return self.redact_with(redact_record, batch)
+
+    def _replace_quote(self, secret: bytes) -> str:
+        return text(self.names.secret(secret))
 
     def redact_with(self, redact_record: Callable[[Buffer], Buffer], batch: Batch) -> Redacted:
         """Redact a batch with a function for its packed records."""

@@ -15,6 +15,7 @@ import pyarrow as pa
 
 from snapkit.errors import SnapshotError
 from snapkit.schema.codec import Mask
+from snapkit.schema.task_events import with_masked_events
 from snapkit.schema.types import BY_BYTE, TYPES, RecordType, fields
 from snapkit.snapshot.secrets import masker
 from snapkit.snapshot.tables import SCALARS, TEXT, Rows
@@ -106,7 +107,8 @@ def record_schema(kind: RecordType) -> pa.Schema:
 
 def _decode_records(kind: RecordType, records: Sequence[tuple[int, bytes]], mask: Mask) -> pa.Table:
     """Convert records, given with their IDs, into a table of the store."""
-    rows = Rows.split(kind, [record for _, record in records], lambda _: True)
+    shown = with_masked_events(kind.table, [record for _, record in records], mask)
+    rows = Rows.split(kind, shown, lambda _: True)
     known = fields(kind.struct)
     columns: dict[str, Any] = {
         "record_id": pa.array([id_ for id_, _ in records], pa.uint64()),

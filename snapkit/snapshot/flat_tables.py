@@ -7,7 +7,7 @@ The store of `fleet` caches their rows, so a change of a table needs a migration
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -19,6 +19,7 @@ from snapkit.errors import RecordError
 from snapkit.report.dataframe import STR
 from snapkit.schema.codec import Buffer, Mask
 from snapkit.schema.credentials import mask_credentials
+from snapkit.schema.task_events import with_masked_events
 from snapkit.schema.types import BY_TABLE, RecordType
 from snapkit.snapshot.arrow_frames import to_frame
 from snapkit.snapshot.decoder import Own, Reader, Selection
@@ -42,6 +43,7 @@ class FlatTable:
     combine: Callable[..., pd.DataFrame] = lambda frame: frame
     #: The column that `combine` derives from secrets. It gets them unmasked, and credentials in it are masked.
     from_secrets: str = ""
+    has_messages: bool = False  #: Whether it shows the messages of task events
 
     @property
     def sources(self) -> list[str]:
@@ -50,16 +52,18 @@ class FlatTable:
 
     def frame(self, records_of: Callable[[RecordType], Iterable[Buffer]], mask: Mask) -> pd.DataFrame:
         """Compute the table."""
-        reader = FlatReader([self])
+        reader = FlatReader([self], mask)
         for source in self.sources:
             reader.take(source, records_of(BY_TABLE[source]))
-        return reader.frame(self, mask)
+        return reader.frame(self)
 
 
 class FlatReader:
     """Computes some flat tables from records that arrive in batches. Each record is decoded once."""
 
-    def __init__(self, tables: Iterable[FlatTable]) -> None:
+    def __init__(self, tables: Collection[FlatTable], mask: Mask) -> None:
+        self._mask = mask
+        self._mask_of_events = mask if any(table.has_messages for table in tables) else None
         by_source = defaultdict(list)
         for table in tables:
             for selection in table.selections:
@@ -69,17 +73,17 @@ class FlatReader:
     def take(self, source: str, records: Iterable[Buffer]) -> None:
         """Decode the next records of a stored table, if a flat table needs them."""
         if source in self._readers:
-            self._readers[source].take(records)
+            self._readers[source].take(with_masked_events(source, records, self._mask_of_events))
 
-    def frame(self, table: FlatTable, mask: Mask) -> pd.DataFrame:
+    def frame(self, table: FlatTable) -> pd.DataFrame:
         """Return one of the tables, after the last record."""
-        mask_of_parts = None if table.from_secrets else mask
+        mask_of_parts = None if table.from_secrets else self._mask
         parts = [self._readers[each.table].table(each, mask_of_parts) for each in table.selections]
         frame = table.combine(*map(_plain_frame, parts))
         frame = frame[[name for name in frame.columns if not name.startswith("_")]].reset_index(drop=True)
         if table.from_secrets:
             names = frame[table.from_secrets]
-            shown = {name: mask_credentials(name, mask, free_text=True) for name in names.dropna().unique()}
+            shown = {name: mask_credentials(name, self._mask, free_text=True) for name in names.dropna().unique()}
             frame[table.from_secrets] = names.map(shown).astype(STR)
         return frame
 
@@ -345,6 +349,7 @@ FLAT_TABLES: Mapping[str, FlatTable] = {
             ),
         ),
         _task_events,
+        has_messages=True,
     ),
     "alloc_resources": FlatTable("an allocation", _RESOURCES, _alloc_resources),
     "node_resources": FlatTable(

@@ -31,6 +31,7 @@ from snapkit.schema.codec import (
     walk,
 )
 from snapkit.schema.masking import shown_text
+from snapkit.schema.task_events import with_masked_events
 from snapkit.schema.types import ANY, record_type, type_name
 from snapkit.snapshot.keys import part_of_key
 from snapkit.snapshot.patterns import PAYLOAD, Query
@@ -103,7 +104,14 @@ class Searcher:
                 value = unpack(packed)
             else:
                 value = _unpack_parts(bytes(packed), query.literal)
-            hits = [(leaf.path, context) for leaf in walk(value, kind.type) if (context := _context(leaf, query, mask))]
+            leaves = [leaf for leaf in walk(value, kind.type) if isinstance(leaf.value, bytes)]
+            events = {}
+            if any(leaf.field.startswith("TaskEvent.") for leaf in leaves):
+                [shown] = with_masked_events(kind.table, [packed], mask)
+                states = () if shown is packed else walk(pick(shown, {"TaskStates": None}), kind.type)
+                events = {leaf.path: leaf.value for leaf in states if leaf.field and isinstance(leaf.value, bytes)}
+            contexts = [(leaf.path, _context(leaf, query, mask, events.get(leaf.path))) for leaf in leaves]
+            hits = [(path, context) for path, context in contexts if context]
         except RecordError as error:
             raise error.at(place_of(self._index, record)) from error
         if hits:
@@ -170,8 +178,11 @@ def _unpack_parts(packed: bytes, literal: bytes, depth: int = MAX_DEPTH) -> Any:
     return unpack(packed)
 
 
-def _context(leaf: Leaf, query: Query, mask: Mask) -> str | None:
-    """Return the first hit in a value with its context, or None if there is no hit."""
+def _context(leaf: Leaf, query: Query, mask: Mask, event_text: bytes | None = None) -> str | None:
+    """Return the first hit in a value with its context, or None if there is no hit.
+
+    `event_text`: for the text of a task event, the same with its quotes of secrets masked.
+    """
     if not isinstance(leaf.value, bytes):
         return None
     hit = None
@@ -183,7 +194,7 @@ def _context(leaf: Leaf, query: Query, mask: Mask) -> str | None:
     if hit is None:
         return None
     if mask is not None:
-        shown = shown_text(leaf.value, leaf.type, mask, leaf.secret)
+        shown = shown_text(event_text if leaf.field and event_text else leaf.value, leaf.type, mask, leaf.secret)
         if shown == mask(leaf.value):
             return shown
         if shown != text(leaf.value) and (hit := query.find(shown.encode())) is None:

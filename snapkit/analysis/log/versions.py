@@ -35,7 +35,20 @@ from snapkit.analysis.records.packed import Key, index_of, version_tag
 from snapkit.errors import RecordError
 from snapkit.raftlog.requests import REQUEST, RequestType, field_of, plain
 from snapkit.report.text import key_text
-from snapkit.schema.codec import EMPTY_MAP, NIL, Buffer, Mask, is_list, is_map, split_list, split_map, to_json, unpack
+from snapkit.schema.codec import (
+    EMPTY_MAP,
+    NIL,
+    Buffer,
+    Mask,
+    is_list,
+    is_map,
+    pack,
+    split_list,
+    split_map,
+    to_json,
+    unpack,
+)
+from snapkit.schema.task_events import with_masked_events
 from snapkit.schema.types import BY_TABLE
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.keys import keys
@@ -204,6 +217,8 @@ def request_json(values: Mapping[str, Buffer], mask: Mask) -> dict[str, Any]:
             request[name] = {key_text(key): options for key, options in _jobs(packed).items()}
             continue
         value = unpack(packed)
+        if name == "Alloc" and isinstance(value, list):  # a client's updates, with task events
+            value = [unpack(alloc) for alloc in with_masked_events("allocs", map(pack, value), mask)]
         if name in _IDS_OR_OBJECTS and isinstance(value, list) and all(isinstance(item, bytes) for item in value):
             request[name] = [plain(item) for item in value]
         else:
