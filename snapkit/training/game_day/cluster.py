@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import secrets
 import shlex
@@ -26,7 +27,7 @@ from snapkit.report.text import counted
 from snapkit.restore.safety_save import unused_path
 from snapkit.runbooks.tokens import has_management_rights
 from snapkit.runbooks.verdict import Code, Detail, Table, Verdict
-from snapkit.training.game_day.disasters import DISASTERS, ON_CALL, Scene
+from snapkit.training.game_day.disasters import DISASTERS, Scene, create_on_call_token
 from snapkit.training.game_day.machines import KEYS_IN_RAFT, NODE_POOLS, Machines, server_directory
 from snapkit.training.game_day.workload import SHOP, Process, Workload
 from snapkit.training.game_day.world import Goal, World
@@ -148,7 +149,7 @@ class PracticeCluster:
             return len(ready) == len(machines.clients)
 
         machines.start(machines.clients)
-        token = api.put("/v1/acl/token", {"Name": ON_CALL, "Type": "management"}).value["SecretID"]
+        token = create_on_call_token(api)
         workload.open_shop(api)
         machines.wait("the clients", are_clients_ready, machines.clients)
         workload.run_web(api, "v1")
@@ -173,7 +174,8 @@ class PracticeCluster:
     def _introduction(self, nomad: str) -> Situation:
         machines = self._scene.machines
         size = f"{counted(len(machines.servers), 'server')} and {counted(len(machines.clients), 'client')}"
-        variables = [f"{name}={shlex.quote(value)}" for name, value in self.environment.items() if name != "NOMAD_BIN"]
+        exported = self.environment | {"ADDRESS": self.address}  # for the plain commands of the runbooks
+        variables = [f"{name}={shlex.quote(value)}" for name, value in exported.items() if name != "NOMAD_BIN"]
         details = (
             "Your management token, for the prompts of the runbooks and for the web UI. It works only here:",
             Code(self.token),
@@ -257,14 +259,17 @@ class PracticeCluster:
         if self.disaster and not self._repaired:
             advice = "Repair it until `check()` passes, or begin again with `start()`."
             raise SnapshotError("The last disaster is not repaired.", "", advice)
-        scene.token = self.token
+        scene.token = self._accepted(self._tokens)
+        if not scene.token:  # It was replaced in an earlier repair.
+            scene.token = create_on_call_token(scene.machines.api(scene.admin))
+            self._tokens.insert(0, scene.token)
         scene.work = unused_path(scene.work.with_name("incident"))
         scene.work.mkdir(mode=0o700)
-        self.disaster = disaster
-        self._repaired = 0.0
         with phase("Causing the disaster"):
             headline, *details = DISASTERS[disaster].cause(scene)
         self._tokens = [token for token in self._tokens if token != scene.goal.leaked]
+        self.disaster = disaster
+        self._repaired = 0.0
         self._began = time.monotonic()
         details += ["Copy these lines to the end of the first cell of the runbook that you choose:", self._parameters()]
         return Situation("failed", str(headline), tuple(details), heading="ALERT", problems=(str(headline),))
@@ -272,6 +277,7 @@ class PracticeCluster:
     def _parameters(self) -> Code:
         values = {"address": self.address, "backup": self.backups, "work": self.work, "keystore": self.keystore}
         lines = [f'{name} = "{value}"' for name, value in values.items() if value]
+        lines.append(f"servers = {json.dumps([server.address for server in self._scene.machines.servers])}")
         if certificate := self._scene.machines.tls_variables.get("NOMAD_CACERT"):
             lines.append(f"tls = {dict.fromkeys(('ca_cert', 'client_cert', 'client_key'), certificate)}")
         return Code("\n".join(lines))
@@ -383,7 +389,8 @@ class PracticeCluster:
 
         Args:
             name: The server, such as `server-3`.
-            new: The directory that the runbook server-will-not-start has prepared. Default: an empty one.
+            new: The directory that the runbook server-will-not-start has prepared. Default: one with only
+                the gossip files.
         """
         server = self._agent(name, self._scene.machines.servers)
         directory = server_directory(server)
@@ -396,6 +403,8 @@ class PracticeCluster:
         aside = directory.rename(unused_path(server.data / "server-damaged"))
         if replacement:
             shutil.copytree(replacement, directory)
+        else:
+            shutil.copytree(aside, directory, ignore=_all_but_gossip_files)
         self._scene.machines.start([server])
         return _done(f"Moved the directory of {name} to `{aside}`, and started Nomad.")
 
@@ -425,6 +434,10 @@ class PracticeCluster:
 
 def _done(text: str, *details: Detail) -> Situation:
     return Situation("ok", text, details, heading="DONE")
+
+
+def _all_but_gossip_files(directory: str, names: list[str]) -> list[str]:
+    return [] if Path(directory).name == "serf" else [name for name in names if not name.startswith("serf")]
 
 
 def _names(agents: Sequence[Agent]) -> str:

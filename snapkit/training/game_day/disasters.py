@@ -45,7 +45,7 @@ class Scene:
         variables = self.machines.tls_variables | {"NOMAD_ADDR": server.address, "NOMAD_TOKEN": self.token}
         done = subprocess.run(
             [server.nomad, *arguments],
-            env=inherited_environment() | variables,
+            env=inherited_environment() | variables | {"NOMAD_CLI_SHOW_HINTS": "false"},
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
@@ -65,6 +65,11 @@ class Disaster:
     cause: Callable[[Scene], list[Detail]]  #: Breaks it, adjusts the goal, and returns a headline and details
     runbook: str
     min_servers: int = 1
+
+
+def create_on_call_token(api: Client) -> str:
+    """Create a management token for the trainee, and return its secret."""
+    return str(api.put("/v1/acl/token", {"Name": ON_CALL, "Type": "management"}).value["SecretID"])
 
 
 def total_loss(scene: Scene) -> list[Detail]:
@@ -128,6 +133,7 @@ def lost_token(scene: Scene) -> list[Detail]:
         f"It had the only copy of your management token, named `{name}`. Don't use the secret that is shown above: "
         "only the thief has it now. On a spare laptop, you can still read the backups.",
         scene.job_status(),
+        "Lock the thief out. Today, it is enough to list the other secrets that you would have to rotate.",
     ]
 
 
