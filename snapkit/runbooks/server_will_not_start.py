@@ -218,7 +218,7 @@ class ServerWillNotStart(Runbook):
             "The other servers have a leader, so nothing is lost. Move this directory aside, and start Nomad.",
             Code(" &&\n".join(commands)),
             "The last line keeps the gossip keys and the addresses of the other servers. "
-            "The server then joins them, and gets their state. The last step waits until it is a voter.",
+            "The server then joins them, and gets their state. It becomes a voter after about a minute.",
         )
 
     def _leader(self) -> str:
