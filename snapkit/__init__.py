@@ -1,4 +1,20 @@
-"""Explore and verify Nomad snapshot archives: `import snapkit; snap = snapkit.open("backup.snap")`."""
+"""Explore and verify Nomad snapshot archives.
+
+The core:
+
+    path = snapkit.Client.from_env().save().path   # fetch
+    snapkit.verify(path).ok                        # verify
+    snap = snapkit.open(path)                      # open
+    snap.tables, snap.jobs, snap.allocs            # tables, as DataFrames
+    snapkit.compare("yesterday.snap", snap)        # compare
+    snapkit.plan_restore(client, path)             # restore: then apply_restore, resume_restore, rollback_restore
+
+Three uses build on it. Their code loads when you first use a name, such as in `help(snapkit.why)`.
+
+Investigate: why, health, timeline, history, triage, who_could, open_log, Catalog, browse, redact_snapshot
+Recover: RestoreCluster, UndoRestore, RecoverObjects, LostQuorum, ServerWillNotStart, LostToken, RestoreDrill
+Train: PracticeCluster, serve
+"""
 
 from __future__ import annotations
 

@@ -25,7 +25,7 @@ from snapkit.errors import SnapshotError
 from snapkit.snapshot import open_snapshot
 
 
-class Backup(Protocol):
+class TriagedBackup(Protocol):
     """A backup, with the attribute that receives its findings."""
 
     source: Source
@@ -35,7 +35,7 @@ class Backup(Protocol):
 class TriageWorker:
     """The subprocess, and a thread that stores its output in the findings of each backup."""
 
-    def __init__(self, backups: Sequence[Backup], identity: age.Identity | None) -> None:
+    def __init__(self, backups: Sequence[TriagedBackup], identity: age.Identity | None) -> None:
         self._process = subprocess.Popen(
             [sys.executable, "-P", "-m", "snapkit.server.triage_worker"],  # -P: no imports from the working directory
             stdin=subprocess.PIPE,
@@ -48,7 +48,7 @@ class TriageWorker:
     def close(self) -> None:
         self._process.kill()
 
-    def _collect_findings(self, backups: Sequence[Backup], identity: age.Identity | None) -> None:
+    def _collect_findings(self, backups: Sequence[TriagedBackup], identity: age.Identity | None) -> None:
         first, *others = backups
         first.findings = []
         with self._process as process, suppress(BrokenPipeError):

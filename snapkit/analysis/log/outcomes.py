@@ -23,18 +23,18 @@ from snapkit.snapshot import Snapshot
 Outcome: TypeAlias = Literal["accepted", "rejected", "undecidable"]
 
 
-class Verdict(NamedTuple):
+class WriteVerdict(NamedTuple):
     """The outcome of a write, with its reason."""
 
     outcome: Outcome
     reason: str = ""
 
 
-ACCEPTED = Verdict("accepted")
-MISSING = Verdict("rejected", "no effect because it did not exist")
-PERHAPS_MISSING = Verdict("undecidable", "perhaps it did not exist")
-LOCKED = Verdict("rejected", "rejected because it was locked")
-PERHAPS_LOCKED = Verdict("undecidable", "perhaps rejected because it was locked")
+ACCEPTED = WriteVerdict("accepted")
+MISSING = WriteVerdict("rejected", "no effect because it did not exist")
+PERHAPS_MISSING = WriteVerdict("undecidable", "perhaps it did not exist")
+LOCKED = WriteVerdict("rejected", "rejected because it was locked")
+PERHAPS_LOCKED = WriteVerdict("undecidable", "perhaps rejected because it was locked")
 #: The tables for which a request to delete an object reaches the log even if there is no such object.
 UNCHECKED_DELETIONS = (
     "variables", "namespaces", "node_pools", "acl_policies", "acl_roles", "acl_auth_methods", "acl_binding_rules",
@@ -99,60 +99,64 @@ class VariableState(NamedTuple):
         return cls(index_of(variable), lock_of(variable))
 
 
-def variable_verdict(state: VariableState, action: str, expected: int | None, lock: str) -> Verdict:
+def variable_verdict(state: VariableState, action: str, expected: int | None, lock: str) -> WriteVerdict:
     """Return the outcome of a write that has this check-and-set index and lock ID."""
     if expected is not None and state.modify_index not in (None, expected):
-        return Verdict("rejected", "rejected because its ModifyIndex did not match")
+        return WriteVerdict("rejected", "rejected because its ModifyIndex did not match")
     if action in ("deleted", "unlocked") and state.modify_index == 0:
         return MISSING
     if action == "unlocked":
         if state.lock is None:
-            return Verdict("undecidable", "perhaps it was not locked")
+            return WriteVerdict("undecidable", "perhaps it was not locked")
         holds_the_lock = state.lock and lock in ("", state.lock)  # A server releases an expired lock without its ID.
-        return ACCEPTED if holds_the_lock else Verdict("rejected", "rejected because the sender did not hold its lock")
+        return (
+            ACCEPTED
+            if holds_the_lock
+            else WriteVerdict("rejected", "rejected because the sender did not hold its lock")
+        )
     if state.lock is None:
         return PERHAPS_LOCKED
     if state.lock and state.lock != lock:
         return LOCKED
     if state.modify_index is None and expected is not None:
-        return Verdict("undecidable", "perhaps rejected because its ModifyIndex did not match")
+        return WriteVerdict("undecidable", "perhaps rejected because its ModifyIndex did not match")
     if state.modify_index is None and action == "deleted":
         return PERHAPS_MISSING
     return ACCEPTED
 
 
-def tag_verdict(tags: Mapping[str, int] | None, name: str, version: int | None, newest: int | None) -> Verdict:
+def tag_verdict(tags: Mapping[str, int] | None, name: str, version: int | None, newest: int | None) -> WriteVerdict:
     """Return the outcome of tagging a version of an existing job, or of removing the tag if `version` is None.
 
     `tags` has the version of each of its tags, and `newest` its newest version. None means unknown.
     """
     if version is None:
         if tags is None:
-            return Verdict("undecidable", "perhaps it had no such tag")
-        return ACCEPTED if name in tags else Verdict("rejected", "rejected because it had no such tag")
+            return WriteVerdict("undecidable", "perhaps it had no such tag")
+        return ACCEPTED if name in tags else WriteVerdict("rejected", "rejected because it had no such tag")
     if newest is not None and version > newest:
-        return Verdict("rejected", "rejected because it had no such version")
+        return WriteVerdict("rejected", "rejected because it had no such version")
     if tags is not None and tags.get(name, version) != version:
-        return Verdict("rejected", "rejected because another version had this tag")
+        return WriteVerdict("rejected", "rejected because another version had this tag")
     return ACCEPTED
 
 
-def promotion_verdict(evaluation: str, known_evaluations: Collection[str]) -> Verdict:
+def promotion_verdict(evaluation: str, known_evaluations: Collection[str]) -> WriteVerdict:
     """Return the outcome of promoting a deployment. The request's evaluation exists only if it was accepted."""
     if evaluation in known_evaluations:
         return ACCEPTED
-    return Verdict("undecidable", "perhaps rejected because its canaries were not healthy")
+    return WriteVerdict("undecidable", "perhaps rejected because its canaries were not healthy")
 
 
-def later_verdict(record: Buffer | None, index: int, is_deletion: bool) -> Verdict | None:
+def later_verdict(record: Buffer | None, index: int, is_deletion: bool) -> WriteVerdict | None:
     """Return the outcome of the write at an index, from its record in a later snapshot; None if inconclusive."""
     created = index_of(record, "CreateIndex")
     modified = index_of(record)
     if is_deletion:
         survived = 0 < created < index
-        return Verdict("rejected", "rejected: a later snapshot still has it") if survived else None
+        return WriteVerdict("rejected", "rejected: a later snapshot still has it") if survived else None
     if index in (created, modified):
         return ACCEPTED
     if 0 < modified < index:
-        return Verdict("rejected", "rejected: a later snapshot has it unchanged")
+        return WriteVerdict("rejected", "rejected: a later snapshot has it unchanged")
     return None

@@ -22,7 +22,7 @@ from snapkit.analysis.log.outcomes import (
     UNCHECKED_DELETIONS,
     Evidence,
     VariableState,
-    Verdict,
+    WriteVerdict,
     later_verdict,
     lock_of,
     promotion_verdict,
@@ -76,7 +76,7 @@ class ObjectWrite(NamedTuple):
     expected: int | None = None  # the ModifyIndex that the object must have; 0 if it must not exist. None: any
     message: Excerpt | None = None  # the author's message
     request: Mapping[str, Buffer] = MappingProxyType({})  # the packed fields of the whole request
-    verdict: Verdict = ACCEPTED  # whether it took effect. `ObjectVersions` decides this
+    verdict: WriteVerdict = ACCEPTED  # whether it took effect. `ObjectVersions` decides this
     attempt: str = ""  # for a rejected write, the action that was requested
     version: int | None = None  # the number of the job version that it created. The request does not have it
 
@@ -295,7 +295,7 @@ class ObjectVersions:
 
     # -- whether a write took effect
 
-    def _verdict(self, index: int, write: ObjectWrite, before: bytes | None) -> Verdict:
+    def _verdict(self, index: int, write: ObjectWrite, before: bytes | None) -> WriteVerdict:
         is_known = before is not None or (write.table, write.key) in self._written or self._has_all_writes
         verdict = ACCEPTED
         if write.table == "variables":
@@ -315,7 +315,7 @@ class ObjectVersions:
             return later_verdict(later, index, is_deletion=write.action == "deleted") or verdict
         return verdict
 
-    def _deletion_verdict(self, write: ObjectWrite, exists: bool | None) -> Verdict:
+    def _deletion_verdict(self, write: ObjectWrite, exists: bool | None) -> WriteVerdict:
         if exists is None:
             return PERHAPS_MISSING
         if not exists and write.table == "node_pools" and write.key in self._evidence.pools_of_nodes:
@@ -323,7 +323,7 @@ class ObjectVersions:
         if not exists:
             return MISSING
         if write.table == "namespaces" and self._has_variables(write.key[0]):
-            return Verdict("rejected", "rejected because it still had variables")
+            return WriteVerdict("rejected", "rejected because it still had variables")
         return ACCEPTED
 
     def _has_variables(self, namespace: str) -> bool:
@@ -347,7 +347,7 @@ class ObjectVersions:
             return VariableState(index, lock_of(write.record))
         return VariableState(None, None if write.key in self._evidence.ever_locked else "")
 
-    def _tag_verdict(self, write: ObjectWrite, exists: bool) -> Verdict:
+    def _tag_verdict(self, write: ObjectWrite, exists: bool) -> WriteVerdict:
         """Return the outcome of a change of a job's tags, and remember the tags."""
         name = str(field_of(write.request, "Name"))
         newest = self._newest_version.get(write.key)
