@@ -27,11 +27,11 @@ ROOT = Path(__file__).resolve().parent.parent
 DATA = ROOT / "data"
 ORACLES = ROOT / "tests" / "oracles"
 
-#: Every real archive, as `<cluster>/<day>`. `who-did-it` has no recorded answers, and `larger` has other ones.
+#: Every real archive, as `<cluster>/<day>`. `who-did-it` and `outage` have no recorded answers, and `larger` others.
 ARCHIVES = sorted(
     str(path.relative_to(DATA).with_suffix(""))
     for path in DATA.rglob("*.snap")
-    if path.parent.name not in ("who-did-it", "larger")
+    if path.parent.name not in ("who-did-it", "outage", "larger")
 )
 #: Every copy that a server kept under its data directory.
 RAFT_DIRECTORIES = sorted(str(path.parent.relative_to(DATA)) for path in DATA.rglob("raft-snapshots/*/meta.json"))

@@ -12,6 +12,7 @@ import numpy as np
 
 from snapkit.analysis.actions import BY_NOMAD, Action, ActionTimes, find_actions_between, name_of, names_of_tokens
 from snapkit.analysis.triage import triage
+from snapkit.analysis.triage.findings import Triage
 from snapkit.archive import Source
 from snapkit.charts.chart import (
     BAD,
@@ -65,7 +66,9 @@ class Row(NamedTuple):
     marks: Sequence[Mark]
 
 
-def token_chart(*snapshots: Source | Snapshot, log: Log | None = None, most: int = 16) -> Chart:
+def token_chart(
+    *snapshots: Source | Snapshot, log: Log | None = None, most: int = 16, found: Triage | None = None
+) -> Chart:
     """Return a chart of user actions, with a lane for each token. The most suspicious token is first.
 
     A dot is an exact time, and a bar is the period in which an action happened. The findings of `triage()` are
@@ -76,6 +79,7 @@ def token_chart(*snapshots: Source | Snapshot, log: Log | None = None, most: int
             none are needed, but then the chart has no findings.
         log: The Raft log of one of its servers, from `snapkit.open_log()`. It adds exact times and tokens.
         most: The maximum number of actions to show individually. Above it, only findings get a row.
+        found: The result of `triage()` for these snapshots, if you have it already.
 
     Raises:
         SnapshotError: A snapshot can't be read, or the snapshots belong to different clusters.
@@ -83,7 +87,7 @@ def token_chart(*snapshots: Source | Snapshot, log: Log | None = None, most: int
     require_rows(most)
     with ExitStack() as stack:
         opened = sorted((enter_snapshot(stack, each) for each in snapshots), key=lambda each: each.meta.index or 0)
-        marks, undated = _marks(opened, log)
+        marks, undated = _marks(opened, log, found)
         taken: list[Any] = [each.meta.created.tz_localize(None) for each in opened if each.meta.created is not None]
     title = f"{TITLE} (without {counted(undated, 'action')} at an unknown time)" if undated else TITLE
     data = typed_frame(COLUMNS, [(*mark[:4], mark.finding or None, mark.severity or None) for mark in marks])
@@ -105,12 +109,13 @@ def token_chart(*snapshots: Source | Snapshot, log: Log | None = None, most: int
     return Chart(draw, ROW * len(rows) + 1.15, title, data)
 
 
-def _marks(snapshots: Sequence[Snapshot], log: Log | None) -> tuple[list[Mark], int]:
+def _marks(snapshots: Sequence[Snapshot], log: Log | None, found: Triage | None) -> tuple[list[Mark], int]:
     """Return the user actions in chronological order, and the number omitted because their time is unknown."""
     actions = {_identity(each): each for each in find_actions_between(snapshots, log) if each.action not in BY_NOMAD}
     findings: dict[tuple[object, ...], tuple[int, str]] = {}
-    triage_findings = triage(*snapshots, log=log).finding_list if snapshots or log is None else ()
-    for number, finding in enumerate(triage_findings, 1):
+    if found is None and (snapshots or log is None):
+        found = triage(*snapshots, log=log)
+    for number, finding in enumerate(() if found is None else found.finding_list, 1):
         for action in finding.actions:
             actions.setdefault(_identity(action), action)
             findings.setdefault(_identity(action), (number, finding.severity))

@@ -125,7 +125,7 @@ def handout(
     known to be intact, with a notice. The same sources, `now` and `key` produce identical output.
 
     Args:
-        a: Any source that `snapkit.open()` accepts; the earliest of several. It is read twice.
+        a: Any source that `snapkit.open()` accepts; the earliest of several.
         later: The later snapshots, in order. None is ignored.
         log: The Raft log of one of the servers, from `snapkit.open_log()`. It adds exact times and authors.
         now: The reference time for token expiry and snapshot age. Default: the time of each snapshot.
@@ -143,18 +143,36 @@ def handout(
         raise SnapshotError(f"The number of rows is {rows}.", "", "Use 1 or more, or None for all.")
     masker(key)  # raises if the key is not valid, which would look like damage below
     with ExitStack() as stack:
-        checked = []
-        for each in (a, *later):
-            if each is not None:
-                copy = stack.enter_context(RereadableSource(each, limits))
-                report = verify(
-                    copy.source, now=now, limits=limits, progress=progress, identity=identity, state_only=True
-                )
-                snapshot, damage = _opened(copy.source, stack, progress, key=key, limits=limits, identity=identity)
-                checked.append(CheckedSource(report, snapshot, copy.sha256, damage))
-        names = [each.report.source for each in checked]
-        title = f"Nomad snapshot{'s' * (len(names) > 1)} {' and '.join(map(brief, names))}"
-        written = list(SectionWriter(checked, now, key, rows, log).write())
+        options = {"key": key, "limits": limits, "progress": progress, "identity": identity}
+        checked = [check_source(stack, each, now, **options) for each in (a, *later) if each is not None]
+        return write_handout(SectionWriter(checked, now, key, rows, log))
+
+
+def check_source(
+    stack: ExitStack, source: Source, now: datetime | None = None, *, key: bytes | str | None = None, **options: Any
+) -> CheckedSource:
+    """Verify a source and open it until the stack closes, in one pass if it is intact. A damaged one is salvaged.
+
+    `options` are those that `verify()` and `open_snapshot()` share.
+    """
+    copy = stack.enter_context(RereadableSource(source, options.get("limits", DEFAULT_LIMITS)))
+    opened: list[Snapshot] = []
+
+    def keep(snapshot: Snapshot) -> None:
+        opened.append(stack.enter_context(snapshot))
+
+    # The snapshot of `verify()` has the default mask.
+    report = verify(copy.source, now=now, state_only=True, on_snapshot=keep if key is None else None, **options)
+    snapshot, damage = (opened[0], "") if opened and report.ok else _opened(copy.source, stack, key=key, **options)
+    return CheckedSource(report, snapshot, copy.sha256, damage)
+
+
+def write_handout(writer: SectionWriter) -> Handout:
+    """Return the page about sources that are open."""
+    checked = writer.checked
+    names = [each.report.source for each in checked]
+    title = f"Nomad snapshot{'s' * (len(names) > 1)} {' and '.join(map(brief, names))}"
+    written = list(writer.write())
     sections = tuple(section for section, _ in written)
     links = "".join(f'<li><a href="#{section.id}">{escaped(section.title)}</a></li>' for section in sections)
     parts = [f'<nav aria-label="Contents"><ul>{links}</ul></nav>', "<main>", *(html for _, html in written), "</main>"]
@@ -167,7 +185,9 @@ def handout(
     )
 
 
-def _opened(source: Any, stack: ExitStack, progress: Progress | None, **options: Any) -> tuple[Snapshot | None, str]:
+def _opened(
+    source: Any, stack: ExitStack, progress: Progress | None = None, **options: Any
+) -> tuple[Snapshot | None, str]:
     """Return a snapshot and its damage. A damaged snapshot is salvaged.
 
     `options` are passed to `open_snapshot()`.

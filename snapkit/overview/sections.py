@@ -23,6 +23,7 @@ from snapkit.analysis.log import Log
 from snapkit.analysis.sizes import By, growth, sizes
 from snapkit.analysis.timeline import dated_events, format_time_range
 from snapkit.analysis.triage import triage
+from snapkit.analysis.triage.findings import Triage
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.overview.overview import MAX_CELL_LENGTH, overview, privileged_holders
 from snapkit.overview.pictures import overview_charts
@@ -109,6 +110,7 @@ class SectionWriter:
     key: bytes | str | None
     max_rows: int | None
     log: Log | None
+    found: Triage | None = None  # the result of triage with masked secrets, if it is known
 
     def write(self) -> Iterator[tuple[Section, str]]:
         """Yield the sections that apply to the snapshots, each with its HTML."""
@@ -225,7 +227,7 @@ class SectionWriter:
         if not self._are_related:
             yield "<p>The snapshots belong to different clusters.</p>"
             return
-        result = triage(*self._opened, log=self.log)
+        result = triage(*self._opened, log=self.log) if self.found is None else self.found
         html = render(
             "triage_table.html", triage=result, limit=self.max_rows, command=self._command_about_all("triage")
         )

@@ -11,7 +11,7 @@ import pandas as pd
 from snapkit.analysis.access.acl import ANONYMOUS
 from snapkit.analysis.access.holders import Holder, Subject
 from snapkit.analysis.access.permissions import Access
-from snapkit.analysis.access.scopes import UNKNOWN, RequiredPermission
+from snapkit.analysis.access.scopes import MANAGEMENT, UNKNOWN, RequiredPermission
 from snapkit.report.text import key_text
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.actors import ActorReference, job_registrations, node_drains, references_from_alloc_copies
@@ -65,6 +65,8 @@ def _possible_actor(access: Access, holder: Holder, required: RequiredPermission
     if holder.subject.kind not in (ANONYMOUS, "token", "workload", "login"):
         return None
     unknown_policies = [str(problem) for problem in access.problems(holder) if problem.capability == UNKNOWN]
+    if required.scope == MANAGEMENT:
+        unknown_policies = []
     known = access.could(holder, required)
     where, reasons = known or ((), ())
     why = [*reasons, *unknown_policies, *(() if known else holder.doubts)]
@@ -144,6 +146,8 @@ def _possible_between(
             rows.append(None)
             continue
         sources = (*(Subject("policy", name) for name in holder.policies), *sorted(roles), subject)
+        if required.scope == MANAGEMENT:  # no policy or role can grant it
+            sources = (subject,)
         doubts = [changed[source] for source in sources if source in changed]
         rows.append(_possible_actor(access, replace(holder, doubts=doubts), required))
     return _combined(*rows)

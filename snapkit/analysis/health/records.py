@@ -15,6 +15,7 @@ import msgspec
 from snapkit.analysis.health.specs import Lifecycle, Network, Port, Service, Task, VolumeRequest
 from snapkit.errors import RecordError
 from snapkit.schema.codec import MSGSPEC_ERRORS, Buffer, moment_field, pack, unpack
+from snapkit.schema.task_events import with_masked_events
 from snapkit.snapshot import Snapshot
 
 NIL = msgspec.Raw(b"\xc0")  # msgpack's null: the field is missing or empty
@@ -509,8 +510,9 @@ class Node(msgspec.Struct, gc=False):
 def read(snapshot: Snapshot, table: str, kind: type[T]) -> list[T]:
     """Return the records of a table."""
     decode = msgspec.msgpack.Decoder(kind).decode
+    records = with_masked_events(table, (value for _, value in snapshot.raw(table)), snapshot.mask)
     try:
-        return [decode(value) for _, value in snapshot.raw(table)]
+        return list(map(decode, records))
     except MSGSPEC_ERRORS as error:
         raise RecordError(f"A record can't be decoded ({error}).", f"{table} records") from error
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from os.path import commonprefix
 
 from snapkit.analysis.actions import resembles
 
@@ -41,6 +42,16 @@ def is_lookalike(was: str, now: str) -> bool:
         and bool(resembles(was, now))
         and re.sub(short_number, "#", was) != re.sub(short_number, "#", now)
     )
+
+
+def is_typo(known: str, name: str) -> bool:
+    """Whether a name differs from a known one by one character, by two swapped ones, or by letters that look alike."""
+    for letters, lookalike in (("rn", "m"), ("vv", "w"), ("1", "l"), ("0", "o")):
+        known, name = known.replace(letters, lookalike), name.replace(letters, lookalike)
+    start = len(commonprefix([known, name]))  # noqa: RUF071
+    known, name = known[start:], name[start:]
+    is_swap = known[:2] == name[1::-1] and known[2:] == name[2:]
+    return is_swap or known[1:] in (name, name[1:]) or known == name[1:]
 
 
 def changed_tenfold(was: str, now: str) -> bool:

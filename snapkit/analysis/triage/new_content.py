@@ -5,14 +5,13 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from difflib import SequenceMatcher
 from functools import cached_property
 from itertools import chain
 
 from snapkit.analysis.actions import Action
 from snapkit.analysis.records.excerpts import Excerpt
 from snapkit.analysis.records.packed import Key
-from snapkit.analysis.triage.changed_values import without_numbers
+from snapkit.analysis.triage.changed_values import is_typo, without_numbers
 from snapkit.analysis.triage.context import ClusterActions
 from snapkit.analysis.triage.indicators import HARD_EVIDENCE, Indicator, public
 from snapkit.analysis.triage.job_contents import job_content
@@ -20,8 +19,7 @@ from snapkit.analysis.triage.scripts import indicators_in, is_ip_address
 from snapkit.schema.codec import Buffer, pick, text_field
 from snapkit.snapshot.ids import job_of_run
 
-MIN_SIMILARITY = 0.8  # of a lookalike domain, as a ratio of difflib
-MIN_COMPANY = 5  # characters; shorter company names are not searched for in other domains
+MIN_COMPANY = 5  # characters; shorter company names resemble others by chance, as gcr.io does ghcr.io
 #: The middle of a token's secret, which is a UUID. A search for a hyphen is faster than one for a digit.
 _MIDDLE = re.compile(rb"-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-")
 
@@ -83,10 +81,11 @@ class NewContent:
             company = known.value.partition(".")[0]
             if without_numbers(name) == without_numbers(known.value):
                 continue
-            matcher = SequenceMatcher(None, name, known.value)
-            if matcher.quick_ratio() >= MIN_SIMILARITY and matcher.ratio() >= MIN_SIMILARITY:
+            if len(company) < MIN_COMPANY:
+                continue
+            if is_typo(known.value, name):
                 yield Indicator("lookalike-domain", indicator.path, known)
-            elif len(company) >= MIN_COMPANY and company in name:
+            elif company in name:
                 yield Indicator("company-in-domain", indicator.path, known)
 
     @cached_property

@@ -215,7 +215,9 @@ class ObjectIndicators:
     def _of_node(self, action: Action) -> Iterator[Indicator]:
         last = self._cluster.snapshots[-1]
         node = pick(last.records("nodes").get(action.key, EMPTY_MAP), {"SchedulingEligibility": None})
-        if node.get(b"SchedulingEligibility") == b"ineligible":
+        history = self._cluster.history["nodes", action.key]
+        was_undone = any(each.action == "made eligible" and each.latest_index > action.latest_index for each in history)
+        if node.get(b"SchedulingEligibility") == b"ineligible" and not was_undone:
             yield Indicator("still-ineligible")
         if action.action == "changed":
             was, now = (json_of("nodes", record).get("Meta") or {} for record in (action.before, action.after))

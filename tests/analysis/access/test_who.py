@@ -247,7 +247,7 @@ def test_invalid_rules_are_reported_as_unknown_rights(open_: Open) -> None:
         assert "can't be parsed: line 1" in rights(snap, "policy", "worse").Problem[0]
         assert could(snap, "submit-job") == {"both": "unknown", "worst": "unknown"}
         assert could(snap, "read", scope="agent") == {"both": "unknown", "worst": "unknown", "fine": "yes"}
-        assert could(snap, "management") == {"both": "unknown", "worst": "unknown"}
+        assert could(snap, "management") == {}, "no policy can grant it"
         frame = who_could(snap, "submit-job")
         assert "policy bad: its rules can't be parsed" in frame[frame.Name == "both"].Why.iloc[0]
         every = subjects(snap).set_index(["Kind", "Name"])

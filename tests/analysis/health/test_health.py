@@ -15,6 +15,7 @@ from snapkit.analysis.health.records import Periodic
 from snapkit.analysis.health.schedule import next_run
 from snapkit.analysis.health.words import MAX_WORDS
 from snapkit.overview.health import failures
+from snapkit.schema.credentials import MASKED
 
 from ... import samples
 
@@ -44,7 +45,8 @@ def test_a_real_cluster_is_judged_as_an_expert_would(moment: str) -> None:
 def test_jobs_with_one_fault_each_have_the_right_reason(cluster: str) -> None:
     with snapkit.open(HERE / f"{cluster}.snap") as snapshot:
         table = snapkit.health(snapshot)
-    assert {job: f"{row.State}: {row.Why}" for (_, job), row in table.iterrows()} == REASONS[cluster]
+    found = {job: MASKED.sub("masked", f"{row.State}: {row.Why}") for (_, job), row in table.iterrows()}
+    assert found == REASONS[cluster]
     assert max(len(why.split()) for why in table.Why) <= MAX_WORDS
 
 

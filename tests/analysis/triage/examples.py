@@ -203,7 +203,7 @@ EXAMPLES = {
         ("logs are disabled", *(job(task={"LogConfig": {"Disabled": off}}) for off in (False, True))),
         setting("LogConfig", "a", "b"),
     ),
-    "job-lookalike-address": (new_host("example.com", "examp1e.com"), new_host("192.168.50.2", "192.168.50.5")),
+    "job-lookalike-address": (new_host("example.com", "examp1e.com"), new_host("github.com", "gitlab.com")),
     "job-looks-around": (script("cd /; whoami"), line("service: whoami")),
     "job-mines": (script("app -o stratum+tcp://pool.example:3333"), script("python data-mining.py")),
     "job-name-in-other-domain": (

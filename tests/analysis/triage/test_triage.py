@@ -16,6 +16,7 @@ import snapkit
 from snapkit.analysis.actions import BY_NOMAD, Action, time_text
 from snapkit.analysis.actions.objects import ROUTINE
 from snapkit.analysis.triage import load_rules, triage
+from snapkit.analysis.triage.changed_values import is_typo
 from snapkit.analysis.triage.job_contents import without_tag
 from snapkit.analysis.triage.job_indicators import _runs_less_often
 from snapkit.analysis.triage.rule_conditions import ACTIONS, LOG_ACTIONS
@@ -327,3 +328,22 @@ def test_a_new_release_of_an_image_is_no_new_image(image: str) -> None:
 
 def test_each_line_of_a_script_can_be_suspicious() -> None:
     assert [each.id for each in indicators_in("set -e\nid; hostname")] == ["reconnaissance"]
+
+
+@pytest.mark.parametrize(
+    ("name", "expected"),
+    [("githbu.com", True), ("gitub.com", True), ("github.co", True), ("g1thub.com", True), ("gitlab.com", False)],
+)
+def test_a_lookalike_domain_is_one_typo_away(name, expected):
+    assert is_typo("github.com", name) == expected
+
+
+def test_an_action_that_was_undone_does_not_leave_a_node_ineligible():
+    files = sorted((ROOT / "tests/analysis/actions/node_changes").glob("d?.snap"))
+    [finding] = [each for each in triage(*files).finding_list if "triage.node-taken-out" in each.checks]
+    assert [action.between for action in finding.actions] == [finding.between]
+    assert finding.between[1] == max(snapkit.open(file).meta.index for file in files)
+
+
+def test_a_changed_policy_can_not_have_granted_management():
+    assert "client" not in set(snapkit.who_could(WEEK[1], "management", since=WEEK[0]).query("Name != 'ops dashboard'").Type)
