@@ -3,7 +3,7 @@
     guard.py NAME=VALUE FOLDER [DIRECTORY_TO_DELETE…]
 
 `Agents` starts this file. Executors and tasks outlive their agent, so they are found by a variable in their
-environment. Clients that run as root also leave mounts in FOLDER.
+environment. Clients that run as root also leave cgroups, and mounts in FOLDER.
 
 Only the parent can write to stdin. It writes one byte when it is done. EOF without that byte means that the parent was
 killed, so this process deletes the parent's directories.
@@ -61,11 +61,22 @@ def unmount_below(folder: str) -> None:
                 subprocess.run(["umount", "--lazy", place], check=False)
 
 
+def remove_cgroups(folder: str) -> None:
+    """Remove the cgroups, version 1 or 2, that are named after the allocations in a folder."""
+    for allocation in Path(folder).glob("*/alloc/????????-*"):
+        for parent in ("*/nomad", "nomad.slice", "nomad.slice/*.slice"):
+            for cgroup in Path("/sys/fs/cgroup").glob(f"{parent}/{allocation.name}*"):
+                with suppress(OSError):
+                    cgroup.rmdir()
+
+
 def main(mark: str, folder: str, *directories: str) -> None:
     signal.signal(signal.SIGTERM, signal.SIG_IGN)  # A shutdown sends it to the parent too.
     was_killed = not os.read(0, 1)
     killed = kill_marked(mark)
     unmount_below(folder)
+    with suppress(OSError):
+        remove_cgroups(folder)
     if was_killed:
         deadline = time.monotonic() + REAP_TIMEOUT
         while any(send(pid, 0) for pid in killed) and time.monotonic() < deadline:

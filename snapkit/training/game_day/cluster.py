@@ -12,7 +12,6 @@ import time
 import weakref
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
@@ -26,11 +25,13 @@ from snapkit.progress import phase
 from snapkit.report.text import counted
 from snapkit.restore.safety_save import unused_path
 from snapkit.runbooks.tokens import has_management_rights
-from snapkit.runbooks.verdict import Code, Detail, Table, Verdict
-from snapkit.training.game_day.disasters import DISASTERS, Scene, create_on_call_token
-from snapkit.training.game_day.machines import KEYS_IN_RAFT, NODE_POOLS, Machines, server_directory
-from snapkit.training.game_day.workload import SHOP, Process, Workload
-from snapkit.training.game_day.world import Goal, World
+from snapkit.runbooks.verdict import Code
+from snapkit.training.game_day.disasters import DISASTERS
+from snapkit.training.game_day.machines import Machines, server_directory
+from snapkit.training.game_day.scene import Scene, create_on_call_token, set_scene
+from snapkit.training.game_day.situation import Situation, checked, checked_repair, done
+from snapkit.training.game_day.workload import Process
+from snapkit.training.game_day.world import World
 
 SURPRISE = "surprise"
 MAX_AGENTS = 5  # of each kind
@@ -41,36 +42,12 @@ _GET_NOMAD = (
 )
 
 
-@dataclass(frozen=True, slots=True, repr=False, kw_only=True)
-class Situation(Verdict):
-    """What a practice cluster reports. It is true if it has no problems."""
-
-    heading: str  #: Such as ALERT, DONE, NOT REPAIRED or REPAIRED
-    problems: tuple[str, ...] = ()
-    seconds: float = 0.0  #: The time from the disaster to the check, or to the first check that passed
-
-    @property
-    def label(self) -> str:
-        """The heading."""
-        return self.heading
-
-    @property
-    def ok(self) -> bool:
-        """Whether the cluster works."""
-        return not self.problems
-
-    def __bool__(self) -> bool:
-        return self.ok
-
-
 class PracticeCluster:
     """Real Nomad servers and clients on loopback, to break and to repair with the runbooks.
 
     Use it in a `with` block, or call `start()` and `close()`. No process and no file outlives this process.
     """
 
-    backups: Path  #: The directory with the backups
-    keystore: Path | None  #: Before Nomad 1.9: a copy of a server's keystore, which the backups need
     disaster = ""  #: The name of the latest disaster
 
     @normalize_arguments
@@ -126,6 +103,7 @@ class PracticeCluster:
         except BaseException:
             self.close()
             raise
+        self._tokens = [self._running.token]
         return self._introduction(nomad)
 
     def _build(self, nomad: str) -> Scene:
@@ -133,43 +111,7 @@ class PracticeCluster:
         folder = self._stack.enter_context(temporary_folder(None if is_short else Path("/tmp")))
         agents = self._stack.enter_context(Agents(folder, nomad, delete=[folder]))
         machines = Machines(agents, *self._size, tls=self._tls)
-        workload = Workload(folder / "tasks", has_node_pools=machines.release >= NODE_POOLS)
-        self.backups = folder / "backups"
-        self.backups.mkdir()
-        machines.start(machines.servers)
-        admin = machines.bootstrap()
-        api = machines.api(admin)
-
-        def reach(title: str, goal: Goal) -> None:
-            world = World(machines, workload, goal, admin)
-            machines.wait(title, lambda: not world.processes() and not world.addresses() and world.is_settled())
-
-        def are_clients_ready() -> bool:
-            ready = [node for node in api.nodes() if node["Status"] == "ready"]
-            return len(ready) == len(machines.clients)
-
-        machines.start(machines.clients)
-        token = create_on_call_token(api)
-        workload.open_shop(api)
-        machines.wait("the clients", are_clients_ready, machines.clients)
-        workload.run_web(api, "v1")
-        workload.run(api, "logs", "system")
-        reach("the jobs", Goal())
-        oldest_backup = Path(api.save(self.backups / "last-week.snap").path)
-        workload.schedule_report(api)
-        api.save(self.backups / "last-night.snap")
-        self.keystore = None
-        if machines.release < KEYS_IN_RAFT:
-            self.keystore = shutil.copytree(server_directory(machines.servers[0]) / "keystore", folder / "keystore")
-
-        workload.take_orders(api)
-        workload.run_web(api, "v2")
-        workload.run(api, "promo", "service")
-        api.put("/v1/job/report/periodic/force", {}, namespace=SHOP)
-        today = Goal("v2", has_day=True)
-        reach("today's deployments", today)
-        self._tokens = [token]
-        return Scene(machines, workload, admin, token, today, oldest_backup, folder / "incident")
+        return set_scene(machines, folder)
 
     def _introduction(self, nomad: str) -> Situation:
         machines = self._scene.machines
@@ -204,6 +146,16 @@ class PracticeCluster:
         scene = self._scene
         scene.token = self._accepted(self._tokens) or scene.token
         return scene.token
+
+    @property
+    def backups(self) -> Path:
+        """The directory with the backups."""
+        return self._scene.backups
+
+    @property
+    def keystore(self) -> Path | None:
+        """Before Nomad 1.9: a copy of a server's keystore, which the backups need."""
+        return self._scene.keystore
 
     @property
     def work(self) -> Path:
@@ -300,22 +252,13 @@ class PracticeCluster:
                 new_job = self._world().new_job()
                 results = self._observe(deadline)  # The new job wakes clients, which may then stop other tasks.
                 results["A new job starts on each client"] = new_job
-        problems = tuple(problem for found in results.values() for problem in found)
-        rows = [(title, "failed" if found else "ok", " ".join(found)) for title, found in results.items()]
-        table = Table("Checks", ("Check", "Verdict", "Problem"), rows)
         if not self.disaster:
-            if problems:
-                return Situation("failed", problems[0], (table,), heading="BROKEN", problems=problems)
-            return Situation("ok", "The cluster works. It has had no disaster yet.", (table,), heading="READY")
-        if problems:
-            seconds = asked - self._began
-            text = f"{counted(len(problems), 'problem')}, {_clock(seconds)} after the alert."
-            return Situation("failed", text, (table,), heading="NOT REPAIRED", problems=problems, seconds=seconds)
-        self._repaired = self._repaired or asked
-        seconds = self._repaired - self._began
-        solution: Detail = f"The disaster was `{self.disaster}`. Its runbook is {DISASTERS[self.disaster].runbook}."
-        text = f"The cluster works again, {_clock(seconds)} after the alert."
-        return Situation("ok", text, (table, solution), heading="REPAIRED", seconds=seconds)
+            return checked(results)
+        end = asked
+        if not any(results.values()):
+            end = self._repaired = self._repaired or asked
+        solution = f"The disaster was `{self.disaster}`. Its runbook is {DISASTERS[self.disaster].runbook}."
+        return checked_repair(results, end - self._began, solution)
 
     def _new_tokens(self, given: str) -> list[str]:
         """Return the given token, and the one that the runbook lost-token has saved, unless they are known."""
@@ -357,9 +300,9 @@ class PracticeCluster:
         machines.start(lost)
         text = f"Started {_names(lost)} without data."
         if not is_total_loss:
-            return _done(text)
+            return done(text)
         self._tokens.insert(0, machines.bootstrap())
-        return _done(text, "`nomad acl bootstrap` has printed this Secret ID:", Code(self._tokens[0]))
+        return done(text, "`nomad acl bootstrap` has printed this Secret ID:", Code(self._tokens[0]))
 
     @normalize_arguments
     def install_peers(self, file: str | os.PathLike[str] = "") -> Situation:
@@ -381,7 +324,7 @@ class PracticeCluster:
             server.stop()
             (server_directory(server) / "raft" / "peers.json").write_bytes(content)
         machines.start(survivors)
-        return _done(f"Installed peers.json on {_names(survivors)}, and restarted Nomad there.")
+        return done(f"Installed peers.json on {_names(survivors)}, and restarted Nomad there.")
 
     @normalize_arguments
     def replace_data_directory(self, name: str, new: str | os.PathLike[str] = "") -> Situation:
@@ -406,7 +349,7 @@ class PracticeCluster:
         else:
             shutil.copytree(aside, directory, ignore=_all_but_gossip_files)
         self._scene.machines.start([server])
-        return _done(f"Moved the directory of {name} to `{aside}`, and started Nomad.")
+        return done(f"Moved the directory of {name} to `{aside}`, and started Nomad.")
 
     def restart_agent(self, name: str) -> Situation:
         """Restart Nomad on a machine, such as `server-1` or `client-2`. A client's tasks keep running."""
@@ -423,7 +366,7 @@ class PracticeCluster:
         for agent in agents:
             agent.stop(graceful=True)
         self._scene.machines.start(agents)
-        return _done(f"Restarted Nomad on {_names(agents)}.")
+        return done(f"Restarted Nomad on {_names(agents)}.")
 
     def _agent(self, name: str, agents: Sequence[Agent]) -> Agent:
         by_name = {agent.name: agent for agent in agents}
@@ -432,18 +375,9 @@ class PracticeCluster:
         return by_name[name]
 
 
-def _done(text: str, *details: Detail) -> Situation:
-    return Situation("ok", text, details, heading="DONE")
-
-
 def _all_but_gossip_files(directory: str, names: list[str]) -> list[str]:
     return [] if Path(directory).name == "serf" else [name for name in names if not name.startswith("serf")]
 
 
 def _names(agents: Sequence[Agent]) -> str:
     return ", ".join(agent.name for agent in agents)
-
-
-def _clock(seconds: float) -> str:
-    minutes, rest = divmod(round(seconds), 60)
-    return f"{minutes} min {rest} s"

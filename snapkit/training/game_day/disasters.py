@@ -3,59 +3,19 @@
 from __future__ import annotations
 
 import os
-import shlex
 import shutil
-import subprocess
 from collections.abc import Callable
-from dataclasses import dataclass, field
-from pathlib import Path
+from dataclasses import dataclass
 
-from snapkit.client.agents import inherited_environment
-from snapkit.client.client import Client
 from snapkit.raftlog.boltdb import BoltFile
 from snapkit.restore.restore import apply, plan
 from snapkit.runbooks.verdict import Code, Detail
-from snapkit.training.game_day.machines import Machines, server_directory
-from snapkit.training.game_day.workload import GREETING_PATH, SHOP, Workload
+from snapkit.training.game_day.machines import server_directory
+from snapkit.training.game_day.scene import OLDEST_BACKUP, Scene
+from snapkit.training.game_day.workload import GREETING_PATH, SHOP
 from snapkit.training.game_day.world import Goal, World
 
-ON_CALL = "on-call-laptop"  # the name of the trainee's token
 LOG_LINES = 3
-
-
-@dataclass
-class Scene:
-    """Everything that a disaster can touch."""
-
-    machines: Machines
-    workload: Workload
-    admin: str = field(repr=False)  #: The first management token. It is in every backup, and the trainee never sees it
-    token: str = field(repr=False)  #: The token of the person on call
-    goal: Goal
-    oldest_backup: Path
-    work: Path
-
-    @property
-    def api(self) -> Client:
-        return self.machines.api(self.token)
-
-    def terminal(self, *arguments: str) -> Code:
-        """Run a `nomad` command as the person on call, and return it with its output."""
-        server = self.machines.servers[0]
-        variables = self.machines.tls_variables | {"NOMAD_ADDR": server.address, "NOMAD_TOKEN": self.token}
-        done = subprocess.run(
-            [server.nomad, *arguments],
-            env=inherited_environment() | variables | {"NOMAD_CLI_SHOW_HINTS": "false"},
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            text=True,
-            check=False,
-        )
-        return Code(f"$ nomad {shlex.join(arguments)}\n{done.stdout.strip()}")
-
-    def job_status(self) -> Code:
-        return self.terminal("job", "status", "-namespace", "*")
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,11 +25,6 @@ class Disaster:
     cause: Callable[[Scene], list[Detail]]  #: Breaks it, adjusts the goal, and returns a headline and details
     runbook: str
     min_servers: int = 1
-
-
-def create_on_call_token(api: Client) -> str:
-    """Create a management token for the trainee, and return its secret."""
-    return str(api.put("/v1/acl/token", {"Name": ON_CALL, "Type": "management"}).value["SecretID"])
 
 
 def total_loss(scene: Scene) -> list[Detail]:
@@ -157,12 +112,13 @@ def damaged_raft_db(scene: Scene) -> list[Detail]:
 
 def bad_restore(scene: Scene) -> list[Detail]:
     api = scene.machines.api(scene.admin)
-    planned = plan(api, scene.oldest_backup)
+    backup = scene.backups / OLDEST_BACKUP
+    planned = plan(api, backup)
     accepted = [error.check for error in planned.errors()]
     apply(
         api,
         planned,
-        scene.oldest_backup,
+        backup,
         journal=scene.work / "restore.jsonl",
         confirm=planned.confirmation,
         accept=accepted,

@@ -1,0 +1,59 @@
+"""What a practice cluster reports, in the form of a runbook's verdict."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from snapkit.report.text import counted
+from snapkit.runbooks.verdict import Detail, Table, Verdict
+
+
+@dataclass(frozen=True, slots=True, repr=False, kw_only=True)
+class Situation(Verdict):
+    """What a practice cluster reports. It is true if it has no problems."""
+
+    heading: str  #: Such as ALERT, DONE, NOT REPAIRED or REPAIRED
+    problems: tuple[str, ...] = ()
+    seconds: float = 0.0  #: The time from the disaster to the check, or to the first check that passed
+
+    @property
+    def label(self) -> str:
+        """The heading."""
+        return self.heading
+
+    @property
+    def ok(self) -> bool:
+        """Whether the cluster works."""
+        return not self.problems
+
+    def __bool__(self) -> bool:
+        return self.ok
+
+
+def done(text: str, *details: Detail) -> Situation:
+    """Report work on a machine."""
+    return Situation("ok", text, details, heading="DONE")
+
+
+def checked(results: Mapping[str, Sequence[str]]) -> Situation:
+    """Report the problems of each check."""
+    problems = tuple(problem for found in results.values() for problem in found)
+    rows = [(title, "failed" if found else "ok", " ".join(found)) for title, found in results.items()]
+    table = Table("Checks", ("Check", "Verdict", "Problem"), rows)
+    if problems:
+        return Situation("failed", problems[0], (table,), heading="BROKEN", problems=problems)
+    return Situation("ok", "The cluster works.", (table,), heading="READY")
+
+
+def checked_repair(results: Mapping[str, Sequence[str]], seconds: float, solution: str) -> Situation:
+    """Report a check after a disaster. Only one that has passed shows the solution."""
+    situation = replace(checked(results), seconds=seconds)
+    minutes, rest = divmod(round(seconds), 60)
+    when = f"{minutes} min {rest} s after the alert"
+    if situation.problems:
+        return replace(
+            situation, heading="NOT REPAIRED", text=f"{counted(len(situation.problems), 'problem')}, {when}."
+        )
+    details = (*situation.details, solution)
+    return replace(situation, heading="REPAIRED", text=f"The cluster works again, {when}.", details=details)
