@@ -1,4 +1,4 @@
-"""Finds backups in directories and object storage, and opens them without showing credentials."""
+"""Lists the files in directories and object storage, and opens them without showing credentials."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import IO, Any
+from typing import IO, Any, Literal
 
 from snapkit.archive.age import Identity
 from snapkit.archive.model import DEFAULT_LIMITS, Limits
@@ -27,7 +27,6 @@ from snapkit.files import open_regular
 from snapkit.schema.codec import parse_time
 
 SUFFIXES = (".snap", ".snap.age")  # backup file suffixes, case-insensitive, as `snapkit save` writes them
-_SNAP_PATTERN = "*.[sS][nN][aA][pP]*"  # matches backups, and some other files
 _SCHEMES = {"s3a": "s3", "az": "abfs", "abfss": "abfs", "gcs": "gs", "local": "file"}  # alias -> canonical scheme
 _ARCHIVE_CLASSES = ("GLACIER", "DEEP_ARCHIVE")  # S3 classes whose objects must be restored before reading
 
@@ -62,6 +61,9 @@ class Location:
     etag: str = ""  # the object's ETag; empty for local files
     archived: bool = False  # whether it is in an archive storage class, such as Glacier
     versioned: bool = False  # whether the storage retains deleted versions. Listings do not report this
+    #: `name`: the user named it, also with a pattern. In a directory, `suffix` if it has one of `SUFFIXES`, and
+    #: otherwise `content`: only that can show that it is a backup
+    found_by: Literal["name", "suffix", "content"] = "name"
 
     @property
     def remote(self) -> bool:
@@ -85,6 +87,17 @@ class Location:
             file = open_regular(Path(self.address), follow_links=True)
         with file:  # wrapped, so that errors of read() become SourceErrors
             yield StorageStream(file, self.address, options, self.file).stream
+
+    def head(self, size: int) -> bytes:
+        """Return the first bytes of the file. Object storage sends no others."""
+        if not self.remote:
+            with self.stream() as file:
+                return file.read(size)
+        if self.size == 0:  # S3 rejects a range in an empty object
+            return b""
+        with self.errors("read"):
+            system, path = file_system(self.address, self.access.storage_options)
+            return bytes(system.cat_file(path, start=0, end=size)[:size])
 
     def current(self) -> Location:
         """Return the location with the file's current size, modification time and ETag."""
@@ -129,15 +142,17 @@ def version_of(size: int | None, modified: int | None, etag: str) -> tuple[int |
 # -- listing
 
 
-def list_backups(sources: Sequence[str], access: BackupAccess) -> list[Location]:
-    """Return the backups in the sources, each once."""
+def list_files(sources: Sequence[str], access: BackupAccess, *, recursive: bool = True) -> list[Location]:
+    """Return the files in the sources, each once. `finding.py` decides which of them are backups."""
     locations: dict[str, Location] = {}
     for source in sources:
         list_source = _list_local
         if "://" in source:
             list_source = _list_remote
-        for location in list_source(source, access):
+        for location in list_source(source, access, "**/*" if recursive else "*"):
             other = locations.setdefault(location.path, location)
+            if location.found_by == "name":
+                locations[location.path] = replace(other, found_by="name")
             # The path omits the user and the query, so this may or may not be the same file.
             if location.remote and _without_alias(other.address) != _without_alias(location.address):
                 advice = "Specify only one of them"
@@ -145,17 +160,16 @@ def list_backups(sources: Sequence[str], access: BackupAccess) -> list[Location]
     return list(locations.values())
 
 
-def is_backup(path: str) -> bool:
+def has_backup_suffix(path: str) -> bool:
     return path.lower().endswith(SUFFIXES)
 
 
-def backups_in(folder: Path) -> list[Path]:
-    """Return the backups in a local directory, without those of its subdirectories."""
-    return sorted(path for path in folder.glob(_SNAP_PATTERN) if is_backup(path.name))
+def _in_directory(file: Location) -> Location:
+    return replace(file, found_by="suffix" if has_backup_suffix(file.path) else "content")
 
 
 def covers(sources: Sequence[str], path: str) -> bool:
-    """Whether `list_backups()` would return this path if the file existed."""
+    """Whether `list_files()` would return this path if the file existed."""
     from fsspec.utils import glob_translate
 
     if "://" in path:
@@ -164,7 +178,7 @@ def covers(sources: Sequence[str], path: str) -> bool:
         absolute = _remote_path(source) if "://" in source else _absolute(source)
         if re.match(glob_translate(absolute), path):
             return True
-        if re.match(glob_translate(f"{absolute.rstrip('/')}/**/*"), path) and is_backup(path):
+        if re.match(glob_translate(f"{absolute.rstrip('/')}/**/*"), path):
             return True
     return False
 
@@ -187,18 +201,17 @@ def shown(path: str) -> str:
     return os.fsencode(path).decode("utf-8", "backslashreplace")
 
 
-def _list_local(source: str, access: BackupAccess) -> Iterable[Location]:
+def _list_local(source: str, access: BackupAccess, pattern: str) -> Iterable[Location]:
     """Return the files that a local source refers to.
 
-    - A directory, such as `/backups`: the backups in it and its subdirectories.
+    - A directory, such as `/backups`: the files in it that match `pattern`.
     - A path, such as `/backups/a.old`: this file, whatever its name is. It may contain `*` if there is such a file.
     - A pattern, such as `/backups/prod-*`: all files that match, whatever their names are.
     """
     advice = "Check the path and permissions"
     try:
         if Path(source).is_dir():
-            candidates = _matching_files(str(Path(glob.escape(source)) / "**" / _SNAP_PATTERN), access)
-            return [location for location in candidates if is_backup(location.address)]
+            return map(_in_directory, _matching_files(str(Path(glob.escape(source)) / pattern), access))
         if os.path.lexists(source) or not glob.has_magic(source):
             return [_local_location(source, access)]
         return _matching_files(source, access)
@@ -251,12 +264,12 @@ def linked_files(locations: Iterable[Location]) -> frozenset[str]:
     return frozenset(path for paths in by_target.values() for path in paths if path not in kept)
 
 
-def _list_remote(source: str, access: BackupAccess) -> Iterator[Location]:
+def _list_remote(source: str, access: BackupAccess, pattern: str) -> Iterator[Location]:
     """Yield the files of a URL, which can be a directory or a pattern."""
     with storage_errors("listed", source, access.storage_options, describe(source)):
         system, path = file_system(source, access.storage_options)
         system.invalidate_cache()
-        is_one_file = False
+        is_one_file = is_directory = False
         if "*" in path or "[" in path:  # not "?", which begins the query of a URL
             files: Iterable[Mapping[str, Any]] = system.glob(path, detail=True).values()
             if not files:
@@ -265,9 +278,9 @@ def _list_remote(source: str, access: BackupAccess) -> Iterator[Location]:
             info = _info(system, path)
             is_one_file = info.get("type") != "directory"
             files = [info]
-            if not is_one_file:
-                matches = system.glob(f"{path.rstrip('/')}/**/{_SNAP_PATTERN}", detail=True)
-                files = [info for name, info in matches.items() if is_backup(name)]
+            if is_directory := not is_one_file:
+                matches = system.glob(f"{path.rstrip('/')}/{pattern}", detail=True)
+                files = [info for name, info in matches.items() if not name.endswith("/")]  # a directory's marker
         files = sorted((info for info in files if info.get("type") != "directory"), key=lambda info: info["name"])
         # The names lack the alias of the scheme, and the account or host. The directory in the source has them.
         folder = source.partition("?")[0].rstrip("/")
@@ -281,7 +294,8 @@ def _list_remote(source: str, access: BackupAccess) -> Iterator[Location]:
             address = f"{folder}/{info['name'].removeprefix(prefix)}"
         else:
             address = system.unstrip_protocol(info["name"])
-        yield _remote_location(address, info, access)
+        location = _remote_location(address, info, access)
+        yield _in_directory(location) if is_directory else location
 
 
 def _info(system: Any, path: str) -> Mapping[str, Any]:
@@ -289,7 +303,7 @@ def _info(system: Any, path: str) -> Mapping[str, Any]:
     try:
         return dict(system.info(path))
     except FileNotFoundError:
-        if is_backup(path) or "://" in path:  # a file, or a web server
+        if has_backup_suffix(path) or "://" in path:  # a file, or a web server
             raise
         _require_bucket(system, path)
         return {"type": "directory"}

@@ -19,22 +19,25 @@ _BUNDLE_MEMBER = re.compile(rb"(?:\./)?nomad-debug-\d{4}-[\w-]+/")
 _BOLT_MAGIC = slice(16, 20)
 _AS_BYTES = "Save it again with `nomad operator snapshot save FILE` or `curl -o FILE`, which preserve all bytes."
 
-#: The signature of a file, its description, and the advice.
-_FORMATS: tuple[tuple[bytes, str, str], ...] = (
-    (rb"7z\xbc\xaf\x27\x1c", "a 7-Zip archive", "Unpack it: `7z x FILE`."),
-    (rb"PK\x03\x04", "a zip file with other files", "Unpack it, and use the snapshot in it: `unzip FILE`."),
-    (rb"Rar!", "a RAR archive", "Unpack it: `unrar x FILE`."),
+_ENCRYPTIONS = (
     (
-        # ASCII armor, or a packet with a session key: for a passphrase (version 4) or for a public key (version 3).
-        rb"-----BEGIN PGP|[\x8c\xc3].\x04|[\x84\xc1].\x03|\x85..\x03",
+        # ASCII armor, or a packet with a session key: for a passphrase (version 4 or 5) or for a public key (3).
+        rb"-----BEGIN PGP MESSAGE|[\x8c\xc3].[\x04\x05]|[\x84\xc1].\x03|[\x85\xc1]..\x03",
         "encrypted with GnuPG",
-        "Decrypt it: `gpg -o backup.snap -d FILE`.",
+        "Decrypt it: `gpg -o backup.snap -d FILE`. Or verify it without a copy: `gpg -d FILE | snapkit verify -`.",
     ),
     (
         rb"Salted__|U2FsdGVkX1",  # the second is the first in base64
         "encrypted with OpenSSL",
         "Decrypt it with the cipher and options that encrypted it: `openssl enc -d … -in FILE -out backup.snap`.",
     ),
+)
+#: The signature of a file, its description, and the advice.
+_FORMATS: tuple[tuple[bytes, str, str], ...] = (
+    (rb"7z\xbc\xaf\x27\x1c", "a 7-Zip archive", "Unpack it: `7z x FILE`."),
+    (rb"PK\x03\x04", "a zip file with other files", "Unpack it, and use the snapshot in it: `unzip FILE`."),
+    (rb"Rar!", "a RAR archive", "Unpack it: `unrar x FILE`."),
+    *_ENCRYPTIONS,
     # gzip's 1f 8b as UTF-16, or as UTF-8 with a U+FFFD for the 8b.
     (rb"\xff\xfe\x1f\0|\x1f\xef\xbf\xbd", "an archive that a program saved as text, which loses bytes", _AS_BYTES),
     (rb"\x1f\xc2\x8b", "an archive as UTF-8", "Convert it back: `iconv -f UTF-8 -t LATIN1 FILE > backup.snap`."),
@@ -67,6 +70,14 @@ _ERROR = re.compile(
     re.IGNORECASE,
 )
 _LONG_WORD = re.compile(r"[\w+/=-]{24,}")  # a token or a key
+
+
+def foreign_encryption(head: bytes) -> str:
+    """Return why a file is not checked if snapkit can't decrypt its format, with advice. Otherwise ""."""
+    for signature, description, advice in _ENCRYPTIONS:
+        if re.match(signature, head, re.DOTALL):
+            return f"Not checked, because it is {description}. {advice}"
+    return ""
 
 
 def not_a_snapshot(head: bytes) -> ArchiveError:

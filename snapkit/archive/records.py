@@ -198,17 +198,21 @@ class Framer:
         return f"state.bin record {len(self.index):,} ({type_name(self.index.types[-1])}), byte {self._start:,}"
 
 
-def _reject_other_products(head: bytes) -> None:
-    """Raise RecordError if the state is from another product that uses Nomad's archive format.
+def other_product(head: bytes) -> tuple[str, str] | None:
+    """Return the name and the restore command of the product that wrote a state in Nomad's archive format.
 
     Consul's header is a map with LastIndex, and Nomad's is empty. Vault has no header. Its entries are protobuf: their
     length, then a key, which is a path.
     """
     if head.startswith(b"\x81\xa9LastIndex"):
-        product, command = "Consul", "consul snapshot restore"
-    elif re.match(rb"[\x01-\x7f\x80-\xff]{1,4}\x0a[\x04-\x7f][a-z]+/[\x20-\x7e]", head):
-        product, command = "Vault", "vault operator raft snapshot restore"
-    else:
-        return
-    message = f"This is a snapshot of {product}, not of Nomad."
-    raise RecordError(message, advice=f"Restore it with `{command}`.", check="state.foreign")
+        return "Consul", "consul snapshot restore"
+    if re.match(rb"[\x01-\x7f\x80-\xff]{1,4}\x0a[\x04-\x7f][a-z]+/[\x20-\x7e]", head):
+        return "Vault", "vault operator raft snapshot restore"
+    return None
+
+
+def _reject_other_products(head: bytes) -> None:
+    if (other := other_product(head)) is not None:
+        product, command = other
+        message = f"This is a snapshot of {product}, not of Nomad."
+        raise RecordError(message, advice=f"Restore it with `{command}`.", check="state.foreign")

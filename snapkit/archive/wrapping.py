@@ -43,6 +43,7 @@ from snapkit.archive.model import (
     created_milliseconds,
 )
 from snapkit.archive.other_files import one_line, quoted
+from snapkit.archive.records import other_product
 from snapkit.archive.spool import Spool
 from snapkit.archive.targz import Inflater, TarReader, go_header, read_first_meta
 from snapkit.errors import ArchiveError, LimitError, SnapshotError
@@ -253,7 +254,7 @@ MAX_LEADING_TEXT = 64 << 10  # bytes of headers or messages before the archive
 MAX_SMALL_CHUNKS = 100_000  # of HTTP. Each takes more memory than its bytes
 _BINARY_BYTE = re.compile(rb"[\x00-\x08\x0e-\x1a\x1c-\x1f\x7f]")  # a byte that does not occur in text
 #: Matches the start of an archive, a compressed file or an encrypted file.
-_ARCHIVE_BEGIN = re.compile(
+ARCHIVE_BEGIN = re.compile(
     rb"\x1f\x8b\x08|\x1f\xc2\x8b|PK\x03\x04|\xfd7zXZ|BZh[1-9]1AY&SY|\x28\xb5\x2f\xfd"
     rb"|age-encryption\.org/v1\n|-----BEGIN AGE ENCRYPTED FILE-----"
 )
@@ -285,7 +286,7 @@ def _may_contain_a_snapshot(start: bytes) -> bool:
     if is_plain(start) or b"ustar" in start:
         return True
     text_end = len(start)
-    if archive := _ARCHIVE_BEGIN.search(start):
+    if archive := ARCHIVE_BEGIN.search(start):
         text_end = archive.start()
     return _BINARY_BYTE.search(start, 0, text_end) is None
 
@@ -312,7 +313,7 @@ def _http_chunks(content: Spool) -> _Unwrapped:
 def _leading_text(content: Spool) -> _Unwrapped:
     """Remove the text before the archive, such as a login message, or the headers that wget prints."""
     data = content.bytes
-    archive = _ARCHIVE_BEGIN.search(data, 1, MAX_LEADING_TEXT)
+    archive = ARCHIVE_BEGIN.search(data, 1, MAX_LEADING_TEXT)
     if archive is None or _BINARY_BYTE.search(data, 0, archive.start()):
         return None
     begin = archive.start()
@@ -344,7 +345,7 @@ def _base64(content: Spool) -> _Unwrapped:
         if match := _BASE64.fullmatch(data):
             decoded = binascii.a2b_base64(match[1])
             is_bare = match.start(1) == 0  # otherwise it may be a key or a certificate
-            if _ARCHIVE_BEGIN.match(decoded) or decoded.startswith(GZIP_MAGIC) or (is_bare and len(decoded) >= BLOCK):
+            if ARCHIVE_BEGIN.match(decoded) or decoded.startswith(GZIP_MAGIC) or (is_bare and len(decoded) >= BLOCK):
                 return "base64", content.derive([decoded])
     return None
 
@@ -427,6 +428,8 @@ def _unpack(archive: Spool, name: str, members: Iterable[tuple[str, Iterable[byt
                 continue
             if base in (META, STATE, SUMS) and base not in files:
                 files[base] = file
+            elif _is_of_other_product(file):
+                has_others = True
             elif head[:2] == GZIP_MAGIC or age.is_encrypted(head):
                 backups.append(file)
             elif _is_wrapper(head):
@@ -451,9 +454,19 @@ def _unpack(archive: Spool, name: str, members: Iterable[tuple[str, Iterable[byt
         return name, archive.derive(backups[times.index(max(times))].chunks())
 
 
+def _is_of_other_product(member: Spool) -> bool:
+    """Whether a member is a snapshot of Consul or Vault, which scripts archive together with Nomad's."""
+    with suppress(SnapshotError):
+        for name, _, content in TarReader(iter([_inflated(member.open().read(8 * BLOCK))]), DEFAULT_LIMITS).members():
+            start = bytes(next(content, b""))  # all that there is, because the tar is one chunk
+            if name == STATE:
+                return other_product(start) is not None
+    return False
+
+
 def _is_wrapper(head: bytes) -> bool:
     """Whether a member is an archive or a compressed file, or one of these in base64."""
-    if _ARCHIVE_BEGIN.match(head) or head[_TAR_MAGIC] == b"ustar":
+    if ARCHIVE_BEGIN.match(head) or head[_TAR_MAGIC] == b"ustar":
         return True
     text = head.replace(b"\0", b"").lstrip(b"\xef\xbb\xbf\xff\xfe")  # without UTF-16 and byte order marks
     return re.match(rb"(-----BEGIN [A-Z ]+-----\s+)?(H4sI|UEsDB|/Td6WF|QlpoO|KLUv/|YWdlLW)", text) is not None

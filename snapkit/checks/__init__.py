@@ -95,7 +95,7 @@ def verify(
     levels = LEVELS[: LEVELS.index(level) + 1]
     decoding = None
     if "records" in levels:
-        decoding = Decoding(columns_of(levels), most)
+        decoding = Decoding(columns_of(levels, has_target=release is not None), most)
     path = None
     if isinstance(src, str | os.PathLike) and "://" not in os.fspath(src):
         path = Path(src)
@@ -135,7 +135,7 @@ def verify(
         )
         if on_input is not None:
             on_input(subject)
-        findings = sorted(content.findings + _run(subject, levels, most), key=_sort_key)
+        findings = sorted(_without_effects_of_redaction(content.findings + _run(subject, levels, most)), key=_sort_key)
         checks = tuple(check.id for check in CHECKS.values() if _can_run(check, subject, levels))
         checked_levels = {CHECKS[check].level for check in checks} | {CHECKS[each.check].level for each in findings}
         version_range = ""
@@ -203,6 +203,13 @@ def find_damage(report: Report) -> set[str]:
     errors = {finding.check for finding in report.finding_list if finding.severity == "error"}
     file_checks = (id for id, check in CHECKS.items() if check.level in ("archive", "framing"))
     return {id for id in file_checks if id in errors and not id.startswith("target.")}
+
+
+def _without_effects_of_redaction(findings: list[Finding]) -> list[Finding]:
+    """Drop the findings about root keys if Nomad has redacted them. They would blame an edit, or ask for a keystore."""
+    if all(finding.check != "state.redacted" for finding in findings):
+        return findings
+    return [finding for finding in findings if not re.search("root[_ ]key", finding.place)]
 
 
 def _sort_key(finding: Finding) -> tuple[int, int, bool]:

@@ -75,11 +75,11 @@ def check(check_id: str, columns: Columns | None = None, *, level: str = "") -> 
     return register
 
 
-def columns_of(levels: Sequence[str]) -> dict[str, set[str]]:
-    """Return the columns that the checks of some levels read, by table."""
+def columns_of(levels: Sequence[str], *, has_target: bool = True) -> dict[str, set[str]]:
+    """Return the columns that the checks of some levels read, by table. Some checks only run for a target."""
     columns: dict[str, set[str]] = {}
     for registered in CHECKS.values():
-        if registered.level in levels:
+        if registered.level in levels and (has_target or not registered.id.startswith("target.")):
             for table, names in registered.columns.items():
                 columns.setdefault(table, set()).update(names)
     return columns

@@ -99,6 +99,13 @@ def no_key(subject: CheckInput) -> Iterator[PlaceAndMessage]:
                         yield place_of(kind.table, key), f"{name} is empty"
 
 
+@check("state.redacted")
+def redacted(subject: CheckInput) -> Iterator[PlaceAndMessage]:
+    # helper/raftutil/snapshot.go removes the key material, and appends this to the ID.
+    if any(str(key_id).endswith(" [REDACTED]") for key_id in subject.column("root_keys", "KeyID")):
+        yield "", "Nomad redacted this file. It is not a usable backup, because it lacks the root keys"
+
+
 @check("state.duplicate")
 def duplicate(subject: CheckInput) -> Iterator[PlaceAndMessage]:
     for kind in TYPES:

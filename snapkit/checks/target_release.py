@@ -1,11 +1,13 @@
-"""Checks whether a given Nomad release can restore the records. `docs/checks.md` describes each."""
+"""Checks whether a given Nomad release can restore the records, and run the jobs. See `docs/checks.md`."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterator
 
+from snapkit.checks.job_settings import retired_settings
 from snapkit.checks.registry import PlaceAndMessage, check
+from snapkit.checks.state_bin import name_of
 from snapkit.checks.subject import CheckInput
 from snapkit.schema.types import BY_BYTE, table_type
 from snapkit.snapshot.release import parse
@@ -82,3 +84,18 @@ def dropped(subject: CheckInput) -> Iterator[PlaceAndMessage]:
     for table, since in DROPPED.items():
         if subject.target is not None and subject.target >= since and subject.has(table):
             yield f"table {table}", f"the target drops {subject.tables[table][1]:,} records that it no longer uses"
+
+
+JOB_SETTING = "target.job-setting"
+_JOB_COLUMNS = ("ParentID", "Type", "Constraints", "TaskGroups")
+
+
+@check(JOB_SETTING, {"jobs": _JOB_COLUMNS}, level="records")
+def job_setting(subject: CheckInput) -> Iterator[PlaceAndMessage]:
+    if subject.target is None:
+        return
+    for key, *values in subject.keyed("jobs", _JOB_COLUMNS):
+        job = dict(zip(_JOB_COLUMNS, values, strict=True))
+        if not job["ParentID"]:  # a child has the settings of its parent
+            for group, setting in retired_settings(job, subject.target):
+                yield f"job {name_of(key)}, group {group}", str(setting)

@@ -8,6 +8,7 @@ import shlex
 import sys
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -19,13 +20,12 @@ if TYPE_CHECKING:
     import pandas as pd
 
     from snapkit.analysis.log import Log
+    from snapkit.archive.locations import Location
     from snapkit.report.findings import UnreadableSource
     from snapkit.snapshot import Snapshot
     from snapkit.snapshot.conditions import Condition
 
 
-#: Extensions of files that may contain a snapshot, but are skipped in a directory.
-ARCHIVES = (".gz", ".tgz", ".zip", ".xz", ".zst", ".bz2")
 #: The checks that report a file without any Nomad records.
 NOTHING_TO_SALVAGE = frozenset({"archive.not-a-snapshot", "state.foreign"})
 MAX_NAMES = 1000  # with more names, fuzzy matching is too slow
@@ -45,37 +45,36 @@ def source_of(file: str, identity: str | None = None) -> Any:
 
 
 def _snapshots_in(directory: str) -> list[str]:
-    """Return the snapshots in a directory, sorted by name. A file, a URL and a server's data directory have none."""
+    """Return the backups in a directory, without its subdirectories. A file and a URL have none."""
+    if "://" in directory:
+        return []
+    return [file.address for file in backups_below(directory, recursive=False)]
+
+
+def backups_below(directory: str, identity: str | None = None, *, recursive: bool = True) -> list[Location]:
+    """Return the backups in a directory or a bucket, and note the other files. A server's directory is not searched."""
     if not directory:
         advice = "If it comes from a variable, such as $NOMAD_ADDR, set this variable."
         raise SnapshotError("The file name is empty.", advice=advice)
-    if "://" in directory or not Path(directory).is_dir():
+    is_remote = "://" in directory
+    if not is_remote and not Path(directory).is_dir():
         return []
-    from snapkit.archive.locations import is_backup
+    from snapkit.archive.finding import find_backups, is_server_directory
+    from snapkit.archive.locations import BackupAccess
 
-    files = sorted(path for path in Path(directory).iterdir() if not path.name.startswith("."))
+    is_server = not is_remote and is_server_directory(Path(directory))
+    found = find_backups([directory], BackupAccess(b"", identity), recursive=recursive and not is_server)
+    if is_server:
+        return [file for file in found.backups if file.found_by == "suffix"]
     # Opening a pipe would block. A broken symlink is included, so that it causes an error.
-    files = [path for path in files if path.is_file() or path.is_dir() or not path.exists()]
-    snapshots = [str(path) for path in files if is_backup(path.name)]
-    skipped = [path.name for path in files if not is_backup(path.name) and _is_archive(path)]
-    if skipped:
-        names = f"{', '.join(skipped[:3])}{', …' if len(skipped) > 3 else ''}"
-        note(f"Only *.snap files are read from a directory. To read these files, pass them explicitly: {names}")
-    return snapshots
-
-
-def _is_archive(path: Path) -> bool:
-    """Whether a file has an archive extension, or a snapshot's magic bytes, such as `friday.snap.txt`."""
-    from snapkit.archive.model import BLOCK, STATE_HEADER
-    from snapkit.archive.wrapping import is_plain
-    from snapkit.files import open_regular
-
-    if path.name.lower().endswith(ARCHIVES):
-        return True
-    with suppress(OSError, SnapshotError), open_regular(path, follow_links=True) as file:
-        head = file.read(BLOCK)
-        return head[:1] != STATE_HEADER and is_plain(head)  # many other files begin with this byte
-    return False
+    backups = [file for file in found.backups if file.remote or not Path(file.address).is_fifo()]
+    if not recursive:  # the caller opens them all, so a doubtful file would stop it
+        doubtful = [file for file in backups if file.found_by == "content" and found.headers[file.path].kind != "nomad"]
+        backups = [file for file in backups if file not in doubtful]
+        found = replace(found, others=[*doubtful, *found.others] if doubtful or not backups else [])
+    if found.others:
+        note(found.note)
+    return backups
 
 
 def time_taken(file: str, identity: str | None) -> int:
@@ -176,7 +175,7 @@ def _local_files(name: str) -> list[Path]:
     """Return the files that an input refers to. It is a path, a glob pattern, or a directory of snapshots."""
     import glob
 
-    from snapkit.archive.locations import backups_in
+    from snapkit.archive.finding import backups_in
 
     paths = [Path(path) for path in (name, *glob.glob(name, recursive=True))]  # noqa: PTH207 - it may be absolute
     paths += [backup for path in paths if path.is_dir() for backup in backups_in(path)]

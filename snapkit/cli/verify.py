@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import shlex
 import sys
+from collections.abc import Collection
+from contextlib import suppress
 from dataclasses import asdict, replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -12,7 +14,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal, NamedTuple
 import typer
 
 from snapkit.cli.app import app
-from snapkit.cli.inputs import NOTHING_TO_SALVAGE, expanded, moment_of, require_free, source_of
+from snapkit.cli.inputs import NOTHING_TO_SALVAGE, backups_below, expanded, moment_of, require_free, source_of
 from snapkit.cli.options import FILE, Identity, Json, Keystore, Now, Output, Overwrite, Target, argument, option
 from snapkit.cli.output import (
     echo,
@@ -24,7 +26,7 @@ from snapkit.cli.output import (
     print_text,
     write_document,
 )
-from snapkit.errors import SnapshotError
+from snapkit.errors import SnapshotError, SourceError
 from snapkit.progress import phase
 
 if TYPE_CHECKING:
@@ -109,7 +111,7 @@ def verify(
         )
     if address and peers is None:
         raise SnapshotError("--address requires --peers", advice="Add --peers peers.json")
-    sources, unread = expanded(files)
+    sources, backups, unread = _sources(files, identity)
     if len(sources) + len(unread) > 1 and (digest is not None or salvage is not None):
         name = "--salvage" if digest is None else "--digest"
         raise SnapshotError(f"{name} works with one file only.", advice="Verify that file separately.")
@@ -124,7 +126,7 @@ def verify(
     if all_:
         options["most"] = sys.maxsize  # no limit on the findings per check
     rehearsal = {"keystore": keystore, "identity": identity, "allow_plaintext": allow_plaintext} if rehearse else None
-    reports, failed, rehearsals = _verify_each(sources, options, rehearsal)
+    reports, failed, rehearsals = _verify_each(sources, backups, options, rehearsal)
     unread += failed
     extras: list[Extra] = []
     try:
@@ -148,6 +150,39 @@ def verify(
     _exit_verified(reports, unread, fail_on)
 
 
+def _sources(files: list[str], identity: str | None) -> tuple[list[str], set[str], list[UnreadableSource]]:
+    """Return the sources to verify, those of them that were found in directories, and those that can't be checked."""
+    from snapkit.archive import describe
+    from snapkit.archive.finding import why_not_checked
+    from snapkit.archive.locations import has_backup_suffix
+    from snapkit.report.findings import UnreadableSource
+
+    sources: list[str] = []
+    backups: set[str] = set()
+    unread: list[UnreadableSource] = []
+    for name in files:
+        # The URL of a file needs no permission to list the bucket.
+        is_remote_file = "://" in name and (name.startswith("http") or has_backup_suffix(name.partition("?")[0]))
+        try:
+            found = [] if is_remote_file and "*" not in name else backups_below(name, identity)
+        except SourceError as error:
+            unread.append(UnreadableSource(describe(name), str(error)))
+            continue
+        if not found:
+            matches, unmatched = ([name], []) if Path(name).is_dir() else expanded([name])
+            sources += matches
+            unread += unmatched
+        for file in found:
+            if file.found_by != "name":
+                backups.add(file.address)
+                with suppress(SourceError):  # verifying it reports the error
+                    if reason := why_not_checked(file):
+                        unread.append(UnreadableSource(file.file, f"{file.file}: {reason}"))
+                        continue
+            sources.append(file.address)
+    return list(dict.fromkeys(sources)), backups, unread
+
+
 def _find_nomad() -> tuple[str, str]:
     """Return the path and the release of the nomad binary for a rehearsal."""
     from snapkit.client.isolated_server import find_nomad, read_version
@@ -157,12 +192,16 @@ def _find_nomad() -> tuple[str, str]:
 
 
 def _verify_each(
-    sources: list[str], options: dict[str, Any], rehearsal: dict[str, Any] | None
+    sources: list[str], backups: Collection[str], options: dict[str, Any], rehearsal: dict[str, Any] | None
 ) -> tuple[list[Report], list[UnreadableSource], dict[str, Rehearsal]]:
-    """Return the reports, the unreadable sources, and the rehearsals. `rehearsal`: their options; None to skip."""
+    """Return the reports, the unreadable sources, and the rehearsals.
+
+    `backups` are the sources that were found in a directory. `rehearsal` has the options of rehearsals; None to skip.
+    """
     from snapkit.archive import describe
     from snapkit.checks import find_damage
     from snapkit.checks import verify as verify_snapshot
+    from snapkit.checks.as_backup import as_backup
     from snapkit.report.findings import UnreadableSource
 
     reports, unread, rehearsals = [], [], {}
@@ -171,7 +210,9 @@ def _verify_each(
             if len(sources) > 1:
                 progress(number, len(sources))
             try:
-                report = verify_snapshot(source_of(source), **options)
+                report = verify_snapshot(source_of(source) if source == "-" else source, **options)
+                if source in backups:
+                    report = as_backup(report)
                 if rehearsal is not None and not find_damage(report):
                     from snapkit.restore.rehearse import run_rehearsal
 

@@ -3,18 +3,22 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, timedelta
-from typing import Literal, TypeAlias
+from typing import Any, Literal, TypeAlias
 
 from snapkit.archive.locations import Location, version_of
 from snapkit.report.findings import Finding
+from snapkit.report.html import plain
+from snapkit.snapshot.cluster_identity import ClusterIdentity, server_ids
 from snapkit.version import __version__
 
-#: `ok`: verified, and it can be restored; `damaged`: it can't; `unread`: the file could not be read.
+#: `ok`: verified, and it can be restored; `damaged`: it can't; `unread`: it could not be checked.
 Verdict: TypeAlias = Literal["ok", "damaged", "unread"]
 VERDICTS: tuple[Verdict, ...] = ("ok", "damaged", "unread")
+_REJUDGED = ("archive.wrapped", "archive.not-a-snapshot", "state.duplicate")
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,6 +57,19 @@ class Backup:
     gone: bool = False
     region: str = ""  # the region of its jobs
     term: int | None = None  # the Raft term
+    servers: str | None = None  # the IDs of the servers, separated by spaces; None if an older snapkit has read it
+
+    @property
+    def identity(self) -> ClusterIdentity:
+        """What identifies its cluster."""
+        time = self.created / 1000 if self.created else None
+        return ClusterIdentity(self.cluster_id, self.region, frozenset((self.servers or "").split()), time)
+
+    @property
+    def has_outdated_verdict(self) -> bool:
+        """Whether an older snapkit has judged a packed, GnuPG-encrypted or redacted file, which it got wrong."""
+        checks = {finding.check for finding in self.findings}
+        return self.servers is None and not checks.isdisjoint(_REJUDGED)
 
     @property
     def name(self) -> str:
@@ -79,8 +96,13 @@ class Backup:
         """Whether this entry is still current for a file and a target release."""
         version = version_of(self.size, self.modified, self.etag)
         has_version = location.modified is not None or location.etag != ""
-        is_cacheable = self.verdict != "unread" and not self.gone and has_version
+        is_cacheable = self.verdict != "unread" and not self.gone and has_version and not self.has_outdated_verdict
         return is_cacheable and version == location.version and self.target == target
+
+
+def servers_text(meta: Mapping[str, Any]) -> str:
+    """Return `Backup.servers` for the content of a meta.json."""
+    return plain(" ".join(sorted(server_ids(meta.get("Configuration", {}).get("Servers")))))
 
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)

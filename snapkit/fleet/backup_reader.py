@@ -9,13 +9,15 @@ from pathlib import Path
 from typing import Any
 
 from snapkit.archive import STATE, Progress, created_milliseconds
+from snapkit.archive.finding import why_not_checked
 from snapkit.archive.locations import Location
 from snapkit.archive.storage import ArchivedError, GoneError, HashingReader, StorageError
 from snapkit.checks import find_damage, verify
+from snapkit.checks.as_backup import as_backup
 from snapkit.checks.source_pass import read_source
 from snapkit.checks.subject import CheckInput
 from snapkit.errors import SnapshotError
-from snapkit.fleet.backup import Backup, TableSize
+from snapkit.fleet.backup import Backup, TableSize, servers_text
 from snapkit.fleet.flat_rows import FlatExtractor
 from snapkit.report.findings import Finding
 from snapkit.report.html import plain
@@ -144,7 +146,7 @@ def _read_verified(task: Task, location: Location) -> Reading | None:
 def _read(task: Task, location: Location) -> Reading:
     """Verify, hash and extract a backup in one streaming pass."""
     access, tables = location.access, _Tables(task)
-    metadata: dict[str, Any] = {}
+    metadata: dict[str, Any] = {"servers": ""}
 
     def describe(subject: CheckInput) -> None:
         """Collect the metadata before `verify()` closes its input."""
@@ -164,6 +166,9 @@ def _read(task: Task, location: Location) -> Reading:
             on_records=tables.take if task.tables else None,
         )
         stream.drain()
+    report = as_backup(report)
+    if "archive.not-a-snapshot" in find_damage(report) and (reason := why_not_checked(location)):
+        return unread(task, reason)
     errors = [finding for finding in report.finding_list if finding.severity == "error"]
     backup = Backup(
         path=location.path,
@@ -196,6 +201,7 @@ def _metadata(subject: CheckInput) -> dict[str, Any]:
         "created": created_milliseconds(str(meta.get("ID", ""))) or None,
         "index": meta.get("Index"),
         "term": meta.get("Term"),
+        "servers": servers_text(meta),
         "state_bytes": next((m.size for m in subject.archive.members if m.name == STATE), meta.get("Size")),
     }
     if subject.framed is None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -15,9 +15,9 @@ from snapkit.fleet.backup import Backup, created_at, from_future
 from snapkit.fleet.backup_reader import Task, read_backup
 from snapkit.fleet.catalog import Catalog
 from snapkit.fleet.check_result import LISTED, REPORTED, FleetCheck, Problem, reported_problems
-from snapkit.fleet.clusters import SHORT_ID, misplaced, names_by_id, usually_sharing
+from snapkit.fleet.clusters import SHORT_ID, clusters_of, misplaced, names_by_id, usually_sharing
 from snapkit.fleet.keys import has_unlisted_keys, key_of, keys_in, missing_keys, needs_kms
-from snapkit.fleet.protection import Cluster, decide
+from snapkit.fleet.protection import Cluster, Decision, decide
 from snapkit.fleet.retention import Keep
 from snapkit.parameters import normalize_arguments
 from snapkit.progress import with_progress
@@ -70,6 +70,7 @@ def check(
         catalog.errors.append(str(error))
         catalog = catalog.as_known()
     clusters = catalog.clusters_at(now, keep)
+    found = catalog._inventory.found
     errors = list(catalog.errors)
     is_complete = not errors
     if is_complete:  # otherwise the storage may have failed, which explains unread files
@@ -77,16 +78,18 @@ def check(
         errors += unread[:LISTED]
         if len(unread) > LISTED:
             errors.append(f"{len(unread) - LISTED:,} more files could not be read.")
+    by_content = {file.path for file in found.backups if file.found_by == "content"}
     decisions = []
     if keep is not None:
-        decisions = [decision for cluster in clusters for decision in decide(cluster, keep, catalog.links)]
+        decisions = _decisions(catalog, clusters, keep, by_content, now)
     pruned: set[str] = set()  # the paths of the removed backups
     notes: list[str] = []
     if prune and is_complete:
         to_remove = {decision.backup.path for decision in decisions if not decision.keep}
         removed: dict[str, bool] = {}
         for series in (series for cluster in clusters for series in cluster.series):
-            removed |= _prune(series, [b for b in series.backups if b.path in to_remove], catalog, keys, errors)
+            managed = replace(series, backups=tuple(b for b in series.backups if b.path not in by_content))
+            removed |= _prune(managed, [b for b in managed.backups if b.path in to_remove], catalog, keys, errors)
         pruned = set(removed)
         if versions := sum(removed.values()):
             notes.append(
@@ -95,7 +98,15 @@ def check(
             )
         clusters = [replace(c, backups=tuple(b for b in c.backups if b.path not in pruned)) for c in clusters]
     foreign = [backup.file for backup in catalog.mine if backup.is_foreign and not backup.gone]
-    if not clusters and (foreign or not errors):
+    foreign += [file.file for file in found.foreign]
+    if clusters and len(found.others) > len(found.foreign):
+        notes.append(found.note)
+    if keep is not None and by_content:
+        notes.append(
+            f"Retention does not apply to {counted(len(by_content), 'backup')} with another name than *.snap or "
+            "*.snap.age. To include them, give a pattern that matches them, instead of the directory."
+        )
+    if not clusters and not errors:
         errors.append("None of the files is a Nomad snapshot." if foreign else "There are no backups.")
     problems = [*_misplaced(catalog), *(p for cluster in clusters for p in _problems(cluster, max_age, fail_on, keys))]
     problems.sort(key=lambda problem: (not problem.lasting, problem.cluster))
@@ -120,6 +131,27 @@ def check(
     )
 
 
+def _decisions(
+    catalog: Catalog, clusters: Sequence[Cluster], keep: Keep, by_content: Collection[str], now: datetime
+) -> list[Decision]:
+    """Return the retention decisions. Backups that only their content identifies can protect others, but replace none.
+
+    So a backup is removed only if the rule removes it both with and without them.
+    """
+    links = catalog.links
+    decisions = [decision for cluster in clusters for decision in decide(cluster, keep, links)]
+    if not by_content:
+        return decisions
+    known = [backup for path, backup in catalog.known.backups.items() if path not in by_content]
+    chosen = {backup.path for cluster in clusters for backup in cluster.backups}
+    managed = clusters_of(known, catalog.known.names, chosen, now, keep)
+    kept = {each.backup.path: each for cluster in managed for each in decide(cluster, keep, links) if each.keep}
+    for backup, _, _ in decisions:
+        if backup.path in by_content:
+            kept[backup.path] = Decision(backup, True, "it was found by its content, and no pattern names it")
+    return [kept.get(decision.backup.path, decision) for decision in decisions]
+
+
 def _is_archived(backup: Backup, catalog: Catalog) -> bool:
     """Whether a backup is listed, and in an archive storage class."""
     try:
@@ -129,9 +161,19 @@ def _is_archived(backup: Backup, catalog: Catalog) -> bool:
 
 
 def _unread(cluster: Cluster, catalog: Catalog) -> list[Backup]:
-    """Return the backups that should have been read. Archived ones need not be, if the cluster has a good backup."""
+    """Return the backups that should have been read. Some need not be, if the cluster has a good backup."""
     unread = [backup for backup in cluster.listed if backup.verdict == "unread"]
-    return [backup for backup in unread if cluster.newest_good is None or not _is_archived(backup, catalog)]
+    if cluster.newest_good is None:
+        return unread
+    return [backup for backup in unread if not _is_archived(backup, catalog) and not _is_extra(backup, catalog)]
+
+
+def _is_extra(backup: Backup, catalog: Catalog) -> bool:
+    """Whether a file that can't be read only looks like a backup, such as a copy that is encrypted with GnuPG."""
+    header = catalog._inventory.found.headers.get(backup.path)
+    if header is None or header.kind != "opaque" or backup.path not in catalog._inventory.by_path:
+        return False
+    return catalog.location(backup).found_by == "content"
 
 
 def _lacks_keys(cluster: Cluster, keys: Collection[str] | None) -> bool:
@@ -244,7 +286,9 @@ def _problems_of_backup(
         each for each in backup.findings if at_or_above(each.severity, fail_on) and key_of(each) not in (keys or ())
     ]
     errors = [finding for finding in backup.findings if finding.severity == "error"]
-    if [error.check for error in errors] == ["archive.wrapped"]:
+    if [error.check for error in errors] == ["state.redacted"]:
+        yield Problem("damaged", cluster.name, f"{backup.file}: {errors[0].message}", errors[0].advice, backup.file)
+    elif [error.check for error in errors] == ["archive.wrapped"]:
         message = f"{backup.file} can't be restored, because Nomad rejects it: {errors[0].message}"
         yield Problem("damaged", cluster.name, message, errors[0].advice, backup.file)
     elif backup.verdict == "damaged":
@@ -281,6 +325,9 @@ def _key_notes(clusters: Sequence[Cluster], keys: Collection[str] | None) -> Ite
 
 def _archive_notes(clusters: Sequence[Cluster], catalog: Catalog) -> Iterator[str]:
     for cluster in clusters:
+        extra = [backup for backup in cluster.listed if backup.verdict == "unread" and _is_extra(backup, catalog)]
+        if extra and cluster.newest_good is not None:
+            yield f"{cluster.name}: {counted(len(extra), 'file')} could not be checked. The first: {extra[0].error}"
         archived = [backup for backup in cluster.listed if _is_archived(backup, catalog)]
         if not archived:
             continue
@@ -303,6 +350,16 @@ def _notes(clusters: Sequence[Cluster], max_age: timedelta | None, foreign: Sequ
     for version, count in sorted(older.items()):
         advice = f"To check them with {__version__}, {remedy('add_again')}."
         yield f"{counted(count, 'backup')} checked by snapkit {version}. {advice}"
+    names_of_id = defaultdict(set)
+    for cluster in clusters:
+        for backup in cluster.listed:
+            names_of_id[backup.cluster_id].add(cluster.name)
+    for cluster_id, sharing in names_of_id.items():
+        if cluster_id and len(sharing) > 1:
+            yield (
+                f"{listed(sorted(sharing), LISTED)} have the ClusterID {cluster_id[:SHORT_ID]} on different servers, "
+                "as after a restore into a standby. Each has its own retention."
+            )
     for cluster in clusters:
         for directories in filter(None, (series.mixed_folders for series in cluster.series)):
             yield f"{' and '.join(directories)} have the same ClusterID, and count as one cluster: {cluster.name}."

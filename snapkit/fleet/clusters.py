@@ -1,4 +1,4 @@
-"""Groups backups into clusters by ClusterID and directory, and names the clusters.
+"""Groups backups into clusters by ClusterID, servers and directory, and names the clusters.
 
 A cluster's home is the directory with most of its backups. A directory's owner is the cluster with most backups in it.
 """
@@ -15,6 +15,7 @@ from snapkit.errors import SnapshotError
 from snapkit.fleet.backup import Backup, created_at
 from snapkit.fleet.protection import Cluster
 from snapkit.fleet.retention import Keep
+from snapkit.snapshot.cluster_identity import lineages
 
 SHORT_ID = 8  # length of a shortened ClusterID
 
@@ -77,7 +78,38 @@ def cluster_names(backups: Collection[Backup], names: Mapping[str, str]) -> dict
     for backup in backups:
         cluster_id = backup.cluster_id or owners.get(backup.folder)
         by_path[backup.path] = by_id[cluster_id] if cluster_id else _directory_name([backup.folder])
-    return by_path
+    return by_path | _names_of_clones(backups, by_path, names)
+
+
+def _names_of_clones(
+    backups: Collection[Backup], by_path: Mapping[str, str], names: Mapping[str, str]
+) -> dict[str, str]:
+    """Return names by path for the clusters that share a ClusterID: their directory, or `prod (server 1c0ffee5)`."""
+    known = {backup.path: backup for backup in backups if backup.cluster_id and not backup.gone}
+    clones: dict[str, list[list[Backup]]] = defaultdict(list)
+    for lineage in lineages({path: backup.identity for path, backup in known.items()}):
+        members = [known[path] for path in lineage.keys]
+        clones[members[0].cluster_id].append(members)
+    result = {}
+    for cluster_id, clusters in clones.items():
+        if len(clusters) == 1:
+            continue
+        taken = {name for path, name in by_path.items() if path in known and known[path].cluster_id != cluster_id}
+        directories = [_directory_name([backup.folder for backup in members]) for members in clusters]
+        uses = Counter([*directories, *taken])
+        for members, name in zip(clusters, directories, strict=True):
+            newest = members[-1]
+            if uses[name] > 1 or cluster_id in names:
+                name = f"{by_path[newest.path]} (server {min(newest.identity.servers)[:SHORT_ID]})"
+            result |= {backup.path: name for backup in members}
+        # A file without servers, such as a damaged one, is listed with a clone in its directory. It is never pruned.
+        by_folder = {backup.folder: result[backup.path] for members in clusters for backup in members}
+        example = clusters[0][0].path
+        for backup in backups:
+            is_related = backup.cluster_id in ("", cluster_id) and by_path[backup.path] == by_path[example]
+            if is_related and backup.path not in result:
+                result[backup.path] = by_folder.get(backup.folder, result[example])
+    return result
 
 
 def names_by_id(backups: Collection[Backup], names: Mapping[str, str]) -> dict[str, str]:

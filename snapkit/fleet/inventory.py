@@ -7,9 +7,10 @@ from contextlib import closing
 from dataclasses import replace
 
 from snapkit.archive import Progress
-from snapkit.archive.locations import BackupAccess, Location, covers, list_backups
+from snapkit.archive.finding import Found, find_backups, read_headers
+from snapkit.archive.locations import BackupAccess, Location, covers
 from snapkit.errors import SnapshotError, SourceError
-from snapkit.fleet.backup import Backup, created_at
+from snapkit.fleet.backup import Backup, created_at, servers_text
 from snapkit.fleet.backup_reader import Task, read_backup, unread
 from snapkit.fleet.clusters import parse_names
 from snapkit.fleet.schema import StoreMetadata
@@ -41,6 +42,7 @@ class Inventory:
         """
         self.known = StoreMetadata({}, {}, {})  #: The content of the store, plus the results of later reads
         self.by_path: dict[str, Location] = {}  #: The files. A file that is deleted during the run is removed
+        self.found = Found([], {}, [])  #: The result of the listing, with the files that are not backups
         self.read_now: set[str] = set()  #: The paths of the files that were read, or skipped after errors
         self.errors: list[str] = []  #: The error messages
         self.flat_errors: dict[str, str] = {}  #: By path: why the flat tables of a file can't be computed
@@ -65,13 +67,32 @@ class Inventory:
             SourceError: The files can't be listed, or neither the sources nor the store has any.
         """
         self.known = store.load()
-        self.by_path = {file.path: file for file in list_backups(self._sources, access)}
+        self.found = find_backups(self._sources, access, is_known=self._is_known_backup)
+        self.by_path = {file.path: file for file in self.found.backups}
         for backup in verified:
             if backup.path in self.by_path and backup.describes(self.by_path[backup.path], self._target):
                 self._verified[backup.path] = self.known.backups[backup.path] = backup
         if not self.by_path and not self.backups:
             advice = "Check the pattern. Example: 'backups/*/*.snap'"
-            raise SourceError("There are no backups", ", ".join(self._sources), advice)
+            if self.found.foreign:
+                raise SourceError("None of the files is a Nomad snapshot", "", self.found.note)
+            raise SourceError("There are no backups", ", ".join(self._sources), self.found.note or advice)
+
+    def _is_known_backup(self, file: Location) -> bool:
+        backup = self.known.backups.get(file.path)
+        return backup is not None and backup.describes(file, backup.target) and not backup.is_foreign
+
+    def _without_servers(self) -> list[Location]:
+        """Return the files of which an older snapkit has stored everything but the servers."""
+        known = (backup for backup in self.backups if backup.servers is None and backup.cluster_id)
+        files = (self.by_path[backup.path] for backup in known if backup.path in self.by_path)
+        return [file for file in files if not file.archived]
+
+    def _add_servers(self) -> None:
+        """Read the servers that the store lacks. They are at the beginning of a file."""
+        for path, header in read_headers(self._without_servers()).items():
+            if header.meta:
+                self.known.backups[path] = replace(self.known.backups[path], servers=servers_text(header.meta))
 
     def to_read(self, tables: Collection[str] = (), again: bool = False) -> list[Location]:
         """Return the files that are new or changed, or whose records of some tables are not stored; `again`: all.
@@ -97,7 +118,7 @@ class Inventory:
         - A query needs their records in the store, so it omits the files.
         """
         has_removed = any(backup.path not in self.by_path and not backup.gone for backup in self.backups)
-        if self._names or has_removed or self.to_read(tables, again):
+        if self._names or has_removed or self._without_servers() or self.to_read(tables, again):
             if not tables:
                 self._refresh(again)
             elif not self._refresh_with_store(store, tables, timeout, again):
@@ -127,6 +148,7 @@ class Inventory:
     def _refresh(self, again: bool, tables: Collection[str] = (), writer: Writer | None = None) -> None:
         """Read the files from `to_read()`, and forget removed ones. A writer stores the records of `tables`."""
         self._read(self.to_read(tables, again), tables, writer, again)
+        self._add_servers()
         self._forget_removed()
         self.known.names.update(parse_names(self._names, self.known.backups.values()))
 

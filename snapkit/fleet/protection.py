@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from itertools import pairwise
@@ -12,8 +12,10 @@ from typing import NamedTuple
 from snapkit.fleet.backup import Backup, created_at, from_future
 from snapkit.fleet.gaps import Gap, find_gaps, usual_interval
 from snapkit.fleet.retention import Keep, reasons
+from snapkit.snapshot.cluster_identity import lineages
 
 WEEK = timedelta(days=7)
+UNCERTAIN = "its timestamp or its cluster is uncertain"
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,16 +111,37 @@ class Decision(NamedTuple):
 def decide(cluster: Cluster, keep: Keep, links: Collection[str] = ()) -> list[Decision]:
     """Return the retention decision for each backup of a cluster.
 
-    The rule applies to each ClusterID separately, and to the good backups as if there were no others. A damaged backup
-    is removed if the rule would not keep it if it were good, unless the cluster has no good one. Backups that can't
-    be evaluated are retained.
+    The rule applies to each ClusterID and to each clone separately, and to the good backups as if there were no others.
+    A damaged backup is removed if the rule would not keep it if it were good, unless the cluster has no good one.
+    Backups that can't be evaluated are retained.
     """
-    decisions = {each.backup.path: each for series in cluster.series for each in _decide(series, keep, links)}
+    decisions = {each.backup.path: each for series in cluster.series for each in _decide_series(series, keep, links)}
     return [decisions[backup.path] for backup in cluster.listed]
 
 
+def _decide_series(series: Cluster, keep: Keep, links: Collection[str]) -> Iterator[Decision]:
+    """Yield the decisions about the backups of one ClusterID."""
+    by_path = {backup.path: backup for backup in series.listed}
+    clusters = lineages({path: backup.identity for path, backup in by_path.items()})
+    if not clusters:  # no backup names its servers
+        yield from _decide(series, keep, links)
+        return
+    for lineage in clusters:
+        last_of_servers = set()
+        for generation in lineage.maybe_running:
+            good = [path for path in generation.keys if by_path[path].verdict == "ok" and path not in links]
+            last_of_servers.update(good[-1:])
+        members = tuple(by_path.pop(path) for path in lineage.keys)
+        for decision in _decide(replace(series, backups=members), keep, links):
+            if not decision.keep and decision.backup.path in last_of_servers:
+                decision = Decision(decision.backup, True, "newest good of servers that may still run")
+            yield decision
+    for backup in by_path.values():
+        yield Decision(backup, True, UNCERTAIN)
+
+
 def _decide(cluster: Cluster, keep: Keep, links: Collection[str]) -> list[Decision]:
-    """Return the decisions about the backups of one ClusterID."""
+    """Return the decisions about the backups of one cluster."""
     exemptions = {backup.path: _exemption(backup, cluster, links) for backup in cluster.listed}
     candidates = [backup for backup in reversed(cluster.listed) if not exemptions[backup.path]]  # the newest first
     good = [backup for backup in candidates if backup.verdict == "ok"]
@@ -149,7 +172,7 @@ def _exemption(backup: Backup, cluster: Cluster, links: Collection[str]) -> str:
     if backup.verdict == "unread":
         return "it could not be read"
     if not backup.created or not backup.cluster_id or from_future(backup, cluster.now):
-        return "its timestamp or its cluster is uncertain"
+        return UNCERTAIN
     if backup.is_only_wrong_for_target:
         return "only the target release can't restore it"
     return ""

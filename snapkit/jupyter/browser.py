@@ -17,7 +17,7 @@ from urllib.parse import quote
 import pandas as pd
 
 from snapkit.archive import open_decrypted, read_meta
-from snapkit.archive.locations import backups_in
+from snapkit.archive.finding import backups_in
 from snapkit.client.client import Client
 from snapkit.errors import SnapshotError, SourceError, TargetExistsError
 from snapkit.jupyter.grid import Grid, first_rows

@@ -19,7 +19,7 @@ from typing import Any
 import pandas as pd
 
 from snapkit.analysis.health.workload import Workload
-from snapkit.archive.locations import backups_in
+from snapkit.archive.finding import backups_in
 from snapkit.charts.chart import Chart
 from snapkit.checks import verify
 from snapkit.client.client import Client

@@ -17,7 +17,7 @@ from typing import Any, NamedTuple, TypedDict
 import msgspec
 
 from snapkit import archive
-from snapkit.archive.locations import backups_in
+from snapkit.archive.finding import backups_in
 from snapkit.errors import SnapshotError
 from snapkit.files import atomic
 from snapkit.formats import CASE

@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from contextlib import suppress
-from functools import partial
-
+from snapkit.parameters import is_number_of
 from snapkit.restore.plan import CONFIRMATION_LENGTH, Plan
 
 
@@ -18,20 +15,6 @@ def confirms(given: object, cluster_id: str) -> bool:
         typed = given.strip().lower()
         return len(typed) >= CONFIRMATION_LENGTH and cluster_id.lower().startswith(typed)
     return is_number_of(given, cluster_id[:CONFIRMATION_LENGTH])
-
-
-def is_number_of(given: object, short_id: str) -> bool:
-    """Whether a parameter is the number into which papermill or YAML turns a short ID."""
-    if isinstance(given, bool) or not isinstance(given, int | float):
-        return False
-    conversions: list[Callable[[str], float]] = [float]
-    if short_id.startswith("0"):
-        conversions += [partial(int, base=8), partial(int, base=0)]
-    for convert in conversions:
-        with suppress(ValueError):
-            if convert(short_id) == given:
-                return True
-    return False
 
 
 def confirms_restore(given: object, plan: Plan) -> bool:

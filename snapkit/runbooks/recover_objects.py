@@ -64,7 +64,7 @@ class RecoverObjects(Runbook):
         text = f"{self.about(self.chosen)} Its objects are intact."
         if skipped.rows:
             text += f" {counted(len(skipped.rows), 'newer backup')} could not be used."
-        return self.ok(text, skipped, warn=skipped.rows)
+        return self.ok(text, self.other_files, skipped, warn=skipped.rows)
 
     @step("What is missing?", after="Choose the backup")
     def list_missing(self, objects: str | Sequence[str] = ()) -> Verdict:

@@ -7,14 +7,16 @@ from datetime import timedelta
 from typing import Any
 
 from snapkit.checks import verify
+from snapkit.checks.as_backup import as_backup
 from snapkit.client.isolated_server import find_nomad, read_version
 from snapkit.parameters import as_flag, as_number, as_text, expand_home
 from snapkit.report.text import counted, duration_text
-from snapkit.restore.preflight_inputs import RegionServer, oldest_release
+from snapkit.restore.preflight_inputs import RegionServer, live_server_ids, oldest_release
 from snapkit.restore.rehearse import Rehearsal, run_rehearsal
 from snapkit.runbooks.backups import filter_by_cluster
 from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.verdict import Table, Verdict
+from snapkit.snapshot.cluster_identity import ClusterIdentity, compare
 
 DAILY = timedelta(hours=26)  # An older backup is not last night's.
 
@@ -47,13 +49,13 @@ class RestoreDrill(Runbook):
         backups = self.list_backups()
         if self.address and not self.practice:
             self.connect()
-            backups = filter_by_cluster(backups, self.identity, self.cluster_id)
+            backups = filter_by_cluster(backups, self.identity, self.cluster_id, live_server_ids(self.client))
         self.chosen = backups[0]
         age = self.now - self.chosen.time
         text = self.about(self.chosen)
         if max_age_hours is not None and age / timedelta(hours=1) > as_number("max_age_hours", max_age_hours):
             self.fail(f"{text} The limit is {max_age_hours} hours.", "Check the job that saves the backups.")
-        return self.ok(text, warn=max_age_hours is None and age > DAILY)
+        return self.ok(text, self.other_files, warn=max_age_hours is None and age > DAILY)
 
     @step("Verify", after="Fetch the backup")
     def verify(self, nomad: str = "") -> Verdict:
@@ -68,6 +70,7 @@ class RestoreDrill(Runbook):
             build = read_version(self._binary).removeprefix("Nomad ")
             target = oldest_release([RegionServer("", build, "alive", "")])
         report = verify(self.chosen.source, target=target or None, keystore=self.keystore, identity=self.identity)
+        report = as_backup(report)
         table = self.findings("Findings", report.finding_list)
         if errors := [finding for finding in report.finding_list if finding.severity == "error"]:
             self.fail(f"{self.chosen.name}: {errors[0].check}: {errors[0].located}", errors[0].advice, table)
@@ -75,9 +78,12 @@ class RestoreDrill(Runbook):
         notes = []
         if self.address and not self.practice:
             with self.open_backup() as backup:
-                if backup.meta.cluster_id != self.cluster_id:
-                    self.fail(f"The backup is not from the cluster at {self.client.address}.", "Check `backup`.")
-            notes.append(f"It is from the cluster at {self.client.address}, which runs Nomad {self.release}.")
+                saved = ClusterIdentity(backup.meta.cluster_id or "", servers=self.chosen.servers)
+            sameness = compare(saved, ClusterIdentity(self.cluster_id, servers=live_server_ids(self.client)))
+            if sameness == "different":
+                self.fail(f"The backup is not from the cluster at {self.client.address}.", "Check `backup`.")
+            origin = "It is from" if sameness == "same" else "It was taken on other servers, but has the ID of"
+            notes.append(f"{origin} the cluster at {self.client.address}, which runs Nomad {self.release}.")
         return self.ok(f"{text} for Nomad {target}." if target else f"{text}.", *notes, table, warn=table.rows)
 
     @step("Restore and compare", after="Verify")

@@ -38,8 +38,8 @@ from snapkit.report.hash_chain import whoami
 from snapkit.report.text import counted, duration_text, format_time
 from snapkit.restore.confirmation import confirms
 from snapkit.restore.plan import CONFIRMATION_LENGTH, ConfirmationError
-from snapkit.restore.preflight_inputs import oldest_release, region_servers
-from snapkit.runbooks.backups import Backup, filter_by_cluster, newest_first
+from snapkit.restore.preflight_inputs import live_server_ids, oldest_release, region_servers
+from snapkit.runbooks.backups import ListedBackup, filter_by_cluster, newest_first
 from snapkit.runbooks.inputs import ask, ask_secret, in_notebook, remembered
 from snapkit.runbooks.mode import REAL_PARAMETERS, papermill_parameters, refuse_practice, signs_of_real_run
 from snapkit.runbooks.practice import sample
@@ -115,7 +115,8 @@ class Runbook:
     #: The parameter that makes a run real, unless `practice` is set
     target_parameter = "address"
     keeps_files = True  #: Whether the runbook uses the work directory
-    chosen: Backup  #: The backup that `choose_backup()` chose
+    chosen: ListedBackup  #: The backup that `choose_backup()` chose
+    other_files = ""  #: A sentence about the files that `list_backups()` passed over
     client: Client  #: The cluster, after `connect()`
     cluster_id: str  #: Its ID at that time
     release: str  #: The release of its oldest server
@@ -355,7 +356,7 @@ class Runbook:
         """The current time. A practice run takes place at the time of its backup, so that its output is stable."""
         return self.served_backup.time if self.practice else datetime.now(UTC)
 
-    def list_backups(self) -> list[Backup]:
+    def list_backups(self) -> list[ListedBackup]:
         """Return the backups that match the parameter `backup`, newest first."""
         source = self.backup
         if not source:
@@ -364,14 +365,17 @@ class Runbook:
             source = str(sample())
             self._replacements[source] = "sample.snap"
         try:
-            return newest_first(source, self.identity)
+            return newest_first(source, self.identity, self._note_other_files)
         except IdentityMissingError:
             identity = ask("The backups are encrypted. Path of the age identity, or its key: ", secret=True) or None
-        backups = newest_first(source, identity)
+        backups = newest_first(source, identity, self._note_other_files)
         self.identity = identity  # only now, so that the next attempt prompts again after a typo
         return backups
 
-    def newest_good(self, backups: Iterable[Backup], target: str = "") -> tuple[Backup, Report, Table]:
+    def _note_other_files(self, note: str) -> None:
+        self.other_files = note
+
+    def newest_good(self, backups: Iterable[ListedBackup], target: str = "") -> tuple[ListedBackup, Report, Table]:
         """Return the first backup that passes `verify`, its report, and a table of those that were skipped."""
         self._check_keystore()
         rows = []
@@ -399,13 +403,13 @@ class Runbook:
         """Whether this runbook can't use a backup with a finding. A restore removes wrapping, such as base64."""
         return finding.severity == "error" and finding.check != "archive.wrapped"
 
-    def open_backup(self, backup: Backup | None = None) -> Snapshot:
+    def open_backup(self, backup: ListedBackup | None = None) -> Snapshot:
         """Open a backup, by default the chosen one. Masks are the same in each run for the sample only."""
         key = "sample" if self.practice and not self.backup else None
         return open_snapshot((backup or self.chosen).source, identity=self.identity, key=key)
 
     @cached_property
-    def served_backup(self) -> Backup:
+    def served_backup(self) -> ListedBackup:
         """The backup that a practice run serves."""
         return self.newest_good(filter_by_cluster(self.list_backups(), self.identity, ""))[0]
 
@@ -490,9 +494,9 @@ class Runbook:
         table = Table("Servers", ("Server", "Release", "Status"), rows)
         return self.ok(f"{text}, and has {counted(jobs, 'job')}.", table, warn=is_degraded)
 
-    def candidates(self) -> list[Backup]:
+    def candidates(self) -> list[ListedBackup]:
         """Return the backups to choose from, the newest first."""
-        return filter_by_cluster(self.list_backups(), self.identity, self.cluster_id)
+        return filter_by_cluster(self.list_backups(), self.identity, self.cluster_id, live_server_ids(self.client))
 
     @step("Choose the backup", after="Connect")
     def choose_backup(self) -> Verdict:
@@ -502,9 +506,9 @@ class Runbook:
         warnings = self.findings("Warnings about the backup", report.finding_list, collapsed=True)
         if skipped.rows:
             text += f" {counted(len(skipped.rows), 'newer backup')} did not."
-        return self.ok(text, skipped, warnings, warn=skipped.rows)
+        return self.ok(text, self.other_files, skipped, warnings, warn=skipped.rows)
 
-    def about(self, backup: Backup) -> str:
+    def about(self, backup: ListedBackup) -> str:
         """Return a sentence with the name and the age of a backup."""
         age = "" if self.practice else f", {duration_text(self.now - backup.time)} ago"
         return f"`{backup.name}` was taken at {format_time(backup.time)} UTC{age}."

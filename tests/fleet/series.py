@@ -12,13 +12,14 @@ HERE = "11111111-1111-4111-8111-111111111111"
 THERE = "22222222-2222-4222-8222-222222222222"
 
 
-def made(cluster: str = HERE, created: datetime = START, index: int = 100) -> bytes:
-    """Build a valid archive that has only what a server needs."""
+def made(cluster: str = HERE, created: datetime = START, index: int = 100, servers: str = "a") -> bytes:
+    """Build a valid archive that has only what a server needs. Each letter of `servers` is the ID of one."""
     state = forge.LITTLE
     if cluster:
         state += forge.record(14, {"ClusterID": cluster, "CreateTime": 1_795_471_701_000_000_000})
     milliseconds = round((created - datetime(1970, 1, 1, tzinfo=UTC)) / timedelta(milliseconds=1))
-    meta = forge.meta_json(len(state), ID=f"2-{index}-{milliseconds}", Index=index)
+    configuration = {"Servers": [{"Suffrage": 0, "ID": server, "Address": "127.0.0.1:4647"} for server in servers]}
+    meta = forge.meta_json(len(state), ID=f"2-{index}-{milliseconds}", Index=index, Configuration=configuration)
     return forge.archive(state, meta)
 
 

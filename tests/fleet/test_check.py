@@ -311,7 +311,7 @@ def test_a_wrapped_backup_that_is_damaged_is_called_damaged(tmp_path: Path) -> N
 
 def test_a_wrapped_backup_gets_the_command_for_a_clean_copy(tmp_path: Path) -> None:
     hourly(tmp_path / "prod", 10)
-    written(tmp_path / "prod", "twice.snap", gzip.compress(made(HERE, START + timedelta(hours=9.5), 110)))
+    written(tmp_path / "prod", "twice.snap", b"HTTP/1.1 200 OK\r\n\r\n" + made(HERE, START + timedelta(hours=9.5), 110))
     (problem,) = checked(tmp_path, max_age=timedelta(hours=4)).problems
     assert "Nomad rejects it" in problem.message
     assert "--salvage OUT" in problem.advice

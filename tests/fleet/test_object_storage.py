@@ -15,7 +15,7 @@ import requests
 from fsspec.spec import AbstractBufferedFile, AbstractFileSystem
 
 from snapkit import Catalog, Client
-from snapkit.archive.locations import BackupAccess, covers, list_backups
+from snapkit.archive.locations import BackupAccess, covers, list_files
 from snapkit.archive.storage import describe, upload
 from snapkit.client.transfer import Saved
 from snapkit.errors import TargetExistsError
@@ -175,7 +175,7 @@ def test_a_file_in_azure_is_opened_with_the_account_that_listed_it(monkeypatch):
         "snapkit.archive.locations.file_system", lambda url, _: (Listing(), Listing._strip_protocol(url))
     )
     folder = "abfss://backups@acct.dfs.core.windows.net/x"
-    (file,) = list_backups([f"{folder}/*.snap"], BackupAccess(b"key"))
+    (file,) = list_files([f"{folder}/*.snap"], BackupAccess(b"key"))
     assert (file.address, file.file, file.path) == (f"{folder}/a.snap", f"{folder}/a.snap", "abfs://backups/x/a.snap")
     assert describe("abfs://user:secret@acct.dfs.core.windows.net/x?sig=1") == "abfs://acct.dfs.core.windows.net/x"
 

@@ -1,0 +1,171 @@
+"""Recognises a backup by its first bytes, also inside compression, archives and age. `wrapping` reads whole files."""
+
+from __future__ import annotations
+
+import binascii
+import bz2
+import io
+import lzma
+import re
+import struct
+import zlib
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from typing import IO, Any, Literal, TypeAlias
+
+from snapkit.archive import age
+from snapkit.archive.model import BLOCK, DEFAULT_LIMITS, GZIP_MAGIC, GZIP_WBITS, META, STATE, parse_meta
+from snapkit.archive.other_files import foreign_encryption, one_line
+from snapkit.archive.records import other_product
+from snapkit.archive.targz import TarReader
+from snapkit.archive.wrapping import ARCHIVE_BEGIN, MAX_LAYERS
+from snapkit.errors import SnapshotError, SourceError
+
+HEAD = 16 << 10  # bytes to read first
+MAX_CONTENT = 1 << 20  # bytes to decompress from each layer
+MAX_MEMBERS = 16  # of all archives in a file
+_ZSTD, _BZIP2 = b"\x28\xb5\x2f\xfd", b"BZh"
+#: Ubuntu's packages (SquashFS), and the snapshots of the test frameworks Jest, Vitest and insta.
+_OTHER_SNAP_FILES = re.compile(rb"hsqs|// (Jest|Vitest) Snapshot|---\r?\nsource: ")
+
+#: `foreign`: a snapshot of Consul or Vault. `unrelated`: another product's file with the suffix `.snap`.
+#: `opaque`: encrypted or unreadable. `text`: also an empty file.
+Kind: TypeAlias = Literal["nomad", "foreign", "unrelated", "opaque", "text", "other"]
+
+
+@dataclass(frozen=True, slots=True)
+class Header:
+    """What the beginning of a file shows."""
+
+    kind: Kind
+    meta: dict[str, Any] = field(default_factory=dict)  # meta.json, if it was found. Its checksum is not verified
+    is_age: bool = False  # whether it is encrypted with age
+    error: SourceError | None = None  # why age can't decrypt it
+
+
+def bytes_needed(head: bytes) -> int:
+    """Return how many bytes `sniff()` needs. Some formats yield nothing before the end of their first block."""
+    if head.startswith(_BZIP2):
+        return 1 << 20
+    if head.startswith(_ZSTD) or age.is_encrypted(head):
+        return 256 << 10
+    return HEAD
+
+
+def sniff(head: bytes, identity: age.Identity | None = None) -> Header:
+    """Return what a file is, given its beginning."""
+    return _Sniffer(identity).sniff(head, MAX_LAYERS)
+
+
+class _Sniffer:
+    def __init__(self, identity: age.Identity | None) -> None:
+        self._identity = identity
+        self._members_left = MAX_MEMBERS
+
+    def sniff(self, data: bytes, layers: int) -> Header:
+        if not layers:
+            return Header("other")
+        if _OTHER_SNAP_FILES.match(data):
+            return Header("unrelated")
+        if foreign_encryption(data):
+            return Header("opaque")
+        if age.is_encrypted(data):
+            return replace(self._decrypted(data, layers), is_age=True)
+        if data[257:262] == b"ustar":
+            return self._archive(_tar_members(data), layers)
+        if data.startswith(b"PK\3\4"):
+            return self._archive(_zip_members(data), layers)
+        if (content := _unwrapped(data)) is not None:
+            return self.sniff(content, layers - 1)
+        is_text = not data.strip() or one_line(data[:BLOCK])
+        return Header("text" if is_text else "other")
+
+    def _decrypted(self, data: bytes, layers: int) -> Header:
+        content = b""
+        try:
+            with age.decrypted(io.BytesIO(data), data[:BLOCK], self._identity) as stream:
+                while chunk := stream.read(HEAD):
+                    content += chunk
+        except SourceError as error:
+            return Header("opaque", error=error)
+        except SnapshotError:  # the data end within the file
+            pass
+        if not content:
+            return Header("opaque")
+        return self.sniff(content, layers - 1)
+
+    def _archive(self, members: Iterable[tuple[str, bytes]], layers: int) -> Header:
+        """Return the header of a snapshot's own files, or else of the first member that is a backup."""
+        header = Header("other")
+        for path, content in members:
+            self._members_left -= 1
+            name = path.rpartition("/")[2]
+            if self._members_left < 0:
+                break
+            if name == META:
+                with suppress(SnapshotError):
+                    meta = parse_meta(content)
+                    if "Index" in meta and "Term" in meta:
+                        header = Header("nomad", meta)
+            elif name == STATE and header.kind == "nomad":
+                return Header("foreign") if other_product(content[:BLOCK]) else header
+            elif (member := self.sniff(content, layers - 1)).kind == "nomad":
+                return member
+            elif member.kind == "foreign":
+                header = member
+        return header
+
+
+def _unwrapped(data: bytes) -> bytes | None:
+    """Return the content of one layer of compression, base64 or leading text. None if there is no such layer."""
+    with suppress(zlib.error, lzma.LZMAError, OSError, ValueError, MemoryError):
+        if data.startswith(GZIP_MAGIC):
+            return zlib.decompressobj(GZIP_WBITS).decompress(data, MAX_CONTENT)
+        if data.startswith(b"\xfd7zXZ\0"):
+            return lzma.LZMADecompressor(memlimit=128 << 20).decompress(data, MAX_CONTENT)
+        if data.startswith(_BZIP2):
+            return bz2.BZ2Decompressor().decompress(data, MAX_CONTENT)
+        if data.startswith(_ZSTD):
+            import pyarrow as pa
+
+            return _until_error(pa.CompressedInputStream(io.BytesIO(data), "zstd"))
+        if encoded := re.match(rb"H4sI[A-Za-z0-9+/\r\n]+", data):  # gzip in base64
+            letters = b"".join(encoded[0].split())
+            return binascii.a2b_base64(letters[: len(letters) // 4 * 4])
+    archive = ARCHIVE_BEGIN.search(data, 1)
+    if archive is not None and one_line(data[: archive.start()]):  # such as HTTP headers
+        return data[archive.start() :]
+    return None
+
+
+def _until_error(stream: IO[bytes]) -> bytes:
+    content = bytearray()
+    with suppress(OSError):
+        while len(content) < MAX_CONTENT and (chunk := stream.read(HEAD)):
+            content += chunk
+    return bytes(content)
+
+
+def _tar_members(data: bytes) -> Iterator[tuple[str, bytes]]:
+    """Yield the names and the contents of the members. The last one may be truncated."""
+    with suppress(SnapshotError):
+        for name, _, chunks in TarReader(iter([data]), DEFAULT_LIMITS).members():
+            yield name, bytes(next(chunks, b""))
+
+
+def _zip_members(data: bytes) -> Iterator[tuple[str, bytes]]:
+    """Yield the same for a zip file, from the header before each member. The directory is at the end of the file."""
+    decoders: dict[int, Callable[[bytes], bytes]] = {
+        0: lambda stored: stored,
+        8: lambda deflated: zlib.decompressobj(-zlib.MAX_WBITS).decompress(deflated, MAX_CONTENT),
+    }
+    offset = 0
+    with suppress(struct.error, zlib.error, KeyError):
+        while data.startswith(b"PK\3\4", offset):
+            method, size, name_size, extra_size = struct.unpack_from("<8xH8xI4xHH", data, offset)
+            name = data[offset + 30 : offset + 30 + name_size].decode(errors="replace")
+            start = offset + 30 + name_size + extra_size
+            end = start + size if size else None  # a streamed member has its size after its content
+            yield name, decoders[method](data[start:end])
+            offset = start + size

@@ -1,0 +1,53 @@
+"""`verify` names the jobs that an upgrade breaks, and recognises a file that Nomad has redacted."""
+
+from pathlib import Path
+
+import pytest
+
+import snapkit
+from snapkit.checks.job_settings import RETIRED
+from tests import samples
+
+HOUR = 3600 * 10**9
+
+
+def template(text):
+    return {"Tasks": [{"Templates": [{"EmbeddedTmpl": text}]}]}
+
+
+#: In the order of the table: a group that uses the setting, a similar one that does not, and the last release with it.
+GROUPS = [
+    ({"MaxClientDisconnect": HOUR}, {"Disconnect": {"LostAfter": HOUR}}, "1.9.7"),
+    ({"StopAfterClientDisconnect": HOUR}, {"Disconnect": {"StopOnClientAfter": HOUR}}, "1.9.7"),
+    ({"PreventRescheduleOnLost": True}, {"Disconnect": {"Replace": False}}, "1.9.7"),
+    ({"Tasks": [{"Vault": {"Policies": ["db"]}}]}, {"Tasks": [{"Vault": {"Role": "db"}}]}, "1.9.7"),
+    (template('{{ sprig_env "HOME" }}'), template('{{ sprig_upper "a" }}'), "1.10.1"),
+    ({"ReschedulePolicy": {"Attempts": 2}}, {"ReschedulePolicy": {"Attempts": 0}}, "1.10.5"),
+    (
+        {"Constraints": [{"LTarget": "${attr.unique.storage.bytesfree}"}]},
+        {"Constraints": [{"LTarget": "${attr.unique.storage.bytestotal}"}]},
+        "1.11.0",
+    ),
+]
+
+
+@pytest.mark.parametrize(("setting", "groups"), list(zip(RETIRED, GROUPS, strict=True)))
+def test_a_retired_setting_is_a_warning_from_its_release_on(setting, groups):
+    old, new, last = groups
+    jobs = [
+        {"Namespace": "default", "ID": name, "Type": "sysbatch", "TaskGroups": [{"Name": "g", **group}]}
+        for name, group in (("old", old), ("new", new))
+    ]
+    archive = samples.archive({"jobs": jobs})
+
+    def warnings(target):
+        findings = snapkit.verify(archive, target).finding_list
+        return [(each.severity, each.place, each.message) for each in findings if each.check == "target.job-setting"]
+
+    assert warnings(setting.since) == [("warning", "job default/old, group g", str(setting))]
+    assert warnings(last) == warnings(None) == []
+
+
+def test_a_file_that_nomad_redacted_has_one_finding_and_is_no_backup():
+    report = snapkit.verify(Path(__file__).with_name("nomad-redacted.snap").read_bytes())
+    assert [(each.check, each.severity) for each in report.finding_list] == [("state.redacted", "error")]
