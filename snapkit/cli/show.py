@@ -18,7 +18,7 @@ from snapkit.cli.tables import show_frame
 from snapkit.compat import with_old_arguments
 from snapkit.errors import SnapshotError
 from snapkit.report.text import counted
-from snapkit.schema.types import BY_TABLE, table_name, table_type
+from snapkit.schema.types import table_type
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -111,9 +111,9 @@ def show(
 
 def _parse_object(table: str, key: list[str]) -> tuple[str, list[str]]:
     """Normalize the table and the key: `jobs/shop/web` names an object, and `job` means `jobs`."""
-    name, _, rest = table.partition("/")
-    if table_name(name) in BY_TABLE:
-        return table_name(name), [*filter(None, [rest]), *key]
+    from snapkit.snapshot.ids import split_object
+
+    table, key = split_object(table, key)
     if "/" in table or table.endswith(".snap"):
         message = f"`show` takes one FILE and then a table, and {table!r:.200} is a file."
         raise SnapshotError(message, advice="Use `snapkit fleet` for many files.")

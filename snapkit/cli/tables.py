@@ -20,7 +20,7 @@ from snapkit.report.text import aligned, counted
 if TYPE_CHECKING:
     import pandas as pd
 
-    from snapkit.analysis.actions import Action, ActionTimes
+    from snapkit.analysis.actions import Action
     from snapkit.analysis.log import Log
     from snapkit.snapshot import Snapshot
 
@@ -208,23 +208,16 @@ def _lines_for_pipe(names: Sequence[str], rows: list[Sequence[str]], right: Coll
     return ["", header, f" {'─' * (cell_len(header) - 1)}", *lines, ""]
 
 
-def draw_actions(
-    actions: Sequence[Action],
-    snapshots: Sequence[Snapshot],
-    log: Log | None = None,
-    times: ActionTimes | None = None,
-    *,
-    in_order: bool = False,
-) -> None:
-    """Print user actions with their time and token. Permission changes come first, unless `in_order`."""
+def draw_actions(actions: Sequence[Action], snapshots: Sequence[Snapshot], log: Log | None = None) -> None:
+    """Print user actions with their time and token. Permission changes come first."""
     from snapkit.analysis.actions import ActionTimes, describe_actions, names_of_tokens
 
     tokens = names_of_tokens(snapshots, log)
-    times = times or ActionTimes(snapshots)
-    parts = {"Action": list(actions)}
-    if not in_order:
-        parts = {"Permission changes": [action for action in actions if action.changes_permissions]}
-        parts["Other actions"] = [action for action in actions if not action.changes_permissions]
+    times = ActionTimes(snapshots)
+    parts = {
+        "Permission changes": [action for action in actions if action.changes_permissions],
+        "Other actions": [action for action in actions if not action.changes_permissions],
+    }
     for title, rows in parts.items():
         if rows:
             described = describe_actions(rows, tokens, times)

@@ -12,7 +12,7 @@ from snapkit.cli.app import app
 from snapkit.cli.inputs import end_of, moment_of, note_missing, opened_all, opened_log, require_free
 from snapkit.cli.options import FILE, Identity, Json, Limit, Output, Overwrite, RaftLog, Tables, argument, option
 from snapkit.cli.output import cell, echo, note, print_result, width
-from snapkit.cli.tables import count_summary, draw, draw_actions, row_limit, show_frame
+from snapkit.cli.tables import count_summary, draw, row_limit, show_frame
 from snapkit.errors import SnapshotError, as_sentence, suggest
 from snapkit.report.text import counted
 
@@ -22,7 +22,6 @@ if TYPE_CHECKING:
 
     import pandas as pd
 
-    from snapkit.analysis.actions import Action, ActionTimes
     from snapkit.analysis.log import Log
     from snapkit.snapshot import Snapshot
 
@@ -68,8 +67,8 @@ def timeline(
 ) -> None:
     """Show user actions in chronological order (UTC).
 
-    More snapshots narrow the time windows and show what was deleted. --all, --kind, --json and --output give every
-    event with a timestamp. --kind, --table, --job and --node may be repeated.
+    More snapshots narrow the time windows and show what was deleted. --all, --kind, --json and --output add all
+    other events. --kind, --table, --job and --node may be repeated.
     """
     if format_ is not None and output is None:
         raise SnapshotError("--format requires --output.", advice="Add --output FILE, or use --json.")
@@ -78,115 +77,58 @@ def timeline(
     with opened_all(files, identity) as snapshots, opened_log(log, snapshots) as raft_log:
         for name in filters.tables:
             snapshots[0].records(name)  # raises if there is no such stored table
-        if not (all_ or kind or json_ or output is not None):
-            from snapkit.analysis.actions import ActionTimes
-
-            times = ActionTimes(snapshots)
-            done = _actions(snapshots, raft_log, times, filters)
-            shown = done[: row_limit(limit) or None]
-            draw_actions(shown, snapshots, raft_log, times, in_order=True)
-            echo(f"{count_summary(len(done), 'action', len(shown))}; --all includes system events")
-            return
-        events = _events(snapshots, filters)
-    if log is not None:
-        note("--log is ignored: only the list of actions uses it. Remove --all, --kind, --json and --output.")
+        only_actions = not (all_ or kind or json_ or output is not None)
+        events = _events(snapshots, raft_log, filters, only_actions)
     if output is not None:
         _write(events.head(limit or len(events)), output, format_, overwrite, json_)
     elif json_:
         show_frame(events, True, limit)
+    elif only_actions:
+        _show_actions(events, row_limit(limit))
     else:
         _show(events, row_limit(limit))
 
 
-def _actions(snapshots: Sequence[Snapshot], log: Log | None, times: ActionTimes, filters: Filters) -> list[Action]:
-    """Return the user actions that match all filters."""
-    from snapkit.analysis.actions import find_actions
-
-    actions = find_actions(snapshots, log)
-    if not any(filters):
-        return actions
-    from snapkit.analysis.timeline import matches_job
-
-    if filters.jobs:
-        actions = [action for action in actions if action.table == "jobs" and action.key]
-        names_of_jobs = sorted({str(action.key[-1]) for action in actions})
-        actions = [action for action in actions if matches_job(filters.jobs, *map(str, action.key))]
-        for job in filters.jobs:
-            if not any(matches_job([job], *map(str, action.key)) for action in actions):
-                similar = suggest(job.strip("/ "), names_of_jobs) if job not in names_of_jobs else ""
-                note(f"No user actions for job {job}. {as_sentence(similar)}".rstrip())
-    if filters.nodes:
-        names = _names_of_nodes(snapshots)
-        ids = _node_ids(filters.nodes, names)
-        for id_ in ids:
-            if not any(known.startswith(id_) for known in names):
-                note_missing("node", id_, set(names.values()))
-        actions = [action for action in actions if action.table == "nodes" and action.key]
-        actions = [action for action in actions if str(action.key[0]).startswith(tuple(ids))]
-    if filters.tables:
-        actions = [action for action in actions if action.table in filters.tables]
-    if filters.since or filters.until:
-        windows = zip(actions, times.windows(actions), strict=True)
-        actions = [action for action, window in windows if _may_be_between(filters.since, filters.until, *window)]
-    return actions
-
-
-def _may_be_between(since: datetime | None, until: datetime | None, earliest: int | None, latest: int | None) -> bool:
-    """Whether something may have happened between two times.
-
-    `earliest` and `latest` are its time bounds in Unix nanoseconds; None if unknown.
-    """
-    import pandas as pd
-
-    is_before = since and latest is not None and pd.Timestamp(latest, tz="UTC") < since
-    is_after = until and earliest is not None and pd.Timestamp(earliest, tz="UTC") > until
-    return not (is_before or is_after)
-
-
-def _names_of_nodes(snapshots: Sequence[Snapshot]) -> dict[str, str]:
-    fields = dict.fromkeys(("ID", "Name"))
-    return {str(node["ID"]): str(node["Name"]) for s in snapshots for node in s.objects("nodes", fields)}
-
-
-def _node_ids(nodes: Sequence[str], names: Mapping[str, str]) -> list[str]:
-    """Return the IDs of nodes. Each node is given by its name, ID or ID prefix.
-
-    If `client1` has the ID `21d5be79-…`, both `client1` and `21d5` give this ID. A value that matches no node, such
-    as `clien`, is returned unchanged: names must be complete. It may be the ID of a deleted node in an event.
-    """
-    from snapkit.snapshot.ids import resolve_prefix
-
-    ids: list[str] = []
-    for node in nodes:
-        named = [id_ for id_, name in names.items() if name == node]
-        ids += named or resolve_prefix((node,), [(id_,) for id_ in names], "table nodes")
-    return ids
-
-
-def _events(snapshots: Sequence[Snapshot], filters: Filters) -> pd.DataFrame:
-    """Return the events that match all filters."""
+def _events(snapshots: Sequence[Snapshot], log: Log | None, filters: Filters, only_actions: bool) -> pd.DataFrame:
+    """Return the events that match all filters, and print a note for each filter that matches nothing."""
     from snapkit.analysis.actions.clock import Clock
-    from snapkit.analysis.timeline import select
-    from snapkit.analysis.timeline import timeline as timeline_of
+    from snapkit.analysis.records.names import names_in
+    from snapkit.analysis.timeline import dated_events, select
+    from snapkit.progress import phase
+    from snapkit.snapshot.ids import keys_named
 
     clock = Clock.of(*snapshots)
-    events = timeline_of(*snapshots, clock=clock)
-    notes = [clock.note]
+    with phase("Building the timeline"):
+        events = dated_events(snapshots, log=log, only_actions=only_actions, clock=clock)
+    if not only_actions and clock.note:
+        note(clock.note)
     ids: list[str] = []
     if filters.nodes:
-        names = _names_of_nodes(snapshots)
-        ids = _node_ids(filters.nodes, names)
-        known = {*names, *events["Node"].dropna()}
-        notes += [f"No snapshot has the node {id_}." for id_ in ids if not any(k.startswith(id_) for k in known)]
-    jobs = {name for ns, job in zip(events["Namespace"], events["Job"], strict=True) for name in (job, f"{ns}/{job}")}
-    notes += [f"No snapshot has the job {job}." for job in filters.jobs if not has_magic(job) and job not in jobs]
+        names = {(id_,): set[str]() for id_ in events["Node"].dropna()} | names_in("nodes", snapshots, log)
+        for node in filters.nodes:
+            found = [id_ for (id_,) in keys_named("nodes", (node,), names)]
+            if not found:
+                note_missing("node", node, set[str]().union(*names.values()))
+            ids += found or [node]
+    _note_unknown_jobs(events, filters.jobs, "No user actions for job" if only_actions else "No snapshot has the job")
     kinds = sorted(set(events["Kind"]))
     kinds_and_groups = {*kinds, *(kind.split(".")[0] for kind in kinds)}  # `job` is the group of `job.submitted`
     for kind in filters.kinds:
         if not has_magic(kind) and kind not in kinds_and_groups:
-            notes.append(f"There are no events of the kind {kind}. {as_sentence(suggest(kind, kinds))}")
-    note(*filter(None, notes))
+            note(f"There are no events of the kind {kind}. {as_sentence(suggest(kind, kinds))}")
     return select(events, **filters._replace(nodes=ids)._asdict())
+
+
+def _note_unknown_jobs(events: pd.DataFrame, patterns: Sequence[str], text: str) -> None:
+    from snapkit.analysis.timeline import matches_job
+
+    if not patterns:
+        return
+    jobs = set(events[["Namespace", "Job"]].dropna().itertuples(index=False, name=None))
+    for pattern in patterns:
+        if not any(matches_job([pattern], *job) for job in jobs):
+            similar = suggest(pattern.strip("/ "), sorted({job for _, job in jobs}))
+            note(f"{text} {pattern}. {as_sentence(similar)}".rstrip())
 
 
 def _write(events: pd.DataFrame, output: Path, fmt: str | None, overwrite: bool, json_: bool) -> None:
@@ -201,13 +143,28 @@ def _write(events: pd.DataFrame, output: Path, fmt: str | None, overwrite: bool,
     print_result(json_, {"Path": str(output), "Events": len(events)}, f"{output}: {counted(len(events), 'event')}")
 
 
+def _show_actions(events: pd.DataFrame, limit: int) -> None:
+    import pandas as pd
+
+    from snapkit.analysis.actions import time_text
+
+    shown = events[: limit or None]
+    rows = []
+    for event in shown.to_dict("records"):
+        window = (None if pd.isna(event[name]) else event[name].value for name in ("TimeEarliest", "TimeLatest"))
+        rows.append((time_text(*window), cell(event["Author"]), cell(event["Summary"])))
+    if rows:
+        draw(("When (UTC)", "Token", "Action"), rows)
+    echo(f"{count_summary(len(events), 'action', len(shown))}; --all includes system events")
+
+
 def _show(events: pd.DataFrame, limit: int) -> None:
     shown = events[: limit or None]
     narrow = sys.stdout.isatty() and width() < NARROW
     rows = []
     for event in shown.to_dict("records"):
         index = str(event["Index"] or "")
-        when, what = _when(event), cell(event["Message"])
+        when, what = _when(event), cell(_what(event))
         if narrow:
             echo(f"{when}  {event['Kind']}{f'  index {index}' if index else ''}")
             indent = " " * 4
@@ -216,6 +173,16 @@ def _show(events: pd.DataFrame, limit: int) -> None:
             rows.append((when, event["Kind"], what, index))
     draw(("When (UTC)", "Kind", "What", "Index"), rows, right=(3,))
     echo(count_summary(len(events), "event", len(shown)))
+
+
+def _what(event: Mapping[Any, Any]) -> str:
+    """Return the message of an event. For an action, add what the list of actions says."""
+    if not isinstance(event["Summary"], str):
+        return str(event["Message"])
+    action = f"{event['Author']}: {event['Summary']}"
+    if event["Message"].lower() == event["Summary"].lower():
+        return action
+    return f"{event['Message']} [{action}]"
 
 
 def _when(event: Mapping[Any, Any]) -> str:

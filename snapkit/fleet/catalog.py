@@ -43,6 +43,7 @@ from snapkit.report.text import counted
 from snapkit.snapshot.conditions import parse_condition
 from snapkit.snapshot.extract import EXTRACTED
 from snapkit.snapshot.flat_tables import FLAT_TABLES
+from snapkit.snapshot.ids import split_object
 from snapkit.workers import Workers
 
 if TYPE_CHECKING:
@@ -348,7 +349,7 @@ class Catalog:
 
         Args:
             table: The table.
-            key: The key of the object. ID prefixes are accepted.
+            key: The key of the object, as `Snapshot.find()` takes it.
             noise: Include routine updates, such as heartbeats.
 
         Raises:
@@ -356,9 +357,11 @@ class Catalog:
         """
         from snapkit.fleet.history import find_history
 
+        table, parts = split_object(table, key)
         require_table(table)
-        with self._query_connection(table) as connection:
-            return find_history(connection, table, key, self._store.mask, noise=as_flag("noise", noise))
+        tables = (table, "job_versions") if table == "jobs" else (table,)
+        with self._query_connection(*tables) as connection:
+            return find_history(connection, table, parts, self._store.mask, noise=as_flag("noise", noise))
 
     def when(self, table: str, *key_and_condition: Any) -> pd.DataFrame:
         """Return the periods in which an object met a condition.
@@ -383,6 +386,7 @@ class Catalog:
         if not key_and_condition:
             raise SnapshotError("The condition is missing", "", "Example: \"Rules ~ 'write'\"")
         *key, text = key_and_condition
+        table, key = split_object(table, key)
         condition = parse_condition(str(text), struct=require_table(table).struct)
         with self._query_connection(table) as connection:
             return find_periods(connection, table, key, condition, self._store.mask)

@@ -1,4 +1,4 @@
-"""Parses object IDs, and resolves ID prefixes. A unique prefix is enough, as in the Nomad CLI.
+"""Parses object IDs, and resolves names and ID prefixes. A unique prefix is enough, as in the Nomad CLI.
 
 Only UUIDs can be shortened. Names of jobs, policies, namespaces or variables must be complete.
 """
@@ -6,12 +6,14 @@ Only UUIDs can be shortened. Names of jobs, policies, namespaces or variables mu
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import Any, TypeAlias
 
 from snapkit.errors import AmbiguousError
 from snapkit.report.text import listed
-from snapkit.schema.types import BY_TABLE
+from snapkit.schema.types import BY_TABLE, fields, table_name
 
+Key: TypeAlias = tuple[str, ...]
 UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 #: The part of a run's ID after the ID of its job, such as `/dispatch-…`.
 RUN = re.compile(r"/(dispatch|periodic)-")
@@ -27,6 +29,14 @@ def split_key(table: str, text: str) -> tuple[str, ...]:
     if count < 2 or not slash:
         return (text,)
     return (namespace, *rest.rsplit("/", count - 2))
+
+
+def split_object(table: str, key: Sequence[Any]) -> tuple[str, list[Any]]:
+    """Return the table and the key that a user means: `job` is `jobs`, and `jobs/shop/web` has both."""
+    word, _, rest = table.partition("/")
+    if table_name(word) not in BY_TABLE:
+        return table, list(key)
+    return table_name(word), [*filter(None, [rest]), *key]
 
 
 def job_of_run(job: str) -> str:
@@ -60,6 +70,50 @@ def resolve_prefix(key: tuple[str, ...], keys: Iterable[tuple[str, ...]], place:
     if matches:
         return matches[0]
     return key
+
+
+def keys_named(table: str, typed: tuple[str, ...], names: Mapping[Key, Collection[str]]) -> list[Key]:
+    """Return the keys of the objects that a user means. Every command finds objects with this function.
+
+    A user may shorten an ID, give the name of a node, token or role, and omit the namespace if only one has
+    such an object.
+
+    Args:
+        table: The table of the objects.
+        typed: The parts of the key, as the user typed them.
+        names: The names that each object has or had, by its key.
+
+    Raises:
+        AmbiguousError: A short ID matches several objects. A name may, because names are not unique.
+    """
+    if typed in names:
+        return [typed]
+    has_namespace = table in BY_TABLE and BY_TABLE[table].key[:1] == ("Namespace",)
+    if named := [key for key, known in names.items() if typed and key[:-1] == typed[:-1] and typed[-1] in known]:
+        return named
+    if (key := resolve_prefix(typed, names, f"table {table}")) in names:
+        return [key]
+    if not has_namespace:
+        return []
+    text = "/".join(typed)  # `web` for `shop/web`. The ID of a job and the path of a variable can have slashes
+    matches = [key for key, known in names.items() if text in known or _begins(text, "/".join(key[1:]))]
+    return matches if len(matches) == 1 else []
+
+
+def key_named(table: str, typed: tuple[str, ...], names: Mapping[Key, Collection[str]]) -> Key:
+    """Return the only result of `keys_named()`, or `typed` if there is none. Raise AmbiguousError for several."""
+    matches = keys_named(table, typed, names)
+    if len(matches) > 1:
+        message = f"{len(matches):,} objects have the name {'/'.join(typed)!r:.60}."
+        choices = listed(["/".join(key) for key in matches], MAX_SHOWN)
+        raise AmbiguousError(message, f"table {table}", f"Use one of these: {choices}")
+    return matches[0] if matches else typed
+
+
+def has_names(table: str) -> bool:
+    """Whether the objects of a table have a name in addition to their key."""
+    kind = BY_TABLE.get(table)
+    return kind is not None and "Name" in fields(kind.struct) and "Name" not in kind.key
 
 
 def _begins(part: str, complete: str) -> bool:

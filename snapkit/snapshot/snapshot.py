@@ -18,7 +18,7 @@ from snapkit.archive.records import RecordOffsets
 from snapkit.archive.salvage import Salvage
 from snapkit.archive.spool import Spool
 from snapkit.compat import with_old_arguments, with_old_attributes
-from snapkit.errors import AmbiguousError, NotInSnapshotError, RecordError, suggest
+from snapkit.errors import NotInSnapshotError, RecordError, suggest
 from snapkit.parameters import normalize_arguments
 from snapkit.report.frames import typed_frame
 from snapkit.report.html import render
@@ -36,7 +36,7 @@ from snapkit.schema.types import (
     table_type,
     type_name,
 )
-from snapkit.snapshot.ids import match_prefix, resolve_prefix, split_key
+from snapkit.snapshot.ids import has_names, key_named, match_prefix, split_key
 from snapkit.snapshot.keyring import VariableReader, unlock
 from snapkit.snapshot.keyring_report import report as keyring_report
 from snapkit.snapshot.keys import keys as read_keys
@@ -450,32 +450,18 @@ class Snapshot:
             AmbiguousError: The short ID or the name matches several objects.
         """
         kind, parts = self._kind(table), _key_parts(table, key)
-        keys = self._keys_of(kind)
-        if len(parts) == 1 < len(kind.key):  # `web` for `shop/web`
-            in_namespaces = [each for each in keys if each[1:] == parts]
-            if len(in_namespaces) == 1:
-                [parts] = in_namespaces
-        if len(parts) == len(kind.key) and parts not in keys:  # a name, or a short ID
-            matches = list(self._keys_by_name(kind, parts))
-            if len(matches) > 1:
-                message = f"{len(matches):,} objects have the name {parts[-1]!r:.60}."
-                advice = f"Use one of these IDs: {', '.join('/'.join(each) for each in matches[:8])}"
-                raise AmbiguousError(message, f"table {table}", advice)
-            if matches:
-                [parts] = matches
-            else:
-                parts = resolve_prefix(parts, keys, f"table {table}")
+        if parts not in self._keys_of(kind):
+            parts = key_named(table, parts, self._names(kind))
         self._find(table, parts)  # raises an error if there is no such object
         return parts
 
-    def _keys_by_name(self, kind: RecordType, parts: tuple[str, ...]) -> Iterator[tuple[str, ...]]:
-        """Yield the keys of the objects whose name is the last of `parts`."""
-        if "Name" not in fields(kind.struct) or "Name" in kind.key:
-            return
-        for each in self.objects(kind.table, dict.fromkeys((*kind.key, "Name"))):
-            key = tuple(str(each.get(name)) for name in kind.key)
-            if each.get("Name") == parts[-1] and key[:-1] == parts[:-1]:
-                yield key
+    def _names(self, kind: RecordType) -> dict[tuple[str, ...], list[str]]:
+        """Return the name of each object of a type by its key, if it has one."""
+        names: dict[tuple[str, ...], list[str]] = {key: [] for key in self._keys_of(kind)}
+        if has_names(kind.table):
+            for key, number in self._keys_of(kind).items():
+                names[key].append(str(self._json(number, self._mask, {"Name": None}).get("Name")))
+        return names
 
     @normalize_arguments
     def at(self, table: str, position: int, *, reveal: bool = False, metadata: bool = False) -> Any:

@@ -68,7 +68,7 @@ def test_timeline_accepts_short_ids_and_names() -> None:
     unknown = run("timeline", WEDNESDAY, "--node", "ffffffff", "--job", "nosuch", "--kind", "job", "--kind", "jib")
     assert (unknown.status, unknown.out) == (0, "0 events\n")
     first, second, third = unknown.err.splitlines()
-    assert first == "snapkit: note: No snapshot has the node ffffffff."
+    assert first.startswith("snapkit: note: There is no node ffffffff.")
     assert second == "snapkit: note: No snapshot has the job nosuch."
     assert third.startswith("snapkit: note: There are no events of the kind jib. ")
 
@@ -96,3 +96,19 @@ def test_a_job_without_a_namespace_is_shown(tmp_path: Path) -> None:
     remove = damage.edited("jobs", lambda job: job.pop(b"Namespace") and None, ID="payments")
     (tmp_path / "a.snap").write_bytes(remove(WEDNESDAY.read_bytes()))
     assert "payments" in run("show", tmp_path / "a.snap", "jobs").out
+
+
+@pytest.mark.parametrize(
+    ("full", "typed"),
+    [
+        ("nodes/65e4f3e5-0bfa-d8bf-5aa5-5bc503b44072", "node client0"),
+        ("nodes/65e4f3e5-0bfa-d8bf-5aa5-5bc503b44072", "nodes/65E4"),
+        ("acl_tokens/b11d19dc-ef33-7f21-5ff8-f259fc98a764", "token/svc-backup"),
+        ("jobs/shop/web", "job web"),
+        ("variables/shop/nomad/jobs/web", "variables nomad/jobs/web"),
+    ],
+)
+def test_all_commands_accept_the_same_names(full: str, typed: str) -> None:
+    for command in ("show {file} {name}", "history {name} {file}", "fleet history {file} {name}"):
+        wanted, found = (fine(*command.format(file=WEDNESDAY, name=name).split(), "--json") for name in (full, typed))
+        assert found == wanted

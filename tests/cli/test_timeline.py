@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import stat
 from pathlib import Path
 from typing import Any
@@ -47,7 +48,8 @@ def test_the_text_shows_times_windows_and_events() -> None:
     )
     head, *rows, last = lines(*WEEK, *wanted)
     assert head.split("  ")[0] == "When (UTC)"
-    assert [" ".join(row.split()) for row in rows] == [
+    assert "[unknown: deleted token svc-backup]" in rows[-1]
+    assert [" ".join(re.sub(r"\[.*\]", "", row).split()) for row in rows] == [
         "2026-11-23 22:08:55.373 acl_token.created ACL token svc-backup (management, b11d19dc) was created 137",
         "2026-11-23 22:08:54.918 to 22:08:56.439 acl_policy.changed ACL policy anonymous was changed 138",
         "2026-11-23 22:09:03.553 to 22:09:04.984 acl_policy.changed ACL policy anonymous was changed 150",
@@ -130,7 +132,7 @@ def test_json_equals_the_timeline_of_the_library() -> None:
     [
         (["--kind", "scaling.event"], {"scaling.event"}),
         (["--kind", "*.deleted", "--table", "jobs"], {"job.deleted"}),
-        (["--job", "metrics-agent"], {"eval.created", "eval.changed"}),
+        (["--job", "metrics-agent"], {"eval.created", "eval.changed", "job.deleted"}),
         (["--job", "metrics*", "--kind", "eval.created"], {"eval.created"}),
         (["--node", "client1", "--kind", "node"], {"node.event"}),
         (["--until", "2026-11-23T22:08:19Z", "--kind", "cluster"], {"cluster.created"}),

@@ -15,7 +15,7 @@ from functools import cached_property, partial
 from typing import TYPE_CHECKING
 
 from snapkit.analysis.access.scopes import MANAGEMENT, explain, explain_acl
-from snapkit.analysis.actions.ledger import ledger
+from snapkit.analysis.actions.ledger import all_snapshots, ledger
 from snapkit.analysis.actions.objects import ACL_TABLES, BY_NOMAD, Action, capabilities_of
 from snapkit.analysis.actions.selection import ALL, Selection
 from snapkit.analysis.records.changed_fields import content_of, describe_changes, describe_programs, noun
@@ -131,8 +131,14 @@ def describe_actions(
     """Yield the time, token name and summary of each action."""
     tokens = told_apart(tokens)
     for action, when in zip(actions, times.describe(actions), strict=True):
-        token = tokens.get(action.accessor) or action.accessor[:8] or "unknown"
-        yield when, "Nomad" if action.action in BY_NOMAD else token, summary(action, tokens)
+        yield when, author_of(action, tokens), summary(action, tokens)
+
+
+def author_of(action: Action, tokens: Mapping[str, str]) -> str:
+    """Return who did something: the name of the token, `Nomad`, or `unknown`."""
+    if action.action in BY_NOMAD:
+        return "Nomad"
+    return tokens.get(action.accessor) or action.accessor[:8] or "unknown"
 
 
 class ActionTimes:
@@ -188,7 +194,7 @@ def find_actions(
 ) -> list[Action]:
     """Return the user actions in order, with their changes in `detail`. See `ledger()` for the filters."""
     require_one_cluster(snapshots, log)
-    describer = _Describer(snapshots, reveal)
+    describer = _Describer(snapshots or all_snapshots(snapshots, log), reveal)
     undescribed = ledger(snapshots, log, between=between, routine=routine, selection=selection)
     return [describer.describe(action) for action in undescribed]
 

@@ -128,6 +128,8 @@ class JobActions:
             return None
         # The evaluation was garbage collected, or the job is periodic or parameterized, and has none.
         if before is not None and index_of(before, "Version") + 1 == index_of(record, "Version"):
+            if not kept_submit_time(record, before):  # before about 1.5, a stop kept it
+                stop = replace(stop, time=time_of(pick(record, {"SubmitTime": None}), "SubmitTime"))
             changed = (change.path for change in changes_of("jobs", before, record))
             if any(path != "Stop" and not path.endswith("Scaling.Enabled") for path in changed):
                 return None

@@ -1,7 +1,7 @@
 """Lists the writes to a cluster, from a series of snapshots and a Raft log.
 
 Snapshots show the difference between two points in time. A log also has the writes in between, with their times and
-authors. `diff`, `history`, `triage` and the timeline are views of this list.
+authors. `diff`, `history`, `triage` and the timeline select from this list.
 """
 
 from __future__ import annotations
@@ -55,14 +55,17 @@ def ledger(
     """
     ordered = sorted(snapshots, key=lambda snapshot: snapshot.meta.index or 0)
     since = (ordered[0].meta.index or 0) if between and len(ordered) > 1 else 0
-    recent = (period for period in periods(ordered, selection) if period.until > since)
+    given = [snapshot.meta.index or 0 for snapshot in ordered]
+    states = all_snapshots(ordered, log)
+    recent = (period for period in periods(states, selection) if period.until > since)
     actions = [action for period in recent for action in actions_in(period)]
     if log is not None:
-        actions = _with_log(actions, log, ordered)
+        actions = _with_log(actions, log, states)
         if selection.has_table("nodes"):
-            actions = with_registrations(actions, log, ordered)
+            actions = with_registrations(actions, log, states)
         if routine:
             actions += _collections_only_in_log(actions, log)
+        actions = [_between_given(action, given) for action in actions]
     actions = [each for each in actions if selection.has(each.table, each.key)]
     actions = [each for each in actions if each.latest_index > since and (routine or not each.is_routine)]
     actions.sort(key=lambda action: action.latest_index)
@@ -102,6 +105,23 @@ def _find_actions(period: Period) -> Iterator[Action]:
 
 
 # -- merging with a Raft log
+
+
+def all_snapshots(snapshots: Sequence[Snapshot], log: Log | None) -> list[Snapshot]:
+    """Return snapshots in order, together with those in the data directory of a log of the same cluster."""
+    others = []
+    if log is not None and all(snapshot.meta.cluster_id == log.cluster_id for snapshot in snapshots):
+        indexes = {snapshot.meta.index for snapshot in snapshots}
+        others = [snapshot for snapshot in log.snapshots if snapshot.meta.index not in indexes]
+    return sorted([*snapshots, *others], key=lambda snapshot: snapshot.meta.index or 0)
+
+
+def _between_given(action: Action, indexes: Sequence[int]) -> Action:
+    """Return an action with a known index between the snapshots that the user gave, given their indexes."""
+    since, until = action.limits
+    if since != until or not indexes:
+        return action
+    return replace(action, between=indexes_around(indexes, until))
 
 
 def _with_log(actions: Sequence[Action], log: Log, snapshots: Sequence[Snapshot]) -> list[Action]:

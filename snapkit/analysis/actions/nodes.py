@@ -50,7 +50,8 @@ def node_actions(period: Period) -> Iterator[Action]:
         if new is None or not period.series.selection.has("nodes", key):
             continue
         if old is None:
-            yield Action("added", "nodes", key, period.indexes, index=index_of(new, "CreateIndex"), after=new)
+            added = Action("added", "nodes", key, period.indexes, index=index_of(new, "CreateIndex"), after=new)
+            yield replace(added, time=_time_of_registration(new))
         elif change := _change(key, old, new, period.indexes):
             last_write = index_of(new)
             yield replace(change, index=last_write, is_upper_bound=True) if last_write > period.since else change
@@ -59,10 +60,19 @@ def node_actions(period: Period) -> Iterator[Action]:
         if not period.restored:
             yield from _without_event(period, key, old, new, events)
     for deletion in period.deletions("nodes"):
-        removed = Action("removed", "nodes", deletion.key, period.indexes, before=deletion.record)
+        removed = Action("removed", "nodes", deletion.key, (period.since, deletion.latest), before=deletion.record)
+        removed = replace(removed, index=deletion.likely_index, is_upper_bound=deletion.record is not None)
         if deletion.record is not None and _status(deletion.record) == "down":
             removed = replace(removed, detail="perhaps Nomad itself, because it was down", is_unclear=True)
         yield removed
+
+
+def _time_of_registration(node: bytes) -> int | None:
+    """Return when a node joined. Nomad always keeps this first event."""
+    for event in maps(pick(node, {"Events": None}), b"Events"):
+        if event.get(b"Message") == b"Node registered":
+            return time_of(event, "Timestamp")
+    return None
 
 
 def _change(key: Key, old: bytes, new: bytes, between: tuple[int, int]) -> Action | None:

@@ -118,6 +118,16 @@ class ChangedObject:
         return False
 
     @property
+    def is_rewritten(self) -> bool:
+        """Whether a user wrote the object again with the same content. It may have been different in between."""
+        was, now = self.modify_indexes
+        if self.change != "changed" or now <= was or not self.is_noise:
+            return False
+        if self.kind.table == "jobs":  # Servers also write jobs, for example their status. That keeps the version.
+            return any(change.path in ("Version", "SubmitTime") for change in self.fields)
+        return self.kind.only_people_write
+
+    @property
     def is_user_managed(self) -> bool:
         """Whether users manage the object, and it was added, removed or modified, or went down."""
         table = self.kind.table

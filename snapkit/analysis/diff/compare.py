@@ -207,12 +207,7 @@ def _find_rewritten(changed: Iterable[ChangedObject], since: int) -> Iterator[Fi
     """Report objects that were rewritten with the same content. `since`: the index of the earlier snapshot."""
     for item in changed:
         was, now = item.modify_indexes
-        was_written = now > max(was, since)
-        if not was_written or not item.is_noise or _is_recreated(item, since):
-            continue
-        # Servers also write jobs, for example their status. That keeps the SubmitTime.
-        is_registered = item.kind.table == "jobs" and any(change.path == "SubmitTime" for change in item.fields)
-        if item.kind.only_people_write or is_registered:
+        if item.is_rewritten and now > since and not _is_recreated(item, since):
             indexes = f"ModifyIndex {was} became {now}"
             message = f"It has the same content again, and may have been different in between ({indexes})."
             advice = "To check, run `snapkit history` with snapshots from in between."

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
@@ -12,12 +13,13 @@ from typing import TYPE_CHECKING, Any
 import pandas as pd
 
 from snapkit.analysis.actions import ActionTimes, describe_actions, find_actions, frame_of, mask_of, names_of_tokens
-from snapkit.analysis.actions.ledger import ledger
+from snapkit.analysis.actions.ledger import all_snapshots, ledger
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.selection import ALL, Selection
 from snapkit.analysis.diff.changed_object import ChangedObject
 from snapkit.analysis.diff.result import Changes, field_html, field_lines, object_json, text_diff
 from snapkit.analysis.records.changed_fields import changes_of, task_settings
+from snapkit.analysis.records.names import names_in
 from snapkit.analysis.records.one_cluster import require_one_cluster
 from snapkit.analysis.records.packed import Key
 from snapkit.archive import Source
@@ -29,7 +31,7 @@ from snapkit.report.html import escaped, plain, table
 from snapkit.schema.codec import Mask
 from snapkit.schema.types import BY_TABLE, table_name
 from snapkit.snapshot import Snapshot, enter_snapshot, refuse_flat_table
-from snapkit.snapshot.ids import job_of_run, match_prefix, resolve_prefix
+from snapkit.snapshot.ids import job_of_run, key_named, split_key
 from snapkit.snapshot.keyring import VariableReader
 
 if TYPE_CHECKING:
@@ -43,7 +45,8 @@ def history(name: str, *snapshots: Source | Snapshot, log: Log | None = None, re
     The history of a parameterized or periodic job includes its child jobs.
 
     Args:
-        name: The table and the key of the object, such as `jobs/shop/web`. Short IDs work.
+        name: The table and the key of the object, such as `jobs/shop/web`. Short IDs and names work, as in
+            `Snapshot.find()`.
         snapshots: Snapshots of a cluster, in any order. Optional if there is a log.
         log: The Raft log of one of its servers, from `snapkit.open_log()`. It adds exact times and authors.
         reveal: Show secrets.
@@ -54,9 +57,7 @@ def history(name: str, *snapshots: Source | Snapshot, log: Log | None = None, re
     """
     with ExitStack() as stack:
         opened = [enter_snapshot(stack, each) for each in snapshots]
-        if log is not None:
-            opened += [each for each in log.snapshots if each not in opened]
-        elif not opened:
+        if not opened and log is None:
             raise SnapshotError("history() needs a snapshot or a log.")
         actions = _actions_on(name, opened, log)
         versions = ActionTable(list(_condense(actions)), opened, log, reveal)
@@ -86,16 +87,14 @@ class ActionTable:
     def __init__(
         self, actions: Sequence[Action], snapshots: Sequence[Snapshot], log: Log | None = None, reveal: bool = False
     ) -> None:
-        tokens, times = names_of_tokens(snapshots, log), ActionTimes(snapshots)
+        tokens, times = names_of_tokens(snapshots, log), ActionTimes(snapshots or all_snapshots(snapshots, log))
         self.frame = frame_of(actions, tokens, times)
         self.lines = list(describe_actions(actions, tokens, times))
         self._actions = actions
-        # Omit the snapshots that the log opened, such as those in its data directory: the user did not pass them.
-        files = [snapshot for snapshot in snapshots if log is None or snapshot not in log.snapshots]
-        self._files = sorted((snapshot.meta.index or 0, snapshot.meta.source) for snapshot in files)
+        self._files = sorted((snapshot.meta.index or 0, snapshot.meta.source) for snapshot in snapshots)
         self._changes: dict[int, list[dict[str, Any]]] = {}
-        self._variables = VariableReader(snapshots)
-        self._mask = mask_of(snapshots, reveal)
+        self._variables = VariableReader(all_snapshots(snapshots, log))
+        self._mask = mask_of(snapshots or all_snapshots(snapshots, log), reveal)
 
     def changes(self, place: int) -> list[dict[str, Any]]:
         """Return each field that an action changed: Path, Change, Before, After, and Diff for multi-line text."""
@@ -177,33 +176,35 @@ def _actions_on(name: str, snapshots: Sequence[Snapshot], log: Log | None) -> li
         matches = [each for each in names if each.endswith(f"/{name}")]  # `jobs/shop/web` for `shop/web`
         advice = f"Did you mean {', '.join(matches[:5])}?" if matches else suggest(table, list(BY_TABLE))
         raise NotInSnapshotError(f"There is no table {table!r:.60}.", "", advice)
-    keys = [key]
-    if table == "jobs":  # A child job is in the history of its parent. In `shop/periodic-backup`, `shop` is not a job.
-        namespace, slash, job = key.partition("/")
-        keys = [f"{namespace}{slash}{job_of_run(job)}", job_of_run(key)]
-    for each in dict.fromkeys(keys):
-        if actions := _actions_by_key(table, each, snapshots, log):
-            return actions
-    names = _names_with_actions(snapshots, log, Selection(table))
+    typed = split_key(table, key) if key else ()
+    if table == "jobs" and typed:  # A child job is in the history of its parent.
+        typed = _without_run(typed)
+    states = all_snapshots(snapshots, log)
+    found = typed
+    if not any(typed in snapshot.records(table) for snapshot in reversed(states)):
+        found = key_named(table, typed, names_in(table, states, log))
+    if actions := _actions_by_key(table, found, snapshots, log):
+        return actions
+    names = _names_with_actions(snapshots, log, Selection(table))  # with the objects that only left traces
+    found = key_named(table, typed, {split_key(table, each.partition("/")[2]): () for each in names})
+    if actions := _actions_by_key(table, found, snapshots, log):
+        return actions
     advice = suggest(name, names) if names else "`snapkit timeline` lists all actions."
     raise NotInSnapshotError(f"No snapshot or log has a write to {name!r:.100}.", "", advice)
 
 
-def _actions_by_key(table: str, key: str, snapshots: Sequence[Snapshot], log: Log | None) -> list[Action]:
-    """Return the actions on the object with a key. The key can be an ID prefix, or omit an unambiguous namespace."""
-    requested = tuple(key.split("/", len(BY_TABLE[table].key) - 1)) if key else ()
+def _without_run(key: Key) -> Key:
+    """Return the key of the job that started a run. In `shop/periodic-backup`, `shop` is a namespace and not a job."""
+    *namespace, job = key
+    if namespace and re.fullmatch(r"periodic-\d+|dispatch-\d+-\w+", job):  # a run without its namespace
+        return tuple(namespace)
+    return (*namespace, job_of_run(job))
 
-    def may_match(candidate: Key) -> bool:
-        parts = tuple(map(str, candidate))
-        return parts[1:] == (key,) or bool(match_prefix(requested, [parts]))
 
-    by_key: dict[tuple[str, ...], list[Action]] = {}
-    for action in find_actions(snapshots, log, routine=True, selection=Selection(table, cache(may_match))):
-        by_key.setdefault(tuple(map(str, action.key)), []).append(action)
-    in_namespaces = [each for each in by_key if each[1:] == (key,)]
-    if requested not in by_key and len(in_namespaces) == 1:  # `jobs/web` for `jobs/shop/web`
-        return by_key[in_namespaces[0]]
-    return by_key.get(resolve_prefix(requested, by_key, f"table {table}"), [])
+def _actions_by_key(table: str, key: Key, snapshots: Sequence[Snapshot], log: Log | None) -> list[Action]:
+    """Return the actions on the object with a key of strings."""
+    selection = Selection(table, cache(lambda candidate: tuple(map(str, candidate)) == key))
+    return find_actions(snapshots, log, routine=True, selection=selection)
 
 
 def _names_with_actions(snapshots: Sequence[Snapshot], log: Log | None, selection: Selection) -> list[str]:

@@ -17,6 +17,7 @@ from snapkit.analysis.log.authors import SERVER, UNKNOWN, Author, Authors
 from snapkit.analysis.log.outcomes import Evidence
 from snapkit.analysis.log.versions import DELETIONS, REJECTED, ObjectVersions, ObjectWrite, objects_of, request_json
 from snapkit.analysis.records.changed_fields import describe_changes, noun
+from snapkit.analysis.records.names import names_in
 from snapkit.analysis.records.one_cluster import require_one_cluster
 from snapkit.archive import Source, copies
 from snapkit.errors import AmbiguousError, NotInSnapshotError, SnapshotError, SourceError, suggest
@@ -32,7 +33,7 @@ from snapkit.schema.codec import EMPTY_MAP, Mask, pick, text_field, to_json, unp
 from snapkit.schema.credentials import mask_credentials
 from snapkit.schema.types import ANY, BY_TABLE, TYPES, Type
 from snapkit.snapshot import Snapshot, open_snapshot
-from snapkit.snapshot.ids import UUID, resolve_prefix
+from snapkit.snapshot.ids import UUID, key_named
 from snapkit.snapshot.secrets import masker
 
 #: The limitations of every Raft log, as text for reports.
@@ -210,7 +211,7 @@ class Log:
         return _frame(self.rows(people=False))
 
     def _of_object(self, table: str, key: tuple[Any, ...]) -> list[LogWrite]:
-        """Return the writes of one object, given by its key or ID prefix."""
+        """Return the writes of one object, given by its key, name or ID prefix."""
         if table not in BY_TABLE:
             raise NotInSnapshotError(f"There is no table {table!r:.60}.", "", "`snapkit inspect FILE` lists all.")
         if len(key) == 1 and isinstance(key[0], tuple):
@@ -218,7 +219,7 @@ class Log:
         requested = tuple(map(str, key))
         rows = list(self.rows(people=False, table=table))
         keys = [tuple(map(str, row.write.key)) for row in rows]
-        requested = resolve_prefix(requested, dict.fromkeys(keys), f"table {table}")
+        requested = key_named(table, requested, names_in(table, self.snapshots, self))
         if requested not in keys:
             advice = f"It covers the entries {self.first:,} to {self.last:,}."
             raise NotInSnapshotError(f"The log has no write of {table} {'/'.join(requested)!r:.80}.", "", advice)

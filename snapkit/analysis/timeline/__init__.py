@@ -1,8 +1,8 @@
 """Builds a timeline of a cluster from one or more snapshots.
 
 If a record has a time, the event gets it. If it has only a Raft index, the event gets an earliest and a latest time,
-which `actions.clock` estimates from other records. The messages don't identify users. If a record has the token that
-was used, the column Token has it.
+which `actions.clock` estimates from other records. Each action of `actions.ledger` is one of these events, so a
+list of actions is a selection from the timeline.
 """
 
 from __future__ import annotations
@@ -21,8 +21,10 @@ import pyarrow.compute as pc
 import pyarrow.csv
 import pyarrow.parquet
 
+from snapkit.analysis.actions import Action, author_of, find_actions, names_of_tokens, summary
 from snapkit.analysis.actions.clock import NAT, Clock, times
 from snapkit.analysis.records.one_cluster import require_one_cluster
+from snapkit.analysis.timeline.action_events import with_actions
 from snapkit.analysis.timeline.events import Event, events_of
 from snapkit.archive import Progress, Source
 from snapkit.errors import SnapshotError
@@ -32,16 +34,21 @@ from snapkit.progress import with_progress
 from snapkit.report.dataframe import STR
 from snapkit.report.frames import KEY_TEXT, own_frame
 from snapkit.report.spreadsheets import sanitize_table
-from snapkit.report.text import printable_json
+from snapkit.report.text import printable_json, told_apart
 from snapkit.snapshot import Snapshot, enter_snapshot
+from snapkit.snapshot.ids import job_of_run
 
 if TYPE_CHECKING:
     from numpy.typing import NDArray
 
+    from snapkit.analysis.log import Log
+
 
 @with_progress("Building the timeline")
 @normalize_arguments
-def timeline(*sources: Source | Snapshot, clock: Clock | None = None, progress: Progress | None = None) -> pd.DataFrame:
+def timeline(
+    *sources: Source | Snapshot, log: Log | None = None, clock: Clock | None = None, progress: Progress | None = None
+) -> pd.DataFrame:
     """Build the timeline of a cluster from one or more of its snapshots.
 
     Several snapshots give more exact times. They also show deletions: records that are missing in the next snapshot.
@@ -49,6 +56,7 @@ def timeline(*sources: Source | Snapshot, clock: Clock | None = None, progress: 
 
     Args:
         sources: Anything that `snapkit.open()` takes, or open snapshots, in any order.
+        log: The Raft log of one of its servers, from `snapkit.open_log()`. It adds writes, exact times and authors.
         clock: The clock that estimates the times of Raft indexes. By default it is built from all given snapshots.
         progress: Called with the bytes read so far and the total while files are opened, then with steps of the work.
 
@@ -65,8 +73,12 @@ def timeline(*sources: Source | Snapshot, clock: Clock | None = None, progress: 
         - Message (str): one sentence.
         - Index (UInt64): the Raft index of the write. That of a deleted record is the highest possible one, and Message
           also has the lowest. It is missing if several deletions could be the last write to the table.
-        - Token (str): the AccessorID of the token that was used. Only registrations of job versions and the last
-          request to drain a node can have one, and only if the attribution is certain.
+        - Token (str): the AccessorID of the token that was used. Without a log, only registrations of job versions
+          and the last request to drain a node can have one, and only if the attribution is certain.
+        - Action, Summary (str): as in `actions()` and `history()`, each of whose rows is one event. Missing for other
+          events, like the next two columns.
+        - Author (str): the name of the token, `Nomad` or `unknown`.
+        - Object (str): the object of the action as `history()` takes it, such as `jobs/shop/web`.
 
     Raises:
         SnapshotError: There is no source, one can't be opened or read, or they are from different clusters.
@@ -75,23 +87,32 @@ def timeline(*sources: Source | Snapshot, clock: Clock | None = None, progress: 
         raise SnapshotError("timeline() needs at least one snapshot.")
     with ExitStack() as stack:
         snapshots = [enter_snapshot(stack, source, progress=progress) for source in sources]
-        return dated_events(snapshots, clock=clock, progress=progress)
+        return dated_events(snapshots, log=log, clock=clock, progress=progress)
 
 
 def dated_events(
     snapshots: Sequence[Snapshot],
     max_messages: int | None = None,
     *,
+    log: Log | None = None,
+    only_actions: bool = False,
     clock: Clock | None = None,
     progress: Progress | None = None,
 ) -> pd.DataFrame:
-    """Return the timeline of open snapshots. With `max_messages`, only that many rows at the end have a Message."""
+    """Return the timeline of open snapshots.
+
+    With `max_messages`, only that many rows at the end have a Message. With `only_actions`, it has only the rows of
+    `actions()`, which is much faster. These have the table and the key of their object.
+    """
     ordered = sorted(snapshots, key=lambda each: (each.meta.index or 0, getattr(each.meta.created, "value", 0)))
-    require_one_cluster(ordered)
-    return _date(events_of(ordered, progress), clock or Clock.of(*ordered), max_messages)
+    require_one_cluster(ordered, log)
+    events = [] if only_actions else events_of(ordered, progress)
+    tokens = names_of_tokens(ordered, log)
+    events = with_actions(events, find_actions(ordered, log, routine=not only_actions), tokens)
+    return _date(events, clock or Clock.of(*ordered), max_messages, tokens)
 
 
-def _date(events: Sequence[Event], clock: Clock, max_messages: int | None) -> pd.DataFrame:
+def _date(events: Sequence[Event], clock: Clock, max_messages: int | None, tokens: Mapping[str, str]) -> pd.DataFrame:
     """Return the timeline of some events, with times or time ranges from the clock."""
     timestamps, indexes = _times_and_indexes(events, clock)
     exact = timestamps != NAT
@@ -123,7 +144,20 @@ def _date(events: Sequence[Event], clock: Clock, max_messages: int | None) -> pd
             "Token": pd.array([event.token for event in events], dtype=STR),
         }
     )
-    return own_frame(frame.iloc[order].reset_index(drop=True))
+    frame = own_frame(frame.iloc[order].reset_index(drop=True))
+    return frame.assign(**_action_columns([events[position].action for position in order.tolist()], tokens))
+
+
+def _action_columns(actions: Sequence[Action | None], tokens: Mapping[str, str]) -> dict[str, Any]:
+    """Return the columns that describe the action of each event."""
+    authors = told_apart(tokens)
+    columns = {
+        "Action": [action and action.action for action in actions],
+        "Summary": [action and summary(action, authors) for action in actions],
+        "Author": [action and author_of(action, authors) for action in actions],
+        "Object": [action and "/".join((action.table, *map(str, action.key))) for action in actions],
+    }
+    return {name: pd.array(values, dtype=STR) for name, values in columns.items()}
 
 
 def _times_and_indexes(events: Sequence[Event], clock: Clock) -> tuple[NDArray[np.int64], NDArray[np.uint64]]:
@@ -159,8 +193,8 @@ def select(
     Args:
         frame: The result of `timeline()`.
         kinds: Kinds, or their prefixes, such as `acl_token`. `*` and `?` work.
-        tables: Tables.
-        jobs: IDs of jobs, also with their namespace. `*` and `?` work.
+        tables: Tables. An action is also in the table of its object: a new version of a job is in `jobs`.
+        jobs: IDs of jobs, also with their namespace. `*` and `?` work. The start of a run also belongs to its job.
         nodes: Node IDs or ID prefixes.
         since: Only events that happened, or may have happened, at this time or later.
         until: Only events that happened, or may have happened, at this time or earlier.
@@ -169,10 +203,14 @@ def select(
         words = [(kind, kind.split(".")[0]) for kind in frame["Kind"]]
         frame = frame.loc[[any(fnmatchcase(word, kind) for kind in kinds for word in each) for each in words]]
     if tables:
-        frame = frame[frame["Table"].isin(tables)]
+        frame = frame[frame["Table"].isin(tables) | _objects(frame).str.replace("/.*", "", regex=True).isin(tables)]
     if jobs:
         names = zip(frame["Namespace"].fillna(""), frame["Job"].fillna(""), strict=True)
-        frame = frame.loc[[matches_job(jobs, namespace, job) for namespace, job in names]]
+        is_selected = [
+            matches_job(jobs, namespace, job) or (bool(name) and matches_job(jobs, namespace, job_of_run(job)))
+            for (namespace, job), name in zip(names, _objects(frame), strict=True)
+        ]
+        frame = frame.loc[is_selected]
     if nodes:
         frame = frame[frame["Node"].fillna("").str.startswith(tuple(nodes))]
     if since is not None:
@@ -180,6 +218,13 @@ def select(
     if until is not None:
         frame = frame[frame["TimeEarliest"].isna() | (frame["TimeEarliest"] <= until)]
     return frame.reset_index(drop=True)
+
+
+def _objects(frame: pd.DataFrame) -> pd.Series[str]:
+    """Return the column Object, with "" for events that are no action. A stored timeline may lack it."""
+    if "Object" in frame:
+        return frame["Object"].fillna("")
+    return pd.Series("", index=frame.index, dtype=STR)
 
 
 def matches_job(patterns: Iterable[str], namespace: str, job: str) -> bool:

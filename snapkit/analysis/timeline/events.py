@@ -47,6 +47,7 @@ class Event(msgspec.Struct, frozen=True, gc=False):
     between: tuple[int, int] | None = None  # written after the first of these indexes, and by the second one
     token: str | None = None  # the AccessorID of the token that was used, if the attribution is certain
     mask: Mask = None  # for credentials in the subject and the predicate, such as those in URLs
+    action: Action | None = None  # the action of the ledger that this write is
 
     @property
     def message(self) -> str:

@@ -170,10 +170,11 @@ def test_history_says_what_nomad_did_with_a_variable():
     assert unlocked["TimeEarliest"] < unlocked["TimeLatest"], "the variable keeps the time of its last write"
 
 
-def test_a_rollback_is_no_new_state_in_the_history_of_many_backups(tmp_path):
+def test_a_rolled_back_version_is_in_the_history_of_many_backups(tmp_path):
     for path in (BEFORE, AFTER):
         shutil.copy(path, tmp_path)
-    assert Catalog(str(tmp_path)).history("jobs", "default", "web").states["Change"].tolist() == ["existed"]
+    history = Catalog(str(tmp_path)).history("jobs", "default", "web")
+    assert history.states["Snapshots"].tolist() == [1, 0, 1]
 
 
 def test_the_timeline_dates_a_rollback_by_the_failure():

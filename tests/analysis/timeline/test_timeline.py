@@ -36,6 +36,7 @@ COLUMNS = {
     "Table": "str",
     "Key": "object",
     "KeyText": "str",
+    **dict.fromkeys(("Action", "Summary", "Author", "Object"), "str"),
     "Namespace": "str",
     "Job": "str",
     "Node": "str",
@@ -199,10 +200,8 @@ def test_each_version_of_a_job_has_a_submission(name: str, opened: Open) -> None
         assert event["Index"] == job["JobModifyIndex"]
         kind = "job.stopped" if job["Stop"] else "job.submitted" if last[2] == 0 else "job.version"
         assert event["Kind"] == kind
-        if pd.notna(event["Time"]):
-            assert event["Time"] == moment(job["SubmitTime"])
-        else:
-            assert kind == "job.stopped"
+        is_old_stop = kind == "job.stopped" and name.startswith(("v0.", "v1.4"))  # it keeps the SubmitTime
+        assert is_old_stop or event["Time"] == moment(job["SubmitTime"])
 
 
 @pytest.mark.parametrize("name", REAL)
@@ -232,9 +231,9 @@ def test_deleted_objects_match_the_api(before: str, after: str) -> None:
         old, new = ({key_of(table, item): item for item in listed(name, endpoint)} for name in (before, after))
         found = {e["Key"]: e for e in events(frame, kinds=kind.replace(".created", ".deleted"), tables=table)}
         gone = {key for key, item in old.items() if new.get(key, {}).get("CreateIndex") != item["CreateIndex"]}
-        assert found.keys() - {()} == gone
+        assert found.keys() & (old.keys() | new.keys()) == gone  # others are only known from their evaluations
         for key in gone:
-            assert created(before) <= found[key]["TimeEarliest"] < found[key]["TimeLatest"] <= created(after)
+            assert created(before) <= found[key]["TimeEarliest"] <= found[key]["TimeLatest"] <= created(after)
 
 
 def test_no_false_deletions_are_reported() -> None:
@@ -354,9 +353,9 @@ def test_the_events_of_thursday_from_its_archive_alone() -> None:
         "deployment.deleted": 149,
         "acl_token.deleted": 151,
     }
-    assert {event["Key"] for event in gone.values()} == {()}
+    assert {event["Key"] for event in gone.values()} == {(), ("default", "metrics-agent")}
     assert gone["acl_token.deleted"]["Message"] == ("A record of acl_tokens was deleted at index 151")
-    assert not events(frame, kinds="job", jobs="metrics-agent")
+    assert [event["Action"] for event in events(frame, kinds="job", jobs="metrics-agent")] == ["purged"]
 
 
 def test_the_events_of_friday() -> None:
@@ -617,9 +616,8 @@ def test_a_time_from_an_earlier_write_is_ignored() -> None:
     assert pd.isna(event["Time"])
     assert stale is not None
     assert event["TimeEarliest"] - stale > pd.Timedelta(seconds=30)
-    # Up to 1.4, a stopped job keeps its submission time.
+    # Up to 1.4, a stopped job keeps its submission time. The evaluation has the time of the stop.
     stopped = only(of("v1.4.14/monday", "v1.4.14/tuesday"), "job.stopped", "batch", "train", 1)
-    assert pd.isna(stopped["Time"])
     assert stopped["TimeEarliest"] >= created("v1.4.14/monday")
 
 
