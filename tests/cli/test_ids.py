@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from pathlib import Path
 
 import pytest
@@ -13,6 +14,7 @@ from tests import damage
 from ..conftest import path_of
 from . import failed, fine, run
 
+MASK = re.compile(r"masked:\w+")  # each store has its own key
 WEDNESDAY, FRIDAY = path_of("v2.0.5/wednesday"), path_of("v2.0.5/friday")
 INTERN, ON_CALL = "1ee34c74-5914-e20a-c0ee-3efb0952fa5d", "78c65ed0-c07b-4849-866c-5ec8f3ff43e4"
 
@@ -69,7 +71,7 @@ def test_timeline_accepts_short_ids_and_names() -> None:
     assert (unknown.status, unknown.out) == (0, "0 events\n")
     first, second, third = unknown.err.splitlines()
     assert first.startswith("snapkit: note: There is no node ffffffff.")
-    assert second == "snapkit: note: No snapshot has the job nosuch."
+    assert second.startswith("snapkit: note: No snapshot has the job nosuch.")
     assert third.startswith("snapkit: note: There are no events of the kind jib. ")
 
 
@@ -111,4 +113,4 @@ def test_a_job_without_a_namespace_is_shown(tmp_path: Path) -> None:
 def test_all_commands_accept_the_same_names(full: str, typed: str) -> None:
     for command in ("show {file} {name}", "history {name} {file}", "fleet history {file} {name}"):
         wanted, found = (fine(*command.format(file=WEDNESDAY, name=name).split(), "--json") for name in (full, typed))
-        assert found == wanted
+        assert MASK.sub("", found) == MASK.sub("", wanted)

@@ -194,7 +194,7 @@ def find_actions(
 ) -> list[Action]:
     """Return the user actions in order, with their changes in `detail`. See `ledger()` for the filters."""
     require_one_cluster(snapshots, log)
-    describer = _Describer(snapshots or all_snapshots(snapshots, log), reveal)
+    describer = Describer(snapshots or all_snapshots(snapshots, log), reveal)
     undescribed = ledger(snapshots, log, between=between, routine=routine, selection=selection)
     return [describer.describe(action) for action in undescribed]
 
@@ -215,7 +215,7 @@ def mask_of(snapshots: Sequence[Snapshot], reveal: bool) -> Mask:
     return masker()
 
 
-class _Describer:
+class Describer:
     """Adds the changes to the details of actions: capabilities for ACL objects, and otherwise the changed fields."""
 
     def __init__(self, snapshots: Sequence[Snapshot], reveal: bool) -> None:

@@ -25,6 +25,7 @@ from snapkit.errors import RecordError
 from snapkit.report.text import counted
 from snapkit.schema.codec import go_duration, go_time, moment_field, number_field, pick, text_field
 from snapkit.schema.credentials import Mask, mask_credentials
+from snapkit.schema.task_events import with_masked_events
 from snapkit.schema.types import BY_TABLE, TYPES, RecordType, fields
 from snapkit.snapshot import Snapshot
 
@@ -438,7 +439,8 @@ def _records(snapshot: Snapshot, table: str, *names: str) -> Iterator[tuple[tupl
     types = {name: field.type for name, field in fields(kind.struct).items() if name in subset}
     scalars = {name.encode(): type_.kind for name, type_ in types.items() if not type_.nested}
     expected = {name: None if type_ == "time" else _UNPACKED.get(type_, int) for name, type_ in scalars.items()}
-    for key, packed in snapshot.records(table).items():
+    records = snapshot.records(table)
+    for key, packed in zip(records, with_masked_events(table, records.values(), snapshot.mask), strict=True):
         record = pick(packed, subset)
         for name, value in record.items():
             if value is None or name not in expected or type(value) is expected[name]:

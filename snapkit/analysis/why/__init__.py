@@ -13,7 +13,7 @@ from contextlib import ExitStack
 from difflib import get_close_matches
 from typing import TYPE_CHECKING
 
-from snapkit.analysis.actions import ActionTimes, _Describer, describe_actions, frame_of, names_of_tokens, time_text
+from snapkit.analysis.actions import ActionTimes, Describer, describe_actions, frame_of, names_of_tokens, time_text
 from snapkit.analysis.health.evidence import JobKey
 from snapkit.analysis.health.workload import ranked
 from snapkit.analysis.records.one_cluster import require_one_cluster
@@ -92,7 +92,7 @@ def _explanation(inquiry: Inquiry, suspects: Sequence[Suspect], log: Log | None,
     shown = list(suspects[:MAX_CHANGES])
     if triggers and triggers[0] not in shown:
         shown[-1] = triggers[0]
-    actions = list(map(_Describer(snapshots, reveal).describe, (each.action for each in shown)))
+    actions = list(map(Describer(snapshots, reveal).describe, (each.action for each in shown)))
     tokens, times = names_of_tokens(snapshots, log), ActionTimes(snapshots)
     mask = None if reveal else snapshots[-1].mask
     indexes = [day.index for day in course.days]
