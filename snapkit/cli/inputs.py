@@ -122,8 +122,11 @@ def opened_pair(file: str, earlier: str | None, identity: str | None) -> Iterato
 @contextmanager
 def opened_all(patterns: list[str], identity: str | None = None) -> Iterator[list[Snapshot]]:
     """Open all files that the patterns match, as snapshots of one cluster."""
+    from snapkit.snapshot.series import SeriesOpener
+
+    series = SeriesOpener()
     with ExitStack() as stack:
-        yield [stack.enter_context(opened(file, identity)) for file in matching(patterns)]
+        yield [series.add(stack.enter_context(opened(file, identity))) for file in matching(patterns)]
 
 
 def opened_log(source: str | None, snapshots: Sequence[Snapshot] = ()) -> AbstractContextManager[Log | None]:

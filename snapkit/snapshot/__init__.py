@@ -1,6 +1,7 @@
 """Opens snapshots: tables, single objects, root keys, search and export."""
 
 from snapkit.snapshot.opening import enter_snapshot, open_snapshot
+from snapkit.snapshot.series import enter_series
 from snapkit.snapshot.snapshot import SAMPLES, Meta, Snapshot, refuse_flat_table
 
-__all__ = ["SAMPLES", "Meta", "Snapshot", "enter_snapshot", "open_snapshot", "refuse_flat_table"]
+__all__ = ["SAMPLES", "Meta", "Snapshot", "enter_series", "enter_snapshot", "open_snapshot", "refuse_flat_table"]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import os
 from array import array
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from functools import cached_property
@@ -36,6 +36,7 @@ from snapkit.schema.types import (
     table_type,
     type_name,
 )
+from snapkit.snapshot.compressed import CompressedState, RecentTables
 from snapkit.snapshot.ids import has_names, key_named, match_prefix, split_key
 from snapkit.snapshot.keyring import VariableReader, unlock
 from snapkit.snapshot.keyring_report import report as keyring_report
@@ -121,9 +122,10 @@ class Snapshot:
         self.salvage = salvage
         self._index = index
         self._sizes = dict(sorted(sizes.items(), key=lambda item: -item[1]))  # by type byte, the largest first
-        self._store = store
+        self._whole: Spool | None = store  # None while the state is only in `_compressed`
+        self._compressed: CompressedState | None = None
+        self._recent: RecentTables | None = None  # of its series, if it was compressed
         self._mask = mask
-        self._searcher = Searcher(index, store)
         # Caches. In this class, the number of a record is its position in state.bin.
         self._frames: dict[str, pd.DataFrame] = {}  # by table
         self._values_by_key: dict[str, dict[tuple[Any, ...], memoryview]] = {}  # by table, for records()
@@ -140,7 +142,36 @@ class Snapshot:
         """Free the memory and the temporary file. DataFrames from this snapshot stay valid."""
         self._frames.clear()
         self._values_by_key.clear()
-        self._store.close()
+        for store in (self._whole, self._compressed):
+            if store is not None:
+                store.close()
+
+    def _compress(self, recent: RecentTables) -> None:
+        """Keep the state compressed from now on. `SeriesOpener` calls this before anything else uses the snapshot."""
+        store = self._store
+        self._compressed = CompressedState(store, self._index)
+        self._recent = recent
+        self._whole = None
+        self._values_by_key.clear()
+        store.close()
+
+    @property
+    def _store(self) -> Spool:
+        """The whole state. Few operations need it, such as a search. They undo the compression."""
+        if self._whole is None:
+            assert self._compressed is not None
+            self._whole = self._compressed.expanded()
+        return self._whole
+
+    @cached_property
+    def _searcher(self) -> Searcher:
+        return Searcher(self._index, self._store)
+
+    def _value_reader(self) -> Callable[[slice], memoryview]:
+        """Return a function that reads the value of a record, given its position in state.bin."""
+        if self._whole is None and self._compressed is not None:
+            return self._compressed.value
+        return memoryview(self._store.bytes).__getitem__
 
     # -- metadata
 
@@ -549,16 +580,18 @@ class Snapshot:
     def _keys_of(self, kind: RecordType) -> dict[tuple[str, ...], int]:
         """Return the keys of a type as strings, with their record numbers. If a key occurs twice, the last wins."""
         if kind.byte not in self._numbers_by_key:
-            records = zip(self._record_keys(kind), self._index.of_type(kind.byte), strict=True)
+            records = zip(
+                self._record_keys(kind, self._packed_records(kind)), self._index.of_type(kind.byte), strict=True
+            )
             self._numbers_by_key[kind.byte] = {tuple(str(part) for part in key): number for key, number in records}
         return self._numbers_by_key[kind.byte]
 
-    def _record_keys(self, kind: RecordType) -> list[tuple[Any, ...]]:
-        """Return the key of each record of a type, in the order of state.bin."""
+    def _record_keys(self, kind: RecordType, values: Iterable[memoryview]) -> list[tuple[Any, ...]]:
+        """Return the key of each record of a type, given their values."""
         if not kind.key:
             return [() for _ in self._index.of_type(kind.byte)]
         try:
-            return read_keys(kind, self._packed_records(kind))
+            return read_keys(kind, values)
         except RecordError as error:
             raise error.at(f"{kind.name} records") from error
 
@@ -572,20 +605,22 @@ class Snapshot:
             NotInSnapshotError: There is no such table.
             RecordError: A record has no fields.
         """
+        kind = self._kind(table)
+        if self._recent is not None:
+            self._recent.use(self._values_by_key, table, self._sizes.get(kind.byte, 0))
         if table in self._values_by_key:
             return self._values_by_key[table]
-        kind = self._kind(table)
-        values = self._packed_records(kind)
+        values = list(self._packed_records(kind))
         if not kind.struct:
             return {(f"sha256:{hashlib.sha256(value).hexdigest()}",): value for value in values}
-        by_key = dict(zip(self._record_keys(kind), values, strict=True))
+        by_key = dict(zip(self._record_keys(kind, values), values, strict=True))
         if len(by_key) <= MAX_CACHED_RECORDS:
             self._values_by_key[table] = by_key
         return by_key
 
     def _packed_records(self, kind: RecordType) -> Iterator[memoryview]:
         """Return the packed values of the records of a type, in the order of state.bin."""
-        return map(memoryview(self._store.bytes).__getitem__, self._index.values_of_type(kind.byte))
+        return map(self._value_reader(), self._index.values_of_type(kind.byte))
 
     def _record_numbers(self, table: str) -> Sequence[int]:
         if table not in self._numbers:
@@ -593,7 +628,7 @@ class Snapshot:
         return self._numbers[table]
 
     def _unpacked(self, number: int, subset: Mapping[str, Sequence[str] | None] | None = None) -> Any:
-        packed = memoryview(self._store.bytes)[self._index.value(number)]
+        packed = self._value_reader()(self._index.value(number))
         try:
             if subset is None:
                 return unpack(packed)

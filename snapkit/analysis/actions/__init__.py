@@ -27,7 +27,7 @@ from snapkit.report.frames import TIME, typed_frame
 from snapkit.report.text import counted, format_time, key_text, told_apart
 from snapkit.schema.codec import NIL, Mask, as_list, is_map, pick, text_field, unpack
 from snapkit.schema.credentials import mask_credentials
-from snapkit.snapshot import Snapshot, enter_snapshot
+from snapkit.snapshot import Snapshot, enter_series
 from snapkit.snapshot.keyring import VariableReader
 from snapkit.snapshot.secrets import masker
 
@@ -67,7 +67,7 @@ def actions(*snapshots: Source | Snapshot, log: Log | None = None, reveal: bool 
         SnapshotError: A snapshot can't be read, or they are from different clusters.
     """
     with ExitStack() as stack:
-        opened = [enter_snapshot(stack, each) for each in snapshots]
+        opened = enter_series(stack, snapshots)
         return frame_of(find_actions(opened, log, reveal=reveal), names_of_tokens(opened, log), ActionTimes(opened))
 
 

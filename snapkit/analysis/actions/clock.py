@@ -108,10 +108,11 @@ class Clock:
     @classmethod
     def of(cls, *snapshots: Snapshot) -> Clock:
         """Create a clock from all index and time pairs in snapshots of one cluster."""
+        pairs: dict[Pair, Pair] = {}  # Most pairs are in many snapshots, which then share one tuple.
         for snapshot in snapshots:
-            if snapshot not in _PAIRS:
-                _PAIRS[snapshot] = (*_bounds(snapshot), *read_pairs(snapshot, INDEX_TIME_PAIRS))
-        return cls([pair for snapshot in snapshots for pair in _PAIRS[snapshot]])
+            found = _PAIRS.get(snapshot) or (*_bounds(snapshot), *read_pairs(snapshot, INDEX_TIME_PAIRS))
+            _PAIRS[snapshot] = [pairs.setdefault(pair, pair) for pair in found]
+        return cls(list(pairs))
 
     @property
     def contradictions(self) -> pd.DataFrame:

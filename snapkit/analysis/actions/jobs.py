@@ -98,7 +98,7 @@ class JobActions:
     # -- versions: registered, stopped, rolled back, or the start of a run
 
     def _new_versions(self) -> Iterator[Action]:
-        """Yield the action that created each new job version. Later versions of a run are system writes."""
+        """Yield the action that created each new job version. Of a run, only its start counts."""
         names = dict.fromkeys(("SubmitTime", "Stop", "ParentID", "CreateIndex"))
         for (namespace, name, _), old, record in self._changed_versions:
             job, index = (namespace, name), index_of(record, "JobModifyIndex")
@@ -108,7 +108,10 @@ class JobActions:
             time, parent = time_of(fields, "SubmitTime"), text_field(fields.get(b"ParentID"))
             run = str(name).removeprefix(parent)  # `/periodic-1766536800` of `backup/periodic-1766536800`
             if parent and RUN.match(run):
-                if index == number(fields, "CreateIndex"):
+                # The name of a run has whole seconds. Another launch in the same second becomes its next version.
+                is_same_second = 0 <= (time or -1) - _launch_time(run) < 10**9
+                is_launched_again = is_same_second and not fields.get(b"Stop") and not kept_submit_time(record, before)
+                if index == number(fields, "CreateIndex") or is_launched_again:
                     yield self._start_of_run((namespace, parent), run, record, index, time)
             elif rollback := self._rollback(job, index, record, before):
                 yield rollback

@@ -30,7 +30,7 @@ from snapkit.report.frames import own_frame
 from snapkit.report.html import escaped, plain, table
 from snapkit.schema.codec import Mask
 from snapkit.schema.types import BY_TABLE, table_name
-from snapkit.snapshot import Snapshot, enter_snapshot, refuse_flat_table
+from snapkit.snapshot import Snapshot, enter_series, refuse_flat_table
 from snapkit.snapshot.ids import job_of_run, key_named, split_key
 from snapkit.snapshot.keyring import VariableReader
 
@@ -56,7 +56,7 @@ def history(name: str, *snapshots: Source | Snapshot, log: Log | None = None, re
         SnapshotError: A snapshot can't be read, or they are from different clusters.
     """
     with ExitStack() as stack:
-        opened = [enter_snapshot(stack, each) for each in snapshots]
+        opened = enter_series(stack, snapshots)
         if not opened and log is None:
             raise SnapshotError("history() needs a snapshot or a log.")
         actions = _actions_on(name, opened, log)

@@ -35,7 +35,7 @@ from snapkit.report.dataframe import STR
 from snapkit.report.frames import KEY_TEXT, own_frame
 from snapkit.report.spreadsheets import sanitize_table
 from snapkit.report.text import printable_json, told_apart
-from snapkit.snapshot import Snapshot, enter_snapshot
+from snapkit.snapshot import Snapshot, enter_series
 from snapkit.snapshot.ids import job_of_run
 
 if TYPE_CHECKING:
@@ -86,7 +86,7 @@ def timeline(
     if not sources:
         raise SnapshotError("timeline() needs at least one snapshot.")
     with ExitStack() as stack:
-        snapshots = [enter_snapshot(stack, source, progress=progress) for source in sources]
+        snapshots = enter_series(stack, sources, progress=progress)
         return dated_events(snapshots, log=log, clock=clock, progress=progress)
 
 

@@ -14,8 +14,9 @@ from collections.abc import Hashable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
 from functools import cache
+from itertools import groupby
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
 from snapkit.analysis.actions import Action, name_of
 from snapkit.analysis.records.changed_fields import content_of, split_path
@@ -42,7 +43,7 @@ from snapkit.remedies import REMEDIES
 from snapkit.report.findings import Severity
 from snapkit.report.text import key_text, listed
 from snapkit.schema.codec import pack
-from snapkit.snapshot import Snapshot, enter_snapshot
+from snapkit.snapshot import Snapshot, enter_series
 from snapkit.snapshot.conditions import Condition
 
 if TYPE_CHECKING:
@@ -74,7 +75,7 @@ def triage(
         SnapshotError: A snapshot can't be read, or the snapshots belong to different clusters.
     """
     with ExitStack() as stack:
-        opened = [enter_snapshot(stack, each) for each in snapshots]
+        opened = enter_series(stack, snapshots)
         opened.sort(key=lambda snapshot: snapshot.meta.index or 0)
         if not opened:
             raise SnapshotError("triage() needs at least one snapshot.")
@@ -101,8 +102,9 @@ def _findings(cluster: ClusterActions, rules: Sequence[Rule]) -> Iterator[Triage
         urgency = score.urgency(suspects)
         groups[urgency, _grouping_key(score, urgency, cluster)].append(score)
     texts, trails = ActionTexts(finder, matches), Trails(cluster)
+    holders = _holders([group[0].described[0].action for group in groups.values()], cluster.snapshots)
     for (urgency, _), group in sorted(groups.items(), key=lambda item: item[0][0], reverse=True):
-        finding = _finding(finder, texts, group[0].severity(urgency), group)
+        finding = _finding(finder, texts, group[0].severity(urgency), group, holders)
         followed = [token for token in group[0].tokens if token in suspects]
         suspects.difference_update(followed)  # Each trail is shown once, under the token's first finding.
         trail = [line for token in followed for line in texts.trail(token, trails.of(token), finding.actions)]
@@ -169,7 +171,13 @@ def _partially_evaluated(conditions: _Conditions, known: Mapping[str, object]) -
     return [(rule, condition) for rule, condition in residuals if condition is not None]
 
 
-def _finding(finder: FactFinder, texts: ActionTexts, severity: Severity, group: Sequence[ObjectScore]) -> TriageFinding:
+def _finding(
+    finder: FactFinder,
+    texts: ActionTexts,
+    severity: Severity,
+    group: Sequence[ObjectScore],
+    holders: Mapping[Action, _Holder],
+) -> TriageFinding:
     """Return the finding for objects with the same change. It describes the first, and names the others."""
     cluster = finder.cluster
     matches = group[0].described  # the matches of its highest-scoring actions; the first match gives the title
@@ -194,7 +202,7 @@ def _finding(finder: FactFinder, texts: ActionTexts, severity: Severity, group: 
     subject = name_of(action, cluster.tokens) + (f" and {len(others):,} more" if others else "")
     all_matches = [match for score in group for match in score.matches]
     decisive = [match for match in all_matches if match.is_hard_evidence] or all_matches
-    command, code = _next_step(rule, action, cluster.snapshots, cluster.log)
+    command, code = _next_step(rule, action, holders.get(action), cluster.snapshots, cluster.log)
     return TriageFinding(
         check=f"triage.{rule.id}",
         severity=severity,
@@ -226,25 +234,44 @@ def _checks(matches: Sequence[Match]) -> tuple[str, ...]:
 # -- the suggested command
 
 
-def _next_step(rule: Rule, action: Action, snapshots: Sequence[Snapshot], log: Log | None) -> tuple[str, str]:
+class _Holder(NamedTuple):
+    """The last snapshot with the version that an action wrote, or else the last one with its object."""
+
+    source: str
+    has_version: bool
+
+
+def _holders(actions: Sequence[Action], snapshots: Sequence[Snapshot]) -> dict[Action, _Holder]:
+    """Return the holder of each action whose object is in a snapshot. Each table of a snapshot is read once."""
+    holders: dict[Action, _Holder] = {}
+    pending = sorted((action for action in actions if action.key), key=lambda action: action.table)
+    for snapshot in reversed(snapshots):
+        for table, in_table in groupby(pending, key=lambda action: action.table):
+            records = snapshot.records(table)
+            for action in (each for each in in_table if each.key in records):
+                has_version = content_of(bytes(records[action.key])) == content_of(action.after or action.before)
+                if has_version or action not in holders:
+                    holders[action] = _Holder(snapshot.meta.source, has_version)
+        pending = [action for action in pending if action not in holders or not holders[action].has_version]
+    return holders
+
+
+def _next_step(
+    rule: Rule, action: Action, holder: _Holder | None, snapshots: Sequence[Snapshot], log: Log | None
+) -> tuple[str, str]:
     """Return the shell-quoted command of a rule, and its Python equivalent.
 
     The command is empty if a name would be parsed as an option. If only the Raft log has the version that the action
     wrote, the command shows the object's history.
     """
-    with_object = [each for each in snapshots if action.key and action.key in each.records(action.table)]
-    content = content_of(action.after or action.before)
-    records = [bytes(each.records(action.table)[action.key]) for each in with_object]
-    same = {record for record in set(records) if content_of(record) == content}
-    with_version = [each for each, record in zip(with_object, records, strict=True) if record in same]
     command = rule.next
-    if log is not None and action.key and not with_version:
-        command = REMEDIES["history_with_log" if with_object else "history_in_log"]["command"]
+    if log is not None and action.key and not (holder and holder.has_version):
+        command = REMEDIES["history_with_log" if holder else "history_in_log"]["command"]
     sources = [snapshot.meta.source for snapshot in snapshots]
     values = {
         "first": sources[0],
         "last": sources[-1],
-        "file": (with_version or with_object or snapshots)[-1].meta.source,
+        "file": holder.source if holder else sources[-1],
         "table": action.table,
         "key": key_text(action.key),
         "name": "".join(map(str, action.key[-1:])),

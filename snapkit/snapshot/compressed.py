@@ -1,0 +1,87 @@
+"""Keeps the states of a long series of snapshots compressed, and decompresses the records that are read.
+
+A state compresses to about a tenth, and decompressing it is many times faster than reading its file again. So a series
+needs no second read of its sources, which may be streams, or may have changed.
+"""
+
+from __future__ import annotations
+
+import io
+import tempfile
+import threading
+from bisect import bisect_left, bisect_right
+from collections import OrderedDict
+from collections.abc import Hashable
+from typing import IO, Any
+
+import cramjam
+
+from snapkit.archive.records import RecordOffsets
+from snapkit.archive.spool import Spool
+from snapkit.errors import SnapshotError
+
+BLOCK = 1 << 19  # bytes of records that are compressed together
+CACHED_BYTES = 100 << 20  # of the decompressed tables that a series keeps
+
+
+class CompressedState:
+    """A state.bin as compressed blocks of whole records. They are in a temporary file, if the state may be in one."""
+
+    def __init__(self, store: Spool, index: RecordOffsets) -> None:
+        self._spills = store.spills
+        self._file: IO[bytes] = tempfile.TemporaryFile(prefix="snapkit-") if store.spills else io.BytesIO()  # noqa: SIM115
+        self._starts = [0]  # the offset of each block in the state, and the end of the last one
+        self._stored = [0]  # the same in the file
+        self._current: tuple[int, int, bytes] = 0, 0, b""  # the start, end and content of the last block that was read
+        self._lock = threading.Lock()
+        state = memoryview(store.bytes)
+        while (start := self._starts[-1]) < index.end:
+            end = index.offset(bisect_left(index.starts, start + BLOCK))
+            self._file.write(cramjam.zstd.compress(state[start:end], level=1))
+            self._starts.append(end)
+            self._stored.append(self._file.tell())
+
+    def value(self, span: slice) -> memoryview:
+        """Return the value of a record. It is a copy, so that keeping it does not keep its block."""
+        start, end, content = self._current
+        if not start <= span.start < end:
+            number = bisect_right(self._starts, span.start) - 1
+            start, end, content = self._current = self._starts[number], self._starts[number + 1], self._block(number)
+        return memoryview(content[span.start - start : span.stop - start])
+
+    def expanded(self) -> Spool:
+        """Return the whole state."""
+        return Spool(spills=self._spills).fill(map(self._block, range(len(self._starts) - 1)))
+
+    def _block(self, number: int) -> bytes:
+        with self._lock:
+            if self._file.closed:
+                raise SnapshotError("The snapshot is closed.", advice="Open it again.")
+            self._file.seek(self._stored[number])
+            compressed = self._file.read(self._stored[number + 1] - self._stored[number])
+        return bytes(cramjam.zstd.decompress(compressed))
+
+    def close(self) -> None:
+        """Free the memory and the file."""
+        self._current = 0, 0, b""
+        self._file.close()
+
+
+class RecentTables:
+    """Limits the decompressed tables of a series to those that were used last."""
+
+    def __init__(self) -> None:
+        self._tables: OrderedDict[Hashable, tuple[dict[str, Any], str, int]] = OrderedDict()
+        self._bytes = 0
+
+    def use(self, cache: dict[str, Any], table: str, size: int) -> None:
+        """Record the use of a table in a snapshot's cache. This removes other tables from their caches."""
+        key = id(cache), table
+        if key not in self._tables:
+            self._tables[key] = cache, table, size
+            self._bytes += size
+        self._tables.move_to_end(key)
+        while self._bytes > CACHED_BYTES and len(self._tables) > 1:
+            _, (other_cache, other_table, other_size) = self._tables.popitem(last=False)
+            other_cache.pop(other_table, None)
+            self._bytes -= other_size

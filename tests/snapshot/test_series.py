@@ -1,0 +1,85 @@
+"""A long series of snapshots keeps one whole state, reads each file once, and gives the same results."""
+
+import io
+import tempfile
+from collections import Counter
+from contextlib import ExitStack
+
+import pandas as pd
+import pytest
+
+import snapkit
+from snapkit import archive
+from snapkit.archive.spool import Spool
+from snapkit.errors import SnapshotError
+from snapkit.snapshot import compressed, enter_series, series
+from tests.cli import run
+from tests.conftest import path_of
+
+WEEK = [path_of(f"v2.0.5/{day}") for day in ("monday", "tuesday", "wednesday", "thursday", "friday")]
+
+
+def make_large(monkeypatch):
+    """Scale the limits down, so that the samples are a large series."""
+    monkeypatch.setattr(series, "MAX_WHOLE_BYTES", 0)
+    monkeypatch.setattr(compressed, "BLOCK", 5_000)
+    monkeypatch.setattr(compressed, "CACHED_BYTES", 170_000)
+
+
+@pytest.mark.parametrize("command", [["triage", "--all"], ["timeline"], ["timeline", "--json"]], ids=" ".join)
+def test_a_command_keeps_two_states_and_reads_each_file_once(command, monkeypatch):
+    expected = run(*command, *WEEK)
+    make_large(monkeypatch)
+    whole, most, reads, blocks = set(), [0], Counter(), Counter()
+
+    def spy(owner, name, record):
+        original = getattr(owner, name)
+
+        def call(first, *args, **kwargs):
+            record(first, *args)
+            return original(first, *args, **kwargs)
+
+        monkeypatch.setattr(owner, name, call)
+
+    spy(Spool, "write", lambda spool, _: (whole.add(spool), most.append(len(whole))))
+    spy(Spool, "close", whole.discard)
+    spy(archive, "read", lambda source, *_: reads.update([str(source)]))
+    spy(compressed.CompressedState, "_block", lambda state, number: blocks.update([(state, number)]))
+    found = run(*command, *WEEK)
+    assert (found.status, found.out) == (expected.status, expected.out)
+    assert max(most) == 2
+    assert not whole
+    assert reads == dict.fromkeys(map(str, WEEK), 1)
+    assert blocks.total() < 12 * len(blocks), "a table is decompressed for each question, not for each finding"
+
+
+def test_a_compressed_snapshot_has_the_same_content(monkeypatch):
+    make_large(monkeypatch)
+    with ExitStack() as stack, snapkit.open(WEEK[0]) as whole:
+        first, *_ = enter_series(stack, WEEK)
+        for table in whole.table_sizes:
+            assert first.records(table) == whole.records(table)
+        assert first.get("jobs", "shop", "web") == whole.get("jobs", "shop", "web")
+        pd.testing.assert_frame_equal(first.allocs, whole.allocs)
+        assert first.hits("shop") == whole.hits("shop")
+        assert b"".join(first.chunks()) == b"".join(whole.chunks())
+    with pytest.raises(SnapshotError, match="closed"):
+        first.records("jobs")
+
+
+def test_only_the_recent_tables_stay_in_memory(monkeypatch):
+    make_large(monkeypatch)
+    with ExitStack() as stack:
+        *earlier, _ = enter_series(stack, WEEK)
+        for snapshot in earlier:
+            snapshot.records("allocs")
+        assert [bool(snapshot._values_by_key) for snapshot in earlier] == [False, False, False, True]
+
+
+def test_a_state_that_must_stay_in_memory_is_compressed_there(monkeypatch):
+    make_large(monkeypatch)
+    monkeypatch.delattr(tempfile, "TemporaryFile")
+    with ExitStack() as stack:
+        first, _ = enter_series(stack, [io.BytesIO(path.read_bytes()) for path in WEEK[:2]], spill=False)
+        assert first._whole is None
+        assert first.records("jobs")
