@@ -78,6 +78,13 @@ def restore(
         list[str] | None,
         option("Also restart this job, of any type, if it might not be running; may be repeated.", "JOB"),
     ] = None,
+    raise_index: Annotated[
+        bool,
+        option(
+            "Test that each client obeys the scheduler. If clients ignore new servers, restore once more with a higher "
+            "Raft index, instead of restarting them. Nomad does not support this."
+        ),
+    ] = False,
     accept: Annotated[list[str] | None, option("Ignore the errors of this check; may be repeated.", "CHECK")] = None,
     keystore: Keystore = None,
     server: Annotated[
@@ -118,6 +125,7 @@ def restore(
         "timeout": timeout,
         "tell": _print_step,
         "servers": server or (),
+        "raise_index": raise_index,
         "restart_lost": restart_job or restart_lost,  # names of jobs: restart all lost ones, and these in any case
     }
     # The commands that snapkit prints read the same snapshot, so they need the same keys.

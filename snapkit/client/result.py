@@ -38,7 +38,7 @@ class ClusterReader(Protocol):
 
     def autopilot_health(self) -> dict[str, Any]: ...
 
-    def get(self, path: str) -> Any: ...
+    def get(self, path: str, **query: str | int | bool | None) -> Any: ...
 
     def snapshot(self, *, stale: bool = ...) -> Snapshot: ...
 
@@ -57,6 +57,30 @@ def raft_index(client: ClusterReader) -> int:
         return max(int(server["LastIndex"]) for server in servers)
     except (ClusterError, KeyError, TypeError, ValueError):
         return 0
+
+
+def table_indexes(client: ClusterReader) -> dict[str, int]:
+    """Return the index of the last write to the main tables, by endpoint. Only a restore can decrease one."""
+    indexes = {}
+    for endpoint in ("jobs", "allocations", "evaluations", "nodes", "vars", "namespaces", "acl/tokens", "acl/policies"):
+        try:
+            indexes[endpoint] = client.get(f"/v1/{endpoint}", per_page=1).index or 0
+        except ServerError as error:
+            if "ACL support disabled" not in error.body:
+                indexes[endpoint] = 0  # such as a token that another restore has removed
+    return indexes
+
+
+def is_unwritten_since(client: ClusterReader, index: int) -> bool:
+    """Whether the contacted server proves that its region's Raft log ends at this index."""
+    try:
+        agent = client.get("/v1/agent/self").value  # an agent never forwards this to another region
+        raft = agent["stats"]["raft"]
+        is_in_region = client.region in (None, "", agent["config"]["Region"])
+        is_current = raft["state"] == "Leader" or raft["last_contact"].endswith(("ms", "µs"))
+        return is_in_region and is_current and int(raft["last_log_index"]) == index
+    except (ClusterError, KeyError, TypeError, ValueError):
+        return False  # such as a client agent
 
 
 def wait_for_snapshot(client: ClusterReader, index: int, seconds: float) -> int | None:
@@ -110,6 +134,12 @@ def last_writes(snapshot: Snapshot, table: str, column: str = "ModifyIndex") -> 
     return {key: index for key, index in written.items() if index}
 
 
+def origin_of(live: Snapshot, states: Mapping[StateOrigin, Snapshot], index: int) -> StateOrigin:
+    """Return the state that a live one descends from. Writes after the Raft index `index` are ignored."""
+    index = max([index, *(state.meta.index or 0 for state in states.values())])
+    return next((name for name, state in states.items() if grew_from(live, state, index)), "other")
+
+
 def detect_state(
     clients: Sequence[ClusterReader],
     states: Mapping[StateOrigin, Snapshot],
@@ -124,7 +154,6 @@ def detect_state(
     Writes after the Raft index `index` followed the upload, and are ignored. `clients` have the tokens that the cluster
     may accept. This polls until the state is one of `until`, or `seconds` have passed. A large state extends the wait.
     """
-    index = max([index, *(state.meta.index or 0 for state in states.values())])
     size = max(state.meta.size for state in states.values())
     if seconds:
         seconds += size / BYTES_PER_SECOND
@@ -143,7 +172,7 @@ def _detect_once(
     for client in clients:
         try:
             with client.snapshot(stale=stale) as live:
-                return next((name for name, state in states.items() if grew_from(live, state, index)), "other"), ""
+                return origin_of(live, states, index), ""
         except SnapshotError as error:
             message = error.message
     return "unreadable", message

@@ -7,6 +7,8 @@ from typing import NamedTuple, TypeAlias
 
 Run: TypeAlias = tuple[int, int]  # the first and the last index of consecutive entries
 MAX_LISTED = 5  # gaps listed in a message
+#: A raised index is at least the time in milliseconds. No cluster gets there by writing: see restore/raised_index.py.
+RAISED_INDEX = 10**12
 
 
 def add_to_runs(runs: list[Run], index: int) -> None:

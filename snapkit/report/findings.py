@@ -39,6 +39,7 @@ EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 JOB_LOST = "check.job-lost"  # after a restore: the state is correct, but a job is not running
 JOB_FAILED = "check.job-failed"  # the same, and Nomad has detected it
 JOB_IDLE = "check.job-idle"  # the same, but it needs no restart
+CLIENT_IGNORES = "check.client-ignores"  # the state is correct, but a client does not act on it
 UNREADABLE = "check.unreadable"  # after a restore: the state is unknown
 
 
@@ -152,7 +153,8 @@ class Report:
     @property
     def state_ok(self) -> bool:
         """Whether no error is about the state. After a restore, jobs can be down even if the state is correct."""
-        return all(f.severity != "error" or f.check in (JOB_LOST, JOB_FAILED) for f in self.finding_list)
+        errors = {finding.check for finding in self.finding_list if finding.severity == "error"}
+        return errors <= {JOB_LOST, JOB_FAILED, CLIENT_IGNORES}
 
     @property
     def worst(self) -> Severity | None:
@@ -205,6 +207,8 @@ class Report:
             return "The cluster is not in the expected state."
         if self.ok:
             return f"The state is correct{warnings}."
+        if ignoring := sum(finding.check == CLIENT_IGNORES for finding in self.finding_list):
+            return f"The state is correct, but the scheduler is ignored by {counted(ignoring, 'client')}."
         idle = sum(finding.check in (JOB_LOST, JOB_FAILED, JOB_IDLE) for finding in self.finding_list)
         if idle == 1:
             return "The state is correct, but 1 job is not running."

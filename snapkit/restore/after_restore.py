@@ -9,9 +9,7 @@ from __future__ import annotations
 import shlex
 import time
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import cache, partial
@@ -26,22 +24,18 @@ from snapkit.client.cluster_errors import ClusterError, NoLeaderError, Permissio
 from snapkit.client.result import last_writes
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.progress import phase
+from snapkit.remedies import remedy
 from snapkit.report.findings import JOB_FAILED, JOB_IDLE, JOB_LOST, SEVERITIES, Finding, Report
 from snapkit.report.text import counted, format_time
+from snapkit.restore.client_probe import is_connected, wait_for_connections
+from snapkit.restore.ghosts import restart_command
 from snapkit.restore.impact import MANAGED
+from snapkit.restore.job_goals import LONG_RUNNING_TYPES, Goals
 from snapkit.restore.options import TIMEOUT
 from snapkit.restore.preflight import decreased_indexes
 from snapkit.restore.preflight_inputs import AUTOPILOT, autopilot_settings, settings_text
 from snapkit.restore.wording import CHECKS, nomad_command
-from snapkit.restore.workloads import (
-    LONG_RUNNING_TYPES,
-    MAX_CONCURRENT,
-    Allocation,
-    ClientWork,
-    Workloads,
-    find_workloads,
-    restart_command,
-)
+from snapkit.restore.workloads import Allocation, ClientWork, JobWatch, Workloads
 from snapkit.snapshot import Snapshot
 
 PAUSE = 0.5  # seconds between two requests
@@ -71,15 +65,18 @@ def check_cluster(
     autopilot: Mapping[str, Any] | None = None,
     timeout: float = TIMEOUT,
     now: datetime | None = None,
+    on_live: Callable[[Snapshot], object] = lambda _: None,
 ) -> Checked:
     """Wait for the cluster to stabilize, and compare its state with the expected one.
 
     `work` has each client's running allocations from just before the restore, if known. `autopilot` has the Autopilot
-    settings from that time. They are reapplied, because a restore resets them.
+    settings from that time. They are reapplied, because a restore resets them. `on_live` receives the live state,
+    so that other checks need no download.
     """
-    deadline, now = time.monotonic() + timeout, now or datetime.now(UTC)
+    deadline = time.monotonic() + timeout
+    now = now or datetime.now(UTC)
     findings: list[Finding] = []
-    if not _has_leader(client, deadline):
+    if not has_leader(client, deadline):
         message = f"The cluster has had no leader for {timeout:g} seconds."
         findings.append(CHECKS["check.leader"].finding(client.address, message))
     if autopilot:
@@ -87,22 +84,25 @@ def check_cluster(
     _wait_for_clients(client, before, deadline)
     if before is not None and before.meta.cluster_id != expected.meta.cluster_id:
         # New servers have not seen the clients of the backup. Nomad lists them as ready before they connect.
-        wait_for_connections(client, _ready(expected), deadline)
+        wait_for_connections(client, ready_nodes(expected), deadline)
     drift = workloads = None
     try:
-        live = client.snapshot()
+        with client.snapshot() as live:
+            on_live(live)
+            drift = compare(expected, live)
+            findings += _indexes(live, expected, before)
+            findings += _objects(drift, live, expected, now)
+            findings += _counts(drift, live, expected)
+            findings += _variables(client, expected, live)
+            findings += _nodes(client, live, expected, before)
+            findings += _evaluations(live, expected, now)
+        workloads = JobWatch(client, Goals(expected), work).look()
+        findings += job_findings(workloads)
     except SnapshotError as error:
         advice = ""
         if isinstance(error, PermissionDeniedError):
-            advice = "Set NOMAD_TOKEN to a management token from the restored state, then check with --resume"
+            advice = f"Set NOMAD_TOKEN to a management token from the restored state, then {remedy('check_again')}"
         findings.append(CHECKS["check.unreadable"].finding(client.address, error.message, advice))
-    else:
-        with live:
-            drift = compare(expected, live)
-            workloads = find_workloads(client, live, expected, work)
-            findings += [*_indexes(live, expected, before), *_objects(drift, live, expected, now)]
-            findings += [*_counts(drift, live, expected), *_variables(client, expected, live)]
-            findings += [*_nodes(client, live, expected, before), *_evaluations(live, expected, now), *_jobs(workloads)]
     findings.sort(key=lambda finding: SEVERITIES.index(finding.severity))
     report = Report(
         expected.meta.source,
@@ -116,7 +116,7 @@ def check_cluster(
 
 
 @phase("Waiting for a leader")
-def _has_leader(client: Client, deadline: float) -> bool:
+def has_leader(client: Client, deadline: float) -> bool:
     """Whether there is a leader that serves consistent reads, or that rejects the token."""
     while True:
         is_denied = False
@@ -147,7 +147,7 @@ def _wait_for_clients(client: Client, before: Snapshot | None, deadline: float) 
     """Wait until the clients are connected again, and no evaluation is pending."""
     expected = set()
     if before is not None:
-        expected = _ready(before)
+        expected = ready_nodes(before)
     while time.monotonic() < deadline:
         try:
             ready = {node["ID"] for node in client.nodes() if node["Status"] == "ready"}
@@ -161,20 +161,8 @@ def _wait_for_clients(client: Client, before: Snapshot | None, deadline: float) 
         time.sleep(min(PAUSE, max(deadline - time.monotonic(), 0)))
 
 
-@phase("Waiting for clients to connect")
-def wait_for_connections(client: Client, nodes: Collection[str], deadline: float) -> set[str]:
-    """Wait until these clients respond, or `time.monotonic()` reaches the deadline. Return those that don't."""
-    missing = set(nodes)
-    while True:
-        with ThreadPoolExecutor(MAX_CONCURRENT) as pool:
-            connected = pool.map(partial(_is_connected, client), missing)
-            missing = {node for node, is_connected in zip(missing, connected, strict=True) if not is_connected}
-        if not missing or time.monotonic() >= deadline:
-            return missing
-        time.sleep(min(2 * PAUSE, max(deadline - time.monotonic(), 0)))
-
-
-def _ready(snapshot: Snapshot) -> set[str]:
+def ready_nodes(snapshot: Snapshot) -> set[str]:
+    """Return the IDs of the nodes that a snapshot lists as ready."""
     status = snapshot.table("nodes", ["Status"])["Status"]
     return set(map(str, status.index[status == "ready"]))
 
@@ -266,15 +254,17 @@ def _nodes(client: Client, live: Snapshot, expected: Snapshot, before: Snapshot 
     A client has vanished if it was connected right before the restore, and Nomad does not list it any more. It is a
     ghost if Nomad lists it as ready like the backup, although it is not connected, and was not before the restore.
     """
-    nodes, should_be_ready = live.table("nodes", ["Name", "Status"]), _ready(expected)
+    nodes = live.table("nodes", ["Name", "Status"])
+    should_be_ready = ready_nodes(expected)
     if before is not None:
-        earlier, was_ready = before.table("nodes", ["Name", "Status"]), _ready(before)
+        earlier = before.table("nodes", ["Name", "Status"])
+        was_ready = ready_nodes(before)
         for node in earlier.index[earlier["Status"] != "down"].difference(nodes.index, sort=False):
             message = f"The client {earlier['Name'][node]} was {earlier['Status'][node]} before."
             yield CHECKS["check.node-vanished"].finding(f"node {node}", message)
         only_in_backup = should_be_ready - was_ready
         for node in nodes.index[nodes["Status"] == "ready"]:
-            if node in only_in_backup and not _is_connected(client, node):
+            if node in only_in_backup and not is_connected(client, node):
                 message = f"The client {nodes['Name'][node]} is listed as ready."
                 yield CHECKS["check.node-ghost"].finding(f"node {node}", message)
         should_be_ready &= was_ready
@@ -282,14 +272,6 @@ def _nodes(client: Client, live: Snapshot, expected: Snapshot, before: Snapshot 
         if nodes["Status"][node] != "ready":
             message = f"The client {nodes['Name'][node]} is {nodes['Status'][node]}."
             yield CHECKS["check.node-not-back"].finding(f"node {node}", message)
-
-
-def _is_connected(client: Client, node: str) -> bool:
-    """Whether a client responds. Its status does not show this, because it is `ready` before it connects."""
-    with suppress(ClusterError):
-        client.get("/v1/client/stats", node_id=node)
-        return True
-    return False
 
 
 def _evaluations(live: Snapshot, expected: Snapshot, now: datetime) -> Iterator[Finding]:
@@ -316,7 +298,7 @@ def _blocked(snapshot: Snapshot) -> set[tuple[str, str]]:
     return set(evals[evals["Status"] == "blocked"][["Namespace", "JobID"]].itertuples(index=False, name=None))
 
 
-def _jobs(workloads: Workloads) -> Iterator[Finding]:
+def job_findings(workloads: Workloads) -> Iterator[Finding]:
     """Report the jobs that are not running, with the commands that restart them."""
     by_job_and_state = defaultdict(list)
     for allocation in workloads.allocations:
@@ -335,16 +317,22 @@ def _jobs(workloads: Workloads) -> Iterator[Finding]:
             yield CHECKS["check.job-unknown"].finding(
                 place, f"{listed} may or may not be running.", _how_to_probe(affected)
             )
+        elif state == "degraded":
+            yield CHECKS[JOB_IDLE].finding(place, f"Only {workloads.counts[job]} allocations run.")
+        elif state == "starting" and affected:
+            advice = (
+                "See `nomad alloc status`. If an allocation stays pending without task events, restart the Nomad "
+                "agents of its client and of the client of its previous allocation"
+            )
+            yield CHECKS[JOB_IDLE].finding(place, f"It is starting ({listed}).", advice)
         elif state == "starting":
-            message = "The job has no running allocation."
-            if affected:
-                message = f"It is starting ({listed})."
-            yield CHECKS[JOB_IDLE].finding(place, message)
+            yield CHECKS[JOB_IDLE].finding(place, "The job has no running allocation.")
 
 
 def _how_to_restart(allocations: Sequence[Allocation]) -> str:
     """Return the advice for allocations of one job that Nomad lists as running although nothing runs."""
-    first, command = allocations[0], restart_command(allocations)
+    first = allocations[0]
+    command = restart_command(allocations)
     if first.job_type in LONG_RUNNING_TYPES:
         return f"To restart it: `{command}`"
     advice = f"If it has not finished its work, restart it: `{command}`"
@@ -360,6 +348,6 @@ def _how_to_probe(allocations: Sequence[Allocation]) -> str:
     first = allocations[0]
     command = nomad_command("alloc exec", first.id, "true", namespace=first.job[0])
     return (
-        f"Probe the tasks: `{command}`. If Nomad reports that the task is not running, restart the job: add "
-        f"`--restart-job {shlex.quote('/'.join(first.job))}` to `snapkit restore --resume JOURNAL`"
+        f"Probe the tasks: `{command}`. If Nomad reports that the task is not running, restart the job: "
+        f"{remedy('restart_job', job=shlex.quote('/'.join(first.job)))}"
     )

@@ -3,104 +3,133 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
-from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError
-from snapkit.client.result import StateOrigin, detect_state
+from snapkit.client.result import StateOrigin, detect_state, origin_of
 from snapkit.progress import phase
-from snapkit.report.findings import SEVERITIES, Finding
-from snapkit.restore.after_restore import Checked, check_cluster
+from snapkit.remedies import remedy
+from snapkit.report.findings import SEVERITIES, Finding, Report
+from snapkit.restore.after_restore import Checked, check_cluster, job_findings
+from snapkit.restore.dead_addresses import dead_addresses, delete_addresses
+from snapkit.restore.eligibility import restore_eligibility
+from snapkit.restore.ghosts import restart, wait_for_replacements
 from snapkit.restore.impact import Effect, effects
+from snapkit.restore.obedience import advice_to_restart, make_clients_obey
 from snapkit.restore.preflight import limit_findings
 from snapkit.restore.preflight_inputs import RegionServer, region_servers
 from snapkit.restore.replacement import Replacement
+from snapkit.restore.run import Outcome, RestoreRun
 from snapkit.restore.safety_save import SafetySave
 from snapkit.restore.selection import TABLES
 from snapkit.restore.wording import CHECKS
-from snapkit.restore.workloads import restart
-from snapkit.snapshot import Snapshot
+from snapkit.restore.workloads import ClientWork, Workloads
 
 
 @phase("Checking the cluster")
 def check_replacement(replacement: Replacement) -> Checked:
-    """Check the cluster. If `restart_lost` is set, restart lost jobs, and check again."""
+    """Check the cluster. The options `raise_index` and `restart_lost` also have it probe clients, and restart jobs."""
     run = replacement.run
-    checked = _check_once(replacement)
+    with suppress(ClusterError):  # the check reports a cluster that does not respond
+        restore_eligibility(run.find_client(), run.journal)
+    about_clients = make_clients_obey(replacement) if run.options.get("raise_index") else None
+    checked = _check_once(replacement, about_clients)
     jobs = run.options.get("restart_lost")
     if not jobs or checked.workloads is None:
         return checked
+    client = run.find_client()
+    tell = run.options.get("tell") or (lambda _: None)
     allocations = checked.workloads.to_restart(() if jobs is True else jobs)
+    if allocations:
+        restart(client, run.journal, allocations, tell)
+    addresses = dead_addresses(client, checked.workloads.allocations)
+    delete_addresses(client, run.journal, addresses)
     if not allocations:
         return checked
-    with run.journal.step("restart-lost", allocations=[allocation.id for allocation in allocations]):
-        restart(run.find_client(), allocations, run.options.get("tell") or (lambda _: None))
-    return _check_once(replacement)
+    wait_for_replacements(client, allocations, tell)
+    return _check_once(replacement, about_clients)
 
 
-def _check_once(replacement: Replacement) -> Checked:
-    """Compare the cluster with the snapshot that was sent, and record the findings in the journal."""
-    run, saved = replacement.run, replacement.saved
-    # The allocations that each client ran. If the Raft log has entries after the last save, they may have changed this.
-    clients_before = saved.latest("clients") if saved.latest("unsaved") == 0 else None
+def work_before(saved: SafetySave) -> ClientWork | None:
+    """Return the allocations that each client ran. None if Raft entries after the last save may have changed that."""
+    work: ClientWork | None = saved.latest("clients")
+    return work if saved.latest("unsaved") == 0 else None
+
+
+def _check_once(replacement: Replacement, about_clients: Sequence[Finding] | None) -> Checked:
+    """Compare the cluster with the snapshot that was sent, and record the findings in the journal.
+
+    `about_clients` has the findings of the probe, if there was one.
+    """
+    run = replacement.run
     preflight = run.journal.last("preflight", "done")
-    autopilot = preflight.about.get("autopilot") if preflight else None  # a restore resets this configuration
-    with run.journal.step(f"{replacement.prefix}check") as details, replacement.states() as states:
+    origins: list[StateOrigin] = []
+    with run.journal.step(f"{replacement.prefix}check") as details:
+        states = replacement.states
         checked = check_cluster(
             run.find_client(),
             states["sent"],
             before=None if replacement.is_rollback else states.get("before"),  # a rollback is meant to revert it
-            work=clients_before,
-            autopilot=autopilot,
+            work=work_before(replacement.saved),
+            autopilot=preflight.about.get("autopilot") if preflight else None,  # a restore resets this configuration
             timeout=run.timeout,
             now=run.options.get("now"),
+            on_live=lambda live: origins.append(origin_of(live, states, replacement.index_before)),
         )
-        findings = _all_findings(replacement, states, checked.report.finding_list)
-        checked = replace(checked, report=replace(checked.report, finding_list=tuple(findings)))
+        if mismatch := _describe_mismatch(origins[0] if origins else "unreadable", replacement):
+            # All other differences are a consequence.
+            findings = [
+                CHECKS["check.other-restore"].finding(run.clients[0].address, f"The cluster has {mismatch} now.")
+            ]
+            findings += _unsaved_writes(replacement)
+        else:
+            findings = [*compare_named_servers(replacement), *_unsaved_writes(replacement)]
+            findings += advice_to_restart(replacement) if about_clients is None else about_clients
+            findings += checked.report.finding_list
+        checked = replace(checked, report=_with_findings(checked.report, findings))
         details |= _journal_details(checked)
     return checked
 
 
-def _all_findings(
-    replacement: Replacement, states: Mapping[StateOrigin, Snapshot], differences: Sequence[Finding]
-) -> list[Finding]:
-    """Return the findings about servers, lost writes and differences from the snapshot, most severe first."""
-    findings, saved = list(compare_servers(replacement, states)), replacement.saved
-    has_save = bool(saved.details) and "before" in states  # users can skip the safety save, or delete its file
-    if has_save:
-        findings += [
-            *limit_findings(_lost_writes(replacement, states), f"{saved.path} contains all of them."),
-            *_unsaved_entries(saved),
-        ]
-    if all(finding.check != "check.other-restore" for finding in findings):  # else the differences are a consequence
-        findings += differences
-    return sorted(findings, key=lambda finding: SEVERITIES.index(finding.severity))
+def record_jobs(run: RestoreRun, earlier: Outcome, workloads: Workloads) -> Outcome:
+    """Return the result of an earlier check with a newer state of the jobs, and record it in the journal."""
+    assert earlier.report is not None
+    findings = [finding for finding in earlier.report.finding_list if not finding.check.startswith("check.job-")]
+    report = _with_findings(earlier.report, [*findings, *job_findings(workloads)])
+    checked = Checked(report, earlier.drift, workloads)
+    step = "rollback-check" if earlier.status == "rolled back" else "check"
+    run.journal.write(step, "done", **_journal_details(checked))
+    return run.end(earlier.status, earlier.message.replace(earlier.report.verdict, report.verdict), checked)
+
+
+def _with_findings(report: Report, findings: Iterable[Finding]) -> Report:
+    ordered = sorted(findings, key=lambda finding: SEVERITIES.index(finding.severity))
+    return replace(report, finding_list=tuple(ordered))
+
+
+def _unsaved_writes(replacement: Replacement) -> Iterator[Finding]:
+    """Report the writes that the restore reverted although the plan does not list them."""
+    saved = replacement.saved
+    if saved.details and "before" in replacement.states:  # users can skip the safety save, or delete its file
+        yield from limit_findings(_lost_writes(replacement), f"{saved.path} contains all of them.")
+        yield from _unsaved_entries(saved)
 
 
 def _journal_details(checked: Checked) -> dict[str, Any]:
     """Return a check's result as journal details. The next restore reads `lost` and `unknown`."""
-    report, drift, workloads = checked.report, checked.drift, checked.workloads
+    report = checked.report
+    workloads = checked.workloads
     details = {"summary": report.summary, "findings": [str(finding) for finding in report.finding_list], "lost": []}
     if workloads is not None:
         details["jobs"] = workloads.summary
         for state in ("lost", "unknown"):
             details[state] = [each.id for each in workloads.allocations if each.state == state]
-    if drift is not None:
-        details["drift"] = drift.headline
+    if checked.drift is not None:
+        details["drift"] = checked.drift.headline
     return details
-
-
-def compare_servers(replacement: Replacement, states: Mapping[StateOrigin, Snapshot]) -> Iterator[Finding]:
-    """Compare the leader with the uploaded state and, if it matches, the servers in the `servers` option."""
-    client = replacement.run.find_client()
-    state, _ = detect_state([client], states, replacement.index_before)
-    if mismatch := _describe_mismatch(state, replacement):  # another check reports an unreadable state
-        yield CHECKS["check.other-restore"].finding(client.address, f"The cluster has {mismatch} now.")
-    else:
-        yield from _compare_named_servers(client, replacement, states)
 
 
 def _describe_mismatch(state: StateOrigin, replacement: Replacement) -> str:
@@ -109,11 +138,11 @@ def _describe_mismatch(state: StateOrigin, replacement: Replacement) -> str:
     return {"before": f"the state from before the {step}", "other": "another state"}.get(state, "")
 
 
-def _compare_named_servers(
-    client: Client, replacement: Replacement, states: Mapping[StateOrigin, Snapshot]
-) -> Iterator[Finding]:
+def compare_named_servers(replacement: Replacement) -> Iterator[Finding]:
     """Compare the servers in the `servers` option, and list the followers that were not compared."""
-    servers, leader = list[RegionServer](), ""
+    client = replacement.run.find_client()
+    servers: list[RegionServer] = []
+    leader = ""
     with suppress(ClusterError, AttributeError):  # no response, or not a JSON object: the list stays empty
         _, servers = region_servers(client)
         leader = client.leader()
@@ -124,7 +153,7 @@ def _compare_named_servers(
             server = client.at(address)
             name = str(server.get("/v1/agent/self").value["member"]["Name"])
             state, message = detect_state(
-                [server], states, replacement.index_before, replacement.run.timeout, stale=True
+                [server], replacement.states, replacement.index_before, replacement.run.timeout, stale=True
             )
         except (ClusterError, KeyError, TypeError) as error:
             state, message = "unreadable", str(error)
@@ -139,7 +168,7 @@ def _compare_named_servers(
         yield CHECKS["check.server-not-compared"].finding("the servers", f"Not compared: {', '.join(not_compared)}.")
 
 
-def _lost_writes(replacement: Replacement, states: Mapping[StateOrigin, Snapshot]) -> Iterator[Finding]:
+def _lost_writes(replacement: Replacement) -> Iterator[Finding]:
     """Report the objects that were written between the plan and the end of the upload. The safety save has them.
 
     The plan lists what the restore does to all other objects. There is no such list for a rollback.
@@ -148,14 +177,16 @@ def _lost_writes(replacement: Replacement, states: Mapping[StateOrigin, Snapshot
     may_differ = "again" in saved.details or replacement.run.options.get("allow_changes")
     if may_differ and not replacement.is_rollback:
         planned = set(replacement.run.plan.effects)
-        for effect in effects(states["before"], states["sent"]):
+        for effect in effects(replacement.states["before"], replacement.sent):
             if effect not in planned:
                 yield _lost_write(effect, saved.path)
 
 
 def _unsaved_entries(saved: SafetySave) -> Iterator[Finding]:
     """Report the entries appended to the Raft log after the last save."""
-    check, first, count = CHECKS["check.unsaved-entries"], int(saved.details["index"] or 0) + 1, saved.latest("unsaved")
+    check = CHECKS["check.unsaved-entries"]
+    first = int(saved.details["index"] or 0) + 1
+    count = saved.latest("unsaved")
     if count is None:
         message = "It is unknown whether there were writes during the end of the upload."
         yield check.finding("the Raft log", message, severity="note")
@@ -172,8 +203,7 @@ def _lost_write(effect: Effect, saved: str) -> Finding:
     else:
         message, advice = "It was written. The restore reverted this write.", f"The file {saved} contains it"
         if effect.table in TABLES:
-            command = ["snapkit", "recover", saved, "/".join((effect.table, *effect.key))]
-            if effect.happens == "changes":
-                command.append("--overwrite")
-            advice = f"To recover it: `{shlex.join(command)}`"
+            arguments = shlex.join([saved, "/".join((effect.table, *effect.key))])
+            name = "recover_changed" if effect.happens == "changes" else "recover_missing"
+            advice = remedy(name, arguments=arguments)
     return CHECKS["check.lost-write"].finding(effect.place, message, advice)

@@ -3,7 +3,8 @@
 A restore has the steps begin, preflight, safety-save, upload, check and end. The line `end` has the result. After it,
 there can be another check, or a rollback with the steps rollback, rollback-save, rollback-upload, rollback-check and
 end. If the response to an upload was ambiguous, the state of the cluster is read in the step read-back. If a restore
-changed nothing, the next one can continue in the same file, with another line `begin`.
+changed nothing, the next one can continue in the same file, with another line `begin`. After an upload, the
+steps probe, raise-index, restart-lost, ineligible and delete-addresses bring the clients in line with the state.
 
 Each line is synced to disk before the restore continues. If the process is killed, the next one can resume. If
 nothing was interrupted, the last line is `end`.
@@ -24,6 +25,8 @@ import msgspec
 
 from snapkit.errors import SnapshotError, SourceError, TargetExistsError
 from snapkit.formats import JOURNAL
+from snapkit.parameters import normalize_arguments
+from snapkit.remedies import remedy
 from snapkit.report.hash_chain import ChainError, ChainWriter, read_chain, whoami
 from snapkit.report.html import page, plain, render
 from snapkit.version import __version__
@@ -62,6 +65,9 @@ class Details(TypedDict, total=False):
     clients: dict[str, list[str]] | None
     unsaved: int | None
     autopilot: dict[str, Any] | None
+    nodes: list[str]
+    ignoring: list[str]
+    not_probed: list[str]
     lost: list[str]
     unknown: list[str]
     path: str
@@ -94,7 +100,7 @@ class Journal:
         try:
             self._log = ChainWriter(self.path, JOURNAL, new=new)
         except TargetExistsError as error:
-            advice = "To continue an interrupted restore, run `snapkit restore --resume`. Or specify another file."
+            advice = remedy("resume_or_new_journal")
             raise TargetExistsError("The journal already exists.", str(path), advice) from error
         try:
             self.entries = [] if new else read(path)
@@ -264,6 +270,7 @@ def not_seen_running(journal: Path) -> dict[str, int]:
 # -- for the incident review
 
 
+@normalize_arguments
 def journal_html(path: str | os.PathLike[str]) -> str:
     """Return a journal as an HTML page for the incident review.
 

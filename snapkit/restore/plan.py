@@ -29,7 +29,7 @@ from snapkit.report.html import page, plain, render
 from snapkit.report.text import format_time, listed
 from snapkit.restore.impact import MANAGED, Effect, effects
 from snapkit.restore.options import PreflightOptions, RestoreOptions
-from snapkit.restore.preflight import run_checks
+from snapkit.restore.preflight import are_new_servers, run_checks
 from snapkit.restore.preflight_inputs import PreflightInputs, collect_inputs
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.cluster_identity import server_ids
@@ -40,7 +40,6 @@ if TYPE_CHECKING:
 CONFIRMATION_LENGTH = 8  # characters of the live ClusterID that the user types to confirm a restore
 MAX_ROWS = 30  # rows of a plan shown in a notebook cell
 MAX_LISTED = 5  # objects or locations listed in one line of text
-NEW_PLAN = remedy("new_plan")
 _PLURALS = {"comes back": "come back", "goes away": "go away", "changes": "change"}
 
 
@@ -64,7 +63,7 @@ class Plan:
     #: `keystore` if given
     archive: Mapping[str, Any]
     #: The cluster: `address`, `region`, `cluster_id`, `index`, `taken`, `servers` (names with releases), `autopilot`,
-    #: `server_ids`
+    #: `server_ids`, `new_servers`, `empty` (whether it has no jobs and no variables)
     live: Mapping[str, Any]
     effects: tuple[Effect, ...]  #: The user-managed objects that are restored, deleted or changed
     #: For each table that servers and clients write: its name, and its record counts live and in the backup
@@ -82,6 +81,12 @@ class Plan:
     def confirmation(self) -> str:
         """The text to type: the first eight characters of the live cluster's ID, or of the plan's ID if it has none."""
         return str(self.live["cluster_id"] or self.id)[:CONFIRMATION_LENGTH]
+
+    @property
+    def has_new_servers(self) -> bool:
+        """Whether the servers' Raft log does not continue that of the backup, as after a total loss."""
+        cluster_ids = {self.live["cluster_id"], self.archive["cluster_id"]} - {None}
+        return bool(self.live.get("new_servers", len(cluster_ids) > 1))  # plans of earlier versions lack the key
 
     def errors(self, accept: Collection[str] = ()) -> list[Finding]:
         """Return the errors that stop the restore: those of checks that are not accepted."""
@@ -334,6 +339,8 @@ def plan_from(inputs: PreflightInputs) -> Plan:
         "servers": [f"{server.name} {server.build} {server.status}" for server in inputs.servers],
         "autopilot": inputs.autopilot,
         "server_ids": sorted(inputs.server_ids or server_ids(live.meta.servers)),
+        "new_servers": are_new_servers(live, backup),
+        "empty": not live.records("jobs") and not live.records("variables"),
     }
     changes = tuple(effects(live, backup))
     return Plan(archive_facts, live_facts, changes, _counts(live, backup), run_checks(inputs, changes))

@@ -5,20 +5,24 @@ An interrupted restore continues from the state in its journal.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 from snapkit.archive import RereadableSource
-from snapkit.errors import as_sentence
+from snapkit.client.transfer import Saved
+from snapkit.errors import SourceError, as_sentence
+from snapkit.files import temporary_name
+from snapkit.remedies import remedy
 from snapkit.report.findings import Finding, Report
 from snapkit.report.html import plain
 from snapkit.report.text import listed
 from snapkit.restore.final_check import check_replacement
 from snapkit.restore.impact import effects
 from snapkit.restore.options import RestoreOptions
-from snapkit.restore.plan import NEW_PLAN, Plan, PlanChangedError, RestoreError, plan_from
+from snapkit.restore.plan import Plan, PlanChangedError, RestoreError, plan_from
 from snapkit.restore.preflight_inputs import collect_inputs
 from snapkit.restore.replacement import Replacement
 from snapkit.restore.run import Outcome, RestoreRun
@@ -38,19 +42,23 @@ def restore_as_planned(run: RestoreRun, backup: RereadableSource) -> Outcome:
     if backup.sha256 != run.begun.archive:
         message = "The plan was created for a different file."
         raise PlanChangedError(message, backup.name, "Use that file, or create a new plan.")
-    replacement = Replacement(run, backup)
+    with Replacement(run, backup) as replacement:
+        return _restore(run, replacement)
+
+
+def _restore(run: RestoreRun, replacement: Replacement) -> Outcome:
     match run.journal.state:
         case "preparing":
             replacement.send(_prepare(run, replacement))
         case "uploading":  # a process was killed, or the outcome of its upload is unknown
             if not replacement.was_applied():
                 with run.find_client().snapshot() as state:
-                    live = _require_planned_effects(run, state, backup)
+                    live = _require_planned_effects(run, state, replacement.sent)
                 replacement.send(live)
         case "unchanged":  # Nomad rejected the backup, but someone else may have restored it since
             cluster_state, error = replacement.identify_state()
             if cluster_state == "unreadable":
-                advice = f"Run `snapkit restore --resume {run.journal.path}` again when the cluster responds."
+                advice = f"When the cluster responds, {remedy('resume', journal=run.journal.path)}."
                 raise RestoreError(f"The state of the cluster can't be read. {error}", run.clients[0].address, advice)
             if cluster_state != "sent":
                 return run.outcome()
@@ -60,27 +68,51 @@ def restore_as_planned(run: RestoreRun, backup: RereadableSource) -> Outcome:
     action = "Restored"
     if checked.drift is not None:
         action = "Restored and checked"
-    name = backup.name.rpartition("/")[2]
-    return run.end("restored", f"{action} {name}. {_verdict(run, checked.report)}", checked)
+    name = replacement.target.name.rpartition("/")[2]
+    message = f"{action} {name}. {_verdict(run, checked.report)}"
+    if any(finding.check == "check.restart-clients" for finding in checked.report.finding_list):
+        message += " The servers are new, so restart the Nomad agent of each client now."
+    return run.end("restored", message, checked)
 
 
 def _prepare(run: RestoreRun, replacement: Replacement) -> dict[str, Any]:
     """Repeat the preflight checks, and save the current state. Return its details for the journal."""
-    live = _repeat_preflight(run, replacement.target)
     if not run.safety:
+        live = _repeat_preflight(run, replacement.target)
         run.journal.write("safety-save", "done", refused=run.begun.refused_safety)
         return live
-    if run.journal.last("safety-save", "done") is None:
-        replacement.saved.save(run.find_client(), run.safety)
-    with open_snapshot(run.safety) as state:  # there may have been writes since the preflight checks
-        return _require_planned_effects(run, state, replacement.target)
+    if run.journal.last("safety-save", "done") is not None:  # by an earlier process
+        _repeat_preflight(run, replacement.target)
+    elif (checked := _check_and_save(run, replacement)) is not None:
+        return checked
+    with open_snapshot(run.safety) as state:  # this is not the state that the preflight checks read
+        return _require_planned_effects(run, state, replacement.sent)
 
 
-def _repeat_preflight(run: RestoreRun, backup: RereadableSource) -> dict[str, Any]:
+def _check_and_save(run: RestoreRun, replacement: Replacement) -> dict[str, Any] | None:
+    """Download the state once, for the preflight checks and as the safety save. None if it took two downloads."""
+    downloaded: Saved | None = None
+    with ExitStack() as stack:
+
+        def download() -> Snapshot:
+            nonlocal downloaded
+            with suppress(SourceError):  # the disk check or the save reports why the file can't be written
+                path = stack.enter_context(temporary_name(Path(run.safety)))
+                downloaded = run.clients[0].save(path, overwrite=True)
+            return open_snapshot(downloaded.path) if downloaded else run.clients[0].snapshot()
+
+        live = _repeat_preflight(run, replacement.target, download)
+        replacement.saved.save(run.find_client(), run.safety, downloaded)
+    return live if downloaded else None
+
+
+def _repeat_preflight(
+    run: RestoreRun, backup: RereadableSource, download: Callable[[], Snapshot] | None = None
+) -> dict[str, Any]:
     """Raise an error if the plan has changed or has errors. Return the details of the current state."""
     with run.journal.step("preflight") as details:
         options: RestoreOptions = {**run.options, "folder": Path(run.safety or run.journal.path).parent}
-        with collect_inputs(run.clients[0], backup, options) as inputs:
+        with collect_inputs(run.clients[0], backup, options, download) as inputs:
             current_plan = plan_from(inputs)
             assert inputs.live is not None  # otherwise there is no plan
             live = details_of(inputs.live, run.journal)
@@ -96,12 +128,11 @@ def _repeat_preflight(run: RestoreRun, backup: RereadableSource) -> dict[str, An
     return live
 
 
-def _require_planned_effects(run: RestoreRun, live: Snapshot, backup: RereadableSource) -> dict[str, Any]:
+def _require_planned_effects(run: RestoreRun, live: Snapshot, backup: Snapshot) -> dict[str, Any]:
     """Raise PlanChangedError if a restore would have other effects than planned. Return the live state's details."""
     if run.options.get("allow_changes") and live.meta.cluster_id == run.plan.live["cluster_id"]:
         return details_of(live, run.journal)
-    with open_snapshot(backup.source, identity=run.options.get("identity")) as restored:
-        current_plan = replace(run.plan, effects=tuple(effects(live, restored)))
+    current_plan = replace(run.plan, effects=tuple(effects(live, backup)))
     if current_plan.id != run.plan.id:  # it is a hash of the effects
         error = _plan_changed(run, current_plan)
         run.journal.write("preflight", "failed", plan_id=current_plan.id, words=plain(str(error)))
@@ -139,10 +170,10 @@ def _plan_changed(run: RestoreRun, current_plan: Plan) -> PlanChangedError:
     all_effects = (*run.plan.effects, *current_plan.effects)
     names = [f"{effect.table} {'/'.join(effect.key)}" for effect in all_effects if effect in differing]
     message = f"The cluster changed since the plan: {listed(list(dict.fromkeys(names)), most=5)}."
-    advice = f"{NEW_PLAN} If something keeps writing, stop it, or add --allow-changes."
+    advice = f"{remedy('new_plan')} If something keeps writing, stop it, or {remedy('allow_changes')}."
     if current_plan.live["cluster_id"] != run.plan.live["cluster_id"]:
         message = f"The plan is for another cluster: {run.plan.live['address']}."
-        advice = f"Check NOMAD_ADDR. {NEW_PLAN}"
+        advice = f"Check {remedy('address')}. {remedy('new_plan')}"
     sent = "Nothing was sent."
     if run.journal.state != "preparing":  # an earlier process may have sent the backup, or a part of it
         sent = "The backup was not sent again."

@@ -10,13 +10,14 @@ from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Unpack
 
-from snapkit.analysis.health.records import Periodic
+from snapkit.analysis.health.records import Alloc, Node, Periodic, read
 from snapkit.analysis.health.schedule import next_run
 from snapkit.archive import RereadableSource, Source
 from snapkit.arguments import check_arguments
 from snapkit.client.client import Client
 from snapkit.client.result import last_writes
 from snapkit.progress import phase
+from snapkit.raftlog.continuity import RAISED_INDEX
 from snapkit.report.findings import MORE_FINDINGS, SEVERITIES, Finding, Report, Severity, by_kind
 from snapkit.report.text import counted, duration_text, format_time
 from snapkit.restore.impact import MANAGED, ChangeKind, Effect, effects
@@ -24,6 +25,7 @@ from snapkit.restore.options import PreflightOptions, RestoreOptions
 from snapkit.restore.preflight_inputs import PreflightInputs, collect_inputs, release, settings_text
 from snapkit.restore.wording import CHECKS
 from snapkit.snapshot import Snapshot
+from snapkit.snapshot.cluster_identity import server_ids
 
 if TYPE_CHECKING:
     import os
@@ -31,6 +33,10 @@ if TYPE_CHECKING:
     import pandas as pd
 
 MAX_FINDINGS = 20  # per check
+WHAT_STOPS = (
+    "Tasks that were started since the backup will stop: those of newer jobs, and of newer versions of a job. "
+    "Jobs that were stopped since will be listed as running."
+)
 
 
 @check_arguments(RestoreOptions)
@@ -60,7 +66,7 @@ def run_checks(inputs: PreflightInputs, changes: Iterable[Effect] | None = None)
         findings += _periodic(backup, jobs, inputs.now)
         if live is not None:
             findings += [*_recovery_point(inputs, live, backup), *_clients(live, backup), *_allocations(live, backup)]
-            findings += [*_watchers(live, backup), *_unsaved(inputs)]
+            findings += [*_new_servers(live, backup), *_watchers(live, backup), *_unsaved(inputs)]
             if changes is None:
                 changes = effects(live, backup)
             findings += _effects(changes)
@@ -248,6 +254,23 @@ def _recovery_point(inputs: PreflightInputs, live: Snapshot, backup: Snapshot) -
     yield CHECKS["preflight.raft"].finding("Raft", message)
 
 
+def are_new_servers(live: Snapshot, backup: Snapshot) -> bool:
+    """Whether the servers' Raft log does not continue that of a backup, so that its clients may be ahead of them."""
+    if live.meta.cluster_id and backup.meta.cluster_id and live.meta.cluster_id != backup.meta.cluster_id:
+        return True
+    # An earlier restore gives new servers the cluster's ID. Replacing all servers one at a time takes a new term.
+    live_ids, backup_ids = server_ids(live.meta.servers), server_ids(backup.meta.servers)
+    are_others = bool(live_ids and backup_ids) and live_ids.isdisjoint(backup_ids)
+    is_raised = (live.meta.index or 0) >= RAISED_INDEX
+    return are_others and not is_raised and (live.meta.term or 0) <= (backup.meta.term or 0)
+
+
+def _new_servers(live: Snapshot, backup: Snapshot) -> Iterator[Finding]:
+    """Say what will stop. Unlike the old servers, new ones can't name the allocations."""
+    if are_new_servers(live, backup) and any(node.Status == "ready" for node in _nodes_by_id(backup).values()):
+        yield CHECKS["preflight.new-servers"].finding("the clients", WHAT_STOPS)
+
+
 def decreased_indexes(before: Snapshot, after: Snapshot) -> list[tuple[str, int, int]]:
     """Return the tables whose index is lower after a restore, with both indexes: `("jobs", 205, 150)`."""
     old_indexes, new_indexes = (last_writes(side, "indexes", "Value") for side in (before, after))
@@ -299,26 +322,34 @@ def _nodes_by_id(snapshot: Snapshot) -> dict[Any, Any]:
     return {node.Index: node for node in nodes.itertuples()}
 
 
+def stopped_by(live: Snapshot, restored: Snapshot) -> Counter[tuple[str, str]]:
+    """Count, by job, the running allocations that a restored state lacks. Their clients stop them."""
+    known = restored.records("allocs")
+    running = (alloc for alloc in read(live, "allocs", Alloc) if _is_listed(alloc) and alloc.DesiredStatus == "run")
+    return Counter((alloc.Namespace, alloc.JobID) for alloc in running if (alloc.ID,) not in known)
+
+
+def _ghosts(live: Snapshot, restored: Snapshot) -> Counter[tuple[str, str]]:
+    """Count, by job, the allocations that a restored state lists as running, and that have stopped since."""
+    running = {alloc.ID for alloc in read(live, "allocs", Alloc) if _is_listed(alloc)}
+    # The other clients can't report.
+    connected = {node.ID for node in read(live, "nodes", Node) if node.Status in ("ready", "initializing")}
+    listed = (alloc for alloc in read(restored, "allocs", Alloc) if _is_listed(alloc) and alloc.DesiredStatus == "run")
+    stopped = (alloc for alloc in listed if alloc.ID not in running and alloc.NodeID in connected)
+    return Counter((alloc.Namespace, alloc.JobID) for alloc in stopped)
+
+
+def _is_listed(alloc: Alloc) -> bool:
+    return alloc.ClientStatus in ("running", "pending")
+
+
 def _allocations(live: Snapshot, backup: Snapshot) -> Iterator[Finding]:
-    columns = ["Namespace", "JobID", "ClientStatus", "DesiredStatus", "NodeID"]
-    live_allocs, backup_allocs = (side.table("allocs", columns) for side in (live, backup))
-    running, listed = (side[side["ClientStatus"].isin(("running", "pending"))] for side in (live_allocs, backup_allocs))
-    clients = live.table("nodes", ["Status"])["Status"]
-    connected = clients.index[clients.isin(("ready", "initializing"))]  # the other clients can't report
-    unknown = running[~_is_in(running.index, backup_allocs.index)]
-    stopped = listed[~_is_in(listed.index, running.index) & _is_in(listed["NodeID"], connected)]
-    for check, allocations, message in (
-        ("preflight.allocs-stop", unknown, "will be stopped."),
-        ("preflight.allocs-ghost", stopped, "will not run, but Nomad will list them as running."),
-    ):
-        desired = allocations[allocations["DesiredStatus"] == "run"]
-        for (namespace, job), count in Counter(zip(desired["Namespace"], desired["JobID"], strict=True)).items():
+    checks = {"preflight.allocs-stop": (stopped_by(live, backup), "will be stopped.")}
+    if not are_new_servers(live, backup):  # these have no record of what the clients run
+        checks["preflight.allocs-ghost"] = (_ghosts(live, backup), "will not run, but Nomad will list them as running.")
+    for check, (counts, message) in checks.items():
+        for (namespace, job), count in counts.items():
             yield CHECKS[check].finding(f"job {namespace}/{job}", f"{counted(count, 'allocation')} {message}")
-
-
-def _is_in(ids: pd.Index[str] | pd.Series[str], others: pd.Index[str]) -> Any:
-    """Return the mask of `ids.isin(others)`. On Arrow strings, pandas would create a scalar for each of the others."""
-    return ids.astype(object).isin(others.astype(object))
 
 
 _MESSAGES: Mapping[ChangeKind, str] = {

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -89,13 +89,18 @@ def release(build: str) -> tuple[int, ...]:
 
 
 @contextmanager
-def collect_inputs(client: Client, source: RereadableSource, options: PreflightOptions) -> Iterator[PreflightInputs]:
-    """Query the cluster and open the backup. Each failed request becomes a finding."""
+def collect_inputs(
+    client: Client, source: RereadableSource, options: PreflightOptions, download: Callable[[], Snapshot] | None = None
+) -> Iterator[PreflightInputs]:
+    """Query the cluster and open the backup. Each failed request becomes a finding.
+
+    `download` replaces `client.snapshot()`, for a caller that keeps the live state as a file.
+    """
     options = with_environment(options)
     identity, keystore = options.get("identity"), options.get("keystore")
     with ExitStack() as stack:
         inputs = PreflightInputs(client, source, options, options.get("now") or datetime.now(UTC))
-        _query_cluster(inputs, stack)
+        is_reachable = _query_cluster(inputs)
         target = inputs.target or None
 
         def set_backup(snapshot: Snapshot) -> None:
@@ -117,12 +122,14 @@ def collect_inputs(client: Client, source: RereadableSource, options: PreflightO
                 raise
             except SnapshotError:  # verify has reported it
                 pass
+        if is_reachable:  # last, so that the live state is as recent as possible
+            _read_live_state(inputs, stack, download)
         yield inputs
 
 
 @phase("Querying the cluster")
-def _query_cluster(inputs: PreflightInputs, stack: ExitStack) -> None:
-    """Store the cluster's responses in `inputs`. The live state stays open until the stack closes."""
+def _query_cluster(inputs: PreflightInputs) -> bool:
+    """Store the cluster's responses in `inputs`, and return whether it is reachable."""
     client = inputs.client
     try:
         # The stale read comes first: without a leader, each consistent read would wait for seconds.
@@ -133,15 +140,21 @@ def _query_cluster(inputs: PreflightInputs, stack: ExitStack) -> None:
         inputs.add("preflight.token", error.message, error.advice)
     except ClusterError as error:
         inputs.add("preflight.unreachable", error.message, error.advice)
-        return
+        return False
     if not inputs.leader and not inputs.findings:
         inputs.add("preflight.leader", "The cluster has no leader.")
     _query_servers(inputs)
     inputs.server_ids = live_server_ids(client)
     _query_token(inputs)
     _query_unsaved(inputs)
+    return True
+
+
+def _read_live_state(inputs: PreflightInputs, stack: ExitStack, download: Callable[[], Snapshot] | None) -> None:
+    """Store the live state in `inputs`. It stays open until the stack closes."""
     try:
-        inputs.live = stack.enter_context(client.snapshot(stale=not inputs.leader))
+        live = download() if download and inputs.leader else inputs.client.snapshot(stale=not inputs.leader)
+        inputs.live = stack.enter_context(live)
     except PermissionDeniedError as error:
         if not any(finding.check == "preflight.token" for finding in inputs.findings):
             inputs.add("preflight.token", error.message, error.advice)

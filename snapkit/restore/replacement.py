@@ -8,17 +8,18 @@ state, or `unreadable`.
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator, Mapping
-from contextlib import ExitStack, contextmanager
-from functools import partial
+from collections.abc import Mapping
+from contextlib import ExitStack
+from functools import cached_property, partial
 from pathlib import Path
-from typing import Any
+from typing import Any, Self
 
 from snapkit.archive import RereadableSource
 from snapkit.client.cluster_errors import RestoreUnclearError, ServerError
 from snapkit.client.result import PAUSE, StateOrigin, detect_state, is_rejection, wait_for_snapshot
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.progress import phase
+from snapkit.remedies import remedy
 from snapkit.report.html import plain
 from snapkit.restore.plan import RestoreError
 from snapkit.restore.run import RestoreRun
@@ -29,7 +30,7 @@ REPLICATION_TIMEOUT = 5.0  # seconds for a follower to receive the restored stat
 
 
 class Replacement:
-    """The replacement of a cluster's state with one snapshot.
+    """The replacement of a cluster's state with one snapshot. It opens each state once, and closes it on exit.
 
     |            | uploads `target`      | first saves as `saved` |
     | ---------- | --------------------- | ---------------------- |
@@ -44,6 +45,14 @@ class Replacement:
         self.prefix = "rollback-" if is_rollback else ""  # for step names in the journal
         self.saved = SafetySave(run.journal, is_rollback=is_rollback)
         self._identity = None if is_rollback else run.options.get("identity")  # only the backup can be encrypted
+        self._stack = ExitStack()
+        self._saves: dict[str, Snapshot] = {}  # by SHA-256, because a save is replaced after a late write
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._stack.close()
 
     def send(self, live: Mapping[str, Any]) -> None:
         """Upload the snapshot, and return once the cluster has applied it.
@@ -154,7 +163,7 @@ class Replacement:
         self.run.journal.write("unclear", "done", where=state, words=plain(reason))
         if state == "unreadable":
             message = f"The state of the cluster can't be read. {as_sentence(reason)}"
-            advice = "If this server stays down, set NOMAD_ADDR to another one."
+            advice = f"If this server stays down, set {remedy('address')} to another one."
         elif state == "other":
             message = "The cluster does not have the snapshot's state."
         else:
@@ -162,8 +171,8 @@ class Replacement:
             if not advice:
                 message += " The restore may still be running."
         next_step = (
-            f"To check again and continue, run `snapkit restore --resume {self.run.journal.path}`. "
-            "To return to the previous state, use --rollback instead of --resume."
+            f"To check again and continue, {remedy('resume', journal=self.run.journal.path)}. "
+            f"To return to the previous state, {remedy('rollback_instead')}."
         )
         return RestoreError(message, self.run.clients[0].address, f"{as_sentence(advice)} {next_step}".strip())
 
@@ -175,8 +184,7 @@ class Replacement:
 
         Poll for up to `seconds`, until the cluster has one of the states in `until`. The default is the snapshot's.
         """
-        with self.states() as states:
-            return detect_state(self.run.clients, states, self.index_before, seconds, until=until)
+        return detect_state(self.run.clients, self.states, self.index_before, seconds, until=until)
 
     def is_already_applied(self, seconds: float = 0) -> bool:
         """Whether the cluster already has the snapshot's state, and still has it after `seconds`.
@@ -186,16 +194,20 @@ class Replacement:
         state, _ = self.identify_state(seconds, until=("before", "other"))
         return state == "sent"
 
-    @contextmanager
-    def states(self) -> Iterator[Mapping[StateOrigin, Snapshot]]:
-        """Open the snapshot to be `sent`, and the state that was saved `before` the upload, if that file exists."""
-        with ExitStack() as stack:
-            states: dict[StateOrigin, Snapshot] = {
-                "sent": stack.enter_context(open_snapshot(self.target.source, identity=self._identity))
-            }
-            if self.saved.path and Path(self.saved.path).exists():
-                states["before"] = stack.enter_context(open_snapshot(self.saved.path))
-            yield states
+    @cached_property
+    def sent(self) -> Snapshot:
+        """The snapshot to be sent."""
+        return self._stack.enter_context(open_snapshot(self.target.source, identity=self._identity))
+
+    @property
+    def states(self) -> Mapping[StateOrigin, Snapshot]:
+        """The snapshot to be `sent`, and the state that was saved `before` the upload, if that file exists."""
+        if not self.saved.path or not Path(self.saved.path).exists():
+            return {"sent": self.sent}
+        version = self.saved.details.get("sha256", "")
+        if version not in self._saves:
+            self._saves[version] = self._stack.enter_context(open_snapshot(self.saved.path))
+        return {"sent": self.sent, "before": self._saves[version]}
 
     @property
     def index_before(self) -> int:

@@ -17,12 +17,13 @@ from snapkit.arguments import check_arguments
 from snapkit.client.client import Client
 from snapkit.errors import SnapshotError
 from snapkit.files import refuse_existing
+from snapkit.remedies import remedy
+from snapkit.restore.confirmation import confirms_restore
 from snapkit.restore.impact import Effect
 from snapkit.restore.journal import CHANGED_NOTHING, Journal, changed_nothing, journal_html
 from snapkit.restore.options import PreflightOptions, RestoreOptions
 from snapkit.restore.plan import (
     CONFIRMATION_LENGTH,
-    NEW_PLAN,
     ConfirmationError,
     Plan,
     PlanChangedError,
@@ -31,9 +32,12 @@ from snapkit.restore.plan import (
 )
 from snapkit.restore.planned_restore import PreflightError, restore_as_planned
 from snapkit.restore.preflight import preflight
+from snapkit.restore.raised_index import require_raisable
+from snapkit.restore.replacement import Replacement
 from snapkit.restore.rollback import finish_rollback, roll_back
 from snapkit.restore.run import Outcome, RestoreRun
 from snapkit.restore.safety_save import SafetySaveError, unused_path
+from snapkit.restore.same_cluster import require_cluster_of_journal, require_cluster_of_plan
 from snapkit.restore.wording import CHECKS
 
 __all__ = [
@@ -91,15 +95,18 @@ def apply(
         SafetySaveError: The current state can't be saved.
         TargetExistsError: The journal or the file for the safety save already exists.
         ClusterError: Nomad rejected the backup. Its state has not changed.
-        RestoreError: The cluster's state is unknown. `resume()` continues.
+        RestoreError: The cluster's state is unknown, and `resume()` continues. Or `raise_index` is refused.
     """
-    if confirm != plan.confirmation:
+    if not confirms_restore(confirm, plan):
         message = f"The confirmation {confirm!r:.40} is not the beginning of the live cluster's ID. Nothing was sent."
         raise ConfirmationError(message, "", f"Type the {CONFIRMATION_LENGTH} characters that the plan shows.")
+    if options.get("raise_index"):
+        require_raisable(plan)
+    require_cluster_of_plan(client, plan)
     with RereadableSource(src) as source:
         if source.sha256 != plan.archive["sha256"]:
             raise PlanChangedError(
-                "The plan was created for a different file. Nothing was sent.", source.name, NEW_PLAN
+                "The plan was created for a different file. Nothing was sent.", source.name, remedy("new_plan")
             )
         with _open_journal(Path(journal), options.get("who")) as log:
             is_new = not log.entries
@@ -116,7 +123,7 @@ def apply(
                     snapshot=plan.archive["id"],
                     address=client.address,
                     cluster=plan.live["cluster_id"],
-                    confirmed=confirm,
+                    confirmed=plan.confirmation,
                     accepted=sorted(accept),
                     safety=str(before.absolute()) if before is not None else "",
                     refused_safety="yes" if skip_safety_save else "",
@@ -125,9 +132,7 @@ def apply(
                 )
                 return restore_as_planned(RestoreRun(client, log, options), source)
             except SnapshotError:
-                if (
-                    log.last("upload") is None
-                ):  # nothing was sent, so remove the files that would block the next attempt
+                if log.last("upload") is None:  # nothing was sent, so remove the files that would block a retry
                     if before is not None and log.last("safety-save", "begun"):
                         before.unlink(missing_ok=True)
                     if is_new:
@@ -187,11 +192,12 @@ def resume(
     """
     with Journal(journal, new=False, who=options.get("who")) as log:
         run = RestoreRun(client, log, options)
+        require_cluster_of_journal(run.find_client(), run.plan, log.path, run.safety)
         if rollback or log.state == "rolling back":
             return roll_back(run, confirm)
         if log.state == "rolled back":
-            with RereadableSource(run.safety) as before:
-                return finish_rollback(run, before)
+            with RereadableSource(run.safety) as before, Replacement(run, before, is_rollback=True) as replacement:
+                return finish_rollback(run, replacement)
         if src is None:
             src = run.begun.source
         if src:

@@ -2,23 +2,28 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 from snapkit.archive import RereadableSource
+from snapkit.client.client import Client
+from snapkit.client.cluster_errors import ClusterError
 from snapkit.errors import SnapshotError
 from snapkit.remedies import remedy
-from snapkit.report.text import listed
+from snapkit.report.text import counted, listed
+from snapkit.restore.client_probe import wait_for_connections
 from snapkit.restore.confirmation import confirms_rollback
-from snapkit.restore.final_check import check_replacement, compare_servers
+from snapkit.restore.final_check import check_replacement, compare_named_servers
 from snapkit.restore.impact import effects
 from snapkit.restore.journal import newest_restore
-from snapkit.restore.plan import ConfirmationError, RestoreError
+from snapkit.restore.plan import ConfirmationError, Plan, RestoreError
 from snapkit.restore.replacement import Replacement
 from snapkit.restore.run import Outcome, RestoreRun
 from snapkit.restore.safety_save import details_of, unused_path
 from snapkit.restore.same_cluster import require_cluster_of_journal
-from snapkit.snapshot import open_snapshot
+from snapkit.restore.workloads import list_allocations, should_run
+from snapkit.snapshot import Snapshot, open_snapshot
 
 MAX_LISTED = 10  # objects named in an error message
 HAS_OLD_STATE = "The cluster has the state from before the restore."
@@ -36,12 +41,11 @@ def roll_back(run: RestoreRun, confirm: str | None) -> Outcome:
     if run.journal.last("upload") is None:
         return run.end("unchanged", "Nothing was sent, so there is nothing to undo.")
     _require_old_state(run)
-    with RereadableSource(run.safety) as before:
-        replacement = Replacement(run, before, is_rollback=True)
+    with RereadableSource(run.safety) as before, Replacement(run, before, is_rollback=True) as replacement:
         match run.journal.state:
             case "rolling back":
                 if replacement.was_applied():
-                    return finish_rollback(run, before)
+                    return finish_rollback(run, replacement)
             case "uploading":
                 # A server that can't be compared may have received the backup.
                 if _has_old_state(replacement, run.time_left("upload"), compare_all=True):
@@ -54,20 +58,40 @@ def roll_back(run: RestoreRun, confirm: str | None) -> Outcome:
         saved = unused_path(Path(run.safety).with_name(f"{Path(run.safety).stem}-rolled-back.snap"))
         # `resume()` has checked this too, but the cluster may not have responded then.
         require_cluster_of_journal(run.find_client(), run.plan, run.journal.path, run.safety)
+        refuse_empty_state(run.find_client(), run.plan, replacement.sent)
         _begin(run, confirm, saved)
         replacement.send(_save_current_state(run, replacement, saved))
-        return finish_rollback(run, before)
+        return finish_rollback(run, replacement)
 
 
-def finish_rollback(run: RestoreRun, before: RereadableSource) -> Outcome:
+def finish_rollback(run: RestoreRun, replacement: Replacement) -> Outcome:
     """Check the cluster after a rollback, and end the restore."""
-    checked = check_replacement(Replacement(run, before, is_rollback=True))
+    checked = check_replacement(replacement)
     message = f"Rolled back to the state from before the restore. {checked.report.verdict}"
     saved, newest = run.journal.last("rollback-save", "begun"), run.journal.last("rollback-save")
     is_saved = newest is not None and newest.event == "done"  # a file that failed verification would not restore
     if saved is not None and is_saved and Path(saved.about["path"]).exists():
         message += f" Changes since the restore are saved in {saved.about['path']}."
     return run.end("rolled back", message, checked)
+
+
+def refuse_empty_state(client: Client, plan: Plan, before: Snapshot) -> None:
+    """Raise an error if a rollback would give new servers their empty state again, while clients run the backup's work.
+
+    The clients would stop all their tasks.
+    """
+    if not plan.has_new_servers or before.records("jobs"):
+        return
+    working: set[str] = set()
+    with suppress(ClusterError):  # after an interrupted restore, the cluster may not respond
+        working = {stub["NodeID"] for stub in list_allocations(client) if should_run(stub)}
+    connected = working - wait_for_connections(client, working, deadline=0)
+    if connected:
+        message = (
+            "The state from before the restore is that of new servers, and has no jobs. "
+            f"A rollback would stop all tasks on {counted(len(connected), 'client')}. Nothing was sent."
+        )
+        raise RestoreError(message, "", "If this was the wrong backup, restore another one.")
 
 
 def _require_old_state(run: RestoreRun) -> None:
@@ -90,8 +114,7 @@ def _has_old_state(replacement: Replacement, seconds: float = 0, *, compare_all:
     """
     if not replacement.is_already_applied(seconds):
         return False
-    with replacement.states() as states:
-        findings = list(compare_servers(replacement, states))
+    findings = list(compare_named_servers(replacement))
     return not any(compare_all or finding.severity == "error" for finding in findings)
 
 

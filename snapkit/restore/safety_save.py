@@ -15,12 +15,14 @@ from typing import Any
 
 from snapkit.checks import verify
 from snapkit.client.client import Client
-from snapkit.client.result import grew_from
+from snapkit.client.result import grew_from, is_unwritten_since
+from snapkit.client.transfer import Saved
 from snapkit.errors import SnapshotError, as_sentence
-from snapkit.files import temporary_name
+from snapkit.files import publish, temporary_name
 from snapkit.progress import phase
+from snapkit.remedies import remedy
 from snapkit.restore.journal import Journal, not_seen_running
-from snapkit.restore.plan import NEW_PLAN, PlanChangedError, RestoreError
+from snapkit.restore.plan import PlanChangedError, RestoreError
 from snapkit.restore.workloads import client_work
 from snapkit.snapshot import Snapshot, open_snapshot
 
@@ -42,37 +44,40 @@ class SafetySave:
         self._journal = journal
         self._step, self._upload = ("rollback-save", "rollback-upload") if is_rollback else ("safety-save", "upload")
 
-    def save(self, client: Client, path: str) -> None:
-        """Save the current state, and verify the file."""
+    def save(self, client: Client, path: str, downloaded: Saved | None = None) -> None:
+        """Save the current state, and verify the file. `downloaded`: a temporary file that already has this state."""
         with self._journal.step(self._step, path=path) as details:
-            details |= _save(client, path)
+            if downloaded is None:
+                details |= _save(client, path)
+            else:
+                publish(Path(downloaded.path), Path(path), overwrite=True)
+                details |= _journal_details(downloaded)
             report = verify(path)
             details["verified"] = report.summary
             if not report.ok:
                 first = next(str(finding) for finding in report.finding_list if finding.severity == "error")
                 message = f"The safety snapshot would not restore, so nothing was sent. First error: {first}"
-                advice = "To restore without one, add --skip-safety-save. The restore can't be undone then."
+                advice = remedy("skip_safety_save")
                 raise SafetySaveError(message, path, advice)
 
     def save_again(self, client: Client) -> None:
         """Replace the saved file if the cluster has been written to since."""
-        if not self.details:
+        if not self.details or is_unwritten_since(client, self.details["index"]):
             return
         path = Path(self.path)
         stopped = "the upload was aborted, and changed nothing"
         with temporary_name(path) as newer:
-            if _save(client, str(newer), stopped)["index"] == self.details["index"]:
+            details = _save(client, str(newer), stopped)
+            if details["index"] == self.details["index"]:
                 return
             with open_snapshot(path) as before, open_snapshot(newer) as live:
                 if not grew_from(live, before, before.meta.index or 0):
                     message = f"Another restore has just replaced the state of the cluster. So {stopped}."
-                    advice = NEW_PLAN
+                    advice = remedy("new_plan")
                     if self._step == "rollback-save":
                         journal = shlex.quote(str(self._journal.path))
-                        advice = f"To roll back that state too, run `snapkit restore --rollback {journal}`."
+                        advice = f"To roll back that state too, {remedy('run_rollback', journal=journal)}."
                     raise PlanChangedError(message, client.address, advice)
-            details = _save(client, str(newer), stopped)  # there may have been more writes during the comparison
-            with open_snapshot(newer) as live:
                 details |= details_of(live, self._journal)
             self._journal.write(self._step, "done", path=str(path), again=True, **details)
             newer.replace(path)
@@ -110,6 +115,10 @@ def _save(client: Client, path: str, result: str = "nothing was sent") -> dict[s
     except SnapshotError as error:
         message = f"The current state can't be saved, so {result}. {as_sentence(error.message)}"
         raise SafetySaveError(message, path, error.advice) from error
+    return _journal_details(saved)
+
+
+def _journal_details(saved: Saved) -> dict[str, Any]:
     return {"sha256": saved.sha256, "size": saved.size, "index": saved.meta.get("Index")}
 
 

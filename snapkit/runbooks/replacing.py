@@ -1,36 +1,62 @@
-"""The shared parts of restore-cluster and undo-restore: the journal, the tokens, and the steps after the upload."""
+"""The shared parts of restore-cluster and undo-restore: the journal, the tokens, and the steps after the upload.
+
+The check after the upload downloads the state. The later steps poll the API instead.
+"""
 
 from __future__ import annotations
 
-import os
 import time
-from collections.abc import Iterable, Iterator, Sequence
-from contextlib import suppress
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-from snapkit.archive import age
+from snapkit.archive import RereadableSource, Source, age
 from snapkit.checks import verify
 from snapkit.client.cluster_errors import ClusterError, ServerError
-from snapkit.client.result import PAUSE
+from snapkit.client.polling import poll
+from snapkit.client.result import origin_of, raft_index, table_indexes
 from snapkit.errors import SnapshotError
-from snapkit.parameters import as_list
+from snapkit.parameters import as_list, expand_home
+from snapkit.report.findings import Finding, Report
 from snapkit.report.text import counted, key_text, listed
-from snapkit.restore.after_restore import wait_for_connections
+from snapkit.restore.after_restore import ready_nodes
+from snapkit.restore.client_probe import Probed, probe_clients, probe_findings, wait_for_connections
+from snapkit.restore.dead_addresses import dead_addresses, delete_addresses
+from snapkit.restore.eligibility import restore_eligibility
+from snapkit.restore.final_check import compare_named_servers, record_jobs, work_before
+from snapkit.restore.ghosts import restart as restart_allocations
 from snapkit.restore.impact import Effect
-from snapkit.restore.journal import JournalEntry, newest_restore, read
+from snapkit.restore.job_goals import Goals
+from snapkit.restore.journal import Journal, JournalEntry, newest_restore, read
 from snapkit.restore.options import TIMEOUT
-from snapkit.restore.plan import CONFIRMATION_LENGTH
+from snapkit.restore.plan import CONFIRMATION_LENGTH, Plan
+from snapkit.restore.replacement import Replacement
 from snapkit.restore.restore import Outcome, resume
-from snapkit.restore.workloads import LONG_RUNNING_TYPES, JobKey, Workloads, running_jobs
+from snapkit.restore.run import RestoreRun
+from snapkit.restore.safety_save import SafetySave
+from snapkit.restore.same_cluster import require_cluster_of_journal
+from snapkit.restore.wording import CHECKS
+from snapkit.restore.workloads import Allocation, JobWatch, Workloads
+from snapkit.runbooks.job_report import JobReport
 from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.tokens import Token, management_tokens
 from snapkit.runbooks.verdict import Detail, Table, Verdict
 from snapkit.snapshot import Snapshot, open_snapshot
 
 REPLACE = "Replace the state"  # the title of the step that the steps here follow
-_SERVER_CHECKS = ("check.server-differs", "check.server-unread", "check.other-restore", "check.unreadable")
-_LATER_CHECKS = ("check.job-", "check.node-", "check.server-", "check.evals-pending")  # later steps report these
+PROBE_TIMEOUT = 20.0  # seconds after which a client that responds, and has not reported its probe, ignores it
+POLL_INTERVAL = 2.0  # seconds between two looks at the jobs
+RESTART_CLIENTS = "Restart the Nomad agent of each of these clients. Its tasks keep running. Then run this cell again."
+ServerRow = tuple[str, int, bool]  # the name, the Raft index, and whether the server is healthy
+_SERVER_CHECKS = ("check.server-differs", "check.server-unread")
+#: Later steps report these.
+_LATER_CHECKS = (
+    *("check.job-", "check.node-", "check.server-", "check.evals-pending"),
+    *("check.client-", "check.restart-clients", "check.index-not-raised"),
+)
 
 
 def newest_journal(directories: Iterable[Path]) -> Path | None:
@@ -47,6 +73,12 @@ def begin_entry(journal: Path) -> JournalEntry:
     return entries[0]
 
 
+def moved_with(journal: Path, path: str) -> str:
+    """Return the path of a file that a journal names. Users may move it together with the journal."""
+    sibling = journal.with_name(Path(path).name) if path else None
+    return str(sibling) if sibling and sibling.exists() and not Path(path).exists() else path
+
+
 def effects_table(effects: Iterable[Effect], title: str = "Objects that change") -> Table:
     """Return the objects that a restore changes, beginning with those that it removes."""
     ordered = sorted(effects, key=lambda effect: effect.happens != "goes away")
@@ -60,10 +92,39 @@ class Replacing(Runbook):
     journal: Path | None = None  #: The journal of the restore, once there is one
     outcome: Outcome  #: The result of the latest check
     _successor: Token | None = None  # works after the replacement, if the operator's token does not
+    _table_indexes: Mapping[str, int] = {}  # as last seen while the cluster had the expected state
+    _restart: Sequence[str] = ()  # the parameter `restart`, if it is known before its step
 
     def open_wanted(self) -> Snapshot:
         """Open the state that the cluster should have afterwards."""
         raise NotImplementedError
+
+    def _wanted_source(self) -> Source:
+        """Return the file of that state."""
+        raise NotImplementedError
+
+    @cached_property
+    def _wanted(self) -> Snapshot:
+        """That state, which stays open until the run ends or is planned again."""
+        return self._stack.enter_context(self.open_wanted())
+
+    def _forget_wanted(self) -> None:
+        if (opened := vars(self).pop("_wanted", None)) is not None:
+            opened.close()
+
+    def check_parameters(self, parameters: Mapping[str, Any]) -> None:
+        """Also check `servers`. The step Plan checks `restart`, which needs the state."""
+        super().check_parameters(parameters)
+        self._restart = as_list(parameters.get("restart"))
+        if not self.practice:
+            for address in as_list(parameters.get("servers")):
+                self.client_with("").at(address)
+
+    def _require_known_jobs(self, names: Iterable[str]) -> None:
+        known = {name for key in self._wanted.records("jobs") for name in (key[1], key_text(key))}
+        if unknown := [name for name in names if name not in known]:
+            message = f"The parameter `restart` names jobs that the restored state lacks: {listed(unknown, 10)}."
+            self.fail(message, "Name each job as NAMESPACE/JOB.")
 
     def find_journal(self) -> Path | None:
         """Return the journal of an earlier restore that this run continues."""
@@ -76,31 +137,30 @@ class Replacing(Runbook):
             return
         details = begin_entry(journal).about
         if details["address"] == self.client_with("").address:
-            for source in filter(None, (details["source"], details["safety"])):
+            for source in self._token_sources(journal):
                 tokens = []
                 with suppress(SnapshotError), open_snapshot(source, identity=self.identity) as snapshot:
                     tokens = management_tokens(snapshot, self.now)
                 yield from (token.secret for token in tokens)
 
+    def _token_sources(self, journal: Path) -> list[str]:
+        """Return the files of the two states of a restore."""
+        details = begin_entry(journal).about
+        return [moved_with(journal, path) for path in (details["source"], details["safety"]) if path]
+
     def require_same_cluster(self, journal: Path) -> None:
         """Fail unless the journal belongs to these servers. A copy of a cluster has the same cluster ID."""
         details = begin_entry(journal).about
-        if details["address"] == self.client.address:
-            return
-        saved = journal.with_name(Path(details["safety"]).name)
-        with suppress(SnapshotError), open_snapshot(saved) as before, self.client.snapshot() as live:
-            if {server["ID"] for server in before.meta.servers} & {server["ID"] for server in live.meta.servers}:
-                return
-        message = f"The journal {journal} belongs to other servers, at {details['address']}."
-        self.fail(message, "Check the parameters `address` and `work`.")
+        safety = moved_with(journal, details["safety"])
+        require_cluster_of_journal(self.client, Plan.from_json(details["plan"]), journal, safety)
 
     def choose_successor(self) -> str:
         """Choose a token from the restored state if it lacks the operator's. Return a paragraph about that, or ""."""
-        self._successor, own_secret = None, ""
+        self._successor = None
+        own_secret = ""
         with suppress(ServerError):  # without ACLs
             own_secret = self.client.self_token(reveal=True).get("SecretID") or ""
-        with self.open_wanted() as expected:
-            tokens = {token.secret: token for token in management_tokens(expected, self.now)}
+        tokens = {token.secret: token for token in management_tokens(self._wanted, self.now)}
         if self.practice or not own_secret or not tokens or own_secret in tokens:
             return ""
         given = [tokens[secret] for secret in super().known_tokens() if secret in tokens]
@@ -122,8 +182,55 @@ class Replacing(Runbook):
     def check_again(self, **more: Any) -> Outcome:
         """Compare the cluster with the expected state again."""
         assert self.journal is not None
-        self.outcome = resume(self.client, self.journal, **(self.options(0) | more))
+        options = self.options(0) | {"src": self._wanted_source()} | more
+        self.outcome = resume(self.client, self.journal, **options)
         return self.outcome
+
+    @contextmanager
+    def _continuing(self, **options: Any) -> Iterator[RestoreRun]:
+        """Open the journal for a step after the upload. Fail if the cluster does not have the expected state now."""
+        assert self.journal is not None
+        if self._may_be_restored_again():
+            self.check_again()
+        self._require_state()
+        with Journal(self.journal, new=False) as journal:
+            try:
+                yield RestoreRun(self.client, journal, self.options() | options)  # type: ignore[arg-type]
+            finally:
+                if journal.entries[-1].step != "end":
+                    journal.repeat_end()
+                self.outcome = replace(self.outcome, head=journal.head)
+
+    def _may_be_restored_again(self) -> bool:
+        """Whether the index of a table has changed in a way that no write explains. Only a download can tell more."""
+        earlier = self._table_indexes
+        self._table_indexes = table_indexes(self.client)
+        restored_at = self._index_before
+        for table, index in self._table_indexes.items():
+            if index != earlier.get(table, index) and index <= max(earlier[table], restored_at):
+                return True
+        return False
+
+    @property
+    def _plan(self) -> Plan:
+        """The plan in the journal."""
+        assert self.journal is not None
+        return Plan.from_json(begin_entry(self.journal).about["plan"])
+
+    @property
+    def _index_before(self) -> int:
+        """The highest Raft index that the plan knows. The upload has a higher one."""
+        plan = self._plan
+        return max(int(state["index"] or 0) for state in (plan.live, plan.archive))
+
+    @property
+    def _findings(self) -> Sequence[Finding]:
+        return self.outcome.report.finding_list if self.outcome.report else ()
+
+    def _require_state(self) -> None:
+        if self.outcome.workloads is None or not (self.outcome.state_ok or self._only_lacks_keystore()):
+            advice = f'Run the cells again from the step "{REPLACE}".'
+            self.fail(self.outcome.message, advice, self.findings("Findings", self._findings))
 
     def switch_token(self) -> None:
         """Use the token of the restored state from now on, if the cluster accepts it."""
@@ -134,12 +241,12 @@ class Replacing(Runbook):
         """Return the verdict on the state after an upload."""
         outcome = self.outcome
         self.switch_token()
-        with self.open_wanted() as expected:
-            if expected.meta.cluster_id not in (None, self.cluster_id) and outcome.state_ok:
-                self.cluster_id = expected.meta.cluster_id or ""
-                text += f" Its ID is now {self.cluster_id[:CONFIRMATION_LENGTH]}."
-        findings = outcome.report.finding_list if outcome.report else ()
-        table = self.findings("Findings", (f for f in findings if not f.check.startswith(_LATER_CHECKS)))
+        self._table_indexes = table_indexes(self.client)
+        wanted_id = self._wanted.meta.cluster_id
+        if wanted_id not in (None, self.cluster_id) and outcome.state_ok:
+            self.cluster_id = wanted_id or ""
+            text += f" Its ID is now {self.cluster_id[:CONFIRMATION_LENGTH]}."
+        table = self.findings("Findings", (f for f in self._findings if not f.check.startswith(_LATER_CHECKS)))
         files = f"The journal is `{outcome.journal}`. The state from before the restore is `{outcome.safety}`."
         if not self.practice:
             files += f" The SHA-256 of the journal's last line is {outcome.head}."
@@ -152,106 +259,119 @@ class Replacing(Runbook):
 
     def _only_lacks_keystore(self) -> bool:
         """Whether the state is correct, except that a practice cluster has none of the keys that real servers have."""
-        findings = self.outcome.report.finding_list if self.outcome.report else ()
-        errors = {f.check for f in findings if f.severity == "error" and not f.check.startswith("check.job-")}
+        errors = {f.check for f in self._findings if f.severity == "error" and not f.check.startswith("check.job-")}
         return self.practice and self.keystore is None and errors == {"check.variable"}
 
     def _require_confirmation_again(self, change: str) -> None:
         """Require a confirmation. The cluster IDs from before and after the restore are both accepted."""
-        assert self.journal is not None
-        plan = begin_entry(self.journal).about["plan"]
-        current_id = self.cluster_id
-        self.require_confirmation(change, current_id, plan["confirmation"], plan["archive"]["cluster_id"] or current_id)
+        plan = self._plan
+        ids = self.cluster_id, plan.live["cluster_id"] or plan.id, plan.archive["cluster_id"] or self.cluster_id
+        self.require_confirmation(change, *ids)
 
     @step("Wait for the clients", after=REPLACE)
     def wait_for_clients(self) -> Verdict:
-        """Wait until each client that was ready in the restored state responds, or Nomad has marked it as down."""
+        """Wait for the clients of the restored state, and prove with a probe that each one obeys the scheduler."""
         if self.practice:
             return self.not_tried("A served snapshot has no clients that could connect.")
-        with self.open_wanted() as expected:
-            nodes = expected.table("nodes", ["Name", "Status"])
-        names = {str(node): str(name) for node, name in nodes["Name"][nodes["Status"] == "ready"].items()}
-        deadline, missing = time.monotonic() + self.timeout, set(names)
-        while True:
-            missing = wait_for_connections(self.client, missing, min(deadline, time.monotonic() + 5))
-            status = {node["ID"]: node["Status"] for node in self.client.nodes()}
-            unresponsive = [node for node in missing if status.get(node) in ("ready", "initializing")]
-            if not unresponsive or time.monotonic() >= deadline:
-                break
-        rows = sorted((names[node], node, status.get(node, "missing")) for node in missing)
-        table = Table("Unresponsive clients", ("Client", "ID", "Status in Nomad"), rows)
-        text = f"{len(names) - len(missing):,} of {counted(len(names), 'client')} responded."
-        if unresponsive:
+        results, silent = self._probe_clients()
+        note = ""
+        if ignoring := [each.name for each in results if each.result == "ignores"]:
+            problem = f"These clients respond, but ignore the scheduler: {listed(ignoring, 10)}."
+            note = self._help_ignoring_clients(problem, _clients_table(results))
+            results, silent = self._probe_clients()
+        return self._clients_verdict(results, silent, note)
+
+    def _probe_clients(self) -> tuple[list[Probed], set[str]]:
+        """Return the results of a probe, and the clients that were ready in the restored state and don't respond."""
+        with self._continuing() as run:
+            silent = wait_for_connections(self.client, ready_nodes(self._wanted), time.monotonic() + self.timeout)
+            return probe_clients(self.client, run.journal, min(self.timeout, PROBE_TIMEOUT)), silent
+
+    def _help_ignoring_clients(self, problem: str, table: Table) -> str:
+        """Make the clients obey, and return a sentence about how. Or fail with the ways out."""
+        self.fail(problem, RESTART_CLIENTS, table)
+
+    def _clients_verdict(self, results: Sequence[Probed], silent: set[str], note: str) -> Verdict:
+        expected = len(ready_nodes(self._wanted))
+        obeying = sum(each.result == "obeys" for each in results)
+        text = f"{expected - len(silent):,} of {counted(expected, 'client')} responded."
+        if not expected:
+            text = "The restored state has no clients."
+        if results:
+            text += f" {obeying:,} of {len(results):,} obeyed the probe."
+        probed = {f"node {each.node}" for each in results}
+        vanished = [f for f in self._findings if f.check == "check.node-vanished" and f.place not in probed]
+        findings = self.findings("Findings", [*probe_findings(results), *vanished])
+        details = note, _clients_table(results), findings
+        if any(each.result == "ignores" for each in results):
+            self.fail(f"{text} The others may ignore the scheduler.", RESTART_CLIENTS, *details)
+        status = {node["ID"]: node["Status"] for node in self.client.nodes()}
+        if any(status.get(node) in ("ready", "initializing") for node in silent):
             advice = (
                 "Check that the others are running and configured with these servers. If they are lost, Nomad moves "
                 "their jobs 5 minutes after the restore. Then run this cell again. "
                 "You can run the next cells in the meantime."
             )
-            self.fail(text, advice, table)
-        return self.ok(text if names else "The restored state has no clients.", table, warn=missing)
+            self.fail(text, advice, *details)
+        if not_probed := [each.name for each in results if each.result == "not probed"]:
+            text += f" Not probed: {listed(not_probed, 10)}."
+        return self.ok(text, *details, warn=silent or findings.rows)
 
     @step("Restart jobs", after=REPLACE)
     def restart_jobs(self, restart: str | Sequence[str] = ()) -> Verdict:
-        """Restart service and system jobs whose processes no longer exist, and wait for them to run.
+        """Restart service and system jobs whose processes no longer exist, and wait for them to run at their counts.
+
+        Addresses without a process are deleted from Nomad's service discovery.
 
         Args:
             restart: More jobs to restart if they may not be running, such as batch jobs: `NAMESPACE/JOB`.
         """
-        with self.open_wanted() as snapshot:
-            expected = running_jobs(snapshot)
-        deadline, restarted = time.monotonic() + self.timeout, set[JobKey]()
-        workloads = self._workloads()
-        while True:
-            uncertain = {
-                name for a in workloads.allocations if a.state not in ("running", "starting") for name in a.job_names
-            }
-            named = [name for name in as_list(restart) if name in uncertain]
-            if jobs := {allocation.job for allocation in workloads.to_restart(named)} - restarted:
-                self._require_confirmation_again(f"This restarts {listed(sorted(map(key_text, jobs)), 20)}.")
-                workloads = self._workloads(restart_lost=named or True)
-                restarted |= jobs
-            # A client that has just reconnected may not have reported its failed tasks yet.
-            unsettled = [job for job in expected if workloads.jobs.get(job) in ("starting", "unknown")]
-            unsettled += {allocation.job for allocation in workloads.to_restart()} - restarted
-            if not unsettled or time.monotonic() >= deadline:
-                return self._jobs_verdict(workloads, expected, restarted)
-            time.sleep(min(5, max(deadline - time.monotonic(), 0)))
-            workloads = self._workloads()
-
-    def _workloads(self, **options: Any) -> Workloads:
-        outcome = self.check_again(**options)
-        if outcome.workloads is None or not (outcome.state_ok or self._only_lacks_keystore()):
-            self.fail(
-                outcome.message, "", self.findings("Findings", outcome.report.finding_list if outcome.report else ())
-            )
-        return outcome.workloads
-
-    def _jobs_verdict(self, workloads: Workloads, expected: set[JobKey], restarted: set[JobKey]) -> Verdict:
-        assert self.outcome.report is not None
-        batch = {
-            allocation.job for allocation in workloads.allocations if allocation.job_type not in LONG_RUNNING_TYPES
-        }
-        rows, down, uncertain = [], [], []
-        for job, state in sorted(workloads.jobs.items()):
-            note = "restarted" if job in restarted else ""
-            if state == "starting" and job not in expected:
-                note = "it did not run in the restored state either"
-            elif state != "running" and job in batch:
-                uncertain.append(job)
-            elif state != "running":
-                down.append(key_text(job))
-            rows.append((key_text(job), "not running" if state == "starting" else state, note))
-        table = Table("Jobs", ("Job", "State", "Note"), rows)
-        findings = self.findings("Findings", (f for f in self.outcome.report.finding_list if ".job-" in f.check))
-        if down:
+        named = as_list(restart)
+        self._require_known_jobs(named)
+        with self._continuing() as run:
+            restore_eligibility(self.client, run.journal)
+            work = work_before(SafetySave(run.journal, is_rollback=self.outcome.status == "rolled back"))
+            report = self._converge(run.journal, JobWatch(self.client, Goals(self._wanted), work), named)
+            self.outcome = record_jobs(run, self.outcome, report.workloads)
+        findings = self.findings("Findings", (f for f in self._findings if f.check.startswith("check.job-")))
+        if report.problem:
             advice = "See the findings. Then run this cell again. You can run the next cells in the meantime."
-            self.fail(
-                f"{workloads.summary} These jobs are not confirmed as running: {listed(down, 10)}.",
-                advice,
-                table,
-                findings,
-            )
-        return self.ok(f"{workloads.summary} Restarted: {len(restarted)}.", table, findings, warn=uncertain)
+            self.fail(f"{report.workloads.summary} {report.problem}", advice, report.table, findings)
+        return self.ok(report.text, report.table, findings, warn=report.has_warnings)
+
+    def _converge(self, journal: Journal, watch: JobWatch, named: Sequence[str]) -> JobReport:
+        """Restart each job at most once, and look at the jobs until they run or the time is up."""
+        report = JobReport(watch.look())
+        deadline = time.monotonic() + self.timeout
+        while True:
+            allocations = [each for each in _to_restart(report.workloads, named) if each.job not in report.restarted]
+            # The addresses take a request for each service, so they are not listed while jobs start.
+            is_last = not report.unsettled or time.monotonic() >= deadline
+            addresses = dead_addresses(self.client, report.workloads.allocations) if allocations or is_last else []
+            if allocations or addresses:
+                self._confirm_repair(allocations, addresses, report)
+                deadline = time.monotonic() + self.timeout if allocations else deadline
+                delete_addresses(self.client, journal, addresses)
+                report.deleted_addresses += len(addresses)
+            if allocations:
+                restart_allocations(self.client, journal, allocations)
+                report.note_restart(allocations)
+            elif is_last:
+                return report
+            else:
+                time.sleep(POLL_INTERVAL)
+            report.workloads = watch.look()
+
+    def _confirm_repair(
+        self, allocations: Sequence[Allocation], addresses: Sequence[object], report: JobReport
+    ) -> None:
+        deletion = f"deletes {counted(len(addresses), 'service registration')} without a process"
+        if allocations:
+            jobs = listed(sorted({key_text(each.job) for each in allocations}), 20)
+            change = f"This restarts {jobs}{f', and {deletion}' if addresses else ''}."
+            self._require_confirmation_again(f"{change} To keep a job stopped, first run `nomad job stop` for it.")
+        elif not report.restarted:  # otherwise, they belong to a restart that was confirmed
+            self._require_confirmation_again(f"This {deletion}.")
 
     @step("Compare the servers", after=REPLACE)
     def compare_servers(self, servers: str | Sequence[str] = ()) -> Verdict:
@@ -264,13 +384,10 @@ class Replacing(Runbook):
             return self.not_tried("A served snapshot is a single server.")
         index, rows = self._wait_for_followers()
         table = Table("Servers", ("Server", "Raft index", "Healthy"), rows)
-        if behind := [name for name, last, healthy in rows if last < index or not healthy]:
-            advice = "Check their logs, and run this cell again."
-            self.fail(
-                f"These servers are unhealthy, or have not reached index {index}: {', '.join(behind)}.", advice, table
-            )
-        report = self.check_again(servers=as_list(servers), timeout=min(self.timeout, TIMEOUT)).report
-        findings = report.finding_list if report else ()
+        if behind := _behind(rows, index):
+            message = f"These servers are unhealthy, or have not reached index {index}: {', '.join(behind)}."
+            self.fail(message, "Check their logs, and run this cell again.", table)
+        findings = self._compare_states(as_list(servers))
         if failures := [finding for finding in findings if finding.check in _SERVER_CHECKS]:
             self.fail(failures[0].located, failures[0].advice, self.findings("Findings", failures))
         if not_compared := [finding.message for finding in findings if finding.check == "check.server-not-compared"]:
@@ -279,32 +396,45 @@ class Replacing(Runbook):
             return self.ok(text, f"{not_compared[0]} {advice}", table, warn=True)
         return self.ok(f"{len(rows)} of {counted(len(rows), 'server')} compared: each has the restored state.", table)
 
-    def _wait_for_followers(self) -> tuple[int, list[tuple[str, int, bool]]]:
+    def _compare_states(self, servers: Sequence[str]) -> list[Finding]:
+        """Download the state of each of these servers once. They have all caught up, so there is no need to poll."""
+        is_rollback = self.outcome.status == "rolled back"
+        with (
+            self._continuing(servers=servers, timeout=0) as run,
+            RereadableSource(self._wanted_source()) as source,
+            Replacement(run, source, is_rollback=is_rollback) as replacement,
+            run.journal.step("compare-servers", servers=list(servers)) as details,
+        ):
+            findings = list(compare_named_servers(replacement))
+            details["findings"] = [str(finding) for finding in findings]
+        return findings
+
+    def _wait_for_followers(self) -> tuple[int, list[ServerRow]]:
         """Return the leader's Raft index, and the name, index and health of each server once it has caught up."""
-        with self.client.snapshot() as live:
-            index = live.meta.index or 0
-        deadline = time.monotonic() + self.timeout
-        while True:
-            rows = []
-            with suppress(ClusterError):  # Nomad returns 429 while a server is unhealthy
-                health = self.client._request("GET", "/v1/operator/autopilot/health", {}, accept=(429,)).value
-                rows = sorted((str(s["Name"]), int(s["LastIndex"]), bool(s["Healthy"])) for s in health["Servers"])
-            if rows and all(last >= index and healthy for _, last, healthy in rows):
-                return index, rows
-            if time.monotonic() >= deadline:
-                return index, rows or [("all", 0, False)]
-            time.sleep(PAUSE)
+        # Autopilot's indexes are a few seconds old, and may be from before the upload.
+        index = max(raft_index(self.client), self._index_before + 1, *table_indexes(self.client).values())
+        rows = [("all", 0, False)]
+
+        def behind() -> list[str]:
+            with suppress(ClusterError):
+                servers = self.client.autopilot_health()["Servers"]  # None right after a restore
+                if servers:
+                    rows[:] = sorted((str(s["Name"]), int(s["LastIndex"]), bool(s["Healthy"])) for s in servers)
+            return _behind(rows, index)
+
+        poll(behind, self.timeout)
+        return index, rows
 
     def save_new_backup(self, save_to: str, encrypt_to: Sequence[str]) -> Verdict:
         """Save the current state, and verify the file."""
-        target = os.path.expanduser(save_to)  # noqa: PTH111 - it can be a URL
+        target = expand_home(save_to) if save_to else ""
         if self.practice or not target:
             target = str(self.new_file("after-restore.snap" + (age.SUFFIX if encrypt_to else "")))
         elif not target.lower().endswith((".snap", age.SUFFIX)):
             target = f"{target.rstrip('/')}/"
         saved = self.client.save(target, encrypt_to=encrypt_to)
         try:
-            report = verify(saved.path, target=None if self.practice else self.release or None, identity=self.identity)
+            report = self._verify_new_backup(saved.path)
         except (age.IdentityMissingError, age.WrongIdentityError):
             return self.ok(
                 f"Saved `{saved.path}`. Only its checksums were verified, because its age identity is missing.",
@@ -320,3 +450,34 @@ class Replacing(Runbook):
         )
         text = f"Saved {'and encrypted ' if encrypt_to else ''}`{saved.path}`. It passes verification."
         return self.ok(text, keystore_advice if lacks_keys else "", table, warn=lacks_keys)
+
+    def _verify_new_backup(self, path: str) -> Report:
+        """Verify a backup of the cluster, and fail if it does not descend from the restored state."""
+        origins = []
+
+        def identify(saved: Snapshot) -> None:
+            with saved:
+                origins.append(origin_of(saved, {"sent": self._wanted}, self._index_before))
+
+        target = None if self.practice else self.release or None
+        report = verify(path, target=target, identity=self.identity, on_snapshot=identify)
+        if "other" in origins:
+            check = CHECKS["check.other-restore"]
+            self.fail(f"{check.title} The new backup {path} has that state.", check.advice)
+        return report
+
+
+def _to_restart(workloads: Workloads, named: Iterable[str]) -> list[Allocation]:
+    """Choose the allocations to restart. A named job that runs needs no restart."""
+    uncertain = [each for each in workloads.allocations if each.state not in ("running", "starting")]
+    names = {name for each in uncertain for name in each.job_names}
+    return workloads.to_restart(names.intersection(named))
+
+
+def _clients_table(results: Iterable[Probed]) -> Table:
+    rows = [(each.name, each.node, each.result, each.reason) for each in results if each.result != "obeys"]
+    return Table("Clients that are not proven to obey", ("Client", "ID", "Result", "Reason"), rows)
+
+
+def _behind(rows: Iterable[ServerRow], index: int) -> list[str]:
+    return [name for name, last_index, is_healthy in rows if last_index < index or not is_healthy]

@@ -2,33 +2,87 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import os
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
 from snapkit.archive import RereadableSource, age
-from snapkit.parameters import as_flag, as_list
+from snapkit.arguments import check_arguments
+from snapkit.errors import SnapshotError, SourceError
+from snapkit.parameters import as_flag, as_list, as_text, expand_home
+from snapkit.remedies import remedy
 from snapkit.report.text import key_text, listed
+from snapkit.restore import raised_index
 from snapkit.restore.impact import effects
-from snapkit.restore.journal import CHANGED_NOTHING, read, state_of
+from snapkit.restore.journal import CHANGED_NOTHING, Journal, read, state_of
+from snapkit.restore.plan import ConfirmationError
+from snapkit.restore.preflight import WHAT_STOPS
 from snapkit.restore.restore import Plan, apply, plan
 from snapkit.runbooks.backups import Backup
 from snapkit.runbooks.practice import delete, objects_to_delete
-from snapkit.runbooks.replacing import REPLACE, Replacing, begin_entry, effects_table, newest_journal
-from snapkit.runbooks.runbook import step
-from snapkit.runbooks.verdict import Verdict
+from snapkit.runbooks.replacing import REPLACE, RESTART_CLIENTS, Replacing, begin_entry, effects_table, newest_journal
+from snapkit.runbooks.runbook import Runbook, step
+from snapkit.runbooks.verdict import Table, Verdict
 from snapkit.snapshot import Snapshot
 
 #: The table of objects already covers these checks.
 _SAME_AS_EFFECTS = ("preflight.jobs", "preflight.variables", "preflight.namespaces", "preflight.others")
 #: These checks always have findings on new servers.
-_EXPECTED_IF_EMPTY = ("preflight.other-cluster", "preflight.node-ghost", "preflight.watchers", "preflight.root-keys")
+_EXPECTED_IF_EMPTY = (
+    *("preflight.other-cluster", "preflight.node-ghost", "preflight.watchers"),
+    *("preflight.root-keys", "preflight.tokens", "preflight.policies"),
+)
 
 
 class RestoreCluster(Replacing):
-    """Restore a whole cluster from its newest valid backup. See `Runbook` for the parameters."""
+    """Restore a whole cluster from its newest valid backup."""
 
     planned: Plan  #: The plan, after `plan()`
     _accept: Sequence[str] = ()
+    _has_lost_objects = False  # whether a practice run has deleted some
+
+    @check_arguments(Runbook)
+    def __init__(self, *, raise_index: bool = False, **options: Any) -> None:
+        """Take the parameters.
+
+        Args:
+            raise_index: If clients ignore new servers, restore the backup once more with a higher Raft index, so that
+                they need no restart. Nomad does not support this. False: offer it at a prompt.
+            options: See `Runbook`.
+        """
+        super().__init__(**options)
+        self._raises_index = raise_index
+        self._allows_changes = False
+
+    def check_parameters(self, parameters: Mapping[str, Any]) -> None:
+        """Also check the parameters of the restore and of the new backup."""
+        super().check_parameters(parameters)
+        as_flag("allow_changes", parameters.get("allow_changes"))
+        if recipients := _recipients(parameters.get("encrypt_to")):
+            age.parse_recipients(recipients)
+        save_to = as_text(parameters.get("save_to"))
+        if save_to and "://" not in save_to and not self.practice:
+            _require_writable(save_to)
+
+    def _wanted_source(self) -> str:
+        return self.chosen.source
+
+    def _token_sources(self, journal: Path) -> list[str]:
+        """Also return the backup at its new path, if it has moved."""
+        sources = super()._token_sources(journal)
+        if any("://" not in source and not Path(source).exists() for source in sources):
+            with suppress(SnapshotError):
+                sources += [backup.source for backup in self._backups_of(journal) or self.list_backups()[:1]]
+        return sources
+
+    def _backups_of(self, journal: Path) -> list[Backup]:
+        """Return the backups with the path that a journal names, or else those with its file name."""
+        source = begin_entry(journal).about["source"]
+        backups = self.list_backups()
+        same = [backup for backup in backups if source in (backup.source, backup.location.path)]
+        return same or [backup for backup in backups if Path(backup.location.path).name == Path(source).name]
 
     def open_wanted(self) -> Snapshot:
         """Open the chosen backup."""
@@ -51,16 +105,9 @@ class RestoreCluster(Replacing):
 
     def candidates(self) -> list[Backup]:
         """Return the backups to choose from. A run that continues a restore keeps its backup."""
-        if (journal := self._current_journal()) is not None:
-            source = begin_entry(journal).about["source"]
-            if same := [backup for backup in self.list_backups() if source in (backup.source, backup.location.path)]:
-                return same
-        return super().candidates()
-
-    @property
-    def _is_empty(self) -> bool:
-        with self.client.snapshot() as live:
-            return not live.records("jobs") and not live.records("variables")
+        journal = self._current_journal()
+        same = self._backups_of(journal) if journal is not None else []
+        return same or super().candidates()
 
     def _started_journal(self) -> Path | None:
         """Return the journal if this backup has already been fully or partly sent."""
@@ -83,6 +130,8 @@ class RestoreCluster(Replacing):
             accept: The IDs of checks whose errors don't stop the restore.
         """
         self._accept = as_list(accept)
+        self._forget_wanted()
+        self._require_known_jobs(self._restart)
         token_note = self.choose_successor()
         if (journal := self._started_journal()) is not None:
             self.planned = Plan.from_json(begin_entry(journal).about["plan"])
@@ -92,14 +141,14 @@ class RestoreCluster(Replacing):
             )
         note = ""
         if self.practice:
-            with self.client.snapshot() as live, self.open_backup() as backup:
-                lost = objects_to_delete(backup, self.keystore)
-                present = [each for each in lost if each[1:] in live.records(each[0])]
-                note = f"For practice, the cluster has lost {' and '.join(map(key_text, lost))}."
-            delete(self.served, present)
+            lost = objects_to_delete(self._wanted, self.keystore)
+            note = f"For practice, the cluster has lost {' and '.join(map(key_text, lost))}."
+            if not self._has_lost_objects:
+                delete(self.served, lost)
+                self._has_lost_objects = True
         self.planned = plan(self.client, self.chosen.source, **self.options())
         hidden = set(_SAME_AS_EFFECTS)
-        if self._is_empty and self.planned.archive["cluster_id"] != self.cluster_id:
+        if self.planned.live["empty"] and self.planned.archive["cluster_id"] != self.cluster_id:
             note = "The cluster has no jobs and no variables, like new servers. It will get the backup's cluster ID."
             hidden.update(_EXPECTED_IF_EMPTY)
         findings = [f for f in self.planned.report.finding_list if f.check not in hidden]
@@ -109,8 +158,23 @@ class RestoreCluster(Replacing):
         objects = effects_table(self.planned.effects)
         if errors := self.planned.errors(self._accept):
             self.fail(f"{errors[0].check}: {errors[0].located}", errors[0].advice, table, objects)
+        if self._raises_index:
+            raised_index.require_raisable(self.planned)
         text = f"Nothing prevents the restore. Objects: {self.planned.summary}."
+        if stops := self._what_stops():
+            text += f" {stops}"
         return self.ok(text, note, token_note, objects, table, warn=table.rows)
+
+    def _what_stops(self) -> str:
+        """Return a sentence about the running tasks that the restore stops, or ""."""
+        findings = self.planned.report.finding_list
+        if any(finding.check == "preflight.new-servers" for finding in findings):
+            return WHAT_STOPS
+        places = [finding.place for finding in findings if finding.check == "preflight.allocs-stop"]
+        jobs = [place.removeprefix("job ") for place in places if place.startswith("job ")]
+        if len(jobs) < len(places):  # the report lists only the first ones
+            return f"Running tasks of {listed(jobs[:5], 5)} and other jobs will stop."
+        return f"Running tasks of {listed(jobs, 5)} will stop." if jobs else ""
 
     @step(REPLACE, after="Plan")
     def restore(self, allow_changes: bool = False) -> Verdict:
@@ -119,32 +183,97 @@ class RestoreCluster(Replacing):
         Args:
             allow_changes: Restore even if the cluster has changed since the plan.
         """
-        options = self.options()
-        options["allow_changes"] = as_flag("allow_changes", allow_changes)
-        deleted = [f"{e.table} {key_text(e.key)}" for e in self.planned.effects if e.happens == "goes away"]
-        change = f"This replaces its whole state with {self.chosen.name}. Objects: {self.planned.summary}."
-        if deleted:
-            change += f" It removes {listed(deleted, 5)}."
+        self._allows_changes = as_flag("allow_changes", allow_changes)
+        options = self.options() | {"allow_changes": self._allows_changes}
         if (journal := self._started_journal()) is not None:
-            self.journal = journal
-            if state_of(read(journal)) == "rolling back":
-                self.fail("A rollback of this restore is unfinished.", "Finish it with the runbook undo-restore.")
-            if state_of(read(journal)) == "uploading":  # the backup may be sent again
-                self.require_confirmation(change, self.cluster_id, self.planned.confirmation)
-            self.check_again(**options)
-            self.switch_token()
-            with self.open_backup() as backup, self.client.snapshot() as live:
-                changes = effects(live, backup)
-            advice = "To restore it once more, set `work` to a new directory." if changes else ""
-            text = f"This backup has already been restored. Objects that differ from it now: {len(changes):,}."
-            return self.judge_state(text, advice, effects_table(changes, "Changes from another restore"), warn=changes)
-        self.require_confirmation(change, self.planned.confirmation)
-        journal = self.journal = self.new_file("restore.jsonl")
-        source, confirm = self.chosen.source, self.planned.confirmation
+            return self._resume(journal, options)
+        change = self._change()
+        if self._raises_index and self.planned.has_new_servers:
+            change += " If clients ignore the new servers, it then raises the Raft index."
+            options["raise_index"] = True
+        self.require_confirmation(change, self.planned.live["cluster_id"] or self.planned.id)
+        self.journal = self.new_file("restore.jsonl")
         self.outcome = apply(
-            self.client, self.planned, source, journal=journal, confirm=confirm, accept=self._accept, **options
+            self.client,
+            self.planned,
+            self.chosen.source,
+            journal=self.journal,
+            confirm=self.planned.confirmation,
+            accept=self._accept,
+            **options,
         )
-        return self.judge_state("Restored. The cluster has the state of the backup.")
+        return self.judge_state("Restored. The cluster has the state of the backup.", self._about_raise())
+
+    def _change(self) -> str:
+        """Describe the restore for its confirmation."""
+        deleted = [f"{e.table} {key_text(e.key)}" for e in self.planned.effects if e.happens == "goes away"]
+        sentences = [f"This replaces its whole state with {self.chosen.name}.", f"Objects: {self.planned.summary}."]
+        if deleted:
+            sentences.append(f"It removes {listed(deleted, 5)}.")
+        sentences.append(self._what_stops())
+        return " ".join(filter(None, sentences))
+
+    def _resume(self, journal: Path, options: Mapping[str, Any]) -> Verdict:
+        self.journal = journal
+        state = state_of(read(journal))
+        if state == "rolling back":
+            self.fail("A rollback of this restore is unfinished.", "Finish it with the runbook undo-restore.")
+        if state == "uploading":  # the backup may be sent again
+            self.require_confirmation(self._change(), self.cluster_id, self.planned.confirmation)
+        self.check_again(**options)
+        self.switch_token()
+        with self.client.snapshot() as live:
+            changes = effects(live, self._wanted)
+        advice = "To restore it once more, set `work` to a new directory." if changes else ""
+        text = f"This backup has already been restored. Objects that differ from it now: {len(changes):,}."
+        return self.judge_state(text, advice, effects_table(changes, "Changes from another restore"), warn=changes)
+
+    def _about_raise(self) -> str:
+        """Return a paragraph about the raised index, or ""."""
+        assert self.journal is not None
+        with Journal(self.journal, new=False) as journal:
+            entry = journal.last(raised_index.STEP, "done")
+        if entry is None:
+            return ""
+        index = entry.about["raised_to"]
+        return f"Clients ignored the new servers, so the backup was restored once more, with the Raft index {index:,}."
+
+    def _help_ignoring_clients(self, problem: str, table: Table) -> str:
+        """Raise the index if the operator chooses that. Otherwise fail, and name the ways out."""
+        assert self.journal is not None
+        if self._plan.has_new_servers:
+            problem += " They have seen a higher Raft index than the new servers have."
+        with Journal(self.journal, new=False) as journal:
+            refusal = raised_index.refusal(self._plan, journal)
+        if refusal:
+            self.fail(problem, RESTART_CLIENTS, refusal, table)
+        side_effects = f"Side effects of a raised index: {raised_index.SIDE_EFFECTS}"
+        change = "This restores the backup once more, with a higher Raft index."
+        if self._raises_index:
+            self._require_confirmation_again(f"{problem} {change}")
+        else:
+            alternative = "To avoid that, stop here, restart the Nomad agent of each client, and run this cell again."
+            if not self._is_chosen_at_prompt(f"{problem} {change} {side_effects} {alternative}"):
+                advice = f"{RESTART_CLIENTS} Or, to let snapkit raise the index instead, {remedy('raise_index')}."
+                self.fail(problem, advice, side_effects, table)
+        self.check_again(**self.options(), raise_index=True, allow_changes=self._allows_changes)
+        self._table_indexes = {}  # the second restore has reset them
+        for finding in self._findings:
+            if finding.check == "check.index-not-raised":
+                self.fail(f"{problem} The index was not raised. {finding.message}", finding.advice, RESTART_CLIENTS)
+        return self._about_raise()
+
+    def _is_chosen_at_prompt(self, change: str) -> bool:
+        """Whether the operator confirms a change that the parameter `confirm` does not cover."""
+        parameter = self._confirm
+        self._confirm = ""
+        try:
+            self._require_confirmation_again(change)
+        except ConfirmationError:
+            return False
+        finally:
+            self._confirm = parameter
+        return True
 
     @step("Save a new backup", after=REPLACE)
     def save_backup(self, save_to: str = "", encrypt_to: str | Sequence[str] = ()) -> Verdict:
@@ -154,7 +283,25 @@ class RestoreCluster(Replacing):
             save_to: A folder, a file or a URL. Default: the work directory.
             encrypt_to: Recipients for age. Default: the identity's own if the restored backup was encrypted.
         """
-        recipients = [encrypt_to] if isinstance(encrypt_to, str) and encrypt_to else list(encrypt_to)
+        recipients = _recipients(encrypt_to)
         if not recipients and self.chosen.encrypted and self.identity:
             recipients = age.recipients_of(self.identity)
-        return self.save_new_backup(save_to, recipients)
+        return self.save_new_backup(as_text(save_to), recipients)
+
+
+def _recipients(encrypt_to: object) -> list[str]:
+    """Return the parameter `encrypt_to` as a list. Only commas separate its items, because SSH keys have spaces."""
+    is_list = isinstance(encrypt_to, Iterable) and not isinstance(encrypt_to, str)
+    items = as_list(encrypt_to) if is_list else as_text(encrypt_to).split(",")
+    return [expand_home(item.strip()) for item in items if item.strip()]
+
+
+def _require_writable(save_to: str) -> None:
+    """Raise an error if no backup can be saved to a local file, or into a directory that is created if needed."""
+    directory = Path(expand_home(save_to)).absolute()
+    if save_to.lower().endswith((".snap", age.SUFFIX)):
+        directory = directory.parent
+    else:
+        directory = next(path for path in (directory, *directory.parents) if path.exists())
+    if not directory.is_dir() or not os.access(directory, os.W_OK):
+        raise SourceError("This is not a writable directory.", str(directory), "Check the parameter `save_to`.")

@@ -10,9 +10,11 @@ from snapkit.arguments import check_arguments
 from snapkit.report.text import counted, key_text, listed
 from snapkit.restore.impact import effects
 from snapkit.restore.journal import CHANGED_NOTHING, read, state_of
+from snapkit.restore.preflight import stopped_by
 from snapkit.restore.restore import apply, plan, rollback
+from snapkit.restore.rollback import refuse_empty_state
 from snapkit.runbooks.practice import delete, objects_to_delete
-from snapkit.runbooks.replacing import REPLACE, Replacing, begin_entry, effects_table, newest_journal
+from snapkit.runbooks.replacing import REPLACE, Replacing, begin_entry, effects_table, moved_with, newest_journal
 from snapkit.runbooks.runbook import INCIDENTS, Runbook, step
 from snapkit.runbooks.verdict import Verdict
 from snapkit.snapshot import Snapshot, open_snapshot
@@ -45,9 +47,11 @@ class UndoRestore(Replacing):
 
     def open_wanted(self) -> Snapshot:
         """Open the state that was saved before the restore. Users may move it together with the journal."""
+        return open_snapshot(self._wanted_source())
+
+    def _wanted_source(self) -> str:
         assert self.journal is not None
-        saved = Path(begin_entry(self.journal).about["safety"])
-        return open_snapshot(saved if saved.exists() else self.journal.with_name(saved.name))
+        return moved_with(self.journal, begin_entry(self.journal).about["safety"])
 
     def _stage_restore(self) -> None:
         """Restore the backup into the practice cluster, so that there is something to undo."""
@@ -69,7 +73,8 @@ class UndoRestore(Replacing):
         journal = self.journal = self.find_journal()
         if journal is None:
             self.fail("There is no journal of a restore.", "Set `work` to the directory of that run, or set `journal`.")
-        begun, state = begin_entry(journal), state_of(read(journal))
+        begun = begin_entry(journal)
+        state = state_of(read(journal))
         self.require_same_cluster(journal)
         if state in CHANGED_NOTHING:
             self.fail(f"The restore in {journal} changed nothing, so there is nothing to undo.")
@@ -77,18 +82,28 @@ class UndoRestore(Replacing):
             self.fail("The state from before the restore was not saved.", "Use the runbook restore-cluster.")
         actor = "For practice, someone" if self.practice else f"At {begun.time}, {begun.who}"
         origin = f"{actor} restored `{begun.about['plan']['archive']['source'].rpartition('/')[2].partition('?')[0]}`."
+        self._forget_wanted()
+        self._require_known_jobs(self._restart)
         token_note = self.choose_successor()
         if state == "rolled back":
             return self.ok(f"{origin} It has already been rolled back. The next step only checks the cluster.")
-        with self.client.snapshot() as live, self.open_wanted() as before:
-            changes = effects(live, before)
+        refuse_empty_state(self.client, self._plan, self._wanted)
+        with self.client.snapshot() as live:
+            changes = effects(live, self._wanted)
+            stopping = [key_text(job) for job in sorted(stopped_by(live, self._wanted))]
         deleted = [f"{effect.table} {key_text(effect.key)}" for effect in changes if effect.happens == "goes away"]
         text = f"A rollback changes {counted(len(changes), 'object')}, and removes {len(deleted):,} of them."
+        if stopping:
+            text += f" Running tasks of {listed(stopping, 5)} will stop."
         self._change = f"This replaces its whole state with the one from before the restore. {text}"
         if deleted:
             self._change += f" It removes {listed(deleted, 5)}."
         return self.ok(
-            f"{origin} {text}", f"The journal is `{journal}`.", token_note, effects_table(changes), warn=deleted
+            f"{origin} {text}",
+            f"The journal is `{journal}`.",
+            token_note,
+            effects_table(changes),
+            warn=deleted or stopping,
         )
 
     @step(REPLACE, after="Plan")
@@ -99,7 +114,7 @@ class UndoRestore(Replacing):
             self.check_again()
             return self.judge_state("The cluster already has the state from before the restore.")
         confirmation = begin_entry(self.journal).about["plan"]["confirmation"]
-        self.require_confirmation(self._change, self.cluster_id, confirmation)
+        self.require_confirmation(self._change, self.cluster_id, self._plan.live["cluster_id"] or confirmation)
         self.outcome = rollback(self.client, self.journal, confirm=confirmation, **self.options())
         if self.outcome.status == "unchanged":
             self.fail(self.outcome.message)

@@ -9,9 +9,11 @@ import pytest
 
 import snapkit
 from snapkit.client.task_probe import COMMAND, read_task_status
+from snapkit.restore.ghosts import restart_command
+from snapkit.restore.job_goals import Goals
 from snapkit.restore.journal import read
 from snapkit.restore.restore import Plan, PlanChangedError, plan, preflight
-from snapkit.restore.workloads import find_workloads, restart_command
+from snapkit.restore.workloads import JobWatch
 from tests import samples
 from tests.conftest import path_of
 from tests.restore.restoring import THURSDAY, Runs, client_of, errors, found, late, serving
@@ -53,25 +55,31 @@ def test_the_library_reads_the_token_for_afterwards_from_the_environment(monkeyp
 
 
 @pytest.mark.parametrize(
-    ("kind", "was", "more", "command"),
+    ("kind", "was", "now", "more", "command"),
     [
-        ("system", "running", {}, "nomad job eval -namespace=sea buoy"),
-        ("service", "running", {}, "nomad job eval -namespace=sea -force-reschedule buoy"),
-        ("service", "running", {"FollowupEvalID": "e"}, ""),
-        ("system", "failed", {}, ""),
-        ("batch", "running", {}, ""),
+        ("system", "running", "failed", {}, "nomad job eval -namespace=sea buoy"),
+        ("service", "running", "failed", {}, "nomad job eval -namespace=sea -force-reschedule buoy"),
+        ("service", "running", "failed", {"FollowupEvalID": "e"}, ""),
+        ("system", "failed", "failed", {}, ""),
+        ("service", "running", "complete", {}, "nomad job eval -namespace=sea -force-reschedule buoy"),
+        ("batch", "running", "failed", {}, ""),
     ],
 )
 def test_an_allocation_that_failed_since_the_backup_is_restarted_unless_nomad_does(
-    runs: Runs, kind: str, was: str, more: dict[str, str], command: str
+    kind: str, was: str, now: str, more: dict[str, str], command: str
 ) -> None:
-    def state(status: str) -> snapkit.Snapshot:
+    def state(status: str) -> bytes:
         allocation = {"ID": "a", "Namespace": "sea", "JobID": "buoy", "NodeID": "n", "DesiredStatus": "run"}
-        job = {"Namespace": "sea", "ID": "buoy", "Type": kind}
-        return snapkit.open(samples.archive({"jobs": [job], "allocs": [allocation | {"ClientStatus": status} | more]}))
+        allocation |= {"TaskGroup": "g", "ClientStatus": status} | more
+        job = {"Namespace": "sea", "ID": "buoy", "Type": kind, "TaskGroups": [{"Name": "g", "Count": 1}]}
+        node = {"ID": "n", "Status": "ready", "SchedulingEligibility": "eligible"}
+        written = {"CreateIndex": 1, "ModifyIndex": 1}
+        allocation |= written | {"Name": "buoy.g[0]", "Job": job}
+        job |= written | {"JobModifyIndex": 1}
+        return samples.archive({"jobs": [job], "allocs": [allocation], "nodes": [node | written]})
 
-    with state("failed") as live, state(was) as restored:
-        chosen = find_workloads(runs.client, live, restored).to_restart()
+    with serving(state(now)) as cluster, snapkit.open(state(was)) as restored:
+        chosen = JobWatch(client_of(cluster), Goals(restored)).look().to_restart()
     assert (restart_command(chosen) if chosen else "") == command
 
 

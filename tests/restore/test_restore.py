@@ -303,7 +303,8 @@ def test_changed_namespaces_pools_volumes_and_policies_are_named() -> None:
         "table node_pools, gpu: It is not in the backup, so it will be deleted."
     ]
     assert found(report, "preflight.policies") == [
-        "table acl_policies, anonymous: The restore reverts it. Fields: Rules."
+        'table acl_policies, anonymous: The restore reverts it. Fields: Rules namespace "default" { policy = "read" }'
+        " → x."
     ]
     assert found(report, "preflight.scheduler") == [
         "table scheduler_config: The restore reverts it. Fields: SchedulerAlgorithm binpack → spread."
@@ -574,7 +575,7 @@ def test_apply_restores_checks_and_reports(kind: str, runs: Runs) -> None:
     assert runs.steps == WHOLE + (["check begun", "check done", "end done"] if kind == "path" else [])
 
 
-@pytest.mark.parametrize("confirm", ["", "y", "yes", CONFIRM[:7], f"{CONFIRM}-", CONFIRM.upper()])
+@pytest.mark.parametrize("confirm", ["", "y", "yes", CONFIRM[:7], f"{CONFIRM}x"])
 def test_without_the_right_confirmation_nothing_is_sent(confirm: str, runs: Runs) -> None:
     with pytest.raises(ConfirmationError):
         runs.apply(confirm=confirm)
@@ -1135,7 +1136,7 @@ def test_check_names_a_token_that_the_restored_state_lacks() -> None:
     assert [(finding.check, finding.advice) for finding in report.finding_list] == [
         (
             "check.unreadable",
-            "Set NOMAD_TOKEN to a management token from the restored state, then check with --resume",
+            "Set NOMAD_TOKEN to a management token from the restored state, then check again with --resume",
         )
     ]
 

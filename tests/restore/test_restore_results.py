@@ -107,8 +107,8 @@ def test_a_second_save_that_fails_stops_the_upload(runs: Runs, monkeypatch: pyte
     with monkeypatch.context() as patched:
         patched.setattr(Client, "save", save)
         with pytest.raises(SafetySaveError, match="can't be saved, so the upload was aborted, and"):
-            runs.apply()
-    assert runs.is_friday()
+            runs.apply(client=late(runs.client, first=lambda: write(runs)))
+    assert runs.client.find("/v1/var/late") is not None
 
 
 def saved(runs: Runs) -> bytes:

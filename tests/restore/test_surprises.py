@@ -16,8 +16,9 @@ from snapkit.client.client import ApiResponse
 from snapkit.client.cluster_errors import ClusterTimeoutError, PermissionDeniedError, ServerError
 from snapkit.report.findings import Finding, Report
 from snapkit.restore.after_restore import check_cluster
+from snapkit.restore.job_goals import Goals
 from snapkit.restore.restore import apply, plan, preflight, rollback
-from snapkit.restore.workloads import find_workloads
+from snapkit.restore.workloads import JobWatch
 from snapkit.schema.types import BY_TABLE
 from tests import damage, forge
 from tests.client.raw import Raw, http
@@ -216,9 +217,9 @@ NO_PATH = ServerError("The server returned 404", status=404, body="No path to no
 NOTHING = {"ResourceUsage": {}, "Tasks": {}, "Timestamp": 0}
 
 
-def states(client: Client, live: Any = FRIDAY, restored: Any = FRIDAY) -> set[str]:
-    with snapkit.open(live) as now, snapkit.open(restored) as then:
-        return {allocation.state for allocation in find_workloads(client, now, then).allocations}
+def states(client: Client, restored: Any = FRIDAY) -> set[str]:
+    with snapkit.open(restored) as then:
+        return {allocation.state for allocation in JobWatch(client, Goals(then)).look().allocations}
 
 
 @pytest.mark.parametrize(
@@ -229,7 +230,7 @@ def states(client: Client, live: Any = FRIDAY, restored: Any = FRIDAY) -> set[st
         (ClusterTimeoutError("The server did not respond"), "unknown"),
         (NOTHING, "unknown"),
         (None, "unknown"),
-        (NOTHING | {"Timestamp": time.time_ns()}, "running"),
+        (NOTHING | {"Timestamp": time.time_ns() - 60 * 10**9}, "unknown"),  # as up to Nomad 1.9, after the task's end
     ],
 )
 def test_only_a_client_knows_what_runs(answer: Any, state: str) -> None:

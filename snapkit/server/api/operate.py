@@ -44,6 +44,15 @@ def _delete(api: Api, table: str, key: str, missing: ApiError) -> Response:
     return api.write_response()
 
 
+@route("/service/{name}/{id}", "DELETE")
+def delete_service(api: Api, request: Request) -> Response:
+    request.require("submit-job", "delete-service-registration")
+    key = request.path["id"]
+    api.get("services", key, missing=ApiError(500, "service registration not found"))
+    api.delete("services", key)
+    return api.write_response()
+
+
 @route("/acl/role/{acl_roles}", "DELETE")
 @route("/acl/auth-method/{acl_auth_methods}", "DELETE")
 @route("/acl/binding-rule/{acl_binding_rules}", "DELETE")

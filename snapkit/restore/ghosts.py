@@ -1,0 +1,169 @@
+"""Replaces ghosts: allocations that the restored state lists as running, although their clients have finished them.
+
+`nomad alloc stop` is not enough. A replacement on another node waits until Nomad lists its predecessor as terminal,
+and a client does not report an allocation twice. The first matching row applies:
+
+| the ghost                                      | what happens                                                      |
+| ---------------------------------------------- | ----------------------------------------------------------------- |
+| its client still has its directory             | the client collects it, and reports it then. The job is evaluated |
+| its client has forgotten it                    | it is stopped, which the client reports                           |
+| it has no other node to go to                  | it is stopped. A replacement on the same node does not wait       |
+| anything else                                  | the same, while the job's other nodes are ineligible              |
+
+The directory of a batch job or of a sticky disk has data, and is never collected.
+Source: destroyImpl in Nomad's client/allocrunner/alloc_runner.go, and client/allocwatcher.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Sequence
+from contextlib import suppress
+from fnmatch import fnmatchcase
+from urllib.parse import quote
+
+from snapkit.client.client import Client
+from snapkit.client.cluster_errors import ServerError
+from snapkit.client.polling import poll
+from snapkit.progress import phase
+from snapkit.restore.eligibility import excluding_nodes
+from snapkit.restore.job_goals import LONG_RUNNING_TYPES, JobKey
+from snapkit.restore.journal import Journal
+from snapkit.restore.options import Tell
+from snapkit.restore.wording import nomad_command
+from snapkit.restore.workloads import Allocation, Stub, is_forgotten, list_allocations, should_run
+
+REPORT_TIMEOUT = 30.0  # seconds for a client to report an allocation, or for the scheduler to process an evaluation
+RESTART_TIMEOUT = 60.0  # seconds for replacements to run
+
+
+def restart_command(allocations: Sequence[Allocation]) -> str:
+    """Return the shell command that restarts allocations of one job."""
+    namespace, job = allocations[0].job
+    commands = [nomad_command("alloc stop", a.id, namespace=namespace) for a in allocations if a.state != "failed"]
+    if _is_system(allocations[0]):  # Nomad places a system job again only when it is evaluated
+        commands.append(nomad_command("job eval", job, namespace=namespace))
+    elif any(a.state == "failed" for a in allocations):
+        commands.append(nomad_command("job eval", job, namespace=namespace, force_reschedule=True))
+    return " && ".join(commands)
+
+
+@phase("Restarting jobs")
+def restart(client: Client, journal: Journal, allocations: Sequence[Allocation], tell: Tell = lambda _: None) -> None:
+    """Have Nomad replace lost and failed allocations. This does not wait for the replacements to run."""
+    with journal.step("restart-lost", allocations=[allocation.id for allocation in allocations]):
+        ghosts = [allocation for allocation in allocations if allocation.state != "failed"]
+        records = {ghost.id: _read(client, ghost) for ghost in ghosts}
+        collected = _collect(client, [ghost for ghost in ghosts if _is_disposable(ghost, records[ghost.id])])
+        remaining = [ghost for ghost in ghosts if ghost.id not in collected]
+
+        nodes = client.nodes()
+        rivals = {ghost.id: _rival_nodes(client, ghost, records[ghost.id], nodes) for ghost in remaining}
+        _stop(client, [ghost for ghost in remaining if not rivals[ghost.id]])
+        ended = [each for each in allocations if each.state == "failed" or each.id in collected or _is_system(each)]
+        _wait_for_scheduler(client, [_evaluate(client, each) for each in {each.job: each for each in ended}.values()])
+
+        by_node = defaultdict(list)
+        for ghost in remaining:
+            if rivals[ghost.id]:
+                by_node[ghost.node].append(ghost)
+        with excluding_nodes(client, journal, set().union(*rivals.values())) as exclude:
+            for ghosts_of_node in by_node.values():
+                exclude(set().union(*(rivals[ghost.id] for ghost in ghosts_of_node)))
+                _stop(client, ghosts_of_node)
+        for ghost in ghosts:
+            tell(f"Stopped allocation {ghost.id[:8]} of {'/'.join(ghost.job)}.")
+
+
+def _is_system(allocation: Allocation) -> bool:
+    return allocation.job_type in ("system", "sysbatch")
+
+
+def _path(allocation: Allocation) -> str:
+    return f"allocation/{quote(allocation.id, safe='')}"
+
+
+def _read(client: Client, allocation: Allocation) -> Stub:
+    return dict(client.get(f"/v1/{_path(allocation)}", namespace=allocation.job[0]).value)
+
+
+def _is_disposable(ghost: Allocation, record: Stub) -> bool:
+    """Whether nothing needs the directory of an allocation."""
+    groups = (record.get("Job") or {}).get("TaskGroups") or ()
+    disks = [group.get("EphemeralDisk") or {} for group in groups if group["Name"] == ghost.group]
+    is_sticky = any(disk.get("Sticky") or disk.get("Migrate") for disk in disks)
+    return ghost.job_type in LONG_RUNNING_TYPES and not is_sticky
+
+
+def _collect(client: Client, ghosts: Iterable[Allocation]) -> set[str]:
+    """Have clients collect allocations, and return the IDs of those that Nomad lists as terminal afterwards."""
+    accepted = set()
+    for ghost in ghosts:
+        with suppress(ServerError):  # A client refuses one that is running, unknown, or already collected.
+            client.put(f"/v1/client/{_path(ghost)}/gc", {}, namespace=ghost.job[0])
+            accepted.add(ghost.id)
+    if not accepted:
+        return accepted
+
+    def unreported() -> set[str]:
+        return accepted & {stub["ID"] for stub in list_allocations(client) if should_run(stub)}
+
+    return accepted - poll(unreported, REPORT_TIMEOUT)
+
+
+def _rival_nodes(client: Client, ghost: Allocation, record: Stub, nodes: Iterable[Stub]) -> set[str]:
+    """Return the nodes on which the replacement of an allocation could be placed, and would then wait forever."""
+    if _is_system(ghost) or is_forgotten(client, record):
+        return set()
+    job = record.get("Job") or {}
+    pool = job.get("NodePool") or "all"  # Nomad has node pools since 1.6
+    rivals = set()
+    for node in nodes:
+        is_eligible = node["Status"] == "ready" and node["SchedulingEligibility"] == "eligible"
+        is_in_datacenter = any(fnmatchcase(node["Datacenter"], pattern) for pattern in job.get("Datacenters") or "*")
+        if is_eligible and is_in_datacenter and pool in ("all", node.get("NodePool")):
+            rivals.add(node["ID"])
+    return rivals - {ghost.node}
+
+
+def _stop(client: Client, ghosts: Iterable[Allocation]) -> None:
+    responses = [client.put(f"/v1/{_path(ghost)}/stop", {}, namespace=ghost.job[0]) for ghost in ghosts]
+    _wait_for_scheduler(client, [response.value["EvalID"] for response in responses])
+
+
+def _evaluate(client: Client, allocation: Allocation) -> str:
+    """Evaluate the job of an allocation, and return the ID of the evaluation."""
+    namespace, name = allocation.job
+    body = {"JobID": name, "Namespace": namespace, "EvalOptions": {"ForceReschedule": not _is_system(allocation)}}
+    return str(client.put(f"/v1/job/{quote(name, safe='')}/evaluate", body, namespace=namespace).value["EvalID"])
+
+
+def _wait_for_scheduler(client: Client, evaluations: Collection[str]) -> None:
+    def pending() -> set[str]:
+        listed = client.get("/v1/evaluations", namespace="*", status="pending").value or ()
+        return {evaluation["ID"] for evaluation in listed}.intersection(evaluations)
+
+    if evaluations:
+        poll(pending, REPORT_TIMEOUT)
+
+
+@phase("Waiting for the replacements")
+def wait_for_replacements(client: Client, replaced: Sequence[Allocation], tell: Tell) -> None:
+    """Wait until Nomad lists a running successor for each allocation."""
+    waiting: dict[JobKey, set[str]] = defaultdict(set)
+    for allocation in replaced:
+        waiting[allocation.job].add(allocation.id)
+
+    def not_running() -> list[JobKey]:
+        for job, old in list(waiting.items()):
+            stubs = client.get(f"/v1/job/{quote(job[1], safe='')}/allocations", namespace=job[0]).value or ()
+            newest = max((stub["CreateIndex"] for stub in stubs if stub["ID"] in old), default=0)
+            running = [stub for stub in stubs if stub["CreateIndex"] > newest and stub["ClientStatus"] == "running"]
+            if len(running) >= len(old):
+                tell(f"{'/'.join(job)} is running again.")
+                del waiting[job]
+        return list(waiting)
+
+    for namespace, name in poll(not_running, RESTART_TIMEOUT):
+        status = nomad_command("job status", name, namespace=namespace)
+        tell(f"{namespace}/{name} is not running yet. Run `{status}` to see why.")

@@ -1,0 +1,139 @@
+"""Raises the Raft index of new servers above any that their clients have seen, so that the clients obey them.
+
+Raft continues from the index in the `meta.json` of a restored archive. So the same backup is restored once more, from
+a copy with a higher index. Its `state.bin` is unchanged. etcd has this as `snapshot restore --bump-revision`.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import io
+import time
+from collections.abc import Iterable
+from datetime import UTC, datetime
+from pathlib import Path
+
+from snapkit.archive.model import STATE
+from snapkit.archive.writing import write_to
+from snapkit.client.result import grew_from, wait_for_snapshot
+from snapkit.progress import phase
+from snapkit.remedies import remedy
+from snapkit.report.text import key_text, listed
+from snapkit.restore.impact import effects
+from snapkit.restore.journal import Journal
+from snapkit.restore.plan import Plan, RestoreError
+from snapkit.restore.preflight_inputs import release
+from snapkit.restore.replacement import REPLICATION_TIMEOUT, Replacement
+from snapkit.restore.safety_save import unused_path
+from snapkit.snapshot import Snapshot, open_snapshot
+
+STEP = "raise-index"
+NEWEST_TESTED = (1, 11)  # the newest series of Nomad on which the tests raise an index
+MIN_RAISE = 10**6
+SIDE_EFFECTS = (
+    "Nomad says that archives are not designed to be modified, and does not support this. The Raft index jumps to "
+    "about 10^12 for good, and `nomad operator raft logs` hangs on a log with that gap. Tasks that were started since "
+    "the backup stop at once, and a periodic job may be launched again."
+)
+#: Servers and clients write these tables by themselves after a restore, and do so again after the second one.
+_SELF_WRITTEN = ("nodes", "root_keys", "root_key_meta", "cluster_metadata", "csi_volumes", "host_volumes")
+
+
+class IndexNotRaisedError(RestoreError):
+    """The cluster has changed since the restore, so the backup was not sent again."""
+
+
+def refusal(plan: Plan, journal: Journal | None = None) -> str:
+    """Return why the index must not be raised after the restore of a plan, or "" if it may."""
+    if not plan.has_new_servers:
+        return "This is a restore in place, after which the index is never raised."
+    if not any(name == "allocs" and restored for name, _, restored in plan.counts):
+        return "The backup has no allocations. With a raised index, the clients would stop all their tasks."
+    newest = _newest_series(plan.live["servers"])
+    if not newest or newest > NEWEST_TESTED:
+        running = f"run {_series_text(newest)}" if newest else "do not report their release"
+        return f"Raising the index is tested up to Nomad {_series_text(NEWEST_TESTED)}, and the servers {running}."
+    if journal is not None and journal.last(STEP, "done"):
+        return "The index has already been raised."
+    return ""
+
+
+def require_raisable(plan: Plan) -> None:
+    """Raise an error if new servers may need a raised index, and can't get one. A restore in place needs none."""
+    if plan.has_new_servers and (reason := refusal(plan)):
+        advice = f"Restore without {remedy('raise_index_option')}, and restart each client agent afterwards."
+        raise RestoreError(f"{reason} Nothing was sent.", "", advice)
+
+
+def _newest_series(servers: Iterable[str]) -> tuple[int, ...]:
+    """Return the newest major and minor release of the servers in a plan, each as `NAME BUILD STATUS`."""
+    builds = (server.split(" ")[-2] for server in servers if not server.endswith(" left"))
+    return max((release(build)[:2] for build in builds), default=())
+
+
+def _series_text(series: Iterable[int]) -> str:
+    return ".".join(map(str, series))
+
+
+def raised(index: int) -> int:
+    """Return the index for a backup with this one. The time in milliseconds also outruns any earlier raise."""
+    return max(time.time_ns() // 10**6, index + MIN_RAISE)
+
+
+@phase("Raising the Raft index")
+def raise_index(replacement: Replacement) -> None:
+    """Save the current state, and restore the backup again with a higher index.
+
+    Raises:
+        IndexNotRaisedError: This would revert writes.
+    """
+    run = replacement.run
+    backup = replacement.sent
+    saved = _save_unchanged_state(replacement)
+    index = raised(backup.meta.index or 0)
+    copy = io.BytesIO()  # in memory, because the backup may be encrypted
+    write_to(copy, {**backup.archive.meta, "Index": index}, backup.chunks(), backup.meta.size)
+    facts = {
+        "raised_to": index,
+        "archive": run.begun.archive,
+        "copy": hashlib.sha256(copy.getbuffer()).hexdigest(),
+        "state_bin": next(member.sha256 for member in backup.archive.members if member.name == STATE),
+        "saved": saved,
+    }
+    with run.journal.step(STEP, **facts) as details:
+        client = run.find_client()
+        client.restore(copy.getbuffer(), force=True, progress=run.options.get("progress"))
+        wait_for_snapshot(client, index, REPLICATION_TIMEOUT)
+        details["raised_to"] = index
+
+
+def _save_unchanged_state(replacement: Replacement) -> str:
+    """Save the current state unless the user skips such saves, and return its path."""
+    run = replacement.run
+    if not run.safety:
+        with run.find_client().snapshot() as live:
+            _require_no_writes(replacement, live)
+        return ""
+    path = unused_path(Path(run.safety).with_name(f"{run.journal.path.stem}-before-raise.snap"))
+    run.find_client().save(path)
+    with open_snapshot(path) as live:
+        _require_no_writes(replacement, live)
+    return str(path)
+
+
+def _require_no_writes(replacement: Replacement, live: Snapshot) -> None:
+    backup = replacement.sent
+    if not grew_from(live, backup, replacement.index_before):
+        raise IndexNotRaisedError("The cluster does not have the restored state any more.")
+    if replacement.run.options.get("allow_changes"):
+        return
+    expires = backup.table("acl_tokens", ["ExpirationTime"])["ExpirationTime"]
+    expired = {("acl_tokens", (accessor,)) for accessor in expires.index[expires <= datetime.now(UTC)]}
+    written = []
+    for effect in effects(live, backup):
+        is_written = effect.happens == "comes back" or (effect.live or 0) > replacement.index_before
+        if is_written and effect.table not in _SELF_WRITTEN and (effect.table, effect.key) not in expired:
+            written.append(f"{effect.table} {key_text(effect.key)}")
+    if written:
+        message = f"A second restore would revert these changes since the first: {listed(written, 10)}."
+        raise IndexNotRaisedError(message, "", f"To revert them, {remedy('allow_changes')}")

@@ -1,0 +1,161 @@
+"""The runbook restore-cluster. Here, a served snapshot at an `address` stands for a real cluster."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pyrage
+import pytest
+
+import snapkit
+from snapkit import Client, SnapshotError
+from snapkit.restore import raised_index
+from snapkit.restore.client_probe import Probed
+from snapkit.restore.job_goals import JobCount
+from snapkit.restore.journal import read
+from snapkit.runbooks.verdict import StepFailedError
+from snapkit.server.server import ServedCluster
+from tests import samples
+from tests.conftest import path_of
+from tests.restore.restoring import CONFIRM, FRIDAY, THURSDAY, client_of, late
+
+
+@pytest.fixture
+def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[ServedCluster]:
+    for name in [name for name in os.environ if name.startswith(("NOMAD_", "SNAPKIT_"))]:
+        monkeypatch.delenv(name)
+    monkeypatch.chdir(tmp_path)
+    with snapkit.serve(FRIDAY) as cluster:
+        monkeypatch.setenv("NOMAD_TOKEN", cluster.token)
+        yield cluster
+
+
+@pytest.fixture
+def downloads(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """The address of each download of a cluster's state."""
+    addresses: list[str] = []
+    receive = Client._receive
+    monkeypatch.setattr(Client, "_receive", lambda self, *a: addresses.append(self.address) or receive(self, *a))
+    return addresses
+
+
+def planned(cluster: ServedCluster, **parameters: Any) -> snapkit.RestoreCluster:
+    defaults = {"address": cluster.address, "backup": THURSDAY, "confirm": CONFIRM, "work": "work", "timeout": 0}
+    run = snapkit.RestoreCluster.from_parameters(defaults | parameters)
+    run.connect(), run.choose_backup(), run.plan()
+    return run
+
+
+def test_a_busy_cluster_is_downloaded_six_times_and_each_server_once(
+    cluster: ServedCluster, downloads: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    run = planned(cluster)
+    run.client = late(run.client, first=lambda: client_of(cluster).put("/v1/var/late", {"Items": {"a": "b"}}))
+    assert "check.lost-write" in repr(run.restore())
+    with pytest.raises(StepFailedError, match=r"0 of \d clients responded"):
+        run.wait_for_clients()
+    for _ in range(2):
+        verdict = run.restart_jobs()
+    assert run.outcome.workloads.counts["payments", "payments"] == JobCount(running=3, desired=4, in_snapshot=3)
+    assert (verdict.status, "payments/payments: 3 of 4" in verdict.text, run.outcome.ok) == ("warning", True, True)
+
+    healths = [{"Servers": None}] * 2  # as right after a restore
+    health = Client.autopilot_health
+    monkeypatch.setattr(Client, "autopilot_health", lambda self: healths.pop() if healths else health(self))
+    run.timeout = 60
+    assert run.compare_servers([cluster.address]).status == "ok"
+    run.save_backup()
+    assert len(downloads) == 6 + 1
+    assert read(run.journal)[-1].step == "end"
+
+    client_of(cluster).restore(path_of("v2.0.5/wednesday"))
+    for later_step in (run.save_backup, run.restart_jobs, run.compare_servers):
+        with pytest.raises(StepFailedError, match=r"not have the restored state|not in the expected state"):
+            later_step()
+
+
+def test_a_restore_continues_after_its_files_have_moved(cluster: ServedCluster, tmp_path: Path) -> None:
+    Path("here").mkdir()
+    shutil.copy(THURSDAY, "here")
+    planned(cluster, backup="here", work="here/work").restore()
+    Path("here").rename("there")
+    shutil.copy(FRIDAY, "there")
+    run = planned(cluster, backup="there", work="there/work")
+    assert run.restore().text.startswith("This backup has already been restored.")
+
+
+@pytest.mark.parametrize(
+    "parameter",
+    [
+        {"encrypt_to": "age1nonsense"},
+        {"encrypt_to": Path("missing.pub")},
+        {"servers": "ftp://server"},
+        {"save_to": "/dev/null/backups"},
+        {"restart": "shop/nothing"},
+        {"raise_index": "perhaps"},
+        {"allow_changes": "perhaps"},
+    ],
+    ids=str,
+)
+def test_a_bad_parameter_fails_before_the_restore(cluster: ServedCluster, parameter: dict[str, Any]) -> None:
+    with pytest.raises(SnapshotError):
+        planned(cluster, **parameter)
+    assert cluster.changes == 0
+
+
+def test_recipients_may_be_files_and_have_commas_between_them(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    first, second = (pyrage.x25519.Identity.generate().to_public() for _ in range(2))
+    monkeypatch.setenv("HOME", str(tmp_path))
+    (tmp_path / "k.pub").write_text(str(first))
+    for encrypt_to in (f"{first}, {second}", "~/k.pub", tmp_path / "k.pub", [tmp_path / "k.pub", str(second)]):
+        assert snapkit.RestoreCluster.from_parameters({"practice": True, "encrypt_to": encrypt_to}).practice
+
+
+# -- the raised index
+
+
+def test_the_index_is_raised_only_on_tested_new_servers_with_work(cluster: ServedCluster) -> None:
+    in_place = snapkit.plan_restore(client_of(cluster), THURSDAY)
+
+    def on_new_servers(*builds: str, **fields: Any) -> snapkit.Plan:
+        servers = [f"server {number} {build} alive" for number, build in enumerate(builds)]
+        return replace(in_place, live={**in_place.live, "new_servers": True, "servers": servers}, **fields)
+
+    assert raised_index.refusal(on_new_servers("1.4.9", "1.11.3+ent")) == ""
+    assert "in place" in raised_index.refusal(in_place)
+    assert "no allocations" in raised_index.refusal(on_new_servers("1.11.3", counts=(("nodes", 2, 2),)))
+    assert "do not report" in raised_index.refusal(on_new_servers(""))
+    too_new = on_new_servers("1.11.3", "2.0.5")
+    with pytest.raises(SnapshotError, match=r"the servers run 2\.0\. Nothing was sent"):
+        snapkit.apply_restore(client_of(cluster), too_new, THURSDAY, journal="j", confirm=CONFIRM, raise_index=True)
+    assert cluster.changes == 0
+
+
+def test_a_client_that_ignores_a_restore_in_place_gets_no_raised_index(
+    cluster: ServedCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("snapkit.restore.obedience.probe_clients", lambda *_: [Probed("c", "id", "ignores")])
+    client = client_of(cluster)
+    plan = snapkit.plan_restore(client, THURSDAY)
+    outcome = snapkit.apply_restore(client, plan, THURSDAY, journal="j", confirm=CONFIRM, raise_index=True, timeout=0)
+    assert {"check.client-ignores", "check.index-not-raised"} <= set(outcome.to_frame()["Check"])
+    assert (outcome.ok, outcome.state_ok) == (False, True)
+    assert "raise-index" not in [entry.step for entry in read("j")]
+
+
+def test_without_the_option_new_servers_get_one_upload_and_the_advice_to_restart(tmp_path: Path) -> None:
+    empty = samples.archive({"cluster_metadata": [{"ClusterID": "0a1b2c3d-new"}]})
+    with snapkit.serve(empty) as cluster:
+        client = client_of(cluster)
+        plan = snapkit.plan_restore(client, THURSDAY)
+        assert "preflight.new-servers" in set(plan.report.findings["Check"])
+        options = {"journal": tmp_path / "j", "confirm": "0a1b2c3d", "timeout": 0, "skip_safety_save": True}
+        outcome = snapkit.apply_restore(client, plan, THURSDAY, **options)
+        assert "restart the Nomad agent of each client" in outcome.message
+        steps = [entry.step for entry in read(outcome.journal) if entry.event == "done"]
+        assert steps == ["begin", "preflight", "safety-save", "upload", "check", "end"]
