@@ -54,7 +54,6 @@ if TYPE_CHECKING:  # the names in _LAZY, for type checkers and editors
     from snapkit.charts.frames import timeline_chart as timeline_chart
     from snapkit.charts.placement import placement_chart as placement_chart
     from snapkit.charts.tokens import token_chart as token_chart
-    from snapkit.charts.why import why_chart as why_chart
     from snapkit.checks import verify as verify
     from snapkit.client.client import Client as Client
     from snapkit.fleet.catalog import Catalog as Catalog
@@ -156,7 +155,6 @@ _LAZY = {
     "who_could": ("snapkit.analysis.access.who", "who_could"),
     "who_did": ("snapkit.analysis.access.who", "who_did"),
     "why": ("snapkit.analysis.why", "why"),
-    "why_chart": ("snapkit.charts.why", "why_chart"),
     "write_peers": ("snapkit.restore.peers", "write_peers"),
 }
 

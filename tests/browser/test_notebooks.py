@@ -19,6 +19,7 @@ EXPECTED = {
     "05-forensics": ["svc-backup", 'namespace "*" { policy = "write" }', "break glass", "DB_PASSWORD"],
     "06-fleet": ["2026-11-28.snap", "No recent good backup", "shop"],
     "07-who-did-it": ["carol (contractor)", "svc-metrics"],
+    "08-why-is-it-down": ["stopped job default/catalog"],
 }
 #: The heading at which each screenshot for the README begins.
 SHOWN = {
@@ -29,6 +30,7 @@ SHOWN = {
     "05-forensics": "What looks suspicious?",
     "06-fleet": "Which nights",
     "07-who-did-it": "Who did what?",
+    "08-why-is-it-down": "What broke it?",
 }
 
 
@@ -49,7 +51,7 @@ RestoreWizard(client, "data/v2.0.5/thursday.snap", journal, timeout=5)
 
 
 #: nbval sees only the static version of a widget. These notebooks have each kind. Screenshots need all notebooks.
-NOTEBOOKS = [name for name in sorted(EXPECTED) if PICTURES or name not in ("02-explore-state", "07-who-did-it")]
+NOTEBOOKS = [name for name in sorted(EXPECTED) if PICTURES or not name.startswith(("02", "07", "08"))]
 
 
 @pytest.mark.slow

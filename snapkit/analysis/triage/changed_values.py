@@ -41,7 +41,15 @@ def is_lookalike(was: str, now: str) -> bool:
         "\n" not in now
         and bool(resembles(was, now))
         and re.sub(short_number, "#", was) != re.sub(short_number, "#", now)
+        and not _has_other_word(was, now)
     )
+
+
+def _has_other_word(was: str, now: str) -> bool:
+    """Whether a value differs by a word that is no typo of the old one, as `gitlab` is none of `github`."""
+    pairs = zip(re.findall(r"\w+", was), re.findall(r"\w+", now), strict=False)
+    words = [pair for pair in pairs if all(re.fullmatch("[a-z]{1,20}", word) for word in pair)]
+    return any(not is_typo(old, new) for old, new in words)
 
 
 def is_typo(known: str, name: str) -> bool:

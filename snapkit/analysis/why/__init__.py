@@ -8,15 +8,17 @@ from __future__ import annotations
 
 import shlex
 from bisect import bisect_left
-from collections.abc import Iterator, Sequence
-from contextlib import ExitStack
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import ExitStack, suppress
 from difflib import get_close_matches
+from functools import partial
 from typing import TYPE_CHECKING
 
 from snapkit.analysis.actions import ActionTimes, Describer, describe_actions, frame_of, names_of_tokens, time_text
 from snapkit.analysis.health.evidence import JobKey
 from snapkit.analysis.health.workload import ranked
 from snapkit.analysis.records.one_cluster import require_one_cluster
+from snapkit.analysis.records.packed import Key
 from snapkit.analysis.why.causes import suspects_of
 from snapkit.analysis.why.explanation import NOTHING, Change, Explanation, moment_of
 from snapkit.analysis.why.inquiry import Inquiry, Record, Suspect, Weight, is_off
@@ -26,7 +28,8 @@ from snapkit.parameters import as_text, normalize_arguments
 from snapkit.progress import phase
 from snapkit.report.text import key_text, listed
 from snapkit.schema.credentials import mask_credentials
-from snapkit.snapshot import Snapshot, enter_snapshot
+from snapkit.snapshot import Snapshot, enter_series
+from snapkit.snapshot.ids import job_of_run, key_named, split_key
 
 if TYPE_CHECKING:
     from snapkit.analysis.log import Log
@@ -53,7 +56,7 @@ def why(
     if not snapshots:
         raise SnapshotError("why() needs a job and at least one snapshot.", "", 'Example: why("shop/web", "a.snap")')
     with ExitStack() as stack:
-        opened = [enter_snapshot(stack, each) for each in snapshots]
+        opened = enter_series(stack, snapshots)
         opened.sort(key=lambda snapshot: snapshot.meta.index or 0)
         require_one_cluster(opened, log)
         record = Record(opened, log)
@@ -64,15 +67,21 @@ def why(
 
 def _find(record: Record, name: str) -> JobKey:
     """Return the key of a job, which may have been purged."""
-    for keys in (record.snapshots[-1].records("jobs"), record.table("jobs")):
-        jobs = [(key[0], key[1]) for key in keys if len(key) == 2]
-        matches = [job for job in jobs if key_text(job) == name] or [job for job in jobs if job[1] == name]
-        if len(matches) > 1:
-            advice = f"Use one of these: {listed([key_text(job) for job in matches], 8)}"
-            raise AmbiguousError(f"{len(matches):,} namespaces have a job {name!r:.60}.", "", advice)
-        if matches:
-            return matches[0]
-    similar = get_close_matches(name, [key_text(job.key) for job in record.jobs if not job.ParentID], n=3)
+    for snapshot in reversed(record.snapshots):
+        with suppress(NotInSnapshotError):
+            return job_named(name, snapshot.records("jobs"))
+    return job_named(name, record.table("jobs"))
+
+
+def job_named(name: str, keys: Iterable[Key]) -> JobKey:
+    """Return the job that a user means, among some keys."""
+    jobs: dict[Key, tuple[str, ...]] = {key: () for key in keys if len(key) == 2}
+    key = key_named("jobs", split_key("jobs", name), jobs)
+    if key in jobs:
+        return key[0], key[1]
+    if same_id := [key_text(job) for job in jobs if job[1] == name]:
+        raise AmbiguousError(f"Several namespaces have a job {name!r:.60}.", "", f"Use one of: {listed(same_id, 8)}")
+    similar = get_close_matches(name, [key_text(job) for job in jobs if job_of_run(job[1]) == job[1]], n=3)
     advice = f"Did you mean {' or '.join(similar)}?" if similar else "Use NAMESPACE/ID, or add an earlier snapshot."
     raise NotInSnapshotError(f"No snapshot has the job {name!r:.60}.", "", advice)
 
@@ -92,7 +101,8 @@ def _explanation(inquiry: Inquiry, suspects: Sequence[Suspect], log: Log | None,
     shown = list(suspects[:MAX_CHANGES])
     if triggers and triggers[0] not in shown:
         shown[-1] = triggers[0]
-    actions = list(map(Describer(snapshots, reveal).describe, (each.action for each in shown)))
+    describer = Describer(snapshots, reveal)
+    actions = [describer.describe(each.action) for each in shown]
     tokens, times = names_of_tokens(snapshots, log), ActionTimes(snapshots)
     mask = None if reveal else snapshots[-1].mask
     indexes = [day.index for day in course.days]
@@ -100,8 +110,6 @@ def _explanation(inquiry: Inquiry, suspects: Sequence[Suspect], log: Log | None,
     for suspect, texts in zip(shown, describe_actions(actions, tokens, times), strict=True):
         link = mask_credentials(suspect.link, mask, free_text=True)
         changes.append(Change(suspect.weight.role, link, *texts, bisect_left(indexes, suspect.action.latest_index)))
-    frame = frame_of(actions, tokens, times)
-    frame["Dependency"] = [f"{change.role}: {change.link}" for change in changes]
     moments = {id(day): moment_of(day.source, day.time, day.state, day.why) for day in course.days}
     return Explanation(
         job=key_text(inquiry.key),
@@ -111,7 +119,7 @@ def _explanation(inquiry: Inquiry, suspects: Sequence[Suspect], log: Log | None,
         changes=changes,
         left_out=len(suspects) - len(shown),
         notes=list(_notes(inquiry, suspects)),
-        _frame=frame.astype({"Dependency": "str"}),
+        _actions=partial(frame_of, actions, tokens, times),
     )
 
 

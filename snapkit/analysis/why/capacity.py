@@ -156,6 +156,8 @@ class Capacity:
         return allocs
 
     def tenants(self, node: Node) -> list[Tenant]:
+        if node.is_unreachable:
+            return []
         if node.ID not in self._tenants:
             self._tenants[node.ID] = [self._tenant(alloc) for alloc in self._allocs_on.get(node.ID, ())]
         return self._tenants[node.ID]

@@ -201,8 +201,11 @@ def _services(inquiry: Inquiry, launch: Launch) -> Iterator[Suspect]:
                     is_withdrawn = now is None and key in failed
                     link = f"it reads the service {name} of this job"
                     yield Suspect(edit.action, weight if is_withdrawn else Weight.LIKELY, link)
-        for suspect in _outages(inquiry, failed, f"its service {name}"):
-            if launch.is_in_time(suspect.action) and launch.is_untested(suspect.action, task):
+        # A task that started well while a provider was down does not need it.
+        started = inquiry.course.last_start(task)
+        needed = [key for key in failed[:MAX_PROVIDERS] if inquiry.record.course(key).outage[0].time >= started]
+        for suspect in _outages(inquiry, needed, f"its service {name}"):
+            if launch.is_in_time(suspect.action):
                 yield suspect._replace(weight=max(weight, suspect.weight))
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from itertools import groupby
@@ -49,7 +49,7 @@ class Explanation:
     changes: Sequence[Change]  # the most likely first
     left_out: int  # the number of further changes
     notes: Sequence[str]
-    _frame: pd.DataFrame = field(compare=False)
+    _actions: Callable[[], pd.DataFrame] = field(compare=False)  # on demand, because pandas takes long to import
 
     def to_frame(self) -> pd.DataFrame:
         """Return the changes, the most likely first.
@@ -58,7 +58,9 @@ class Explanation:
             The columns of `actions()`, and Dependency (str): the role of the change, and how the job depends on its
             object, such as `cause: it reads this variable`.
         """
-        return self._frame.copy()
+        frame = self._actions()
+        frame["Dependency"] = [f"{change.role}: {change.link}" for change in self.changes]
+        return frame.astype({"Dependency": frame["Summary"].dtype})
 
     def to_json(self) -> dict[str, Any]:
         """Return the explanation as JSON values."""
@@ -68,7 +70,7 @@ class Explanation:
             "works": self.works,
             "last_worked": self.last_worked and self.last_worked.source,
             "snapshots": moments,
-            "changes": json.loads(self._frame.to_json(orient="records", date_format="iso", date_unit="ns")),
+            "changes": json.loads(self.to_frame().to_json(orient="records", date_format="iso", date_unit="ns")),
             "left_out": self.left_out,
             "notes": list(self.notes),
         }

@@ -13,6 +13,7 @@ import msgspec
 
 from snapkit.analysis.actions import Action
 from snapkit.analysis.actions.ledger import ledger
+from snapkit.analysis.actions.selection import Selection
 from snapkit.analysis.health.evidence import JobKey
 from snapkit.analysis.health.records import Job, JobSummary, Node, Periodic, decoded, read
 from snapkit.analysis.health.schedule import is_parent
@@ -20,6 +21,7 @@ from snapkit.analysis.health.workload import Workload
 from snapkit.analysis.records.packed import Key
 from snapkit.analysis.why.course import Course, day_of
 from snapkit.snapshot import Snapshot
+from snapkit.snapshot.ids import job_of_run
 from snapkit.snapshot.keyring import VariableReader
 
 if TYPE_CHECKING:
@@ -70,20 +72,19 @@ class Edit(NamedTuple):
 
 
 class Record:
-    """A series of snapshots, oldest first, and the actions in it."""
+    """A series of snapshots, oldest first, and the actions in it.
+
+    Most outages need the actions of few tables, and finding them takes most of the time. So each is read on demand.
+    """
 
     def __init__(self, snapshots: Sequence[Snapshot], log: Log | None) -> None:
         self.snapshots = snapshots
         self.latest = Workload(snapshots[-1])
         self.variables = VariableReader(snapshots)
-        self._actions: dict[str, dict[Key, list[Action]]] = defaultdict(lambda: defaultdict(list))
+        self._log = log
+        self._tables: dict[str, Mapping[Key, Sequence[Action]]] = {}
         self._edits: dict[JobKey, list[Edit]] = {}
         self._courses: dict[JobKey, Course] = {}
-        until = snapshots[-1].meta.index or 2**63
-        for action in ledger(snapshots, log, routine=True):
-            is_relevant = not action.is_routine or (action.table, action.action) == ("jobs", "collected")
-            if is_relevant and action.limits[0] <= until:  # a log can go on after the last snapshot
-                self._actions[action.table][action.key].append(action)
 
     @cached_property
     def jobs(self) -> list[Job]:
@@ -103,12 +104,32 @@ class Record:
 
     def table(self, name: str) -> Mapping[Key, Sequence[Action]]:
         """Return the actions on each object of a table, oldest first."""
-        return self._actions[name]
+        if name not in self._tables:
+            self._tables[name] = self._select(Selection(name))
+        return self._tables[name]
+
+    def _select(self, selection: Selection) -> Mapping[Key, Sequence[Action]]:
+        until = self.snapshots[-1].meta.index or 2**63  # a log can go on after the last snapshot
+        actions = defaultdict(list)
+        for action in (
+            self._with_log if self._log is not None else ledger(self.snapshots, routine=True, selection=selection)
+        ):
+            is_relevant = not action.is_routine or (action.table, action.action) == ("jobs", "collected")
+            if is_relevant and action.limits[0] <= until and selection.has(action.table, action.key):
+                actions[action.key].append(action)
+        return dict(actions)
+
+    @cached_property
+    def _with_log(self) -> list[Action]:
+        """All actions. A log has to be read completely for any of them."""
+        return ledger(self.snapshots, self._log, routine=True)
 
     def edits(self, job: JobKey) -> list[Edit]:
         """Return the actions that wrote or deleted a job, oldest first."""
         if job not in self._edits:
-            actions = (each for each in self.table("jobs").get(job, ()) if each.action in _WRITES)
+            is_first_job = not self._edits and "jobs" not in self._tables and job_of_run(job[1]) == job[1]
+            table = self._select(Selection("jobs", lambda key: key == job)) if is_first_job else self.table("jobs")
+            actions = (each for each in table.get(job, ()) if each.action in _WRITES)
             actions = (each for each in actions if each.action != "scaled" or each.after is not None)
             self._edits[job] = [Edit(each, _job(each.before), _job(each.after)) for each in actions]
         return self._edits[job]

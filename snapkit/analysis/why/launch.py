@@ -169,7 +169,7 @@ class Launch:
 
     def changed_inputs(self) -> Iterator[Suspect]:
         """Yield the changes of variables, policies and nodes that a task got when it started."""
-        for key in self._inquiry.record.table("variables"):
+        for key in self._inquiry.record.table("variables") if self._reads else ():
             for read in (each for each in self._reads if each.covers(key)):
                 for action in self._inquiry.actions("variables", key):
                     if self.may_explain(action, (read.group, read.task)):
@@ -217,6 +217,8 @@ class Launch:
 
     def _changed_nodes(self) -> Iterator[Suspect]:
         """Yield the changes of its nodes that reach a task: properties that it interpolates, and volumes."""
+        if not any(group.volumes or _NODE_PROPERTY.search(group.Tasks) for group in self._spec.TaskGroups or ()):
+            return
         allocs = self._inquiry.evidence.allocs_of.get((self._course.today.subject or self._spec).key, ())
         node_ids = self._course.nodes | {alloc.NodeID for alloc in allocs if alloc.ClientStatus == "failed"}
         changes = [each for id in sorted(node_ids) for each in self._inquiry.actions("nodes", (id,))]

@@ -57,17 +57,23 @@ class Nodes:
         evacuations = {each.action for node in ran_on & set(ways) for each in ways[node] if _is_evacuation(each, node)}
         # The best way back is the node that it ran on, and otherwise one that needs few changes undone.
         others = {node: [each for each in way if each.action not in evacuations] for node, way in ways.items()}
+        # A node that was lost only after the outage began does not explain it.
+        late = [node for node, way in others.items() if way and all(self._is_late(each) for each in way)]
+        further = _minimal([others.pop(node) for node in late])
         order = sorted(filter(others.__getitem__, others), key=lambda node: (node not in ran_on, len(ways[node])))
         causes = _minimal([others[node] for node in order])
         triggers = [each for way in ways.values() for each in way if each.action in evacuations]
         triggers.sort(key=lambda each: each.action.latest_index, reverse=True)
         if growth := self._growth():
             if missing > len(order) and not triggers:  # it would lack nodes anyway
-                return [growth, *causes]
+                return [growth, *causes, *further]
             triggers.append(growth)
         if not causes:
-            return triggers
-        return [*causes, *(each._replace(weight=Weight.TRIGGER) for each in triggers)]
+            return [*triggers, *further]
+        return [*causes, *(each._replace(weight=Weight.TRIGGER) for each in triggers), *further]
+
+    def _is_late(self, suspect: Suspect) -> bool:
+        return bool(self._inquiry.course.baseline) and self._inquiry.is_late(suspect.action)
 
     def departures(self) -> Iterator[Suspect]:
         """Yield the changes after which a system job no longer runs on some nodes."""

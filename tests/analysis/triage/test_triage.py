@@ -340,7 +340,9 @@ def test_a_lookalike_domain_is_one_typo_away(name, expected):
 
 def test_an_action_that_was_undone_does_not_leave_a_node_ineligible():
     files = sorted((ROOT / "tests/analysis/actions/node_changes").glob("d?.snap"))
-    [finding] = [each for each in triage(*files).finding_list if "triage.node-taken-out" in each.checks]
+    findings = triage(*files).finding_list
+    assert not [check for each in findings for check in each.checks if "alike" in check], "gitlab is not github"
+    [finding] = [each for each in findings if "triage.node-taken-out" in each.checks]
     assert [action.between for action in finding.actions] == [finding.between]
     assert finding.between[1] == max(snapkit.open(file).meta.index for file in files)
 

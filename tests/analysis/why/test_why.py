@@ -11,6 +11,7 @@ import pytest
 
 import snapkit
 from snapkit.analysis.why.explanation import NOTHING
+from snapkit.charts.why import why_chart
 from snapkit.errors import AmbiguousError, NotInSnapshotError
 
 from ... import forge, samples
@@ -137,7 +138,7 @@ def test_the_command_and_the_leads_to_it():
 
 
 def test_the_chart_has_the_health_and_the_changes(days):
-    chart = snapkit.why_chart(snapkit.why("detached", *days[:3]))
+    chart = why_chart(snapkit.why("detached", *days[:3]))
     assert chart.to_frame().State.tolist() == ["healthy", "healthy", "waiting"]
     assert "shared-db" in chart.to_html()
 
