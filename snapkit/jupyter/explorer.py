@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
@@ -19,6 +19,7 @@ from typing import Any
 import pandas as pd
 
 from snapkit.analysis.health.workload import Workload
+from snapkit.analysis.why import why
 from snapkit.archive.finding import backups_in
 from snapkit.charts.chart import Chart
 from snapkit.checks import verify
@@ -359,6 +360,8 @@ class SnapshotBrowser(Browser):
                 self.tree.send({"tell": "text", "form": "code", "text": mark.code})
             case {"ask": "recover"} if (record := self.place.record) is not None:
                 self.answer(partial(recovered_files, self._snapshot, record.table, record.key))
+            case {"ask": "why"} if (record := self.place.record) is not None and record.table == "jobs":
+                self.answer(partial(self._why, *record.key))
             case {"ask": "close"}:
                 self.go(replace(self.place, record=None, path="", trail=()))
 
@@ -386,6 +389,16 @@ class SnapshotBrowser(Browser):
             names = escaped(listed(skipped, 5))
             note += f" Skipped (damaged, from another cluster, or too many): {names}."
         return widgets.stack([widgets.prose(f"{note}</p>"), browser.widget])
+
+    def _why(self, namespace: str, job: str) -> Any:
+        """Return `why()` for a job, from this snapshot and the earlier ones in its directory."""
+        snapshot = self._snapshot
+        others = neighbours(snapshot)
+        earlier = [path for path in sorted(others, key=others.__getitem__) if others[path] < (snapshot.meta.index or 0)]
+        with ExitStack() as stack:
+            opened = filter(None, (open_neighbour(path, snapshot) for path in earlier[-MAX_TRIAGED:]))
+            snapshots = [*map(stack.enter_context, opened), snapshot]
+            return widgets.prose(why((namespace, job), *snapshots, reveal=self._reveal)._repr_html_())
 
     # -- the current view, for a notebook or a case file
 

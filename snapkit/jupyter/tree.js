@@ -1,6 +1,7 @@
-// Draws one record as a tree. An entry is drawn when it is opened. All text is inserted as text, never as HTML.
+// Draws one record: its summary, then a tree. An entry is drawn when it is opened. All text is inserted as text, never as HTML.
 
 const SHORT = 12; // lines of a text that is shown at once
+const LONG = 18; // characters of a summary's cell that is never wrapped
 
 function hint(node) {
   if (node.moment === undefined) return node.hint ?? "";
@@ -13,6 +14,8 @@ function render({ model, el }) {
   const title = element("div", "snapkit-title", head, { tabindex: "-1", role: "heading", "aria-level": "3" });
   const add = (text, title, act) => button(text, head, act, { title });
   const copy = add("Copy as code", "Copy the Python code for this record", () => send(model, { ask: "text" }));
+  const explain = () => send(model, { ask: "why" });
+  const why = add("Why?", "When this job last worked, and the changes that can explain its state", explain);
   const writeFiles = () => send(model, { ask: "recover" });
   const recover = add("Recover", "Write the files that recover this object", writeFiles);
   button("Close", head, leave, { title: "Close this record (Escape)" }, "snapkit-leave");
@@ -77,6 +80,24 @@ function render({ model, el }) {
     }
   }
 
+  // Draw one table of the summary.
+  function drawSection({ title, columns, rows }) {
+    const table = element("table", "snapkit-summary", body);
+    element("caption", "", table).textContent = title;
+    const classes = columns.map((_, i) => (rows.some((row) => row[i].is_number) ? "snapkit-amount" : ""));
+    const heading = element("tr", "", table);
+    columns.forEach((name, i) => (element("th", classes[i], heading, { scope: "col" }).textContent = name));
+    for (const row of rows) {
+      const line = element("tr", "", table);
+      row.forEach(({ text, tone, link }, i) => {
+        const cell = element("td", tone ? `snapkit-${tone}` : classes[i], line);
+        if (text.length > LONG) cell.classList.add("snapkit-long");
+        if (link) button(text, cell, () => follow({ ask: "open", target: link }), {}, "snapkit-open");
+        else cell.textContent = text;
+      });
+    }
+  }
+
   function hear(message) {
     if (message.tell === "text") takeAway(message, copy);
     if (message.tell !== "record") return;
@@ -97,6 +118,7 @@ function render({ model, el }) {
       button(name, title, () => follow({ ask: "open", target }), {}, "snapkit-open");
       title.append(" › ");
     }
+    why.hidden = message.table !== "jobs";
     recover.hidden = !message.recoverable;
     note.replaceChildren();
     if (message.state) {
@@ -116,6 +138,8 @@ function render({ model, el }) {
     });
     body.replaceChildren();
     hit = null;
+    message.summary.forEach(drawSection);
+    if (message.summary.length) element("div", "snapkit-all-fields", body).textContent = "All fields";
     draw(message.nodes, body, "");
     body.scrollTop = other ? 0 : scrolled;
     if (hit) {

@@ -1,7 +1,7 @@
 """Reads one record for the browser of a snapshot.
 
 It becomes a tree with readable times and durations, and with links to the records that it names. Around the tree are
-the health of the record, and the tables with records that belong to it.
+the health of the record, its summary, and the tables with records that belong to it.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ from snapkit.analysis.health.workload import Workload
 from snapkit.errors import SnapshotError
 from snapkit.jupyter.browser import is_recoverable
 from snapkit.jupyter.grid_columns import Column, columns, truncate
+from snapkit.jupyter.summary import Section, Summaries
 from snapkit.overview.health import TONES, failure_reason
 from snapkit.report.dataframe import STR
 from snapkit.report.html import brief, plain
@@ -78,6 +79,7 @@ class RecordReader:
         self._snapshot = snapshot
         self._workload = workload
         self._reveal = reveal
+        self._summaries = Summaries(snapshot, reveal)
         #: The number of records in each table.
         self.counts = {str(name): int(count) for name, count in snapshot.tables["Count"].items()}
         self._is_file = Path(snapshot.meta.source).is_file()
@@ -110,10 +112,16 @@ class RecordReader:
             "tone": TONES.get(state, "quiet"),
             "note": plain(brief(reason)),
             "related": related_tables,
+            "summary": self._summary(record),
             "nodes": tree.build(value, record_kind(record.table)),
             "path": path,
             "recoverable": bool(record.key) and self._is_file and is_recoverable(record.table, record.key),
         }
+
+    def _summary(self, record: Record) -> list[Section]:
+        with suppress(SnapshotError):  # a damaged record of the table must not hide this one
+            return self._summaries.read(record.table, record.key)
+        return []
 
     def _health(self, record: Record, value: Any) -> tuple[str, str]:
         """Return the health of a job, a node or a failed allocation, and the reason."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -68,6 +69,42 @@ def shown(browser: SnapshotBrowser) -> dict[str, Any]:
     return browser._read_record(browser.place)
 
 
+def summary(snapshot: snapkit.Snapshot, at: str) -> dict[str, list[dict[str, str]]]:
+    """Return the texts of a record's summary: the rows of each section, by column."""
+    sections = json.loads(json.dumps(shown(SnapshotBrowser(snapshot, at=at))["summary"]))
+    return {
+        each["title"]: [dict(zip(each["columns"], (cell["text"] for cell in row), strict=True)) for row in each["rows"]]
+        for each in sections
+    }
+
+
+def test_a_job_an_allocation_and_a_node_begin_with_a_summary(opened: Callable[[str], snapkit.Snapshot]) -> None:
+    snap = opened("larger/larger")
+    job = summary(snap, "jobs/platform/redis")
+    [group] = snap.get("jobs", "platform/redis")["TaskGroups"]
+    assert [(row["Desired"], row["Running"], row["Queued"]) for row in job["Allocations"]] == [("2", "1", "1")]
+    assert [row["Image or command"] for row in job["Tasks"]] == [task["Config"]["image"] for task in group["Tasks"]]
+
+    alloc = snap.get("allocs", snap.allocs.query("JobID == 'recommender' and ClientStatus == 'failed'").index[0])
+    events = summary(snap, f"allocs/{alloc['ID']}")["Recent events"]
+    assert [row["Type"] for row in events] == [each["Type"] for each in alloc["TaskStates"]["recommender"]["Events"]][
+        ::-1
+    ]
+
+    node = summary(snap, "nodes/batch-2")
+    memory = node["Capacity (not schedulable)"][1]
+    assert memory["Free"] == "8,640"
+    assert f"{sum(int(row['MB'].replace(',', '')) for row in node['Allocations']):,}" == memory["Allocated"]
+    assert summary(snap, "namespaces/shop") == {}
+
+
+def test_a_job_leads_to_its_explanation() -> None:
+    browser = SnapshotBrowser(snapkit.open(path_of("v2.0.5/wednesday")), at="jobs/payments/payments")
+    browser._receive(None, {"ask": "why"}, None)
+    week = [path_of(f"v2.0.5/{day}") for day in ("monday", "tuesday", "wednesday")]
+    assert browser.object.children[0].value == snapkit.why("payments/payments", *week)._repr_html_()
+
+
 def nodes(found: list[Node]) -> Iterator[Node]:
     for node in found:
         yield node
@@ -129,7 +166,7 @@ def test_tables_are_grouped_under_headings(friday: SnapshotBrowser) -> None:
     names = list(friday.tables.frame.index)
     headings = [name for name in names if name not in friday._snapshot.tables.index]
     assert headings[-1 - len(FLAT_TABLES) :] == ["Flat tables", *FLAT_TABLES]
-    assert headings[:-10] == [
+    assert headings[: -1 - len(FLAT_TABLES)] == [
         "Overview",
         "Jobs by node",
         "Permissions",
