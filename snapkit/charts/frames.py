@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from snapkit.charts.chart import FILL, INK, WARN, Chart, date_axis, short
+from snapkit.charts.chart import FILL, INK, WARN, Chart, date_axis, empty_chart, short
 from snapkit.report.text import key_text
 
 if TYPE_CHECKING:
@@ -92,6 +92,9 @@ def growth_chart(values: pd.DataFrame, title: str) -> Chart:
         title: The title, with the unit of the numbers.
     """
     import pandas as pd
+
+    if values.columns.empty:
+        return empty_chart(title, "There is no data.", values)
 
     def draw(axes: Axes) -> None:
         times = pd.DatetimeIndex(values.index).tz_localize(None)

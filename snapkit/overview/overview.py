@@ -185,7 +185,7 @@ def overview(snapshot: Snapshot, *, now: datetime | None = None, workload: Workl
         down = [node.name or id for id, node in workload.nodes.items() if TONES.get(node.state) == "bad"]
         alerts += _alert(down, "node", "down or disconnected")
     if jobs.rows:
-        failed = ["/".join(key) for key, job in workload.jobs.items() if job.state == "failed" and not job.parent]
+        failed = ["/".join(key) for key, job in workload.jobs.items() if job.state == "failed"]
         alerts += _alert(failed, "job", "failed")
     return Overview(meta.source, meta.created, tuple(facts), parts, tuple(alerts))
 

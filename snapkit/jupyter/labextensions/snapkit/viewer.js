@@ -18,8 +18,6 @@
   const STYLE = `
     .snapkit-Viewer { background: var(--jp-layout-color1); overflow: auto; padding: 8px 12px; }
     .snapkit-Viewer .jp-OutputArea-output { padding: 0; }
-    /* The charts of snapkit have black text on white. They are known by the colour of their text. */
-    [data-jp-theme-light="false"] .jp-RenderedSVG img[src*="%234d4d4d"] { filter: invert(0.9) hue-rotate(180deg); }
     .snapkit-Viewer .jp-OutputPrompt, .snapkit-Viewer .jp-OutputArea-promptOverlay { display: none; }
     .snapkit-Viewer .snapkit-browser .snapkit-panes { min-height: max(472px, 100vh - 310px); }`;
 
