@@ -46,11 +46,13 @@ class FlatExtractor:
         self._known = known
         self._tables = {name: COMPUTED[name] for name in tables if name in COMPUTED}
         self._reader = FlatReader(self._tables.values(), masker(key))
+        self._sources: set[str] = set()  # the stored tables that have records
         self._error: SnapshotError | None = None
 
     def take(self, byte: int, records: Sequence[memoryview]) -> None:
         """Decode some records of one type. An error is deferred to `finish()`."""
         if byte in BY_BYTE and self._error is None:
+            self._sources.add(BY_BYTE[byte].table)
             try:
                 self._reader.take(BY_BYTE[byte].table, records)
             except SnapshotError as error:
@@ -60,8 +62,12 @@ class FlatExtractor:
         """Return the IDs of all rows, and the new rows as Arrow streams. Both are by table."""
         if self._error is not None:
             raise self._error
-        all_ids, streams = {}, {}
+        all_ids: dict[str, Ids] = {}
+        streams = {}
         for name, table in self._tables.items():
+            if self._sources.isdisjoint(table.sources):  # even without rows, pandas would take tens of milliseconds
+                all_ids[name] = np.zeros(0, "u8")
+                continue
             frame = self._reader.frame(table)
             ids = _row_ids(frame, self._key)
             is_new = ~is_in(ids, self._known.get(name))

@@ -8,6 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from snapkit.analysis.diff import compare
+from snapkit.fleet import backup_reader
+
 from ..conftest import DATA, ROOT
 from .conftest import run
 
@@ -45,3 +48,22 @@ def test_a_notebook_runs_on_another_cluster(shell, name, cluster):
     assert EXPECTED.get((name, cluster), "<table") in text
     assert "../data" not in text
     assert all(map(Path.exists, map(Path, files)))
+
+
+def calls_of(monkeypatch, module, name):
+    """Return a list that gets the arguments of each call of a function."""
+    calls, function = [], getattr(module, name)
+    monkeypatch.setattr(module, name, lambda *args, **options: calls.append(args) or function(*args, **options))
+    return calls
+
+
+def test_notebook_3_compares_once(shell, monkeypatch):
+    comparisons = calls_of(monkeypatch, compare, "_compare_tables")
+    run(shell, "03-compare-snapshots", {"earlier": DATA / "v2.0.5/monday.snap", "later": DATA / "v2.0.5/tuesday.snap"})
+    assert len(comparisons) == 1
+
+
+def test_notebook_6_verifies_each_file_once(shell, monkeypatch):
+    verifications = calls_of(monkeypatch, backup_reader, "verify")
+    run(shell, "06-fleet", {"backups": str(DATA / "v2.0.5/[mt]*.snap")})
+    assert len(verifications) == 3

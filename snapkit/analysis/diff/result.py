@@ -14,10 +14,11 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from snapkit.analysis.diff.changed_object import ChangedObject
+from snapkit.analysis.records.field_diff import FieldChange
 from snapkit.compat import with_old_attributes
 from snapkit.errors import NotInSnapshotError
 from snapkit.report.findings import Finding, findings_frame
-from snapkit.report.frames import typed_frame
+from snapkit.report.frames import TIME, typed_frame
 from snapkit.report.html import BLUE, COLOURS, GREEN, RED, brief, escaped, label, page, plain, render
 from snapkit.report.text import counted, format_time, key_text
 from snapkit.schema.codec import GoTime, Mask, go_duration, pick, to_json, unpack
@@ -110,6 +111,10 @@ class Changes:
             the key is only an ID), Index (UInt64; the ModifyIndex of the later record), Fields (Int64; the number of
             fields that changed).
         """
+        return self._shown_objects_frame.copy()
+
+    @cached_property
+    def _shown_objects_frame(self) -> pd.DataFrame:
         return _objects_frame(self._objects, self._mask)
 
     def to_frame(self) -> pd.DataFrame:
@@ -143,9 +148,16 @@ class Changes:
         Returns:
             Table (str), Key (object; tuples), Path (str; as `FieldChange.path`), Change (str; added, removed, changed
             or moved), Before and After (object; as in Nomad's JSON), Diff (str; a unified diff of multi-line text, else
-            ""), Noise (str; why the change is routine; only with `noise=True`).
+            ""), Noise (str; why the change is routine; only with `noise=True`), KeyText (str), BeforeTime and AfterTime
+            (datetime64[ns, UTC]; the values of a field such as SubmitTime, which Nomad stores as an integer).
         """
-        return self._fields_frame.copy()
+        return self._fields_frame.join(self._times_frame)
+
+    @cached_property
+    def _times_frame(self) -> pd.DataFrame:
+        changes = (change for item in self._objects for change, _ in _shown_fields(item, self._with_noise))
+        rows = [_times(change, self._mask) for change in changes]
+        return typed_frame({"BeforeTime": TIME, "AfterTime": TIME}, rows)
 
     @cached_property
     def _submitted(self) -> dict[tuple[Any, ...], dict[str, Any]]:
@@ -345,12 +357,28 @@ def _readable_name(item: ChangedObject, mask: Mask) -> str:
     return " ".join(str(shown[name]) for name in names if shown.get(name) not in (None, ""))
 
 
+def _shown_fields(item: ChangedObject, with_noise: bool) -> Iterator[tuple[FieldChange, str]]:
+    """Yield the changed fields, each with the reason why it is routine. Routine ones only if `with_noise`."""
+    fields = zip(item.fields, item.noise, strict=True)
+    return ((change, reason) for change, reason in fields if with_noise or not reason)
+
+
+def _times(change: FieldChange, mask: Mask) -> list[int | None]:
+    """Return both values of an integer time in nanoseconds. None for other fields, and for a time that is not set."""
+    if not change.time_unit:
+        return [None, None]
+    factor = 1 if change.time_unit == "ns" else 10**9
+    return [
+        value * factor if type(value) is int and 0 < value * factor < 2**63 else None for value in change.values(mask)
+    ]
+
+
 def _field_rows(
     item: ChangedObject, mask: Mask, with_noise: bool, *, readable: bool = False
 ) -> Iterator[dict[str, Any]]:
     """Yield a row for each changed field, routine ones only if `with_noise`. `readable` formats times as strings."""
-    for change, reason in zip(item.fields, item.noise, strict=True):
-        if (with_noise or not reason) and not (readable and change.is_shift):
+    for change, reason in _shown_fields(item, with_noise):
+        if not (readable and change.is_shift):
             before, after = change.values(mask)
             diff = text_diff(before, after)
             if readable:

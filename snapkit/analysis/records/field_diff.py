@@ -32,6 +32,7 @@ from snapkit.schema.types import ANY, LIST_NAMES, Type, fields
 
 NIL = b"\xc0"  # msgpack's nil
 MAX_PAIRS = 1_000_000  # pairs of items of two lists; above this, only the common prefix and suffix are matched
+_CONTAINERS = (dict, list)
 _WORD = re.compile(r"[A-Za-z_][\w-]*", re.ASCII)
 
 Change: TypeAlias = Literal["added", "removed", "changed", "moved"]
@@ -212,7 +213,11 @@ def _sort_maps(value: Any, depth: int) -> Any:
     if depth == 0:
         raise RecordError(f"The record is nested more than {MAX_DEPTH} levels deep.")
     if isinstance(value, dict):
-        return dict(sorted(((k, _sort_maps(v, depth - 1)) for k, v in value.items()), key=lambda item: repr(item[0])))
+        ordered = {key: value[key] for key in sorted(value, key=repr)}
+        for key, item in ordered.items():
+            if isinstance(item, _CONTAINERS):  # a call for each scalar would take most of the time
+                ordered[key] = _sort_maps(item, depth - 1)
+        return ordered
     if isinstance(value, list):
         return [_sort_maps(item, depth - 1) for item in value]
     return value

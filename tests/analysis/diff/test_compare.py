@@ -522,6 +522,14 @@ def test_the_tables_have_the_documented_types() -> None:
     assert list(empty.summary) == ["Added", "Removed", "Changed", "Noise"]
 
 
+def test_a_time_that_nomad_stores_as_an_integer_is_also_a_time() -> None:
+    fields = compare(day("monday"), day("tuesday")).fields
+    submitted = fields.query("Table == 'jobs' and Path == 'SubmitTime'")
+    assert len(submitted) == 3
+    assert submitted.AfterTime.tolist() == [pd.Timestamp(value, tz="UTC") for value in submitted.After]
+    assert fields.query("Path == 'Version'").BeforeTime.isna().all()
+
+
 def test_a_notebook_shows_a_part_and_a_page_everything(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("snapkit.analysis.diff.result.MAX_OBJECTS", 3)
     changes = compare(day("monday"), day("tuesday"))
