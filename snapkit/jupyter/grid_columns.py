@@ -93,7 +93,8 @@ class Column:
 
     def common(self, substring: str) -> list[str]:
         """Return the top eight values that contain a string, ignoring case. Times, lists and maps have none."""
-        if self.kind in ("time", "object"):
+        is_text = pd.api.types.infer_dtype(self.series) == "string"  # pandas 2 stores a user's text as objects
+        if self.kind in ("time", "object") and not is_text:
             return []
         texts = map(text_of, self.series.dropna().value_counts().index)
         return list(islice((text for text in texts if substring.casefold() in text.casefold()), 8))

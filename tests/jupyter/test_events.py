@@ -15,6 +15,7 @@ from hypothesis import strategies as st
 
 import snapkit
 from snapkit.jupyter.events import COLUMNS, MAX_SYMBOLS, STEPS, TimelineBrowser, is_timeline
+from snapkit.report.dataframe import STR
 
 from ..conftest import path_of
 
@@ -30,12 +31,12 @@ def events(*rows: tuple[float | None, float | None, float | None, str]) -> pd.Da
         for i in (0, 1, 2)
     ]
     frame = pd.DataFrame(dict(zip(COLUMNS[:3], times, strict=True))).astype("datetime64[ns, UTC]")
-    frame["Kind"] = pd.array([row[3] for row in rows], dtype="str")
-    frame["Table"] = pd.array(["jobs"] * len(rows), dtype="str")
+    frame["Kind"] = pd.array([row[3] for row in rows], dtype=STR)
+    frame["Table"] = pd.array(["jobs"] * len(rows), dtype=STR)
     frame["Key"] = pd.Series([("default", str(i)) for i in range(len(rows))], dtype="object")
     for name in ("Namespace", "Job", "Node"):
-        frame[name] = pd.array([None] * len(rows), dtype="str")
-    frame["Message"] = pd.array([f"Event {i} <b>" for i in range(len(rows))], dtype="str")
+        frame[name] = pd.array([None] * len(rows), dtype=STR)
+    frame["Message"] = pd.array([f"Event {i} <b>" for i in range(len(rows))], dtype=STR)
     frame["Index"] = pd.array(range(1, len(rows) + 1), dtype="UInt64")
     return frame
 

@@ -18,6 +18,7 @@ pytest.importorskip("anywidget")
 
 from snapkit.jupyter.grid import FIRST, MAX_ROWS, Grid
 from snapkit.jupyter.grid_columns import MAX_CELL, MAX_TOOLTIP, filter_for, terms, text_of
+from snapkit.report.dataframe import STR
 
 HOSTILE = "<img src=x onerror=alert(1)>"
 
@@ -25,7 +26,7 @@ HOSTILE = "<img src=x onerror=alert(1)>"
 def frame() -> pd.DataFrame:
     return pd.DataFrame(
         {
-            "Name": pd.array(["web", "Web api", None, HOSTILE, "x" * 5000, "line\nbreak\u202e"], dtype="str"),
+            "Name": pd.array(["web", "Web api", None, HOSTILE, "x" * 5000, "line\nbreak\u202e"], dtype=STR),
             "Count": pd.array([3, 20, None, 1000, 5, 6], dtype="Int64"),
             "Bytes": pd.array([0, 999, 1000, 147_867, None, 2 * 10**9], dtype="Int64"),
             "Time": pd.DatetimeIndex(
@@ -99,7 +100,7 @@ def test_only_the_visible_part_of_a_long_text_is_processed(monkeypatch: pytest.M
         return text
 
     monkeypatch.setattr("snapkit.jupyter.grid_columns.plain", plain)
-    [[cell]] = Grid(pd.DataFrame({"Name": pd.array(["x" * 3_000_000], dtype="str")})).rows(0, 1)
+    [[cell]] = Grid(pd.DataFrame({"Name": pd.array(["x" * 3_000_000], dtype=STR)})).rows(0, 1)
     told = "… (3,000,000 characters)"
     assert cell == ("x" * MAX_CELL + told, None, "x" * MAX_TOOLTIP + told)
     assert max(looked) <= MAX_TOOLTIP
@@ -188,13 +189,13 @@ def test_an_error_in_a_filter_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
 @given(st.text(max_size=20))
 def test_generated_filter_words_are_parsed_again(value: str) -> None:
     assert list(terms(filter_for({"Column": value}))) == [("Column", "=", value)]
-    grid = Grid(pd.DataFrame({"Column": pd.array([value, f"{value}."], dtype="str")}))
+    grid = Grid(pd.DataFrame({"Column": pd.array([value, f"{value}."], dtype=STR)}))
     assert left(grid, filter_for({"Column": value})) == [0]
 
 
 @given(st.lists(st.sampled_from(["web", "WEB-1", "a.b", "ab", "", None]), max_size=30), st.sampled_from("awbAB1.-e"))
 def test_a_filter_gives_the_same_rows_as_python(values: list[str | None], wanted: str) -> None:
-    grid = Grid(pd.DataFrame({"Name": pd.array(values, dtype="str")}))
+    grid = Grid(pd.DataFrame({"Name": pd.array(values, dtype=STR)}))
     expected = [i for i, value in enumerate(values) if value and wanted.lower() in value.lower()]
     assert left(grid, wanted) == expected
 

@@ -13,6 +13,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 import snapkit
+from snapkit.report.dataframe import STR
 from snapkit.schema.types import BY_TABLE
 from snapkit.snapshot.comparisons import ConditionError, select
 from snapkit.snapshot.conditions import parse_condition
@@ -149,7 +150,7 @@ def test_a_table_and_its_records_have_the_same_matches(table: str, text: str, op
 def test_a_missing_value_matches_only_null() -> None:
     frame = pd.DataFrame(
         {
-            "Text": pd.array(["a", None], dtype="str"),
+            "Text": pd.array(["a", None], dtype=STR),
             "Number": pd.array([1, None], dtype="Int64"),
             "Flag": pd.array([True, None], dtype="boolean"),
             "Time": pd.to_datetime(["2026-11-23", ""], utc=True),
@@ -215,13 +216,13 @@ def test_a_slow_regular_expression_ends(pattern: str, length: int) -> None:
 def test_a_record_and_a_column_match_alike(pattern: str, names: list[str]) -> None:
     with suppress(ConditionError):
         condition = parse_condition(f"Name ~ '{pattern}'")
-        frame = pd.DataFrame({"Name": pd.array(names, dtype="str")})
+        frame = pd.DataFrame({"Name": pd.array(names, dtype=STR)})
         assert [condition.matches({"Name": name}) for name in names] == condition.mask(frame).tolist()
 
 
 def test_100_000_rows_are_filtered() -> None:
     numbers = np.arange(100_000)
-    frame = pd.DataFrame({"Name": pd.array([f"web[{n % 100}]" for n in numbers], dtype="str"), "Count": numbers})
+    frame = pd.DataFrame({"Name": pd.array([f"web[{n % 100}]" for n in numbers], dtype=STR), "Count": numbers})
     condition = parse_condition("Name ~ '^web.[0-4]' and Count > 500 and not Name = 'web[3]'")
     mask = condition.mask(frame)
     assert mask.sum() == sum(str(n % 100)[0] in "01234" and n > 500 and n % 100 != 3 for n in range(100_000))

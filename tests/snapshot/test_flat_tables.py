@@ -41,7 +41,7 @@ def test_columns_and_dtypes_do_not_depend_on_the_data(archive, opened, empty):
         frame = snap[table]
         assert list(frame.dtypes.items()) == list(empty[table].dtypes.items())
         assert set(map(str, frame.dtypes)) <= {"str", "Int64", "boolean", "datetime64[ns, UTC]"}
-        assert not (frame.select_dtypes("str") == "").any(axis=None)
+        assert not any((column == "").any() for _, column in frame.items() if str(column.dtype) == "str")
     for table in ("allocs", "evals"):
         assert list(snap[table].dtypes.items()) == list(empty[table].dtypes.items())
     for table in ("jobs", "nodes", "acl_tokens", "deployments"):
@@ -229,7 +229,7 @@ def test_a_column_that_is_not_loaded_gets_a_hint(opened):
         snap.nodes["Meta"]
 
 
-def test_the_documented_joins_keep_their_rows(opened):
+def test_the_documented_joins_keep_their_rows(opened, empty):
     """The sample has sidecars, with which an allocation's CPU and memory differ from those of each of its tasks."""
     page = (DATA.parent / "docs" / "tables.md").read_text(encoding="utf-8")
     joins = re.findall(r"^snap\.(\w+)(\.(?:merge|join)\(.*)$", page, re.M)
@@ -237,7 +237,9 @@ def test_the_documented_joins_keep_their_rows(opened):
     assert len(joins) > 5
     assert snap.tasks.Lifecycle.notna().any()
     for table, join in joins:
-        joined = eval(f"snap.{table}{join}", {"snap": snap, "group": ["Namespace", "JobID", "TaskGroup"]})
+        group = ["Namespace", "JobID", "TaskGroup"]
+        assert eval(f"snap.{table}{join}", {"snap": empty, "group": group}).empty
+        joined = eval(f"snap.{table}{join}", {"snap": snap, "group": group})
         added = joined.columns.difference(snap[table].columns)
         assert len(joined) == len(snap[table]), join
         assert joined[added].notna().any(axis="columns").all(), join

@@ -27,6 +27,7 @@ from snapkit.raftlog.continuity import continuity
 from snapkit.raftlog.entries import CONFIGURATION, Entries, Entry, read_entries
 from snapkit.raftlog.requests import RequestType, command_type, field_of, fields_of, request_type_of
 from snapkit.remedies import remedy
+from snapkit.report.dataframe import STR
 from snapkit.report.frames import TIME, typed_frame
 from snapkit.report.text import key_text
 from snapkit.schema.codec import EMPTY_MAP, Mask, pick, text_field, to_json, unpack
@@ -488,8 +489,8 @@ def as_timeline(frame: pd.DataFrame) -> pd.DataFrame:
             **dict.fromkeys(("Time", "TimeEarliest", "TimeLatest"), rows["Time"]),
             "Kind": "log." + rows["Action"].str.replace(" ", "-"),
             **{name: rows[name] for name in ("Table", "Key")},
-            "Namespace": pd.array(namespaces(frame), dtype="str"),
-            "Job": pd.array(jobs, dtype="str"),
+            "Namespace": pd.array(namespaces(frame), dtype=STR),
+            "Job": pd.array(jobs, dtype=STR),
             "Message": senders + " " + rows["Summary"],
             **{name: rows[name] for name in ("Index", "Token", "Accessor")},
         }

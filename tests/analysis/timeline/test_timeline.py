@@ -793,6 +793,7 @@ def test_parquet_has_the_same_table(tmp_path: Path) -> None:
     write(frame, tmp_path / "week.parquet")
     back = pd.read_parquet(tmp_path / "week.parquet")
     assert [tuple(key) for key in back["Key"]] == [tuple(map(str, key)) for key in frame["Key"]]
+    back = back.astype({name: dtype for name, dtype in frame.dtypes.items() if name in back and str(dtype) == "str"})
     pd.testing.assert_frame_equal(back.drop(columns="Key"), frame.drop(columns=["Key", "KeyText"]))
 
 
