@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+import snapkit
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.jupyter import lab_command, lab_environment, prepare_lab, shared
 from snapkit.training import is_copy
@@ -100,7 +101,7 @@ def test_shared_files_are_in_the_wheel_or_next_to_the_package(tmp_path: Path, mo
 def test_jupyterlab_runs_on_loopback_and_fetches_no_news(tmp_path: Path) -> None:
     pytest.importorskip("jupyterlab")
     command = lab_command(tmp_path / "notebooks", ["--allow-root", "--no-browser", "--port=9999"])
-    assert command[:3] == [sys.executable, "-m", "jupyterlab"]
+    assert command[:4] == [sys.executable, "-P", "-m", "jupyterlab"]
     assert f"--ServerApp.root_dir={tmp_path}" in command
     assert "--LabApp.default_url=/lab/tree/notebooks" in command
     assert "--ServerApp.ip=127.0.0.1" in command
@@ -192,3 +193,10 @@ def test_the_demo_shows_no_secrets() -> None:
     tokens += [json.loads(path.read_text())["SecretID"] for path in ORACLES.rglob("bootstrap.json")]
     assert len(tokens) > 10
     assert [token for token in tokens if token in said] == []
+
+
+def test_no_child_process_imports_from_the_working_directory() -> None:
+    sources = [path.read_text("utf-8") for path in Path(snapkit.__file__).parent.rglob("*.py")]
+    first_options = [option for text in sources for option in re.findall(r"sys\.executable,[^-]*(-\w+)", text)]
+    assert first_options
+    assert set(first_options) <= {"-P", "-I"}

@@ -167,7 +167,8 @@ class Credentials:
     """The ACL token and the basic auth credentials of a proxy. They are sent with each request, and never shown."""
 
     def __init__(self, token: str | None, login: str | None) -> None:
-        self._token = (token or "").strip()  # files with tokens often end with a newline
+        # Files with tokens often end with a newline, and Docker keeps the quotes of an env file.
+        self._token = (token or "").strip().strip("\"'")
         self._login = login or ""
         if not (self._token.isascii() and self._token.isprintable()):
             # requests would raise an error that contains the token.

@@ -53,7 +53,7 @@ def lab_command(notebooks: Path, arguments: list[str]) -> list[str]:
     ]
     # JupyterLab rejects duplicate options.
     options = [option for option in options if _option(option) not in given]
-    return [sys.executable, "-m", "jupyterlab", *options, *arguments]
+    return [sys.executable, "-P", "-m", "jupyterlab", *options, *arguments]  # -P: no imports from the working directory
 
 
 def _option(argument: str) -> str:

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from snapkit.errors import SnapshotError, requires
-from snapkit.report.html import RED, brief, escaped
+from snapkit.report.html import RED, brief, escaped, without_math
 
 # -- widgets of ipywidgets
 
@@ -161,4 +161,5 @@ class Displayed:
         self._handle.update(self._static(html, text), raw=True)  # type: ignore[no-untyped-call]
 
     def _static(self, html: str, text: str) -> dict[str, str]:
-        return {"text/html": f'<div class="snapkit-static">{_STYLE}{self._hint}{html}</div>', "text/plain": text}
+        content = f"{_STYLE}{self._hint}{without_math(html)}"
+        return {"text/html": f'<div class="snapkit-static">{content}</div>', "text/plain": text}

@@ -21,6 +21,7 @@ import msgspec
 
 from snapkit import archive
 from snapkit.archive.age import IdentityMissingError
+from snapkit.archive.data_directory import find_data_directory
 from snapkit.compat import with_old_arguments
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.files import read_errors
@@ -194,7 +195,7 @@ def _describe_files(path: Path, report: Report) -> list[dict[str, Any]]:
         meta, state = (describe_file(copy / name) for name in (archive.META, archive.STATE))
         if any(member.name == archive.STATE and member.sha256 != state["sha256"] for member in report.members):
             raise _changed(report.source)
-        return [meta, state]
+        return [meta, state, *_describe_log(path)]
     if not path.is_file():
         return []
     file = describe_file(path)
@@ -202,6 +203,16 @@ def _describe_files(path: Path, report: Report) -> list[dict[str, Any]]:
     if _file_state(path.stat()) != (file["size"], file["modified_ns"]):
         raise _changed(report.source)
     return [file]
+
+
+def _describe_log(path: Path) -> Iterator[dict[str, Any]]:
+    """Yield the files of the Raft log in a data directory, except those that a server writes while they are hashed."""
+    directory = find_data_directory(path)
+    for log in directory.logs if directory else ():
+        for file in sorted(log.iterdir()) if log.is_dir() else [log]:
+            if file.is_file() and not file.is_symlink():
+                with suppress(SourceError, FileNotFoundError):
+                    yield describe_file(file)
 
 
 def _require_same_members(path: Path, report: Report) -> None:

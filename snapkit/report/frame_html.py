@@ -5,6 +5,8 @@ from __future__ import annotations
 import pandas as pd
 from pandas.api.types import is_numeric_dtype
 
+from snapkit.report.html import without_math
+
 PANDAS_WIDTH = 50  # characters after which pandas truncates a string, unless the user sets `display.max_colwidth`
 WIDTH = 200  # characters after which snapkit does so
 
@@ -17,11 +19,11 @@ def to_html(frame: pd.DataFrame) -> str | None:
     columns = [position for position, dtype in enumerate(frame.dtypes, 1) if not is_numeric_dtype(dtype)]
     if html is None or len(frame.columns) > (pd.get_option("display.max_columns") or len(frame.columns)):
         # With columns omitted, the positions would be wrong.
-        return html
+        return html and without_math(html)
     name = "-".join(map(str, ["snapkit", frame.index.nlevels, *columns]))
     cells = ["tbody th", "thead tr+tr th"]  # the index, and its names in the second header row
     for position in columns:
         cells += [f"td:nth-of-type({position})", f"th:nth-of-type({position + frame.index.nlevels})"]
     cells = [f".dataframe.{name} {cell}" for cell in cells]  # more specific than the rules of JupyterLab
     named = html.replace('class="dataframe"', f'class="dataframe {name}"', 1)
-    return f"<style>{','.join(cells)}{{text-align:left}}</style>{named}"
+    return f"<style>{','.join(cells)}{{text-align:left}}</style>{without_math(named)}"

@@ -30,6 +30,7 @@ COLOURS: Mapping[str, str] = {
     **dict.fromkeys(("moved", "note"), BLUE),
 }
 
+_MATH = re.compile(r"[$\\]")  # each of MathJax's delimiters and escapes has one of these
 _JOINER = "\N{ZERO WIDTH JOINER}"
 _EMOJI = "[\u2190-\u2bff\ufe0f\U0001f000-\U0001faff]"
 _JOINER_OF_EMOJI = re.compile(f"(?<={_EMOJI}){_JOINER}(?={_EMOJI})")  # elsewhere it makes different names look equal
@@ -74,7 +75,15 @@ def _environment() -> Environment:
 
 def render(template: str, **values: Any) -> str:
     """Render a template as HTML."""
-    return _environment().get_template(template).render(values)
+    rendered = _environment().get_template(template).render(values)
+    return rendered if template == "page.html" else without_math(rendered)
+
+
+def without_math(fragment: str) -> str:
+    """Return HTML that MathJax leaves alone. JupyterLab would typeset `${A}-${B}` as a formula."""
+    if not _MATH.search(fragment):
+        return fragment
+    return f'<div class="mathjax_ignore tex2jax_ignore" style="display:contents">{fragment}</div>'
 
 
 def escaped(text: str) -> str:

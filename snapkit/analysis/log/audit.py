@@ -84,7 +84,8 @@ def _json_rows(rows: pd.DataFrame) -> Iterator[dict[str, Any]]:
 def is_audit_log(path: str | os.PathLike[str]) -> bool:
     """Whether a file begins like an audit log."""
     with suppress(OSError), Path(path).open("rb") as file:
-        return f'"schema":"snapkit.{AUDIT.name}/'.encode() in file.readline(1 << 20)
+        first_line = file.readline(1 << 20).replace(b"\0", b"")  # PowerShell copies text as UTF-16
+        return f'"schema":"snapkit.{AUDIT.name}/'.encode() in first_line
     return False
 
 
