@@ -10,7 +10,10 @@ from __future__ import annotations
 
 import base64
 import csv
+import lzma
 import re
+import shlex
+import shutil
 from collections.abc import Callable, Iterator
 from functools import cache
 from io import StringIO
@@ -32,7 +35,7 @@ from snapkit.raftlog.requests import REQUEST, REQUESTS
 from snapkit.schema.types import LIST_NAMES, SECRETS, TYPES, Type, fields
 from snapkit.server.server import ServedCluster
 from snapkit.snapshot.export import _DATABASES, _TABLE_FORMATS, export
-from tests import forge, samples
+from tests import failing_jobs, forge, samples
 from tests.cli import run
 from tests.conftest import ROOT
 
@@ -339,3 +342,85 @@ def test_the_objects_in_a_notebook(folder: Path, tmp_path: Path) -> None:
             (tmp_path / "page.html").write_text(f"<!doctype html>{shown._repr_html_()}")
             check_file(tmp_path / "page.html")
             check(repr(shown), type(shown).__name__)
+
+
+# -- the task events of real jobs that failed
+
+
+@pytest.fixture(scope="module")
+def failed(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Return a folder with the recording of `failing_jobs`."""
+    folder = tmp_path_factory.mktemp("failed")
+    for name in ("earlier.snap", "later.snap"):
+        shutil.copyfile(failing_jobs.HERE / name, folder / name)
+    (folder / "raft.db").write_bytes(lzma.decompress((failing_jobs.HERE / "raft.db.xz").read_bytes()))
+    return folder
+
+
+def quoted_secrets(text: object) -> set[str]:
+    return set(re.findall(failing_jobs.SECRET, str(text)))
+
+
+def test_task_events_keep_their_meaning(failed: Path) -> None:
+    with snapkit.open(failed / "later.snap") as snap:
+        real, shown = (snap.table("task_events", reveal=reveal) for reveal in (True, False))
+        password = snap.get("jobs", "default", "from-env")["TaskGroups"][0]["Tasks"][0]["Env"]["PW"]
+    leaking = real["Message"].str.contains(failing_jobs.SECRET)
+    assert set(real["JobID"][leaking]) == failing_jobs.TASKS.keys() - {"no-secret"}
+    assert shown[~leaking].equals(real[~leaking])
+    assert shown["Message"].str.contains(f'binary "login {password}" could not be found').any()
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "later.snap",
+        "later.snap --json",
+        "show later.snap task_events --json",
+        "show later.snap allocs --columns TaskStates --json",
+        "search later.snap failed --json",
+        "search later.snap zq --json",
+        "timeline later.snap --json",
+        "diff earlier.snap later.snap --all --json",
+        "triage earlier.snap later.snap --log raft.db --all",
+        "report earlier.snap later.snap -o OUT",
+        "fleet sql later.snap 'SELECT Message FROM task_events' --json",
+        "fleet sql later.snap 'SELECT TaskStates FROM allocs' --json",
+        *(f"why later.snap {job}" for job in ("dump", "slash", "function", "from-variable")),
+    ],
+)
+def test_no_command_shows_a_secret_from_task_events(
+    line: str, failed: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(failed)
+    ran = run(*shlex.split(line.replace("OUT", str(tmp_path / "out.html"))))
+    said = ran.out + ran.err + "".join(path.read_text("utf-8") for path in tmp_path.iterdir())
+    assert ran.status != 2, ran.err
+    assert quoted_secrets(said) == set()
+
+
+def test_no_function_shows_a_secret_from_task_events(failed: Path, tmp_path: Path) -> None:
+    with snapkit.open(failed / "later.snap") as snap, snapkit.open_log(failed / "raft.db") as log:
+        changes = snapkit.compare(failed / "earlier.snap", snap, noise=True)
+        export(snap, tmp_path / "all", format="jsonl")
+        results = {
+            "get": [snap.get("allocs", key) for key in snap.allocs.index],
+            "objects": list(snap.objects("allocs", {"TaskStates": None})),
+            "table": snap.table("allocs", ["TaskStates", "TaskStates.task.Events"]).to_dict(),
+            "arrow": snap.arrow("allocs", nested=True).to_pylist(),
+            "export": [path.read_text("utf-8") for path in (tmp_path / "all").iterdir()],
+            "health": snapkit.health(snap).to_dict(),
+            "failures": snapkit.failures(snap).to_dict(),
+            "chart": snapkit.placement_chart(snap)._repr_svg_(),
+            "compare": changes.fields.to_dict(),
+            "log": [log.get(index) for index in range(log.first, log.last + 1)],
+        }
+    assert [name for name, result in results.items() if "masked:" not in str(result)] == []
+    assert [name for name, result in results.items() if quoted_secrets(result)] == []
+
+
+@pytest.mark.parametrize("profile", ["share", "training", "strict"])
+def test_a_redacted_copy_has_no_secret_from_task_events(profile: Any, failed: Path, tmp_path: Path) -> None:
+    snapkit.redact_snapshot(failed / "later.snap", tmp_path / "copy.snap", profile=profile, key="a fixed key of 16")
+    with snapkit.open(tmp_path / "copy.snap") as copy:
+        assert quoted_secrets(list(copy.objects("allocs", {"TaskStates": None}, reveal=True))) == set()

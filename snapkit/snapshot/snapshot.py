@@ -25,6 +25,7 @@ from snapkit.report.html import render
 from snapkit.report.text import format_time
 from snapkit.schema.codec import Buffer, Mask, pick, split_list, to_json, unpack
 from snapkit.schema.masking import MetadataShown
+from snapkit.schema.task_events import with_masked_events
 from snapkit.schema.types import (
     TIME_TABLE,
     TYPES,
@@ -310,10 +311,10 @@ class Snapshot:
             columns = [columns]
         if table in _flat_tables():
             return self._flat_frame(table, columns, mask)
-        rows = self._rows(table, columns)
+        rows = self._rows(table, columns, mask)
         names = self._column_names(rows, columns)
         paths = [name for name in names if name not in rows.fields and _is_path(name)]
-        values = dotted_columns(rows.kind, self._row_records(rows.kind), paths, mask) if paths else {}
+        values = dotted_columns(rows.kind, self._row_records(rows.kind, paths, mask), paths, mask) if paths else {}
         for name in names:
             if name not in values:
                 values[name] = rows.objects(name, mask) if rows.field(name).type.nested else rows.column(name, mask)
@@ -381,8 +382,9 @@ class Snapshot:
         names = None
         if nested:
             names = self.columns(table)
-        rows = self._rows(table, names)
-        return rows.arrow(self._column_names(rows, names), self._mask_unless(reveal, metadata))
+        mask = self._mask_unless(reveal, metadata)
+        rows = self._rows(table, names, mask)
+        return rows.arrow(self._column_names(rows, names), mask)
 
     @normalize_arguments
     def arrow_batches(self, table: str, *, reveal: bool = False, metadata: bool = False) -> Iterator[pa.Table]:
@@ -391,9 +393,10 @@ class Snapshot:
             yield self.arrow(table, reveal=reveal, metadata=metadata)
             return
         rows = self._rows(table, ())
-        yield from rows.batches(self._row_records(rows.kind), self._mask_unless(reveal, metadata))
+        mask = self._mask_unless(reveal, metadata)
+        yield from rows.batches(self._row_records(rows.kind, fields(rows.kind.struct), mask), mask)
 
-    def _rows(self, table: str, columns: Sequence[str] | None) -> Rows:
+    def _rows(self, table: str, columns: Sequence[str] | None, mask: Mask = None) -> Rows:
         """Split the records of a table into columns. Default: the fields that are not nested."""
         from snapkit.snapshot.tables import Rows
 
@@ -408,13 +411,15 @@ class Snapshot:
             return name in columns or name in kind.key
 
         try:
-            return Rows.split(kind, self._row_records(kind), keep)
+            return Rows.split(kind, self._row_records(kind, columns or (), mask), keep)
         except RecordError as error:
             raise error.at(f"{kind.name} records") from error
 
-    def _row_records(self, kind: RecordType) -> Iterable[Buffer]:
-        """Return the packed value of each row of a table."""
+    def _row_records(self, kind: RecordType, columns: Iterable[str], mask: Mask) -> Iterable[Buffer]:
+        """Return the packed value of each row of a table. Task events are masked if the columns have them."""
         records = self._packed_records(kind)
+        if any(column.startswith("TaskStates") for column in columns):
+            return with_masked_events(kind.table, records, mask)
         if kind.byte == TIME_TABLE:  # the only record is a list of entries
             return (entry for record in records for entry in split_list(record))
         return records
@@ -631,8 +636,12 @@ class Snapshot:
             self._numbers[table] = array("Q", self._index.of_type(self._kind(table).byte))
         return self._numbers[table]
 
-    def _unpacked(self, number: int, subset: Mapping[str, Sequence[str] | None] | None = None) -> Any:
-        packed = self._value_reader()(self._index.value(number))
+    def _unpacked(
+        self, number: int, subset: Mapping[str, Sequence[str] | None] | None = None, mask: Mask = None
+    ) -> Any:
+        packed: Buffer = self._value_reader()(self._index.value(number))
+        if subset is None or "TaskStates" in subset:
+            [packed] = with_masked_events(record_type(self._index.types[number]).table, [packed], mask)
         try:
             if subset is None:
                 return unpack(packed)
@@ -641,7 +650,7 @@ class Snapshot:
             raise error.at(place_of(self._index, number)) from error
 
     def _json(self, number: int, mask: Mask, subset: Mapping[str, Sequence[str] | None] | None = None) -> Any:
-        value = self._unpacked(number, subset)
+        value = self._unpacked(number, subset, mask)
         try:
             return to_json(value, record_type(self._index.types[number]).type, mask)
         except RecordError as error:

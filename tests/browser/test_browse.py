@@ -255,3 +255,24 @@ def show_the_case(lab: Lab, page) -> None:
     assert faint(exported.locator("body")) == []
     picture(exported, "case")
     exported.close()
+
+
+MATH = """
+import snapkit
+from IPython.display import HTML
+from snapkit.report import html
+
+text = "${NOMAD_JOB_NAME}-${NOMAD_ALLOC_INDEX}"
+display(snapkit.open("data/v2.0.5/monday.snap").tables.head(1).assign(Type=text), HTML(html.table([[text]])))
+HTML("<p>$a_b$</p>")
+"""
+
+
+@pytest.mark.slow
+def test_text_with_dollar_signs_is_not_typeset(lab: Lab, browser) -> None:
+    with lab.page(browser, lab.write("math", MATH)) as page:
+        run_all(page)
+        outputs = page.locator(f"{PANEL} .jp-OutputArea-output")
+        expect(outputs.last.locator("mjx-container")).to_have_count(1, timeout=60_000)  # MathJax has run
+        expect(outputs.get_by_text("${NOMAD_JOB_NAME}-${NOMAD_ALLOC_INDEX}")).to_have_count(2)
+        expect(outputs.locator("mjx-container")).to_have_count(1)

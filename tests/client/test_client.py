@@ -1252,9 +1252,10 @@ def test_a_login_in_the_address_is_sent_but_not_shown(address: str, raw: Callabl
     assert client.address == server.address
 
 
-def test_spaces_around_a_token_are_removed(raw: Callable[..., Raw]) -> None:
+@pytest.mark.parametrize("token", [f" {TOKEN}\n", f'"{TOKEN}"', f"'{TOKEN}'\r"])
+def test_spaces_and_quotes_around_a_token_are_removed(raw: Callable[..., Raw], token: str) -> None:
     server = raw(http(b"[]"))
-    Client(server.address, token=f" {TOKEN}\n").jobs()
+    Client(server.address, token=token).jobs()
     assert server.heard[0].headers["x-nomad-token"] == TOKEN
 
 

@@ -1,5 +1,6 @@
 """Runs notebooks in the process of the tests."""
 
+import re
 import sys
 
 import nbformat
@@ -24,10 +25,12 @@ def shell(tmp_path, monkeypatch):
     InteractiveShell.clear_instance()
 
 
-def run(shell, name, parameters):
-    """Run a notebook with parameters, as papermill does. Return its outputs as text."""
+def run(shell, name, parameters, to_the_end=True):
+    """Run a notebook as papermill does, to its end or to the last use of a parameter. Return its outputs as text."""
     cells = [cell for cell in nbformat.read(ROOT / "notebooks" / f"{name}.ipynb", 4).cells if cell.cell_type == "code"]
     assert cells[0].metadata["tags"] == ["parameters"]
+    while not to_the_end and parameters.keys().isdisjoint(re.findall(r"\w+", cells[-1].source)):
+        cells.pop()
     with capture_output() as captured:
         shell.display_trap.hook = sys.displayhook  # also capture the value of a cell
         shell.run_cell(cells[0].source).raise_error()

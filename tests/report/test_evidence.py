@@ -123,6 +123,15 @@ def test_a_raft_directory_is_recorded_with_the_hashes_of_its_files(log: Path) ->
     assert first["files"][1]["sha256"] == first["members"][0]["sha256"]
 
 
+def test_a_change_to_the_raft_log_of_a_data_directory_is_detected(log: Path, tmp_path: Path) -> None:
+    server = Path(shutil.copytree(DATA / "who-did-it" / "server", tmp_path / "copy" / "server"))
+    add(log, report_of(server))
+    assert kinds(log) == []
+    with (server / "raft" / "raft.db").open("ab") as file:
+        file.write(b"\0")
+    assert kinds(log) == ["file-altered"]
+
+
 def test_other_files_and_streams_are_recorded_too(log: Path, tmp_path: Path) -> None:
     (tmp_path / "page.html").write_bytes(b"<html>")
     add(log, Report(str(tmp_path / "page.html"), FINDINGS), Report("<stdin>", ()), Report("9 bytes in memory", ()))

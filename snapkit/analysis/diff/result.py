@@ -9,6 +9,7 @@ import difflib
 import json
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from functools import cached_property
 from itertools import islice
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -21,7 +22,8 @@ from snapkit.report.findings import Finding, findings_frame
 from snapkit.report.frames import TIME, typed_frame
 from snapkit.report.html import BLUE, COLOURS, GREEN, RED, brief, escaped, label, page, plain, render
 from snapkit.report.text import counted, format_time, key_text
-from snapkit.schema.codec import GoTime, Mask, go_duration, pick, to_json, unpack
+from snapkit.schema.codec import NIL, GoTime, Mask, go_duration, pick, to_json, unpack
+from snapkit.schema.task_events import with_masked_events
 from snapkit.schema.types import RecordType
 from snapkit.snapshot import Meta
 
@@ -63,7 +65,7 @@ class Changes:
     ) -> None:
         self.a, self.b = a, b
         self.finding_list = findings
-        self._all = objects
+        self._all = objects = [_with_masked_events(item, mask) for item in objects]
         self._objects = [item for item in objects if noise or not item.is_noise]  # those that are shown
         self._sources = sources
         self._with_noise = noise  # whether routine updates are shown
@@ -346,6 +348,14 @@ def _objects_frame(objects: Iterable[ChangedObject], mask: Mask) -> pd.DataFrame
         count = sum(not reason for reason in item.noise)
         rows.append((item.kind.table, item.key, item.change, _readable_name(item, mask), item.index or None, count))
     return typed_frame(_OBJECTS, rows)
+
+
+def _with_masked_events(item: ChangedObject, mask: Mask) -> ChangedObject:
+    if item.kind.table != "allocs":
+        return item
+    before, after = map(bytes, with_masked_events("allocs", [item.before or NIL, item.after or NIL], mask))
+    shown = replace(item, before=item.before and before, after=item.after and after)
+    return item if shown == item else shown
 
 
 def _readable_name(item: ChangedObject, mask: Mask) -> str:

@@ -9,7 +9,7 @@ import pytest
 
 import snapkit
 from snapkit.analysis.log import Log
-from snapkit.analysis.log.audit import append, read
+from snapkit.analysis.log.audit import append, is_audit_log, read
 from snapkit.errors import SnapshotError
 from snapkit.raftlog.entries import Entries, read_entries
 from snapkit.report.hash_chain import ChainError
@@ -33,6 +33,15 @@ def test_several_runs_give_the_complete_log(tmp_path: Path) -> None:
     assert gaps == []
     assert path.stat().st_mode & 0o777 == 0o600
     assert [secret for secret in tokens("v2.0.5") if secret in path.read_text()] == []
+
+
+def test_a_copy_in_utf_16_is_read(tmp_path: Path) -> None:
+    path = tmp_path / "audit.jsonl"
+    append(log(1, 50), path)
+    expected = read(path)[0]
+    path.write_text(path.read_text("utf-8"), "utf-16")
+    assert is_audit_log(path)
+    assert read(path)[0].equals(expected)
 
 
 def test_entries_that_nomad_deleted_between_two_runs_are_reported(tmp_path: Path) -> None:
