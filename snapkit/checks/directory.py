@@ -22,7 +22,7 @@ from snapkit.checks.directory_log import LogSummary, summarize_log
 from snapkit.checks.directory_peers import parse_peers_file, peers_in, with_new_addresses
 from snapkit.checks.registry import CHECKS
 from snapkit.errors import SnapshotError, SourceError
-from snapkit.raftlog.continuity import continuity
+from snapkit.raftlog.continuity import continuity, is_jump
 from snapkit.raftlog.entries import RAFT_DB
 from snapkit.raftlog.requests import ENTERPRISE_REQUESTS
 from snapkit.remedies import remedy
@@ -145,6 +145,11 @@ class DirectoryCheck:
         for first, last in continuity(log.runs, self._start).lost:
             if not any(each.last is None or first <= each.last <= last for each in log.damage):
                 message = f"Nomad needs the entries {first:,} to {last:,}, and panics with 'log not found'"
+                if is_jump(first, last):
+                    message = (
+                        f"A restore raised the index after entry {first - 1:,}, and no Raft snapshot follows that "
+                        "jump. Nomad panics with 'log not found'"
+                    )
                 self._report("directory.gap", path, message, "no")
             else:
                 self._verdicts.add("unknown")

@@ -142,8 +142,9 @@ def opened_log(source: str | None, snapshots: Sequence[Snapshot] = ()) -> Abstra
 
 
 def note_gaps(gaps: list[tuple[int, int]]) -> None:
-    for first, last in gaps:
-        note(f"Entries {first:,} to {last:,} are missing.")
+    from snapkit.raftlog.continuity import describe_gaps
+
+    note(*describe_gaps(gaps))
 
 
 @contextmanager

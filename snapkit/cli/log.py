@@ -73,7 +73,7 @@ def log(
             advice = "Specify a server's data directory."
             raise SnapshotError("--entry, --follow and --append require a Raft log.", source, advice)
         writes, gaps = read(source)
-        note_gaps(gaps)
+        note(*(f"Entries {first:,} to {last:,} are missing.{_about_jump(first, last)}" for first, last in gaps))
         _note_missing(writes, token or (), namespace)
         names = dict(zip(writes["Accessor"], writes["Token"], strict=True))
         _show(select(writes, **conditions), names, limit, output, overwrite, json_)
@@ -134,9 +134,15 @@ def _append(opened: Log, path: Path, json_: bool) -> None:
     print_result(json_, result, f"{path}: {counted(added.writes, 'write')} added")
     if added.missing is not None:
         first, last = added.missing
-        lost = f"Nomad compacted entries {first:,} to {last:,} before this run."
+        lost = f"Nomad compacted entries {first:,} to {last:,} before this run.{_about_jump(first, last)}"
         note(f"{lost} Run it more often.", kind="warning")
         sys.exit(1)
+
+
+def _about_jump(first: int, last: int) -> str:
+    from snapkit.raftlog.continuity import is_jump
+
+    return " A restore raised the index in that range, so few of them existed." if is_jump(first, last) else ""
 
 
 def _show(

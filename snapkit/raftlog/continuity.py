@@ -2,13 +2,33 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
+from itertools import zip_longest
 from typing import NamedTuple, TypeAlias
 
 Run: TypeAlias = tuple[int, int]  # the first and the last index of consecutive entries
 MAX_LISTED = 5  # gaps listed in a message
 #: A raised index is at least the time in milliseconds. No cluster gets there by writing: see restore/raised_index.py.
 RAISED_INDEX = 10**12
+MIN_RAISE = 10**6  # also if the backup has a raised index already
+
+
+def is_jump(first: int, last: int) -> bool:
+    """Whether a range of indexes without entries contains a raise of the index, so that they were never used."""
+    return last >= RAISED_INDEX and last - first >= MIN_RAISE // 2  # there are writes between the two restores
+
+
+def describe_gaps(gaps: Sequence[Run]) -> list[str]:
+    """Return a sentence for each range of indexes between two entries of a log."""
+    sentences = []
+    for (first, last), following in zip_longest(gaps, gaps[1:]):
+        if is_jump(first, last):
+            sentences.append(f"A restore raised the index from {first - 1:,} to {last:,}. No entry had those between.")
+        elif following and is_jump(*following):
+            sentences.append(f"The log skips {first:,} to {last:,}, as it does at the restore before a raise.")
+        else:
+            sentences.append(f"Entries {first:,} to {last:,} are missing.")
+    return sentences
 
 
 def add_to_runs(runs: list[Run], index: int) -> None:
@@ -43,13 +63,20 @@ class Continuity(NamedTuple):
     def loss(self) -> str:
         """Describe the lost entries, or return "" if there are none."""
         sentences = []
-        if self.lost:
-            spans = [f"{first:,}" if first == last else f"{first:,} to {last:,}" for first, last in self.lost]
+        lost = [run for run in self.lost if not is_jump(*run)]
+        if lost:
+            spans = [f"{first:,}" if first == last else f"{first:,} to {last:,}" for first, last in lost]
             listed = ", ".join(spans[:MAX_LISTED])
             if len(spans) > MAX_LISTED:
                 listed += f" and {len(spans) - MAX_LISTED:,} more ranges"
-            is_one = len(spans) == 1 and self.lost[0][0] == self.lost[0][1]
+            is_one = len(spans) == 1 and lost[0][0] == lost[0][1]
             sentences.append(f"Entry {listed} is lost." if is_one else f"Entries {listed} are lost.")
+        for first, last in self.lost:
+            if is_jump(first, last):
+                sentences.append(
+                    f"A restore raised the index after entry {first - 1:,}. "
+                    f"To continue, a state with the index {last:,} or later is needed."
+                )
         if self.is_open:
             sentences.append(f"If there were entries after {self.last:,}, they are lost{' too' if self.lost else ''}.")
         if self.stranded:

@@ -17,6 +17,7 @@ from snapkit.archive.model import STATE
 from snapkit.archive.writing import write_to
 from snapkit.client.result import grew_from, wait_for_snapshot
 from snapkit.progress import phase
+from snapkit.raftlog.continuity import MIN_RAISE
 from snapkit.remedies import remedy
 from snapkit.report.text import key_text, listed
 from snapkit.restore.impact import effects
@@ -29,7 +30,6 @@ from snapkit.snapshot import Snapshot, open_snapshot
 
 STEP = "raise-index"
 NEWEST_TESTED = (1, 11)  # the newest series of Nomad on which the tests raise an index
-MIN_RAISE = 10**6
 SIDE_EFFECTS = (
     "Nomad says that archives are not designed to be modified, and does not support this. The Raft index jumps to "
     "about 10^12 for good, and `nomad operator raft logs` hangs on a log with that gap. Tasks that were started since "

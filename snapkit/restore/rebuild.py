@@ -31,7 +31,7 @@ from snapkit.files import refuse_existing, temporary_folder
 from snapkit.parameters import normalize_arguments
 from snapkit.progress import with_progress
 from snapkit.raftlog.boltdb import TOO_BUSY
-from snapkit.raftlog.continuity import Continuity, continuity, runs_of
+from snapkit.raftlog.continuity import Continuity, continuity, is_jump, runs_of
 from snapkit.raftlog.entries import RAFT_DB, Entries, Entry, OutsideLogError, read_entries, write_entries
 from snapkit.remedies import remedy
 from snapkit.report.text import format_time
@@ -216,6 +216,8 @@ def _require_reachable(log: Entries, start: int, coverage: Continuity, last: int
         raise OutsideLogError(f"The Raft log has no entry {last:,}.", place, advice)
     requested = last or log.entries[-1].index
     message = f"The state at entry {requested:,} can't be rebuilt: entry {coverage.reached + 1:,} is missing."
+    if coverage.lost and is_jump(*coverage.lost[0]):
+        message = f"The state at entry {requested:,} can't be rebuilt from one before a restore raised the index."
     raise SnapshotError(message, place, _describe_range(log))
 
 

@@ -6,6 +6,7 @@
 | `1.3.14-no-state` | entries 1 to 55, 12 jobs |
 | `1.4.9`, `1.7.7` | two states, entries 1 to 70, a keystore, 15 jobs, of which `late2` has a template of 24 kB |
 | `1.9.7-restored` | the same after a restore, which skips an index |
+| `1.11.3-raised` | a restore skips 9 to 48, and one with a raised index follows entry 51; a state at each side |
 | `1.4.9-then-1.6.3` | 1.4.9 wrote entries 1 to 17, and 1.6.3 wrote 18 to 28; entry 24 creates a node pool |
 | `1.11.3-purged` | 30 jobs of 150 kB were registered and purged |
 | `three-moved` | `data0` to `data2` came back on the RPC ports 5131, 5141 and 5151; `data2` missed two jobs |
