@@ -16,13 +16,14 @@ from snapkit.cli.inputs import expanded, moment_of, note_gaps, opened, require_f
 from snapkit.cli.options import File, Identity, Json, Keystore, Overwrite, argument, as_tables, option
 from snapkit.cli.output import echo, note, print_json, print_result, printable, prompt
 from snapkit.errors import NotInSnapshotError, SnapshotError
-from snapkit.report.text import counted
+from snapkit.report.text import counted, listed
 from snapkit.schema.types import BY_TABLE, table_name
 
 if TYPE_CHECKING:
     from snapkit.client.client import Client
     from snapkit.restore.object_files import ObjectFile
     from snapkit.restore.recover import Recovery
+    from snapkit.restore.selection import Omitted
     from snapkit.snapshot import Snapshot
 
 
@@ -109,19 +110,27 @@ def recover(
         source = _from_log(from_log, requested, index)
     with source as snapshot:
         requested = [_with_full_key(snapshot, *one) for one in requested]
+        omitted: list[Omitted] = []
         if changed:
             from snapkit.client.client import Client
-            from snapkit.restore.recover import changed_objects
+            from snapkit.restore.recover import changed_or_omitted
 
-            requested += [tuple(map(str, each)) for each in changed_objects(Client.from_env(), snapshot, changed)]
+            changes = changed_or_omitted(Client.from_env(), snapshot, changed)
+            requested += [each for each in changes if isinstance(each, tuple)]
+            omitted = [each for each in changes if not isinstance(each, tuple)]
             if not requested:
-                echo(f"Nothing to recover: {', '.join(changed)} did not change since the snapshot.")
+                apart = " apart from these" if omitted else ""
+                echo(*_omitted_lines(omitted))
+                echo(f"Nothing to recover: {', '.join(changed)} did not change since the snapshot{apart}.")
                 return
         if to is not None:
+            from snapkit.restore.selection import omitted_by
+
+            note(*_omitted_lines(omitted_by(snapshot, [*requested, *omitted])))
             _write_files(snapshot, requested, to, options | {"overwrite": overwrite}, json_)
             return
         options["overwrite"] = overwrite or bool(changed)  # --changed implies --overwrite
-        _recover_live(snapshot, requested, options, dry_run, confirm, json_, reveal)
+        _recover_live(snapshot, [*requested, *omitted], options, dry_run, confirm, json_, reveal)
 
 
 @contextmanager
@@ -221,7 +230,7 @@ def _with_full_key(snapshot: Snapshot, table: str, *key: str) -> tuple[str, ...]
 
 def _recover_live(
     snapshot: Snapshot,
-    requested: list[tuple[str, ...]],
+    requested: list[tuple[str, ...] | Omitted],
     options: dict[str, Any],
     dry_run: bool,
     confirm: str | None,
@@ -289,6 +298,7 @@ def _require_confirmation(client: Client, typed: str) -> None:
 
 def _show(recovery: Recovery, json_: bool, reveal: bool) -> None:
     """Print a line for each object, the fields that change in live ones, and the items of variables."""
+    from snapkit.restore.selection import Omitted
     from snapkit.snapshot.export import records
 
     steps, fields, tokens = recovery.steps, recovery.fields, recovery.tokens(reveal=reveal)
@@ -298,9 +308,11 @@ def _show(recovery: Recovery, json_: bool, reveal: bool) -> None:
         print_json(summary | {name: list(records(frame)) for name, frame in frames.items()})
         return
     for step, planned in zip(steps.to_dict("records"), recovery._steps, strict=True):
-        if step["Action"] == "same" and len(steps) > MAX_LISTED:
+        if step["Action"] == "omit" or (step["Action"] == "same" and len(steps) > MAX_LISTED):
             continue
         symbol, description = ACTIONS[step["Action"]]
+        if step["Action"] == "skip" and not step["Fields"]:
+            description = description.replace("differs", "may differ")
         line = f"{symbol} {step['Table']} {'/'.join(step['Target'])}: {step['Result'] or description}"
         if step["Note"]:
             line += f" ({step['Note']})"
@@ -311,10 +323,22 @@ def _show(recovery: Recovery, json_: bool, reveal: bool) -> None:
     same = int((steps["Action"] == "same").sum())
     if same and len(steps) > MAX_LISTED:
         echo(f"{counted(same, 'more object')} unchanged")
+    omitted = [Omitted(step.obj.live_key, step.note) for step in recovery._steps if step.action == "omit"]
+    for line in _omitted_lines(omitted):
+        echo(f"- {line}")
     for old, token in tokens.iterrows():
         echo(f"token {old} is now {token['NewAccessorID']}, secret {token['SecretID']} ({token['Name']})")
     if recovery.dry_run:
         echo(f"{recovery.address}: nothing was written")
+    echo(recovery._counts)
+
+
+def _omitted_lines(omitted: Sequence[Omitted]) -> list[str]:
+    """Return a line for each reason to omit objects."""
+    names: dict[str, list[str]] = {}
+    for each in omitted:
+        names.setdefault(each.reason, []).append(f"{each.key[0]} {'/'.join(each.key[1:])}")
+    return [f"{listed(objects, MAX_LISTED)}: skipped ({reason})" for reason, objects in names.items()]
 
 
 def _write_files(

@@ -84,6 +84,10 @@ def show(
             return
         if key:
             record = snapshot.get(table, snapshot.find(table, *key), reveal=reveal, metadata=metadata)
+            if table == "host_volumes":
+                from snapkit.snapshot.volumes import allocations_of_volume
+
+                record["Allocations"] = allocations_of_volume(snapshot, record)
             print_json(_decrypted(snapshot, record, keystore) if decrypts else record)
             return
         names = [name.strip() for name in columns.split(",")] if columns else None

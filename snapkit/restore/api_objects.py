@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import base64
 import json
+import shlex
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
@@ -20,7 +21,7 @@ from snapkit.remedies import remedy
 from snapkit.restore.job_files import flags_as_hcl, submission_of
 from snapkit.restore.older_states import older_copies
 from snapkit.restore.options import ObjectOptions
-from snapkit.restore.selection import TABLES, TableAndKey, is_pattern, matching, parse
+from snapkit.restore.selection import TABLES, TableAndKey, has_finished, is_pattern, matching, parse
 from snapkit.schema.codec import from_json
 from snapkit.schema.types import ANY, BY_TABLE, Type, fields, set_by_server
 from snapkit.snapshot import Snapshot, open_snapshot
@@ -148,6 +149,8 @@ def _resolve_key(snapshot: Snapshot, selector: tuple[str, ...]) -> tuple[str, ..
         return ("jobs", str(target.get("Namespace", "default")), str(target["Job"]))
     if table not in TABLES:
         advice = f"Supported tables: {', '.join((*TABLES, 'scaling_policies'))}"
+        if table == "job_versions":
+            advice = remedy("run_version", version=shlex.quote("/".join(key)))
         raise SnapshotError(f"Objects of the table {table!r:.60} can't be recovered", "", advice)
     if len(key) != len(BY_TABLE[table].key):
         key_fields = ", ".join(BY_TABLE[table].key)
@@ -282,7 +285,7 @@ def _job(snapshot: Snapshot, key: tuple[str, ...], options: ObjectOptions) -> Ap
     elif target != key:
         submission = None
         notes.append("its job file is omitted, because it contains the old name")
-    if record.get("Status") == "dead" and not body.get("Stop") and record.get("Type") in ("batch", "sysbatch"):
+    if has_finished(record | {"Stop": body.get("Stop")}):
         notes.append("it was finished, and will run again")
     if body.get("Stop"):
         notes.append("stopped")
@@ -354,6 +357,8 @@ def job_body(record: Mapping[str, Any]) -> Object:
             policies = [_scaling_policy(policy) for policy in _not_none(task.get("ScalingPolicies"))]
             tasks.append({**task, "ScalingPolicies": policies or None})
         scaling = _scaling_policy(group.get("Scaling") or {})
+        if body.get("Type") == "sysbatch" and not any((group.get("ReschedulePolicy") or {}).values()):
+            group = {**group, "ReschedulePolicy": None}  # Nomad stored an empty one, and rejects it since 1.11
         groups.append({**group, "Constraints": constraints or None, "Tasks": tasks, "Scaling": scaling or None})
     body["TaskGroups"] = groups
     return body

@@ -48,8 +48,26 @@ def _field_changes(obj: ApiObject, live: Object) -> Iterator[FieldChange]:
         bodies = [_complete_job(obj, body) for body in (job_body(live), obj.body)]
     before, after = (pack(as_record(body, kind.type)) for body in bodies)
     for change in field_differences(before, after, kind.type):
-        if change.values(None)[0] != REDACTED:  # the server redacts this secret, so it can't be compared
+        live_value, saved_value = change.values(None)
+        is_hidden = obj.table == "acl_auth_methods" and live_value == REDACTED and saved_value
+        if not is_hidden:
             yield change
+
+
+def hidden_secrets(obj: ApiObject, live: Object) -> dict[str, bool]:
+    """Return the fields that can't be compared because the server redacts them, and whether the snapshot has each."""
+    if obj.table != "acl_auth_methods":
+        return {}
+    return {path: saved != REDACTED for path, saved in _redacted(live.get("Config"), obj.body.get("Config"), "Config")}
+
+
+def _redacted(live: Any, saved: Any, path: str) -> Iterator[tuple[str, Any]]:
+    """Yield the path and the saved value of each value that is redacted in a live object."""
+    if live == REDACTED and saved:
+        yield path, saved
+    elif isinstance(live, dict) and isinstance(saved, dict):
+        for name, value in live.items():
+            yield from _redacted(value, saved.get(name), f"{path}.{name}")
 
 
 def _different_items(live: Mapping[str, str], saved: Mapping[str, str], mask: Mask) -> Iterator[tuple[str, Any, Any]]:

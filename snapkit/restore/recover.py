@@ -8,6 +8,7 @@ actions and results.
 from __future__ import annotations
 
 import re
+from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import replace
@@ -32,12 +33,12 @@ from snapkit.progress import phase
 from snapkit.remedies import remedy
 from snapkit.report.text import listed
 from snapkit.restore.api_objects import ApiObject, api_objects, job_to_send, parse_source
-from snapkit.restore.comparison import differences
+from snapkit.restore.comparison import differences, hidden_secrets
 from snapkit.restore.impact import LAST_WRITE
 from snapkit.restore.live_objects import find_live, is_live, write
 from snapkit.restore.options import ObjectOptions
 from snapkit.restore.recovery_result import RecoverError, Recovery, Step, joined
-from snapkit.restore.selection import TableAndKey, finished_jobs, matching
+from snapkit.restore.selection import Omitted, TableAndKey, matching, omitted_by, reasons_to_omit
 from snapkit.restore.target import Target
 from snapkit.snapshot import Snapshot, enter_snapshot
 
@@ -48,7 +49,7 @@ __all__ = ["RecoverError", "Recovery", "Step", "changed_objects", "matching", "r
 def recover(
     client: Client,
     src: Source | Snapshot,
-    objects: Iterable[TableAndKey],
+    objects: Iterable[TableAndKey | Omitted],
     *,
     dry_run: bool = False,
     overwrite: bool = False,
@@ -58,8 +59,8 @@ def recover(
     """Recover individual objects from a snapshot into a live cluster.
 
     It compares all objects with the live ones first, and writes nothing if one of them needs `overwrite`. Dependencies
-    are written first. After each write, the object is read again: if it is absent or has lost a value, the write has
-    failed. Objects that can't be recovered are skipped, and the error at the end names them: expired tokens, objects
+    are written first. After each write, the object is read again: it is an error if it is absent, or has lost a
+    value. Objects that can't be recovered are skipped, and the error at the end names them: expired tokens, objects
     with fields that the servers' release lacks, and writes that Nomad would forward to another region.
 
     If a job or a variable changes in the meantime, the server rejects the write. Nomad has no such protection
@@ -85,10 +86,14 @@ def recover(
     """
     with ExitStack() as stack:
         snapshot = enter_snapshot(stack, src, identity=identity)
+        objects = [objects] if isinstance(objects, str) else list(objects)
         with phase("Reading the objects"):
-            converted = api_objects(snapshot, objects, **options)
+            converted = api_objects(snapshot, [each for each in objects if not isinstance(each, Omitted)], **options)
+            omitted = omitted_by(snapshot, objects)
         steps = _compare_all(client, converted, snapshot, overwrite, options)
         _block_incomplete(client, steps)
+        _note_lost_tags(snapshot, steps)
+        steps += map(_omitted_step, omitted)
         recovery = Recovery(steps, client.address, snapshot.meta.source, snapshot.mask, dry_run)
         if dry_run:
             _plan_jobs(client, steps)
@@ -99,15 +104,23 @@ def recover(
         return recovery
 
 
-@phase("Finding changed objects")
 def changed_objects(client: Client, snapshot: Snapshot, tables: Sequence[str]) -> list[TableAndKey]:
-    """Return the objects of some tables that were deleted or changed in the cluster since a snapshot."""
-    finished = finished_jobs(snapshot)
+    """Return the objects of some tables that were deleted or changed in the cluster since a snapshot.
+
+    Like a pattern, it omits finished batch jobs: see `matching()`.
+    """
+    return [each for each in changed_or_omitted(client, snapshot, tables) if not isinstance(each, Omitted)]
+
+
+@phase("Finding changed objects")
+def changed_or_omitted(client: Client, snapshot: Snapshot, tables: Sequence[str]) -> list[tuple[str, ...] | Omitted]:
+    """Return the same, together with the omitted objects."""
     with client.snapshot() as live:
         objects = compare(snapshot, live, tables=tables).objects
     objects = objects[objects["Change"] != "added"]
-    keys = zip(objects["Table"], objects["Key"], strict=True)
-    return [key for key in ((table, *map(str, key)) for table, key in keys) if key not in finished]
+    keys = [(table, *map(str, key)) for table, key in zip(objects["Table"], objects["Key"], strict=True)]
+    reasons = reasons_to_omit(snapshot, keys)
+    return [Omitted(key, reasons[key]) if key in reasons else key for key in keys]
 
 
 def _is_object_error(error: SnapshotError) -> bool:
@@ -161,6 +174,10 @@ def _compare(client: Client, obj: ApiObject, snapshot: Snapshot, overwrite: bool
             )
         return Step(obj, "create", fields=fields, note=note)
     index = int(live.get(LAST_WRITE.get(obj.table, "ModifyIndex")) or 0)
+    if hidden := hidden_secrets(obj, live):
+        note = joined(note, f"the server hides {listed(list(hidden), most=3)}, so it can't be compared")
+        if not fields:
+            return Step(obj, "update" if overwrite and any(hidden.values()) else "skip", live, index, note=note)
     if not fields:
         return Step(obj, "same", live, index, note=note)
     if index > (snapshot.meta.index or 0):
@@ -177,6 +194,25 @@ def _check_target(step: Step, target: Target) -> Step:
     if reason := target.blocking_reason(step.obj):
         return replace(step, action="blocked", note=reason)
     return replace(step, note=joined(step.note, *target.notes(step.obj)))
+
+
+def _omitted_step(omitted: Omitted) -> Step:
+    table, key = omitted.key[0], omitted.key[1:]
+    return Step(ApiObject(table, key, key, {}, by_pattern=True), "omit", note=omitted.reason)
+
+
+def _note_lost_tags(snapshot: Snapshot, steps: Sequence[Step]) -> None:
+    """Name the tags of the jobs that are created. Nomad's API can't write earlier versions."""
+    created = {step.obj.key: step for step in steps if (step.obj.table, step.action) == ("jobs", "create")}
+    if not created:
+        return
+    tags = defaultdict(list)
+    for version in snapshot.objects("job_versions", {"Namespace": None, "ID": None, "VersionTag": ["Name"]}):
+        if version.get("VersionTag"):
+            tags[str(version.get("Namespace")), str(version.get("ID"))].append(str(version["VersionTag"].get("Name")))
+    for key in tags.keys() & created.keys():
+        lost = f"its earlier versions are not recovered, and these tags are lost: {listed(tags[key], most=5)}"
+        created[key].note = joined(created[key].note, lost)
 
 
 def _tokens_with(snapshot: Snapshot, role: str) -> list[str]:
@@ -298,15 +334,15 @@ def _is_response_lost(error: SnapshotError) -> bool:
 
 
 def _is_written(client: Client, obj: ApiObject, snapshot: Snapshot) -> bool:
-    """Whether the cluster has the object. False for a new token, because its AccessorID is unknown."""
+    """Whether the cluster has the object. False if that is unknown: for a new token, or a secret that is hidden."""
     with suppress(SnapshotError):
         if obj.table != "acl_tokens" and (live := find_live(client, obj)) is not None:
-            return not any(differences(obj, live, snapshot.mask))
+            return not any(differences(obj, live, snapshot.mask)) and not hidden_secrets(obj, live)
     return False
 
 
 def _read_back(client: Client, step: Step) -> None:
-    """Compare an object that was written with the live one. The step fails if that is absent, or has lost a value."""
+    """Compare an object that was written with the live one. The step fails if that is absent."""
     obj = step.obj
     response = step.answer or {}
     if obj.table == "acl_binding_rules" and response:  # these have a new ID
@@ -327,7 +363,7 @@ def _read_back(client: Client, step: Step) -> None:
         step.note = joined("The cluster accepted it, but does not have it", step.note)
     elif lost:
         message = f"It was written, but the live object differs in {listed(lost, most=5)}"
-        step.result = "failed"
+        step.differs = True
         step.note = joined(message, step.note)
     elif added:
         paths = dict.fromkeys(re.sub(r"\[\d+\]$", "", path) for path in added)

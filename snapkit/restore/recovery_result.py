@@ -27,10 +27,13 @@ _DRY_RUN = {
     "create": "Would create {}.",
     "update": "Would replace {}.",
     "keep": "Would need `overwrite` to replace {}.",
-    "skip": "Would skip {} that changed.",
+    "skip": "Would skip {} that changed, or can't be compared.",
+    "omit": "Would omit {}.",
     "same": "Unchanged: {}.",
     "blocked": "Can't recover {}.",
 }
+#: The action of a step without a result -> how it is counted.
+_COUNTED_AS = {"create": "to write", "update": "to write", "same": "already equal"}
 
 
 class RecoverError(SnapshotError):
@@ -46,7 +49,8 @@ class Step:
 
     obj: ApiObject  #: The object of the snapshot
     #: `create`, `update`, `same` (the live object is equal), `keep` (it differs, and `overwrite` is false),
-    #: `skip` (the same, for an object that a pattern selected: no error) or `blocked` (`note` has the reason)
+    #: `skip` (it differs and a pattern selected it, or it can't be compared: no error), `omit` (a pattern matches it,
+    #: but does not recover it: no error) or `blocked`. For the last two, `note` has the reason
     action: str
     live: Object | None = field(default=None, repr=False)  #: The live object, if there is one
     live_index: int = 0  #: Its ModifyIndex. The server rejects the write if this has changed
@@ -56,6 +60,7 @@ class Step:
     result: str = ""  #: `written`, `failed`, `unclear` (no response) or `not tried`. Empty before the write
     index: int | None = None  #: The Raft index of the write
     answer: Object | None = field(default=None, repr=False)  #: The server's response
+    differs: bool = False  #: Whether it was written, but the live object has lost a value
 
 
 class Recovery:
@@ -127,9 +132,7 @@ class Recovery:
     def summary(self) -> str:
         """The result as text, such as `Would create 1 job. Nothing was written.` or `2 objects: 2 written`."""
         if not self.dry_run:
-            counts = Counter(step.result or step.action for step in self._steps)
-            results = ", ".join(f"{count:,} {result}" for result, count in counts.items())
-            return f"{counted(len(self._steps), 'object')}: {results}"
+            return self._counts
         sentences = []
         for action, sentence in _DRY_RUN.items():
             nouns = Counter(noun(step.obj.table) for step in self._steps if step.action == action)
@@ -138,9 +141,18 @@ class Recovery:
                 sentences.append(sentence.format(" and ".join(names.rsplit(", ", 1))))
         return " ".join([*sentences, "Nothing was written."])
 
+    @property
+    def _counts(self) -> str:
+        """What became of each object, such as `3 objects: 2 written, 1 skipped`."""
+        counts = Counter(step.result or _COUNTED_AS.get(step.action, "skipped") for step in self._steps)
+        results = {result: f"{count:,} {result}" for result, count in counts.items()}
+        if differing := sum(step.differs for step in self._steps):
+            results["written"] += f" ({differing:,} with a difference)"
+        return f"{counted(len(self._steps), 'object')}: {', '.join(results.values())}"
+
     def require_writable(self) -> None:
         """Raise RecoverError if an object needs `overwrite`, or if none can be recovered. Nothing was written then."""
-        if all(step.action in ("same", "skip", "blocked") for step in self._steps):
+        if all(step.action in ("same", "skip", "omit", "blocked") for step in self._steps):
             self.require_complete()
         for step in self._steps:
             if step.action == "keep":
@@ -153,14 +165,20 @@ class Recovery:
                 raise self.error(f"{message}. Nothing was written", step, advice)
 
     def require_complete(self) -> None:
-        """Raise RecoverError if objects were skipped. It lists them, and the written ones."""
-        skipped = [step for step in self._steps if step.action == "blocked" or step.result == "failed"]
-        if not skipped:
+        """Raise RecoverError if objects were blocked, failed, or lost a value. It lists them, and the written ones."""
+        kinds = {
+            "failed": [step for step in self._steps if step.result == "failed"],
+            "skipped": [step for step in self._steps if step.action == "blocked"],
+            "written with a difference": [step for step in self._steps if step.differs],
+        }
+        incomplete = {id(step) for steps in kinds.values() for step in steps}
+        first = next((step for step in self._steps if id(step) in incomplete), None)
+        if first is None:
             return
-        first, *others = skipped
         message = first.note
-        if others:
-            message = f"{as_sentence(message)} Also skipped: {_names(others)}"
+        for kind, steps in kinds.items():
+            if others := [step for step in steps if step is not first]:
+                message = f"{as_sentence(message)} Also {kind}: {_names(others)}"
         raise self.error(message, first, self.progress)
 
     def error(self, message: str, step: Step, advice: str) -> RecoverError:
@@ -178,6 +196,8 @@ class Recovery:
             notes.insert(0, "nothing else was written")
         if any(step.obj.table == "acl_tokens" for step in steps["written"]):
             notes.append("`nomad acl token info ID` shows the secret of a new token")
+        if len(self._steps) > 1 and not self.dry_run:
+            notes.append(self._counts)
         return joined(*notes)
 
     def _changes(self, step: Step) -> list[str]:

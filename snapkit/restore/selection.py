@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
 from fnmatch import fnmatchcase
-from typing import TypeAlias
+from typing import Any, TypeAlias
 
 from snapkit.errors import NotInSnapshotError, SnapshotError
 from snapkit.schema.types import BY_TABLE, table_name
@@ -20,8 +21,17 @@ TABLES = (
     "namespaces", "node_pools", "acl_policies", "acl_roles", "acl_auth_methods", "acl_binding_rules", "acl_tokens",
     "variables", "jobs",
 )  # fmt: skip
-#: Nomad creates these itself, and rejects writes to them.
-_BUILT_IN = {("node_pools", "all"), ("node_pools", "default")}
+#: The other tables of a namespace with objects that users create. They can't be recovered.
+_VOLUMES = ("csi_volumes", "host_volumes")
+_BUILT_IN = (("node_pools", "all"), ("node_pools", "default"))
+
+
+@dataclass(frozen=True, slots=True)
+class Omitted:
+    """An object that a pattern matches, and that is not recovered."""
+
+    key: tuple[str, ...]  # the table and the key
+    reason: str
 
 
 def parse(selector: TableAndKey) -> tuple[str, ...]:
@@ -55,21 +65,53 @@ def matching(snapshot: Snapshot, pattern: TableAndKey) -> list[tuple[str, ...]]:
     Raises:
         NotInSnapshotError: Nothing matches.
     """
+    matches = _all_matches(snapshot, pattern)
+    reasons = reasons_to_omit(snapshot, matches)
+    if recoverable := [key for key in matches if key not in reasons]:
+        return recoverable
+    message = f"No recoverable object matches {'/'.join(parse(pattern))!r:.80}"
+    if matches:
+        message += f". It matches {'/'.join(matches[0])!r:.80}, but {reasons[matches[0]]}"
+    raise NotInSnapshotError(message, "", "`snapkit show FILE TABLE` lists the objects of a table")
+
+
+def omitted_by(snapshot: Snapshot, objects: Iterable[TableAndKey | Omitted]) -> list[Omitted]:
+    """Return the objects that the patterns among some selectors match, but don't recover, unless they are named too."""
+    omitted: dict[tuple[str, ...], Omitted] = {}
+    named = set()
+    for each in objects:
+        if isinstance(each, Omitted):
+            omitted[each.key] = each
+        elif is_pattern(snapshot, parse(each)):
+            reasons = reasons_to_omit(snapshot, _all_matches(snapshot, each))
+            omitted |= {key: Omitted(key, reason) for key, reason in reasons.items()}
+        else:
+            named.add(parse(each))
+    return [each for key, each in omitted.items() if key not in named]
+
+
+def reasons_to_omit(snapshot: Snapshot, keys: Sequence[tuple[str, ...]]) -> dict[tuple[str, ...], str]:
+    """Return the reason for each of some objects that is only recovered by name, or not at all."""
+    reasons: dict[tuple[str, ...], str] = dict.fromkeys(_BUILT_IN, "Nomad creates this node pool itself")
+    if any(key[0] == "jobs" for key in keys):
+        reasons |= finished_jobs(snapshot)
+    for key in keys:
+        if key[0] in _VOLUMES:
+            reasons[key] = "a volume needs `nomad volume register`"
+    return {key: reasons[key] for key in keys if key in reasons}
+
+
+def _all_matches(snapshot: Snapshot, pattern: TableAndKey) -> list[tuple[str, ...]]:
     table, *key = parse(pattern)
     if table == "*" and len(key) != 2:
         raise SnapshotError("A pattern for all tables has the form */NAMESPACE/NAME", "", "Try '*/billing/*'")
-    searches = {table: key}
+    searches = {table: key} if table in TABLES else {}
     if table == "*":
         searches = {"namespaces": key[:1]} if key[1] == "*" else {}
-        searches |= {"variables": key, "jobs": key}
+        searches |= dict.fromkeys(("variables", "jobs", *_VOLUMES), key)
     elif table in TABLES and len(key) < len(BY_TABLE[table].key):  # as `jobs/web`, which is in any namespace
         searches = {table: ["*", *key]}
-    skipped = _BUILT_IN | (finished_jobs(snapshot) if "jobs" in searches else set())
-    matches = [(name, *each) for name in TABLES if name in searches for each in _keys(snapshot, name, searches[name])]
-    if matches := [each for each in matches if each not in skipped]:
-        return matches
-    message = f"No recoverable object matches {'/'.join((table, *key))!r:.80}"
-    raise NotInSnapshotError(message, "", "`snapkit show FILE TABLE` lists the objects of a table")
+    return [(name, *each) for name, parts in searches.items() for each in _keys(snapshot, name, parts)]
 
 
 def _keys(snapshot: Snapshot, table: str, parts: Sequence[str]) -> list[tuple[str, ...]]:
@@ -82,13 +124,28 @@ def _keys(snapshot: Snapshot, table: str, parts: Sequence[str]) -> list[tuple[st
     if table == "acl_roles":
         roles = snapshot.objects(table, {"ID": None, "Name": None})
         return [(str(role.get("ID")),) for role in roles if any(matches([str(text)]) for text in role.values())]
+    if table == "host_volumes":  # the ID is a UUID, and jobs use the name
+        volumes = snapshot.objects(table, dict.fromkeys(("Namespace", "ID", "Name")))
+        names = {(str(each.get("Namespace")), str(each.get("ID"))): str(each.get("Name")) for each in volumes}
+        return [key for key, name in names.items() if matches(key) or matches((key[0], name))]
     return [key for key in (tuple(map(str, key)) for key in snapshot.records(table)) if matches(key)]
 
 
-def finished_jobs(snapshot: Snapshot) -> set[tuple[str, ...]]:
-    """Return the jobs that have finished, and the children of periodic and parameterized jobs."""
-    return {
-        ("jobs", str(job.get("Namespace")), str(job.get("ID")))
-        for job in snapshot.objects("jobs", dict.fromkeys(("Namespace", "ID", "ParentID", "Status", "Stop")))
-        if job.get("ParentID") or (job.get("Status") == "dead" and not job.get("Stop"))
-    }
+def finished_jobs(snapshot: Snapshot) -> dict[tuple[str, ...], str]:
+    """Return the batch jobs that have finished, and the children of other jobs, with the reason to omit each.
+
+    A service is `dead` too, if it is scaled to zero or has failed. It is not finished.
+    """
+    finished: dict[tuple[str, ...], str] = {}
+    for job in snapshot.objects("jobs", dict.fromkeys(("Namespace", "ID", "ParentID", "Type", "Status", "Stop"))):
+        key = ("jobs", str(job.get("Namespace")), str(job.get("ID")))
+        if job.get("ParentID"):
+            finished[key] = "a run of a periodic or parameterized job can't be recovered"
+        elif has_finished(job):
+            finished[key] = "a finished batch job would run again, so it is only recovered by name"
+    return finished
+
+
+def has_finished(job: Mapping[str, Any]) -> bool:
+    """Whether a job is a batch job that has ended by itself."""
+    return job.get("Type") in ("batch", "sysbatch") and job.get("Status") == "dead" and not job.get("Stop")

@@ -6,7 +6,9 @@ from contextlib import suppress
 from functools import cached_property
 from typing import Any
 
+from snapkit.analysis.access.rules import extra_keys
 from snapkit.analysis.records.packed import REPLICATED
+from snapkit.checks.job_settings import retired_settings
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError
 from snapkit.remedies import remedy
@@ -19,6 +21,7 @@ from snapkit.snapshot.release import parse
 
 _LOCAL_WITHOUT_ACLS_SINCE = (1, 7, 7)  # from this release on, Nomad forwards writes to `REPLICATED` only with ACLs
 _JOB_FILES_SINCE = (1, 6)
+_STRICT_POLICIES_SINCE: dict[tuple[int, ...], tuple[int, ...]] = {(1, 8): (1, 8, 18), (1, 10): (1, 10, 6)}  # backports
 
 
 class Target:
@@ -75,6 +78,8 @@ class Target:
                 return f"Nomad {_format_release(version)} does not support {listed(lost, most=5)}: {advice}"
         if obj.table == "jobs":
             return self._job_blocking_reason(obj)
+        if obj.table == "acl_policies" and (reason := self._policy_blocking_reason(obj)):
+            return reason
         if self._is_replicated(obj):
             if not self._authoritative:
                 advice = f"set {remedy('address')} to one of its servers, and use a token with agent:read"
@@ -82,6 +87,15 @@ class Target:
             if self._authoritative != self.region:
                 destination = f"the authoritative region {self._authoritative}, and from there to all regions"
                 return f"Nomad would write this to {destination}: set NOMAD_REGION={self._authoritative} to do that"
+        return ""
+
+    def _policy_blocking_reason(self, obj: ApiObject) -> str:
+        """Nomad has no dry run for a policy, so predict its error."""
+        strict = [version for version in self.releases if _rejects_extra_keys(version)]
+        if strict and (keys := extra_keys(str(obj.body.get("Rules") or ""))):
+            advice = f"{remedy('write_to_file')}, and edit that"
+            problem = f"unknown or duplicate blocks ({listed(keys, most=5)})"
+            return f"Nomad {_format_release(strict[0])} rejects a policy with {problem}: {advice}"
         return ""
 
     def _job_blocking_reason(self, obj: ApiObject) -> str:
@@ -103,7 +117,14 @@ class Target:
             notes.append(f"it was in region {saved_in}, and goes to region {self.region}")
         if obj.submission is not None and self.releases and self.releases[0] < _JOB_FILES_SINCE:
             notes.append(f"Nomad {_format_release(self.releases[0])} does not store its job file")
+        if obj.table == "jobs" and self.releases:
+            settings = (str(setting) for _, setting in retired_settings(obj.body, self.releases[-1]))
+            notes += dict.fromkeys(settings)
         return notes
+
+
+def _rejects_extra_keys(release: tuple[int, ...]) -> bool:
+    return release >= _STRICT_POLICIES_SINCE.get(release[:2], (1, 11))
 
 
 def _format_release(release: tuple[int, ...]) -> str:

@@ -26,7 +26,7 @@ from snapkit.snapshot import Snapshot
 
 MAX_OLDER = 30  # backups that are searched for objects that the chosen one lacks
 #: Errors that stop a restore of the whole state, but leave each object readable.
-_ONLY_FOR_RESTORE = ("target.", "refs.", "state.event-sink", "state.missing-")
+_ONLY_FOR_RESTORE = ("target.", "refs.", "state.event-sink", "state.missing-", "state.redacted")
 _NEW_IDS = ("acl_tokens", "acl_binding_rules")  # Nomad gives these a new ID when they are created
 _OVERWRITE = "To revert the skipped objects to the backup, set `overwrite = True`, and run all cells again."
 _ACTIONS = {
@@ -34,6 +34,7 @@ _ACTIONS = {
     "update": "changes",
     "same": "unchanged",
     "skip": "differs, skipped",
+    "omit": "skipped",
     "keep": "conflict",
     "blocked": "error",
 }
@@ -189,15 +190,25 @@ class RecoverObjects(Runbook):
     def check(self) -> Verdict:
         """Read the selected objects again, and compare them with the backup."""
         dry_run = self._recover(self._objects, dry_run=True)
-        if missing := list(map(key_text, self._writes(dry_run))):
+        steps = dry_run.steps
+        hidden = _keys(steps[steps["Action"].isin(("update", "skip")) & (steps["Fields"] == 0)])  # can't be compared
+        if missing := [key_text(key) for key in self._writes(dry_run) if key not in hidden]:
             self.fail(
                 f"These are missing or differ: {listed(missing, 10)}.", "Run all cells again.", _steps_table(dry_run)
             )
-        actions = Counter(dry_run.steps["Action"])
-        text = f"Selected objects that match the backup: {actions.total() - actions['skip']:,} of {actions.total():,}."
-        if actions["skip"]:
-            return self.ok(f"{text} {actions['skip']:,} changed since, and were skipped.", _OVERWRITE, warn=True)
-        return self.ok(text)
+        changed = int(((steps["Action"] == "skip") & (steps["Fields"] > 0)).sum())
+        omitted = [key_text(key) for key in _keys(steps[steps["Action"] == "omit"])]
+        matching_count = len(steps) - changed - len(omitted) - len(hidden)
+        text = f"Selected objects that match the backup: {matching_count:,} of {len(steps):,}."
+        if omitted:
+            text += f" Skipped for the reasons in the plan: {listed(omitted, 10)}."
+        if hidden:
+            text += (
+                f" Nomad hides their secrets, so these can't be compared: {listed(list(map(key_text, hidden)), 10)}."
+            )
+        if changed:
+            return self.ok(f"{text} {changed:,} changed since, and were skipped.", _OVERWRITE, warn=True)
+        return self.ok(text, warn=hidden)
 
     @step("Wait for the jobs", after="Check")
     def wait_for_jobs(self) -> Verdict:
@@ -205,7 +216,7 @@ class RecoverObjects(Runbook):
         if self.practice:
             return self.not_tried("A served snapshot runs no tasks.")
         steps = self.recovery.steps
-        jobs = steps[steps["Table"] == "jobs"]
+        jobs = steps[(steps["Table"] == "jobs") & (steps["Action"] != "omit")]
         with self.open_backup() as backup:
             expected = sorted(set(jobs["Target"]) & running_jobs(backup))
         skipped = set(jobs["Target"][jobs["Action"] == "skip"])

@@ -6,6 +6,7 @@ Source: Nomad's acl/policy.go, and hcl's decoder.go.
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, TypeAlias
 
@@ -102,6 +103,16 @@ def parse_rules(rules: str) -> Rules:
         if not any(value is not None for value in parsed.values()):
             raise _error("The rules have no known block.")
     return parsed | {"Raw": rules}
+
+
+def extra_keys(rules: str) -> list[str]:
+    """Return the unknown blocks of some rules, and the repeated ones without a label. Newer servers reject both."""
+    try:
+        names = Counter(item.keys[0].casefold() for item in hcl.parse(rules))
+    except ValueError:
+        return []
+    single = {name for name, count in names.items() if name in UNLABELLED and count == 1}
+    return [name for name in names if name not in single and name not in LABELLED.values()]
 
 
 def _error(message: str) -> RulesError:
