@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shlex
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
@@ -221,6 +222,10 @@ def _with_full_key(snapshot: Snapshot, table: str, *key: str) -> tuple[str, ...]
 
     if is_pattern(snapshot, (table, *key)):
         return (table, *key)
+    if table == "job_versions":
+        show = shlex.join(["snapkit", "show", snapshot.meta.source, table, "/".join(key), "--json", "--reveal"])
+        advice = f"To run it as a new version, without its tag: `{show} | nomad job run -json -`"
+        raise SnapshotError("An earlier version of a job can't be recovered", "", advice)
     if len(key) < len(BY_TABLE[table].key):
         return (table, *snapshot.find(table, *key))
     with suppress(NotInSnapshotError):  # recover() can find a deleted job in other tables
@@ -328,9 +333,7 @@ def _show(recovery: Recovery, json_: bool, reveal: bool) -> None:
         echo(f"- {line}")
     for old, token in tokens.iterrows():
         echo(f"token {old} is now {token['NewAccessorID']}, secret {token['SecretID']} ({token['Name']})")
-    if recovery.dry_run:
-        echo(f"{recovery.address}: nothing was written")
-    echo(recovery._counts)
+    echo(f"{recovery._counts}. {recovery.address}: nothing was written" if recovery.dry_run else recovery._counts)
 
 
 def _omitted_lines(omitted: Sequence[Omitted]) -> list[str]:

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import base64
 import json
-import shlex
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
@@ -149,8 +148,6 @@ def _resolve_key(snapshot: Snapshot, selector: tuple[str, ...]) -> tuple[str, ..
         return ("jobs", str(target.get("Namespace", "default")), str(target["Job"]))
     if table not in TABLES:
         advice = f"Supported tables: {', '.join((*TABLES, 'scaling_policies'))}"
-        if table == "job_versions":
-            advice = remedy("run_version", version=shlex.quote("/".join(key)))
         raise SnapshotError(f"Objects of the table {table!r:.60} can't be recovered", "", advice)
     if len(key) != len(BY_TABLE[table].key):
         key_fields = ", ".join(BY_TABLE[table].key)

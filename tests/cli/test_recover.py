@@ -126,6 +126,7 @@ def test_changed_recovers_all_changes_of_a_table(friday: ServedCluster) -> None:
         "+ variables payments/psp/credentials: written",
         "+ jobs payments/payments: written",
         "~ jobs shop/web: written",
+        "3 objects: 3 written",
     ], "and no job that had finished, which would run again"
     assert fine("recover", THURSDAY, "--changed", "acl_policies") == (
         "Nothing to recover: acl_policies did not change since the snapshot.\n"
@@ -142,7 +143,7 @@ def test_the_new_secret_of_a_token_is_shown_on_request(friday: ServedCluster, tm
     assert f"token {gone[0]} is now " in said
     assert "secret masked:" in said
     said = fine("recover", "--reveal", "--confirm", friday.address, path_of("v2.0.5/monday"), "acl_tokens", *gone)
-    secret = said.splitlines()[-1].partition("secret ")[2].split()[0]
+    secret = said.splitlines()[-2].partition("secret ")[2].split()[0]
     assert Client(friday.address, token=secret).self_token()["Name"] == "ops dashboard"
 
 

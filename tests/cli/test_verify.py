@@ -177,7 +177,8 @@ def test_patterns_are_expanded_and_each_file_is_checked_once(
     everywhere = ["[x].snap", "a.snap", "b.snap", "deep/c.snap", "deep/er/d.snap", "x.snap"]
     assert sources("**/*.snap") == everywhere
     assert sources(tmp_path / "deep" / "*.snap") == [str(tmp_path / "deep" / "c.snap")]
-    assert sources("deep", tmp_path) == ["deep/c.snap", *(str(tmp_path / each) for each in top)]
+    assert sources("deep") == ["deep/c.snap", "deep/er/d.snap"]
+    assert sources(tmp_path) == [str(tmp_path / each) for each in everywhere]
     assert sources("memory://bucket/*.snap") == ["memory://bucket/*.snap"]
     assert "nothing*.snap: matches no file" in failed(run("verify", "nothing*.snap"))
     ran = run("verify", "nothing*", "a.snap")

@@ -51,10 +51,10 @@ def test_the_last_line_counts_every_object(friday, monkeypatch, tmp_path):
 
 def test_the_word_redacted_in_a_live_job_is_a_difference(friday):
     client = client_of(friday)
-    key = ("jobs", "payments", "payments")
-    live = client.get("/v1/job/payments", namespace="payments").value
-    client.put("/v1/jobs", {"Job": live | {"Meta": {"owner": "redacted"}}}, namespace="payments")
-    backup = build_archive(put("jobs", {"Meta": {"owner": "finance"}}, ID="payments"))
+    key = ("jobs", "shop", "web")
+    live = client.get("/v1/job/web", namespace="shop").value
+    client.put("/v1/jobs", {"Job": live | {"Meta": {"owner": "redacted"}}}, namespace="shop")
+    backup = build_archive(put("jobs", {"Meta": {"owner": "finance"}}, ID="web"))
     assert list(recover(client, backup, [key], dry_run=True).steps["Action"]) == ["keep"]
 
 

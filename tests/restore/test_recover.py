@@ -311,7 +311,7 @@ def test_an_object_that_the_cluster_refuses_does_not_stop_the_rest(
     assert results == {
         ("payments",): "failed", ("shop",): "written", ("payments", "payments"): "failed", ("shop", "web"): "written",
     }  # fmt: skip
-    assert "Also skipped: jobs payments/payments" in str(caught.value)
+    assert "Also failed: jobs payments/payments" in str(caught.value)
     with snapkit.serve(FRIDAY) as cluster:
         shown = recover(client_of(cluster), THURSDAY, wanted[2:], dry_run=True, overwrite=True)
         assert shown.steps["Action"].tolist() == ["create", "blocked"]

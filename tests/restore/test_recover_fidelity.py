@@ -106,7 +106,7 @@ def test_a_constraint_on_the_nomad_version_stays_unless_the_server_adds_it_again
 
 
 @pytest.mark.parametrize(("priority", "words"), [(None, "does not have it"), (7, "differs in Priority")])
-def test_a_write_that_does_not_read_back_fails(priority, words, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_write_that_does_not_read_back_is_an_error(priority, words, monkeypatch: pytest.MonkeyPatch) -> None:
     real = module.write
 
     def write(client: Client, obj: ApiObject, *live: Any) -> ApiResponse:
@@ -117,7 +117,7 @@ def test_a_write_that_does_not_read_back_fails(priority, words, monkeypatch: pyt
     monkeypatch.setattr(module, "write", write)
     with snapkit.serve(path_of("v2.0.5/friday")) as cluster, pytest.raises(RecoverError, match=words) as caught:
         recover(Client(cluster.address, token=cluster.token), THURSDAY, "jobs/payments/payments")
-    assert caught.value.recovery.steps["Result"].tolist() == ["failed"]
+    assert caught.value.recovery.steps["Result"].tolist() == ["written" if priority else "failed"]
 
 
 def test_an_old_release_is_not_asked_for_objects_that_it_lacks() -> None:

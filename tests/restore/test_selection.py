@@ -18,7 +18,7 @@ JOBS = [
     {"Namespace": "a", "ID": "web"},
     {"Namespace": "a", "ID": "web/api"},
     {"Namespace": "a", "ID": "x[1]?"},
-    {"Namespace": "a", "ID": "done", "Status": "dead"},
+    {"Namespace": "a", "ID": "done", "Type": "batch", "Status": "dead"},
     {"Namespace": "a", "ID": "cron/periodic-1", "ParentID": "cron"},
     {"Namespace": "ab", "ID": "web"},
     {"Namespace": "ab", "ID": "w*"},
