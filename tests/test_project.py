@@ -63,6 +63,11 @@ def wheel(tmp_path_factory: pytest.TempPathFactory) -> zipfile.ZipFile:
     return zipfile.ZipFile(path)
 
 
+def test_no_dtype_is_named_as_only_pandas_3_understands_it():
+    sources = {path: path.read_text(encoding="utf-8") for path in (ROOT / "snapkit").rglob("*.py")}
+    assert [path for path, text in sources.items() if 'dtype="str"' in text or 'astype("str")' in text] == []
+
+
 def test_the_wheel_contains_notebooks_data_and_types(wheel: zipfile.ZipFile) -> None:
     names = set(wheel.namelist())
     assert {"snapkit/py.typed", "snapkit/cli/app.py", "snapkit/schema/nomad_types.json"} <= names

@@ -66,6 +66,7 @@ def from_the_overview(page, cell) -> None:
     cell.get_by_role("button", name="shop/web").click()
     expect(cell.locator(".snapkit-tree").get_by_role("heading")).to_have_text("jobsshop/web")
     expect(cell.locator(".snapkit-note")).to_contain_text("deploying the canary of version 3 is healthy")
+    expect(cell.get_by_role("table", name="Tasks").get_by_role("row")).to_have_count(3)  # with the heading
 
 
 def keep_the_keys(page, cell) -> None:

@@ -2,8 +2,10 @@
 
 import re
 import shutil
+from io import BytesIO
 
 import pytest
+from PIL import Image, ImageStat
 from playwright.sync_api import expect
 
 from tests.browser.contrast import faint
@@ -71,6 +73,8 @@ def test_a_notebook_runs_and_shows_the_expected_outputs(lab: Lab, browser, noteb
                 assert panel.locator(".jp-OutputArea-output").filter(has_text=text).count() > 0, text
             if notebook != "04-restore-runbook":
                 assert panel.locator(".jp-RenderedSVG img, .jp-RenderedSVG svg, .snapkit-picture svg").count() > 0
+            if notebook == "02-explore-state":
+                assert is_dark(panel.locator(".jp-RenderedSVG img").first) == theme.endswith("Dark")
             assert panel.locator('[data-mime-type="application/vnd.jupyter.error"]').count() == 0
             assert page.get_by_text("Jupyter news").count() == 0
             assert faint(panel.locator(".jp-OutputArea-output")) == []
@@ -82,6 +86,11 @@ def test_a_notebook_runs_and_shows_the_expected_outputs(lab: Lab, browser, noteb
                 picture(page, notebook if theme.endswith("Light") else f"{notebook}-dark")
         if notebook == "06-fleet":
             compare_two_nights(page, panel)
+
+
+def is_dark(chart) -> bool:
+    with Image.open(BytesIO(chart.screenshot())) as image:
+        return ImageStat.Stat(image.convert("L")).median[0] < 128
 
 
 def compare_two_nights(page, panel) -> None:
