@@ -104,7 +104,8 @@ def _events(snapshots: Sequence[Snapshot], log: Log | None, filters: Filters, on
         note(clock.note)
     ids: list[str] = []
     if filters.nodes:
-        names = {(id_,): set[str]() for id_ in events["Node"].dropna()} | names_in("nodes", snapshots, log)
+        names: dict[tuple[str, ...], set[str]] = {(id_,): set() for id_ in events["Node"].dropna()}
+        names |= names_in("nodes", snapshots, log)
         for node in filters.nodes:
             found = [id_ for (id_,) in keys_named("nodes", (node,), names)]
             if not found:

@@ -1,6 +1,7 @@
 """The writes that snapshots can't show."""
 
 from tests.histories.operations import CRON_SECONDS
+from tests.histories.steps import NODE_CHANGES
 
 KEPT_NODE_EVENTS = 10
 
@@ -24,7 +25,7 @@ def is_forced_run_that_looks_scheduled(operation, truth):
 
 
 def is_dropped_node_event(operation, truth):
-    if operation.table != "nodes":
+    if operation.table != "nodes" or operation.verb in NODE_CHANGES:
         return False
     events = next_state(operation, truth).objects[f"nodes/{operation.key[0]}"]["Events"]
     return len(events) == KEPT_NODE_EVENTS and events[1]["CreateIndex"] > operation.index_after

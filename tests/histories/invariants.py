@@ -13,15 +13,17 @@ import snapkit
 from tests.histories.claims import Claims
 from tests.histories.gaps import KNOWN_GAPS, is_forced_run_that_looks_scheduled
 from tests.histories.operations import ENDPOINTS
-from tests.histories.steps import VERBS
+from tests.histories.steps import NODE_CHANGES, VERBS
 from tests.histories.truth import ROOT_TOKEN, content, differing_paths
+from tests.histories.views import judge_views
 
 TOLERANCE = 1.0  # seconds: Nomad records some times in whole seconds
 BY_NOMAD = ("launched", "rolled back", "copied", "collected", "re-encrypted")
 DELETIONS = ("deleted", "purged", "collected")
 HEDGE = re.compile(r"perhaps|or somebody")
 #: The verbs that the log has no row for, as docs/raft-log.md says.
-NOT_IN_THE_LOG = ("gc", "force", "evaluate")
+NOT_IN_THE_LOG = ("gc", "force", "evaluate", *NODE_CHANGES)
+NODE_SETTING = re.compile("NodeClass|Datacenter|HostVolumes|Meta")
 
 
 class Row(NamedTuple):
@@ -50,7 +52,7 @@ def rows_of(frame):
         latest = row.get("TimeLatest", row["Time"])
         accessor = row.get("Accessor", row["Token"])
         yield Row(
-            action=row.get("Action") or row["Kind"],
+            action=row.get("Kind") or row["Action"],
             table=row["Table"],
             key=row["Key"],
             index=None if pd.isna(row["Index"]) else row["Index"],
@@ -58,7 +60,7 @@ def rows_of(frame):
             earliest=-inf if pd.isna(earliest) else earliest.timestamp(),
             latest=inf if pd.isna(latest) else latest.timestamp(),
             accessor="" if pd.isna(accessor) else accessor,
-            text=row.get("Summary") or row["Message"],
+            text=row.get("Message") or row["Summary"],
         )
 
 
@@ -87,6 +89,8 @@ def every_action_happened(claims, truth, view, frame):
     """Return the operations that the rows describe."""
     described = set()
     for row in rows_of(frame):
+        if (row.table, row.action) == ("nodes", "changed") and not NODE_SETTING.search(row.text):
+            continue  # The client detected something, such as a driver that was slow to start.
         is_upper_limit = row.action == "forced" or (row.action in (*DELETIONS, "changed") and not row.is_dated)
         near = candidates(truth, row, is_upper_limit)
         steps = touching(truth, row)
@@ -108,7 +112,9 @@ def every_action_happened(claims, truth, view, frame):
             if claims.check(f"{view}: it happened", fitting, str(row), steps):
                 claims.check(f"{view}: time", timely, str(row), steps)
                 described.update(timely if is_upper_limit else fitting)
-                operation = max(timely or fitting, key=lambda each: each.had_effect)
+                wrote_it = [each for each in timely if each.index_before < (row.index or 0) <= each.index_after]
+                is_same_write = row.action == "changed" and any(each.before for each in wrote_it)
+                operation = wrote_it[0] if is_same_write else max(timely or fitting, key=lambda each: each.had_effect)
                 details_are_right(claims, view, row, operation, steps)
     return described
 
@@ -240,6 +246,7 @@ def judge(truth, claims=None):
             if re.fullmatch("jobs/[^/]+/[^/]+|variables/.+", name):
                 every_action_happened(claims, truth, "history", snapkit.history(name, *snapshots).frame)
         the_timeline_has_the_right_times_and_tokens(claims, truth, snapkit.timeline(*snapshots))
+        judge_views(claims, truth, snapshots, log)
         for states, pair in zip(pairwise(truth.states), pairwise(snapshots), strict=True):
             the_comparison_matches_the_api(claims, truth, *states, snapkit.compare(*pair).objects)
     for state in truth.states:

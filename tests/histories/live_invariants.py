@@ -61,7 +61,7 @@ def recovered_objects_equal_the_saved_ones(claims, truth, api, state):
 
 def redacted_copies_verify_and_restore(claims, truth, api):
     """This replaces the state of the cluster, so it comes last."""
-    api.send("PUT", f"node/{api.get('nodes')[0]['ID']}/eligibility", {"Eligibility": "ineligible"})
+    api.send("PUT", f"node/{api.id_of('nodes', 'agent')}/eligibility", {"Eligibility": "ineligible"})
     for job in api.get("jobs?namespace=*"):  # No restore may start a task with a redacted command.
         api.send("DELETE", f"job/{job['ID']}?namespace={job['Namespace']}")
     original = truth.folder / "stopped.snap"

@@ -117,7 +117,9 @@ def cluster_request(api, verb, rng):
             "MemoryOversubscriptionEnabled": rng.choice([True, False]),
         }
         return Request("scheduler_config", [], "operator/scheduler/configuration", config)
-    node = api.get("nodes")[0]["ID"]
+    node = api.id_of("nodes", "agent")
+    if verb == "set_meta":
+        return Request("nodes", [node], "client/metadata", {"Meta": {"rack": f"r{rng.randrange(1000)}"}}, "POST")
     if verb in ("eligible", "ineligible"):
         return Request("nodes", [node], f"node/{node}/eligibility", {"Eligibility": verb})
     drain = {"DrainSpec": {"Deadline": 3000 * MILLISECOND}} if verb == "drain" else {"MarkEligible": True}

@@ -1,13 +1,14 @@
 """Runs the steps of a history on a real Nomad agent, and records the truth."""
 
+import json
 import random
 import shutil
 import time
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 
 from tests import agents
 from tests.histories.operations import ENDPOINTS, Api, path_of, request_for
-from tests.histories.truth import ROOT_TOKEN, Operation, State, Truth
+from tests.histories.truth import ROOT_TOKEN, Operation, State, Truth, node_settings
 
 TRAILING_LOGS = 120  # the entries that a compacted log keeps
 SETUP = ("acl_policies/dev", "acl_tokens/alice", "acl_tokens/bob", "acl_tokens/carol")
@@ -21,9 +22,13 @@ def recorded(folder, steps, seed=0):
     if is_compacted:
         server["raft_trailing_logs"] = TRAILING_LOGS
     client = {"enabled": True, "cpu_total_compute": 8000, "memory_total_mb": 8000}
-    with agents.agent(folder, "agent", server=server, client=client) as agent:
+    with agents.agent(folder, "agent", server=server, client=client) as agent, ExitStack() as stack:
         agents.wait_for_leader(agent.address)
-        recorder = Recorder(Api(agent.address), folder)
+        spare = None
+        if any("reconfigure" in step for step in steps):  # No job runs in its datacenter.
+            client |= {"servers": [f"127.0.0.1:{agent.ports['rpc']}"]}
+            spare = stack.enter_context(agents.agent(folder, "spare", datacenter="spare", client=client))
+        recorder = Recorder(Api(agent.address), folder, spare)
         with recorder.api.session:
             recorder.set_up()
             for number, step in enumerate(steps):
@@ -32,8 +37,9 @@ def recorded(folder, steps, seed=0):
 
 
 class Recorder:
-    def __init__(self, api, folder):
+    def __init__(self, api, folder, spare):
         self.api = api
+        self.spare = spare
         self.folder = folder
         self.operations = []
         self.states = []
@@ -42,7 +48,8 @@ class Recorder:
     def set_up(self):
         rng = random.Random(0)
         agents.until(lambda: not self.perform("root", "bootstrap", "-", rng).error)
-        agents.until(lambda: [node for node in self.api.get("nodes") if node["Status"] == "ready"])
+        ready = ["ready"] * (2 if self.spare else 1)
+        agents.until(lambda: [node["Status"] for node in self.api.get("nodes")] == ready)
         agents.wait_for_key(self.api.address, ROOT_TOKEN)
         for target in SETUP:
             self.perform("root", "put", target, rng)
@@ -57,6 +64,8 @@ class Recorder:
                 self.settle()
             case ["wait", seconds]:
                 time.sleep(float(seconds))
+            case [_, "reconfigure", _]:
+                self.reconfigure(step, rng)
             case [sender, verb, target]:
                 self.perform(sender if sender in self.tokens else "bob", verb, target, rng)
                 if verb in ("gc", "rotate_full"):  # The server does this work after it has responded.
@@ -73,6 +82,8 @@ class Recorder:
         secret = "" if is_bootstrap else self.tokens[sender]["SecretID"]
         start = time.time()
         response = self.api.send(request.method, request.path, request.body, token=secret)
+        if verb == "set_meta" and response.ok:  # The client registers again after it has responded.
+            self.wait_for_node(request.key, "Meta.rack", request.body["Meta"]["rack"])
         end = time.time()
         index_after = 0 if is_bootstrap and not response.ok else self.api.raft()
         result = (response.json() or {}) if response.ok and response.content else {}
@@ -102,6 +113,37 @@ class Recorder:
         )
         self.operations.append(operation)
         return operation
+
+    def reconfigure(self, step, rng):
+        """Restart the spare client with another setting, and record this."""
+        key = [self.api.id_of("nodes", "spare")]
+        before = self.api.read("nodes", key)
+        config = json.loads(self.spare.config.read_text())
+        path = rng.choice(["NodeClass", "Datacenter", "HostVolumes.data", "Meta.rack"])
+        value = f"v{rng.randrange(1000)}"
+        if path == "NodeClass":
+            config["client"]["node_class"] = value
+        elif path == "Datacenter":
+            config["datacenter"] = value
+        elif path == "Meta.rack":
+            config["client"]["meta"] = {"rack": value}
+        else:
+            value = None if config["client"].pop("host_volume", None) else True
+            if value:
+                config["client"]["host_volume"] = [{"data": [{"path": str(self.folder)}]}]
+        self.spare.stop()
+        self.spare.config.write_text(json.dumps(config))
+        index_before = self.api.raft()
+        start = time.time()
+        self.spare.start()
+        self.wait_for_node(key, path, value)
+        times = {"index_before": index_before, "index_after": self.api.raft(), "start": start, "end": time.time()}
+        states = {"before": before, "after": self.api.read("nodes", key)}
+        unused = {"accessor": "", "error": "", "run": None, "job_index": None}
+        self.operations.append(Operation(step, "reconfigure", "nodes", key, **times, **states, **unused))
+
+    def wait_for_node(self, key, path, value):
+        agents.until(lambda: node_settings(self.api.read("nodes", key)).get(path) == value, 180)
 
     def wait_until_quiet(self):
         for _ in range(10):

@@ -72,8 +72,13 @@ VERBS = {
     "rotate": Verb(1, CLUSTER, WRITTEN),
     "rotate_full": Verb(1, CLUSTER, WRITTEN),
     "gc": Verb(2, CLUSTER, ("forced",)),
+    "set_meta": Verb(0, CLUSTER, ("changed",)),
+    "reconfigure": Verb(0, CLUSTER, ("changed",)),
     "bootstrap": Verb(0, CLUSTER, ("bootstrapped", "bootstrapped the ACLs with")),
 }
+#: `set_meta` changes the node that runs the jobs. `reconfigure` restarts a spare client with another setting.
+NODE_CHANGES = ("set_meta", "reconfigure")
+OPERATIONS_PER_NODE_CHANGE = 25  # each takes seconds
 DEPLOYMENT_COMMANDS = ("promote", "pause", "resume", "fail")
 
 
@@ -93,4 +98,6 @@ def random_steps(seed, count):
             steps.append("settle")
         if rng.random() < 0.06:
             steps.append("snapshot")
+    for number in range(count // OPERATIONS_PER_NODE_CHANGE):
+        steps.insert(rng.randrange(5, len(steps)), f"alice {NODE_CHANGES[number % 2]} -")
     return [*steps, "snapshot"]

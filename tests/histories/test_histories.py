@@ -12,7 +12,7 @@ from tests.histories.gaps import KNOWN_GAPS
 from tests.histories.invariants import judge
 from tests.histories.live_invariants import judge_live
 from tests.histories.recorder import recorded
-from tests.histories.steps import random_steps
+from tests.histories.steps import NODE_CHANGES, random_steps
 from tests.histories.truth import Truth
 
 RECORDED = sorted((Path(__file__).parent / "recorded").glob("*.tar.xz"))
@@ -60,3 +60,5 @@ def test_the_claims_about_a_new_history_are_true(each_release, tmp_path):
     judge(truth, claims)
     assert not claims.faults, claims.report()
     assert claims.checked["log: complete"] >= 10
+    changed = {each.verb for each in truth.operations if each.verb in NODE_CHANGES and each.had_effect}
+    assert changed == ({"reconfigure"} if each_release == "1.4.9" else set(NODE_CHANGES))  # 1.4 has no dynamic metadata

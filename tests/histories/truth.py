@@ -96,12 +96,21 @@ class Truth:
 def content(table, value):
     """Return an object of the API without the fields that Nomad maintains itself."""
     if table == "nodes" and value:
-        return {"eligibility": value["SchedulingEligibility"], "drain": (value["LastDrain"] or {}).get("StartedAt")}
+        drain = (value["LastDrain"] or {}).get("StartedAt")
+        return {"eligibility": value["SchedulingEligibility"], "drain": drain} | node_settings(value)
     if isinstance(value, dict):
         return {name: content("", item) for name, item in value.items() if name not in BOOKKEEPING}
     if isinstance(value, list):
         return [content("", item) for item in value]
     return value
+
+
+def node_settings(node):
+    """Return the values of a node that the steps change, by their paths. Empty ones are omitted."""
+    settings = {name: node.get(name) for name in ("NodeClass", "NodePool", "Datacenter")}
+    settings["Meta.rack"] = node["Meta"].get("rack")
+    settings["HostVolumes.data"] = "data" in (node["HostVolumes"] or {})
+    return {path: value for path, value in settings.items() if value}
 
 
 def differing_paths(left, right, path=""):

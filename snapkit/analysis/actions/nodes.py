@@ -36,6 +36,8 @@ _EVENTS = {
     "node re-registered": REGAINED,
 }
 _UNREACHABLE = ("down", "disconnected")
+#: A disconnected node gets an event for each heartbeat that it misses. Those within this time are one outage.
+REPEAT_INTERVAL = 300 * 10**9
 #: The maps that a client sends as nil or as empty.
 _MAPS = (b"Meta", b"HostVolumes", b"HostNetworks", b"Drivers", b"CSINodePlugins")
 
@@ -94,13 +96,27 @@ def _change(key: Key, old: bytes, new: bytes, between: tuple[int, int]) -> Actio
 
 def _events(period: Period, key: Key, node: bytes, drains: Mapping[Any, str]) -> Iterator[Action]:
     """Yield the actions that the new events of a node record. `drains` has the tokens by node and index."""
+    actions: list[Action] = []
+    missed: int | None = None  # when the node last missed a heartbeat, if it has not come back since
     for event in maps(pick(node, {"Events": None}), b"Events"):
         index = number(event, "CreateIndex")
+        time = time_of(event, "Timestamp")
         message = text_field(event.get(b"Message")).lower()
         verb = next((verb for substring, verb in _EVENTS.items() if substring in message), "")
-        if verb and index > period.since:
-            action = Action(verb, "nodes", key, period.indexes, index=index, time=time_of(event, "Timestamp"))
-            yield replace(action, accessor=drains.get((key, index), ""), after=node)
+        is_repeated = verb == LOST and missed is not None and (time or 0) - missed < REPEAT_INTERVAL
+        if verb in (LOST, REGAINED):
+            missed = time if verb == LOST else None
+        if verb and index > period.since and not is_repeated:
+            action = Action(verb, "nodes", key, period.indexes, index=index, time=time, after=node)
+            actions.append(replace(action, accessor=drains.get((key, index), "")))
+    # An event does not have the status. The node has the one after the last event.
+    last = next((action for action in reversed(actions) if action.action in (LOST, REGAINED)), None)
+    for action in actions:
+        if action.action == LOST:
+            is_current = action is last and _status(node) in _UNREACHABLE
+            yield replace(action, detail=f"it is {_status(node) if is_current else 'down or disconnected'}")
+        else:
+            yield action
 
 
 def _without_event(
@@ -125,7 +141,13 @@ def _without_event(
         yield Action("made eligible", "nodes", key, (eligibility_since, period.until), after=new)
     is_reachable = _status(new) not in _UNREACHABLE
     if is_reachable != was_reachable:
-        yield Action(REGAINED if is_reachable else LOST, "nodes", key, (status_since, period.until), after=new)
+        yield replace(_change_of_status(key, _status(new), (status_since, period.until)), after=new)
+
+
+def _change_of_status(key: Key, status: str, between: tuple[int, int]) -> Action:
+    if status in _UNREACHABLE:
+        return Action(LOST, "nodes", key, between, f"it is {status}")
+    return Action(REGAINED, "nodes", key, between)
 
 
 def _is_eligible(node: bytes) -> bool:
@@ -212,10 +234,9 @@ def _registrations(key: Key, versions: Sequence[_Version], log: Log, indexes: Se
 
 def _changes_of_status(key: Key, statuses: Sequence[tuple[_Version, str]], indexes: Sequence[int]) -> Iterator[Action]:
     """Yield when the servers lost and regained contact with a node."""
-    was_reachable = True
+    previous = "ready"
     for version, status in statuses:
-        is_reachable = status not in _UNREACHABLE
-        if is_reachable != was_reachable:
-            action = Action(REGAINED if is_reachable else LOST, "nodes", key, indexes_around(indexes, version.at))
+        if status != previous and (status in _UNREACHABLE or previous in _UNREACHABLE):
+            action = _change_of_status(key, status, indexes_around(indexes, version.at))
             yield replace(action, index=version.at, time=version.time, after=version.record)
-        was_reachable = is_reachable
+        previous = status

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+from pathlib import Path
 
 import pandas as pd
 import pytest
@@ -260,3 +261,9 @@ def test_a_policy_that_is_attached_to_a_job_names_the_job():
     policy = {"Name": "p1", "Rules": 'namespace "team-b" { policy = "read" }', "JobACL": attached, "CreateIndex": 5}
     (summary,) = snapkit.actions(samples.archive({"acl_policies": [policy]}))["Summary"]
     assert summary.startswith("created policy p1: the tasks of job team-a/app, and its tokens, may ")
+
+
+def test_two_forced_runs_in_one_second_are_two_actions() -> None:
+    """They have the same ID, so the second one is version 1 of the first."""
+    frame = snapkit.actions(Path(__file__).parent / "forced-twice-1.7.7.snap")
+    assert frame["Index"][frame["Action"] == "forced a run of"].tolist() == [31, 35]

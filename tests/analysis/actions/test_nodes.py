@@ -112,3 +112,16 @@ def test_a_node_that_goes_down_is_listed_with_or_without_its_event():
     assert (dated.action, dated.limits) == ("lost contact with", (12, 12))
     assert (undated.action, undated.limits) == ("lost contact with", (10, 20))
     assert back.action == "regained contact with"
+
+
+def test_the_heartbeats_that_a_disconnected_node_misses_are_one_outage():
+    seconds = {12: 0, 13: 15, 14: 30, 18: 4000}
+    missed = [
+        {"Message": "Node heartbeat missed", "CreateIndex": index, "Timestamp": (1795471720 + after) * 10**9}
+        for index, after in seconds.items()
+    ]
+    found = between({}, {"Status": "disconnected", "Events": missed})
+    assert [(each.index, each.detail) for each in found] == [
+        (12, "it is down or disconnected"),
+        (18, "it is disconnected"),
+    ]
