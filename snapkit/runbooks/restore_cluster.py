@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable, Mapping, Sequence
-from contextlib import suppress
+from contextlib import AbstractContextManager, nullcontext, suppress
 from pathlib import Path
 from typing import Any
 
 from snapkit.archive import RereadableSource, age
 from snapkit.arguments import check_arguments
+from snapkit.client.result import is_unwritten_since
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.parameters import as_flag, as_list, as_text, expand_home
 from snapkit.remedies import remedy
@@ -17,9 +18,10 @@ from snapkit.report.text import key_text, listed
 from snapkit.restore import raised_index
 from snapkit.restore.impact import effects
 from snapkit.restore.journal import CHANGED_NOTHING, Journal, read, state_of
-from snapkit.restore.plan import ConfirmationError
+from snapkit.restore.plan import ConfirmationError, plan_from
 from snapkit.restore.preflight import WHAT_STOPS
-from snapkit.restore.restore import Plan, apply, plan
+from snapkit.restore.preflight_inputs import collect_inputs
+from snapkit.restore.restore import Plan, apply
 from snapkit.runbooks.backups import Backup
 from snapkit.runbooks.practice import delete, objects_to_delete
 from snapkit.runbooks.replacing import REPLACE, RESTART_CLIENTS, Replacing, begin_entry, effects_table, newest_journal
@@ -41,6 +43,7 @@ class RestoreCluster(Replacing):
 
     planned: Plan  #: The plan, after `plan()`
     _accept: Sequence[str] = ()
+    _first: Snapshot | None = None  # the state that `connect()` read, until a step has used it
     _has_lost_objects = False  # whether a practice run has deleted some
 
     @check_arguments(Runbook)
@@ -65,6 +68,20 @@ class RestoreCluster(Replacing):
         save_to = as_text(parameters.get("save_to"))
         if save_to and "://" not in save_to and not self.practice:
             _require_writable(save_to)
+
+    def _first_state(self) -> AbstractContextManager[Snapshot]:
+        self._first = self._stack.enter_context(self.client.snapshot())
+        return nullcontext(self._first)
+
+    def _current_state(self) -> Snapshot:
+        """Return the live state, for the caller to close. It is that of `connect()` if nothing was written since."""
+        first = self._first
+        self._first = None
+        if first is not None:
+            if is_unwritten_since(self.client, first.meta.index or 0):
+                return first
+            first.close()
+        return self.client.snapshot()
 
     def _wanted_source(self) -> str:
         return self.chosen.source
@@ -146,7 +163,11 @@ class RestoreCluster(Replacing):
             if not self._has_lost_objects:
                 delete(self.served, lost)
                 self._has_lost_objects = True
-        self.planned = plan(self.client, self.chosen.source, **self.options())
+        with (
+            RereadableSource(self.chosen.source) as source,
+            collect_inputs(self.client, source, self.options(), self._current_state) as inputs,  # type: ignore[arg-type]
+        ):
+            self.planned = plan_from(inputs)
         hidden = set(_SAME_AS_EFFECTS)
         if self.planned.live["empty"] and self.planned.archive["cluster_id"] != self.cluster_id:
             note = "The cluster has no jobs and no variables, like new servers. It will get the backup's cluster ID."
@@ -222,7 +243,7 @@ class RestoreCluster(Replacing):
             self.require_confirmation(self._change(), self.cluster_id, self.planned.confirmation)
         self.check_again(**options)
         self.switch_token()
-        with self.client.snapshot() as live:
+        with self._current_state() as live:
             changes = effects(live, self._wanted)
         advice = "To restore it once more, set `work` to a new directory." if changes else ""
         text = f"This backup has already been restored. Objects that differ from it now: {len(changes):,}."
@@ -253,7 +274,9 @@ class RestoreCluster(Replacing):
             self._require_confirmation_again(f"{problem} {change}")
         else:
             alternative = "To avoid that, stop here, restart the Nomad agent of each client, and run this cell again."
-            if not self._is_chosen_at_prompt(f"{problem} {change} {side_effects} {alternative}"):
+            try:
+                self._require_confirmation_again(f"{problem} {change} {side_effects} {alternative}", prompt=True)
+            except ConfirmationError:
                 advice = f"{RESTART_CLIENTS} Or, to let snapkit raise the index instead, {remedy('raise_index')}."
                 self.fail(problem, advice, side_effects, table)
         self.check_again(**self.options(), raise_index=True, allow_changes=self._allows_changes)
@@ -262,18 +285,6 @@ class RestoreCluster(Replacing):
             if finding.check == "check.index-not-raised":
                 self.fail(f"{problem} The index was not raised. {finding.message}", finding.advice, RESTART_CLIENTS)
         return self._about_raise()
-
-    def _is_chosen_at_prompt(self, change: str) -> bool:
-        """Whether the operator confirms a change that the parameter `confirm` does not cover."""
-        parameter = self._confirm
-        self._confirm = ""
-        try:
-            self._require_confirmation_again(change)
-        except ConfirmationError:
-            return False
-        finally:
-            self._confirm = parameter
-        return True
 
     @step("Save a new backup", after=REPLACE)
     def save_backup(self, save_to: str = "", encrypt_to: str | Sequence[str] = ()) -> Verdict:

@@ -15,7 +15,7 @@ import time
 import uuid
 import weakref
 from collections.abc import Callable, Iterable, Mapping
-from contextlib import ExitStack, suppress
+from contextlib import AbstractContextManager, ExitStack, suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import cached_property, partial, wraps
@@ -30,7 +30,7 @@ from snapkit.client.client import Client
 from snapkit.client.connection import parse_address
 from snapkit.errors import SnapshotError, SourceError, as_sentence, suggest
 from snapkit.files import temporary_folder
-from snapkit.parameters import as_flag, as_number, as_path, as_text, expand_home
+from snapkit.parameters import as_flag, as_number, as_path, as_text, expand_home, normalize_arguments
 from snapkit.progress import phase
 from snapkit.remedies import advice_for
 from snapkit.report.findings import Finding, Report
@@ -297,12 +297,14 @@ class Runbook:
         details = (*verdict.details, *self._confirmations)
         return replace(verdict, details=details, practice=self.practice).reworded(reword)
 
-    def require_confirmation(self, change: str, *cluster_ids: str) -> None:
+    @normalize_arguments
+    def require_confirmation(self, change: str, *cluster_ids: str, prompt: bool = False) -> None:
         """Raise an error unless the operator confirms a change. A practice run does not prompt.
 
         Args:
             change: A description of the change, such as `This replaces 3 jobs.`
             cluster_ids: The IDs that confirm it. The prompt names the first. Default: that of the connected cluster.
+            prompt: Accept only the prompt, for a change that the parameter `confirm` does not cover.
         """
         if self.practice:
             return
@@ -310,7 +312,8 @@ class Runbook:
         expected = cluster_ids[0][:CONFIRMATION_LENGTH]
         location = f" at {parse_address(self.address).shown}" if self.address else ""
         question = f"Cluster {expected}{location}: {change}"
-        given = self._confirm
+        given = "" if prompt else self._confirm
+        method = "at the prompt" if given == "" else "by the parameter `confirm`"
         if given == "":
             lines = textwrap.fill(question, 100, break_long_words=False, break_on_hyphens=False)
             entered = ask(f"{lines}\nTo confirm, type {expected}. To stop, press Enter: ")
@@ -321,7 +324,6 @@ class Runbook:
         if not any(confirms(given, cluster_id) for cluster_id in cluster_ids):
             message = f"{question} The confirmation does not match, so nothing was written."
             raise ConfirmationError(message, "", f"If this is the right cluster, confirm with {expected}.")
-        method = "at the prompt" if self._confirm == "" else "by the parameter `confirm`"
         confirmed = f"{whoami()} confirmed {method}"
         clock = self._clock()
         self._confirmations.append(f"{confirmed} at {clock} UTC: {question}")
@@ -482,7 +484,7 @@ class Runbook:
         self.client = self.log_in()
         _, servers = region_servers(self.client)
         self.release = oldest_release(servers)
-        with self.client.snapshot() as live:
+        with self._first_state() as live:
             cluster_id = live.meta.cluster_id
             jobs = len(live.records("jobs"))
         if not cluster_id and not self.practice:
@@ -493,6 +495,10 @@ class Runbook:
         is_degraded = any(server.status == "failed" for server in servers)
         table = Table("Servers", ("Server", "Release", "Status"), rows)
         return self.ok(f"{text}, and has {counted(jobs, 'job')}.", table, warn=is_degraded)
+
+    def _first_state(self) -> AbstractContextManager[Snapshot]:
+        """Download the state for `connect()`. A subclass may keep it open for a later step."""
+        return self.client.snapshot()
 
     def candidates(self) -> list[ListedBackup]:
         """Return the backups to choose from, the newest first."""

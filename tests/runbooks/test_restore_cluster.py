@@ -14,6 +14,7 @@ import pytest
 
 import snapkit
 from snapkit import Client, SnapshotError
+from snapkit.raftlog.continuity import RAISED_INDEX
 from snapkit.restore import raised_index
 from snapkit.restore.client_probe import Probed
 from snapkit.restore.job_goals import JobCount
@@ -22,7 +23,7 @@ from snapkit.runbooks.verdict import StepFailedError
 from snapkit.server.server import ServedCluster
 from tests import samples
 from tests.conftest import path_of
-from tests.restore.restoring import CONFIRM, FRIDAY, THURSDAY, client_of, late
+from tests.restore.restoring import CONFIRM, FRIDAY, THURSDAY, client_of, late, state, state_of
 
 
 @pytest.fixture
@@ -54,7 +55,10 @@ def planned(cluster: ServedCluster, **parameters: Any) -> snapkit.RestoreCluster
 def test_a_busy_cluster_is_downloaded_six_times_and_each_server_once(
     cluster: ServedCluster, downloads: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    run = planned(cluster)
+    run = snapkit.RestoreCluster(address=cluster.address, backup=THURSDAY, confirm=CONFIRM, work="work", timeout=0)
+    run.connect(), run.choose_backup()
+    client_of(cluster).put("/v1/var/early", {"Items": {"a": "b"}})
+    assert "default/early" in repr(run.plan())
     run.client = late(run.client, first=lambda: client_of(cluster).put("/v1/var/late", {"Items": {"a": "b"}}))
     assert "check.lost-write" in repr(run.restore())
     with pytest.raises(StepFailedError, match=r"0 of \d clients responded"):
@@ -117,6 +121,28 @@ def test_recipients_may_be_files_and_have_commas_between_them(tmp_path: Path, mo
 
 
 # -- the raised index
+
+
+@pytest.mark.parametrize("raise_index", [True, False], ids=["parameter", "prompt"])
+def test_a_raised_index_keeps_the_state_and_needs_no_seventh_download(
+    cluster: ServedCluster, downloads: list[str], monkeypatch: pytest.MonkeyPatch, raise_index: bool
+) -> None:
+    def probe(client: Client, *_: object) -> list[Probed]:
+        return [Probed("c", "id", "obeys" if cluster.server.restored > RAISED_INDEX else "ignores")]
+
+    for module in ("restore.obedience", "runbooks.replacing"):
+        monkeypatch.setattr(f"snapkit.{module}.probe_clients", probe)
+        monkeypatch.setattr(f"snapkit.{module}.wait_for_connections", lambda *_: set())
+    monkeypatch.setattr("snapkit.restore.plan.are_new_servers", lambda *_: True)
+    monkeypatch.setattr(raised_index, "NEWEST_TESTED", (2, 0))
+    monkeypatch.setattr("snapkit.runbooks.runbook.ask", lambda _: None if raise_index else CONFIRM)
+    run = planned(cluster, raise_index=raise_index)
+    run.restore()
+    assert run.wait_for_clients().status == "ok"
+    assert state(cluster) == state_of(THURSDAY)
+    del downloads[-1]
+    run.restart_jobs(), run.compare_servers(), run.save_backup()
+    assert len(downloads) <= 6
 
 
 def test_the_index_is_raised_only_on_tested_new_servers_with_work(cluster: ServedCluster) -> None:
