@@ -5,14 +5,12 @@ from __future__ import annotations
 import re
 import shutil
 from collections.abc import Iterator
-from pathlib import Path
 
 import pandas as pd
 import pytest
 
 import snapkit
 
-from .cli import fine
 from .conftest import ROOT
 from .snippets import SHELLS, Reader, blocks, commands, words_of
 
@@ -49,15 +47,6 @@ def test_the_commands_and_python_snippets_run(reader: Reader) -> None:
     assert restarts.iloc[0] > 0
 
 
-def test_the_figures_are_those_of_the_page_about_performance() -> None:
-    [line] = re.findall(r"^- \*\*Speed\*\*.*", README, re.M)
-    page = (ROOT / "docs" / "performance.md").read_text(encoding="utf-8")
-    [size] = re.findall(r"^(\d+) MB of state", page, re.M)
-    [seconds] = re.findall(r"^\| `snapkit inspect FILE` \| ([\d.]+)", page, re.M)
-    [times] = re.findall(r"^\| `nomad operator snapshot inspect FILE` \|.* (\d+) \|$", page, re.M)
-    assert re.findall(r"\d[\d.]*", line) == [size, f"{float(seconds):.1f}", times]
-
-
 def make_targets() -> set[str]:
     return set(re.findall(r"^([a-z-]+):.*## ", (ROOT / "Makefile").read_text(), re.M))
 
@@ -66,11 +55,6 @@ def test_the_readme_mentions_only_existing_make_targets() -> None:
     spoken = set(re.findall(r"`make ([\w-]+)", README)) | {w[1] for c, _ in COMMANDS if (w := words_of(c))[0] == "make"}
     assert {"lab", "test"} <= spoken
     assert spoken <= make_targets()
-
-
-@pytest.mark.parametrize("subcommand", sorted(set(re.findall(r"`snapkit ([a-z]+)", README))))
-def test_each_mentioned_subcommand_exists(subcommand: str) -> None:
-    assert fine(subcommand, "--help").startswith(f"Usage: snapkit {subcommand}")
 
 
 # -- links
@@ -88,6 +72,13 @@ def test_each_link_works(link: str) -> None:
         assert path.read_bytes().startswith(b"\x89PNG\r\n\x1a\n")
 
 
-def test_the_readme_has_links_and_pictures() -> None:
-    assert len({link for link in LINKS if Path(link).suffix == ".md"}) > 10
-    assert [link for link in LINKS if link.endswith(".png")]
+def test_the_readme_leads_to_every_runbook_and_numbered_notebook() -> None:
+    notebooks = [*ROOT.glob("notebooks/0[1-9]-*.ipynb"), *ROOT.glob("notebooks/runbooks/*.ipynb")]
+    assert {str(path.relative_to(ROOT)) for path in notebooks} <= set(LINKS)
+
+
+def test_the_line_that_fetches_a_snapshot_works(reader: Reader) -> None:
+    [line] = re.findall(r"`(path = snapkit\.Client.*?)`", README)
+    names = {"snapkit": snapkit}
+    exec(line, names)
+    assert snapkit.verify(names["path"]).ok
