@@ -335,8 +335,11 @@ def _how_to_restart(allocations: Sequence[Allocation]) -> str:
     command = restart_command(allocations)
     if first.job_type in LONG_RUNNING_TYPES:
         return f"To restart it: `{command}`"
-    advice = f"If it has not finished its work, restart it: `{command}`"
     namespace, job = first.job
+    if first.job_type == "sysbatch":  # Nomad runs each version only once on a node
+        purge = nomad_command("job stop", job, namespace=namespace, purge=True)
+        return f"If it has not finished its work, purge it, and run its file again: `{purge}`"
+    advice = f"If it has not finished its work, restart it: `{command}`"
     if "/periodic-" in job:  # with prohibit_overlap, Nomad waits for it to end
         stop = nomad_command("job stop", job, namespace=namespace)
         advice += f". If it has, stop it, so that Nomad starts the next one in time: `{stop}`"

@@ -4,21 +4,30 @@ from __future__ import annotations
 
 import time
 
+from snapkit.client.cluster_errors import ClusterError
+from snapkit.errors import SnapshotError
 from snapkit.report.findings import Finding
 from snapkit.restore import client_probe
 from snapkit.restore.after_restore import has_leader, ready_nodes
 from snapkit.restore.client_probe import Probed, probe_clients, probe_findings, wait_for_connections
-from snapkit.restore.raised_index import IndexNotRaisedError, raise_index, refusal
+from snapkit.restore.raised_index import raise_index, refusal
 from snapkit.restore.replacement import Replacement
 from snapkit.restore.wording import CHECKS
 
 
 def make_clients_obey(replacement: Replacement) -> list[Finding]:
     """Probe the clients. If one ignores new servers, raise the index, and probe again. Return the findings."""
+    try:
+        return _probe_and_raise(replacement)
+    except ClusterError as error:  # the check that follows says more
+        return [CHECKS["check.client-not-probed"].finding("the clients", f"The probe failed. {error.message}")]
+
+
+def _probe_and_raise(replacement: Replacement) -> list[Finding]:
     run = replacement.run
-    reason = (
-        "The index is never raised after a rollback." if replacement.is_rollback else refusal(run.plan, run.journal)
-    )
+    reason = refusal(run.plan, run.journal)
+    if replacement.is_rollback:
+        reason = "The index is never raised after a rollback."
     # If the index may be raised, a short wait is enough: a client that is only slow obeys afterwards too.
     results = _probe(replacement, run.timeout if reason else 0)
     if all(each.result != "ignores" for each in results):
@@ -27,7 +36,7 @@ def make_clients_obey(replacement: Replacement) -> list[Finding]:
     if not reason:
         try:
             raise_index(replacement)
-        except IndexNotRaisedError as error:
+        except SnapshotError as error:
             reason = error.message
             advice = error.advice
         else:

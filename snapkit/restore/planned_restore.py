@@ -24,6 +24,7 @@ from snapkit.restore.impact import effects
 from snapkit.restore.options import RestoreOptions
 from snapkit.restore.plan import Plan, PlanChangedError, RestoreError, plan_from
 from snapkit.restore.preflight_inputs import collect_inputs
+from snapkit.restore.raised_index import about_raise
 from snapkit.restore.replacement import Replacement
 from snapkit.restore.run import Outcome, RestoreRun
 from snapkit.restore.safety_save import details_of
@@ -72,6 +73,8 @@ def _restore(run: RestoreRun, replacement: Replacement) -> Outcome:
     message = f"{action} {name}. {_verdict(run, checked.report)}"
     if any(finding.check == "check.restart-clients" for finding in checked.report.finding_list):
         message += " The servers are new, so restart the Nomad agent of each client now."
+    if raised := about_raise(run.journal):
+        message += f" {raised}"
     return run.end("restored", message, checked)
 
 

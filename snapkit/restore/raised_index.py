@@ -39,10 +39,6 @@ SIDE_EFFECTS = (
 _SELF_WRITTEN = ("nodes", "root_keys", "root_key_meta", "cluster_metadata", "csi_volumes", "host_volumes")
 
 
-class IndexNotRaisedError(RestoreError):
-    """The cluster has changed since the restore, so the backup was not sent again."""
-
-
 def refusal(plan: Plan, journal: Journal | None = None) -> str:
     """Return why the index must not be raised after the restore of a plan, or "" if it may."""
     if not plan.has_new_servers:
@@ -65,6 +61,15 @@ def require_raisable(plan: Plan) -> None:
         raise RestoreError(f"{reason} Nothing was sent.", "", advice)
 
 
+def about_raise(journal: Journal) -> str:
+    """Return a sentence about the raised index, or "" if it was not raised."""
+    entry = journal.last(STEP, "done")
+    if entry is None:
+        return ""
+    index = entry.about.get("raised_to")
+    return f"Clients ignored the new servers, so the backup was restored once more, with the Raft index {index}."
+
+
 def _newest_series(servers: Iterable[str]) -> tuple[int, ...]:
     """Return the newest major and minor release of the servers in a plan, each as `NAME BUILD STATUS`."""
     builds = (server.split(" ")[-2] for server in servers if not server.endswith(" left"))
@@ -85,7 +90,7 @@ def raise_index(replacement: Replacement) -> None:
     """Save the current state, and restore the backup again with a higher index.
 
     Raises:
-        IndexNotRaisedError: This would revert writes.
+        RestoreError: This would revert writes.
     """
     run = replacement.run
     backup = replacement.sent
@@ -124,7 +129,7 @@ def _save_unchanged_state(replacement: Replacement) -> str:
 def _require_no_writes(replacement: Replacement, live: Snapshot) -> None:
     backup = replacement.sent
     if not grew_from(live, backup, replacement.index_before):
-        raise IndexNotRaisedError("The cluster does not have the restored state any more.")
+        raise RestoreError("The cluster does not have the restored state any more.")
     if replacement.run.options.get("allow_changes"):
         return
     expires = backup.table("acl_tokens", ["ExpirationTime"])["ExpirationTime"]
@@ -136,4 +141,4 @@ def _require_no_writes(replacement: Replacement, live: Snapshot) -> None:
             written.append(f"{effect.table} {key_text(effect.key)}")
     if written:
         message = f"A second restore would revert these changes since the first: {listed(written, 10)}."
-        raise IndexNotRaisedError(message, "", f"To revert them, {remedy('allow_changes')}")
+        raise RestoreError(message, "", f"To revert them, {remedy('allow_changes')}")

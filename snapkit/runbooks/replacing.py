@@ -299,10 +299,11 @@ class Replacing(Runbook):
             text = "The restored state has no clients."
         if results:
             text += f" {obeying:,} of {len(results):,} obeyed the probe."
+        text = f"{note} {text}".strip()
         probed = {f"node {each.node}" for each in results}
         vanished = [f for f in self._findings if f.check == "check.node-vanished" and f.place not in probed]
         findings = self.findings("Findings", [*probe_findings(results), *vanished])
-        details = note, _clients_table(results), findings
+        details = _clients_table(results), findings
         if any(each.result == "ignores" for each in results):
             self.fail(f"{text} The others may ignore the scheduler.", RESTART_CLIENTS, *details)
         status = {node["ID"]: node["Status"] for node in self.client.nodes()}

@@ -223,7 +223,7 @@ class RestoreCluster(Replacing):
             accept=self._accept,
             **options,
         )
-        return self.judge_state("Restored. The cluster has the state of the backup.", self._about_raise())
+        return self.judge_state(f"Restored. The cluster has the state of the backup. {self._about_raise()}".strip())
 
     def _change(self) -> str:
         """Describe the restore for its confirmation."""
@@ -250,14 +250,10 @@ class RestoreCluster(Replacing):
         return self.judge_state(text, advice, effects_table(changes, "Changes from another restore"), warn=changes)
 
     def _about_raise(self) -> str:
-        """Return a paragraph about the raised index, or ""."""
+        """Return a sentence about the raised index, or ""."""
         assert self.journal is not None
         with Journal(self.journal, new=False) as journal:
-            entry = journal.last(raised_index.STEP, "done")
-        if entry is None:
-            return ""
-        index = entry.about["raised_to"]
-        return f"Clients ignored the new servers, so the backup was restored once more, with the Raft index {index:,}."
+            return raised_index.about_raise(journal)
 
     def _help_ignoring_clients(self, problem: str, table: Table) -> str:
         """Raise the index if the operator chooses that. Otherwise fail, and name the ways out."""
