@@ -3,6 +3,7 @@
 import ast
 import re
 import string
+import tomllib
 
 import pytest
 
@@ -14,10 +15,18 @@ from .conftest import ROOT
 
 PACKAGE = ROOT / "snapkit"
 OPTION = re.compile(r"(?<![\w(-])--[a-z]")
-#: The command line itself, the report's captions that repeat its commands, and patterns for text in snapshots.
-NO_ADVICE = ("cli/", "compat/", "overview/sections.py", "analysis/triage/scripts.py", "redact/", "schema/")
+#: Front ends, the report's captions that repeat its commands, and patterns for text in snapshots.
+NO_ADVICE = (
+    "cli/",
+    "compat/",
+    "jupyter/wizard.py",
+    "overview/sections.py",
+    "analysis/triage/scripts.py",
+    "redact/",
+    "schema/",
+)
 #: Options of other programs.
-FOREIGN = re.compile(r"\b(?:curl|chown|gpg)\b|--ServerApp")
+FOREIGN = re.compile(r"\b(?:curl|chown|gpg)\b|^--lazy$")
 
 
 def placeholders(spelling):
@@ -71,3 +80,11 @@ def test_a_value_stays_text():
         assert (
             remedy("restart_job", job="{resume} --rollback") == "add `{resume} --rollback` to the parameter `restart`"
         )
+
+
+def test_only_the_table_spells_options(modules):
+    texts = [(name, text) for name, tree in modules.items() if not name.startswith(NO_ADVICE) for text in strings(tree)]
+    for file in PACKAGE.rglob("checks.toml"):
+        sections = tomllib.loads(file.read_text(encoding="utf-8"))["section"]
+        texts += [(check["id"], check["advice"]) for section in sections for check in section["check"]]
+    assert [(name, text) for name, text in texts if OPTION.search(text) and not FOREIGN.search(text)] == []
