@@ -111,6 +111,7 @@ def diff(
     """
     from snapkit.analysis.actions import find_actions_between
     from snapkit.analysis.diff.compare import compare
+    from snapkit.snapshot.series import SeriesOpener
 
     _require_two(files, live, stale)
     fmt = output_format(json_, format_)
@@ -123,7 +124,8 @@ def diff(
         raise SnapshotError(message, "", "Use it without --all, --table, --noise, --summary, --format and --output.")
     require_free(overwrite, output, inputs=files)
     with ExitStack() as stack:
-        snapshots = [stack.enter_context(opened(file, identity)) for file in files]
+        series = SeriesOpener()
+        snapshots = [series.add(stack.enter_context(opened(file, identity))) for file in files]
         if live:
             from snapkit.client.client import Client
 

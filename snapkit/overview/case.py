@@ -30,6 +30,7 @@ from snapkit.report.text import counted, format_time
 from snapkit.schema.codec import maps
 from snapkit.schema.types import Field, fields, table_type
 from snapkit.snapshot import Snapshot
+from snapkit.snapshot.ids import split_object
 
 DEFAULT = "case.jsonl"
 TIMEOUT = 5.0  # seconds to wait for another writer
@@ -124,8 +125,9 @@ class Case:
         self.mark(Mark("Note", {}), text)
 
     def add(self, snapshot: Snapshot, table: str, *key: Any, note: str = "") -> None:
-        """Add an object of a snapshot, such as `case.add(snap, "jobs", "shop", "web")`. IDs may be short."""
-        self.mark(mark_object(snapshot, table, snapshot.find(table, *key)), note)
+        """Add an object of a snapshot, such as `case.add(snap, "jobs", "shop", "web")`. See `Snapshot.find()`."""
+        table, parts = split_object(table, key)
+        self.mark(mark_object(snapshot, table, snapshot.find(table, *parts)), note)
 
     def mark(self, mark: Mark, note: str = "") -> None:
         """Add an item, with a note.

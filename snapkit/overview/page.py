@@ -25,6 +25,7 @@ from snapkit.report.findings import Report
 from snapkit.report.html import brief, escaped, page, plain
 from snapkit.snapshot import Snapshot, open_snapshot
 from snapkit.snapshot.secrets import masker
+from snapkit.snapshot.series import SeriesOpener
 
 _STYLE = files("snapkit.overview").joinpath("page.css").read_text()
 
@@ -143,8 +144,13 @@ def handout(
         raise SnapshotError(f"The number of rows is {rows}.", "", "Use 1 or more, or None for all.")
     masker(key)  # raises if the key is not valid, which would look like damage below
     with ExitStack() as stack:
-        options = {"key": key, "limits": limits, "progress": progress, "identity": identity}
-        checked = [check_source(stack, each, now, **options) for each in (a, *later) if each is not None]
+        options: dict[str, Any] = {"key": key, "limits": limits, "progress": progress, "identity": identity}
+        series = SeriesOpener()
+        checked = []
+        for source in (each for each in (a, *later) if each is not None):
+            checked.append(check_source(stack, source, now, **options))
+            if checked[-1].snapshot is not None:
+                series.add(checked[-1].snapshot)
         return write_handout(SectionWriter(checked, now, key, rows, log))
 
 
@@ -159,10 +165,10 @@ def check_source(
     opened: list[Snapshot] = []
 
     def keep(snapshot: Snapshot) -> None:
+        snapshot._mask = masker(key)  # `verify()` takes no key, and nothing has used this snapshot yet
         opened.append(stack.enter_context(snapshot))
 
-    # The snapshot of `verify()` has the default mask.
-    report = verify(copy.source, now=now, state_only=True, on_snapshot=keep if key is None else None, **options)
+    report = verify(copy.source, now=now, state_only=True, on_snapshot=keep, **options)
     snapshot, damage = (opened[0], "") if opened and report.ok else _opened(copy.source, stack, key=key, **options)
     return CheckedSource(report, snapshot, copy.sha256, damage)
 

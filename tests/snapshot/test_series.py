@@ -12,6 +12,7 @@ import snapkit
 from snapkit import archive
 from snapkit.archive.spool import Spool
 from snapkit.errors import SnapshotError
+from snapkit.overview.page import handout
 from snapkit.snapshot import compressed, enter_series, series
 from tests.cli import run
 from tests.conftest import path_of
@@ -26,9 +27,9 @@ def make_large(monkeypatch):
     monkeypatch.setattr(compressed, "CACHED_BYTES", 170_000)
 
 
-@pytest.mark.parametrize("command", [["triage", "--all"], ["timeline"], ["timeline", "--json"]], ids=" ".join)
+@pytest.mark.parametrize("command", ["triage --all", "timeline", "timeline --json", "why shop/web", "diff"])
 def test_a_command_keeps_two_states_and_reads_each_file_once(command, monkeypatch):
-    expected = run(*command, *WEEK)
+    expected = run(*command.split(), *WEEK)
     make_large(monkeypatch)
     whole, most, reads, blocks = set(), [0], Counter(), Counter()
 
@@ -45,12 +46,23 @@ def test_a_command_keeps_two_states_and_reads_each_file_once(command, monkeypatc
     spy(Spool, "close", whole.discard)
     spy(archive, "read", lambda source, *_: reads.update([str(source)]))
     spy(compressed.CompressedState, "_block", lambda state, number: blocks.update([(state, number)]))
-    found = run(*command, *WEEK)
+    found = run(*command.split(), *WEEK)
     assert (found.status, found.out) == (expected.status, expected.out)
     assert max(most) == 2
     assert not whole
     assert reads == dict.fromkeys(map(str, WEEK), 1)
     assert blocks.total() < 12 * len(blocks), "a table is decompressed for each question, not for each finding"
+
+
+def test_a_report_reads_each_file_once(monkeypatch):
+    expected = handout(*WEEK[:3], key="k").to_html()
+    make_large(monkeypatch)
+    reads, read = [], archive.read
+    monkeypatch.setattr(
+        archive, "read", lambda source, *args, **kwargs: reads.append(source) or read(source, *args, **kwargs)
+    )
+    assert handout(*WEEK[:3], key="k").to_html() == expected
+    assert reads == WEEK[:3]
 
 
 def test_a_compressed_snapshot_has_the_same_content(monkeypatch):

@@ -59,9 +59,9 @@ def actions(*snapshots: Source | Snapshot, log: Log | None = None, reveal: bool 
     Returns:
         Time, TimeEarliest, TimeLatest (datetime64[ns, UTC]; Time is NaT if only the window is known), Token (str; its
         name, empty if unknown), Action, Table (str), Key (object; tuples), Summary (str; a sentence without its
-        subject), Accessor (str), Index (UInt64; without a log, that of a deletion is the highest possible one), Rights
-        (boolean; whether it changed permissions), Consequences (Int64; how many evaluations and allocations
-        followed from it). In order of time.
+        subject), Accessor (str), Index (UInt64; without a log, that of a deletion or of a changed node is the highest
+        possible one), Rights (boolean; whether it changed permissions), Consequences (Int64; how many evaluations and
+        allocations followed from it). In order of time.
 
     Raises:
         SnapshotError: A snapshot can't be read, or they are from different clusters.
