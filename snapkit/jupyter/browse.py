@@ -56,7 +56,8 @@ def browse(
         x: One of these: a Snapshot, its path or its URL; the result of `compare()`, `timeline()` or `verify()`; a table
             such as `snap.jobs`; a list of snapshots, for their timeline; a Catalog or a pattern such as
             `backups/*.snap`, for a calendar of backups; a Client, for the current state of its cluster.
-        others: Later snapshots to compare it with. Each is a Snapshot, its path or URL, or a Client.
+        others: Later snapshots to compare it with. Each is a Snapshot, its path or URL, or a Client. After a
+            timeline: its snapshots, which have the details of each event.
         log: The Raft log of a server, from `snapkit.open_log()`. It adds exact times and authors to the actions.
         at: The table or object of a snapshot to begin with, such as `jobs` or `jobs/shop/web`.
         keep: The retention rule of the backups in a calendar, such as `daily=14,monthly=12`. Pruned backups are
@@ -76,6 +77,11 @@ def _browser(
     x: Any, others: Sequence[Any], log: Log | None, at: str, keep: str, reveal: bool
 ) -> SnapshotBrowser | Browser:
     # Each browser is imported when it is needed, because some take a while.
+    if others and isinstance(x, pd.DataFrame):
+        from snapkit.jupyter.events import TimelineBrowser, is_timeline
+
+        if is_timeline(x):
+            return TimelineBrowser(x, list(map(snapshot_of, others)))
     if others:
         return browse_changes([x, *others], log, reveal)
     if isinstance(x, str) and "*" in x:

@@ -5,15 +5,18 @@ from __future__ import annotations
 import os
 from contextlib import ExitStack
 from datetime import UTC, datetime
+from functools import cached_property
 from typing import NamedTuple, Self
 
 import pandas as pd
 
+from snapkit.analysis.access.rotation import all_secrets
 from snapkit.analysis.access.scopes import MANAGEMENT
 from snapkit.analysis.access.who import who_could, who_could_write
 from snapkit.analysis.actions import Action
 from snapkit.analysis.actions.ledger import ledger
 from snapkit.analysis.records.packed import Key
+from snapkit.analysis.timeline import timeline
 from snapkit.analysis.triage.findings import Triage
 from snapkit.analysis.why import job_named
 from snapkit.archive import created_time, describe
@@ -55,7 +58,7 @@ class Backups:
         self._checked: list[CheckedSource] = []
         self.snapshots: list[Snapshot] = []
         self._series = SeriesOpener()
-        rows = []
+        rows: list[tuple[str, str, bool, str]] = []
         with ExitStack() as stack:
             for file in _newest_first(expand_home(as_text(source))):
                 with ExitStack() as own:
@@ -122,9 +125,17 @@ class Backups:
             return who_could(after, MANAGEMENT, since=before)
         return who_could_write(after, action.table, action.key, since=before)
 
+    def secrets_to_rotate(self, action: Action | None) -> pd.DataFrame:
+        """Return the secrets in all backups since an action, as `snapkit.secrets_to_rotate()` does."""
+        return all_secrets(self.since(action))
+
+    @cached_property
+    def timeline(self) -> pd.DataFrame:
+        return timeline(*self.snapshots)
+
     def handout(self, found: Triage | None = None) -> Handout:
         """Return the report on all backups. `found`: the result of `triage()` for them, with masked secrets."""
-        return write_handout(SectionWriter(self._checked, None, None, ROWS, None, found))
+        return write_handout(SectionWriter(self._checked, None, None, ROWS, None, found, self.timeline))
 
 
 def _newest_first(source: str) -> list[Location]:

@@ -111,6 +111,7 @@ class SectionWriter:
     max_rows: int | None
     log: Log | None
     found: Triage | None = None  # the result of triage with masked secrets, if it is known
+    events: pd.DataFrame | None = None  # the timeline, if it is known
 
     def write(self) -> Iterator[tuple[Section, str]]:
         """Yield the sections that apply to the snapshots, each with its HTML."""
@@ -303,7 +304,7 @@ class SectionWriter:
         if not self._are_related:
             yield "<p>The snapshots belong to different clusters. This is the timeline of the last one.</p>"
             snapshots, command = snapshots[-1:], self._command("timeline")
-        events = dated_events(snapshots, max_messages=self.max_rows)
+        events = dated_events(snapshots, max_messages=self.max_rows) if self.events is None else self.events
         taken = [each.meta.created for each in snapshots if each.meta.created is not None]
         caption = (
             "Each line is a kind of event. A dot is an exact time, and a larger one represents several events. A bar "

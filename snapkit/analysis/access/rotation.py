@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import ExitStack
 from datetime import datetime
+from hashlib import sha256
 from typing import TYPE_CHECKING, Any
 
 from snapkit.analysis.access.acl import Acl
@@ -34,6 +35,8 @@ _HOW = {
     "job": "Rotate the passwords and keys in these fields, if there are any, and submit the job again.",
     "node": "Drain and purge the client, and start it again with a new node ID and secret.",
 }
+_BY_MANAGEMENT = "a management token can read it"
+_COLUMNS = ("Kind", "Name", "What", "Why", "How")
 #: Kind, name, the exposed secret, the reason, and how to rotate it.
 _Row = tuple[str, str, str, str, str]
 
@@ -68,7 +71,7 @@ def secrets_to_rotate(
     with ExitStack() as stack:
         snapshot = enter_snapshot(stack, src, identity=identity)
         access = Access(snapshot, now, strict=False)
-        rows = _everything(access, "a management token can read it")
+        rows = _everything(access, _BY_MANAGEMENT)
         if token is not None:
             token_access = access if rights_from is None else Access(rights_from, None, strict=False)
             holder = token_access.holders.named("token", token)
@@ -77,10 +80,21 @@ def secrets_to_rotate(
                 rows = _readable(access, holder, acl)
                 if acl.allow_operator("snapshot-save"):
                     rows = _everything(access, "the token can save a snapshot")
-        return typed_frame(("Kind", "Name", "What", "Why", "How"), list(rows))
+        return typed_frame(_COLUMNS, list(rows))
 
 
-def _everything(access: Access, why: str) -> Iterator[_Row]:
+def all_secrets(snapshots: Iterable[Snapshot]) -> pd.DataFrame:
+    """Return what `secrets_to_rotate()` lists for any of several snapshots, each secret once."""
+    rows: dict[tuple[str, str], _Row] = {}
+    seen: set[bytes] = set()
+    for snapshot in snapshots:
+        for row in _everything(Access(snapshot, None, strict=False), _BY_MANAGEMENT, seen):
+            rows.setdefault(row[:2], row)
+    kinds = list(dict.fromkeys(kind for kind, _ in rows))
+    return typed_frame(_COLUMNS, sorted(rows.values(), key=lambda row: kinds.index(row[0])))
+
+
+def _everything(access: Access, why: str, seen: set[bytes] | None = None) -> Iterator[_Row]:
     snapshot = access.snapshot
     for holder in access.holders.all:
         if holder.subject.kind == "token" and holder.validity(access.holders.now) != "expired":
@@ -89,7 +103,7 @@ def _everything(access: Access, why: str) -> Iterator[_Row]:
         yield "root key", key_text(key), "decrypts variables, signs identities", why, _HOW["root key"]
     for key in snapshot.records("variables"):
         yield "variable", key_text(key), "all items", why, _HOW["variable"]
-    for key, fields in _job_fields(snapshot).items():
+    for key, fields in _job_fields(snapshot, seen).items():
         yield "job", key_text(key), fields, why, _HOW["job"]
     for table, (kind, how) in _CLUSTER_SECRETS.items():
         for record in snapshot.objects(table):
@@ -130,11 +144,20 @@ def _token(holder: Holder, why: str) -> _Row:
     return "token", f"{holder.name} ({holder.subject.id})", f"SecretID of a {kind} token", why, _HOW["token"]
 
 
-def _job_fields(snapshot: Snapshot) -> dict[tuple[str, str], str]:
-    """Return the fields that may hold secrets, per job with its older versions and its child jobs."""
+def _job_fields(snapshot: Snapshot, seen: set[bytes] | None = None) -> dict[tuple[str, str], str]:
+    """Return the fields that may hold secrets, per job with its older versions and its child jobs.
+
+    `seen` has the digests of the records to skip, and receives those of the others.
+    """
+    seen = set() if seen is None else seen
     fields: dict[tuple[str, str], set[str]] = {}
     for table in ("jobs", "job_versions"):
-        for job in snapshot.objects(table):
+        for position, (_, record) in enumerate(snapshot.raw(table)):
+            digest = sha256(record).digest()
+            if digest in seen:
+                continue
+            seen.add(digest)
+            job = snapshot.at(table, position)
             if names := set(_masked_fields(job)):
                 key = str(job.get("Namespace")), str(job.get("ParentID") or job.get("ID"))
                 fields.setdefault(key, set()).update(names)

@@ -348,4 +348,5 @@ def test_an_action_that_was_undone_does_not_leave_a_node_ineligible():
 
 
 def test_a_changed_policy_can_not_have_granted_management():
-    assert "client" not in set(snapkit.who_could(WEEK[1], "management", since=WEEK[0]).query("Name != 'ops dashboard'").Type)
+    could = snapkit.who_could(WEEK[1], "management", since=WEEK[0])
+    assert could.query("Type == 'client'").Name.tolist() == ["ops dashboard"], "it was deleted, perhaps as another type"
