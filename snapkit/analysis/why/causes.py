@@ -40,7 +40,7 @@ def suspects_of(inquiry: Inquiry) -> list[Suspect]:
     if course.today.works is None or any(day.fails_to_run for day in course.outage):
         suspects += _launch(inquiry, launch)
     suspects = _ranked(_demoted(inquiry, each) for each in suspects)
-    if course.baseline and all(each.weight >= Weight.LATER for each in suspects):
+    if all(each.weight >= Weight.LATER for each in suspects):
         suspects = _ranked([*suspects, *_last_resorts(inquiry, launch)])
     if suspects and all(each.weight != Weight.TRIGGER for each in suspects):
         suspects = _ranked([*suspects, *_trigger(inquiry, launch, suspects[0].action)])
@@ -53,6 +53,8 @@ def _last_resorts(inquiry: Inquiry, launch: Launch) -> Iterator[Suspect]:
         yield from (
             each._replace(weight=Weight.FITS) for each in _evacuations(inquiry) if launch.is_in_time(each.action)
         )
+    if not inquiry.course.baseline:
+        return
     # A cause can be dormant since before the first snapshot.
     earlier = Inquiry(inquiry.record, inquiry.key, inquiry.waiting, looks_back=True)
     for suspect in (*_placement(earlier), *Launch(earlier).blockers()):

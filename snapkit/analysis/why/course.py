@@ -10,7 +10,7 @@ from typing import NamedTuple
 from snapkit.analysis.health.evidence import JobKey
 from snapkit.analysis.health.records import Alloc, Job, JobVersion, TaskRun, decoded
 from snapkit.analysis.health.schedule import is_parent
-from snapkit.analysis.health.slots import slots
+from snapkit.analysis.health.slots import DRAINED, slots
 from snapkit.analysis.health.tasks import crash, unplanned_events
 from snapkit.analysis.health.words import JobHealth
 from snapkit.analysis.health.workload import Workload
@@ -48,7 +48,7 @@ class Day:
     works: bool | None = False  # None: the snapshot can't tell, for example during a deployment
     spec: Job | None = None
     subject: Job | None = None  # the job itself, or its newest run that has not succeeded, or its newest run
-    nodes: set[str] = field(default_factory=set)  # the IDs of those that have its live or finished allocations
+    nodes: set[str] = field(default_factory=set)  # the IDs of those on which it runs, finished, or was displaced
     allocs: set[str] = field(default_factory=set)  # the IDs of these allocations
     #: A Raft index. The job worked with the specification that it had then.
     proven: int = 0
@@ -142,7 +142,8 @@ def _add_alloc(day: Day, alloc: Alloc, version: int, *, works: bool) -> None:
     """Add what an allocation shows. `works`: whether its job does."""
     has_finished = alloc.ClientStatus == "complete" and alloc.DesiredStatus == "run"
     is_good = works and (has_finished or (alloc.is_live and alloc.ClientStatus == "running"))
-    if alloc.is_live or has_finished:
+    was_removed = alloc.is_lost or alloc.DesiredStatus == "evict" or alloc.DesiredDescription in DRAINED
+    if alloc.is_live or has_finished or (was_removed and not works and not alloc.NextAllocation):
         day.nodes.add(alloc.NodeID)
         day.allocs.add(alloc.ID)
     if is_good:
@@ -190,7 +191,7 @@ def _add_symptoms(day: Day, workload: Workload, job: Job) -> None:
             alloc = slot.alloc
             node = None if alloc is None else evidence.nodes.get(alloc.NodeID)
             has_node = node is not None and not node.is_unreachable
-            was_removed = alloc is None or alloc.is_lost or alloc.DesiredStatus == "evict"
+            was_removed = alloc is None or alloc.is_lost or alloc.DesiredStatus != "run"
             missing += not has_node or was_removed
             # Without an allocation, `failed` means that the garbage collector has deleted it.
             day.fails_to_run |= (has_node and not was_removed) or (alloc is None and slot.state == "failed")

@@ -16,7 +16,7 @@ from typing import NamedTuple
 from snapkit.analysis.actions import Action
 from snapkit.analysis.health.constraints import Constraint, constraints_of, is_in_datacenter, is_in_pool, resolve
 from snapkit.analysis.health.equipment import lacking
-from snapkit.analysis.health.records import HostVolume, Job, JobGroup, Node, decoded
+from snapkit.analysis.health.records import CsiVolume, HostVolume, Job, JobGroup, Node, Plugin, decoded
 from snapkit.analysis.why.capacity import EVACUATIONS, Capacity, Taker, ask_of
 from snapkit.analysis.why.inquiry import Inquiry, Suspect, Weight
 from snapkit.report.text import key_text
@@ -48,29 +48,43 @@ class Nodes:
 
     def suspects(self, missing: int) -> list[Suspect]:
         """Return the changes without which a node would fit. `missing`: the number of allocations that have none."""
-        blamed = {node.ID: self._blame(node) for node in self._nodes()}
-        has_free_node = any(suspects == [] for suspects in blamed.values())
-        ways = {node: suspects for node, suspects in blamed.items() if suspects}
+        ways = self._ways()
         ran_on = self._inquiry.course.nodes
-        if has_free_node:  # then it only matters what happened to the nodes that it ran on
-            ways = {node: suspects for node, suspects in ways.items() if node in ran_on}
-        evacuations = {each.action for node in ran_on & set(ways) for each in ways[node] if _is_evacuation(each, node)}
-        # The best way back is the node that it ran on, and otherwise one that needs few changes undone.
-        others = {node: [each for each in way if each.action not in evacuations] for node, way in ways.items()}
+        evacuations = [each for node in ways if node in ran_on for each in ways[node] if _is_evacuation(each, node)]
+        evacuations.sort(key=lambda each: each.action.latest_index, reverse=True)
+        others = {node: [each for each in way if each not in evacuations] for node, way in ways.items()}
         # A node that was lost only after the outage began does not explain it.
         late = [node for node, way in others.items() if way and all(self._is_late(each) for each in way)]
         further = _minimal([others.pop(node) for node in late])
+        # The best way back is the node that it ran on, and otherwise one that needs few changes undone.
         order = sorted(filter(others.__getitem__, others), key=lambda node: (node not in ran_on, len(ways[node])))
-        causes = _minimal([others[node] for node in order])
-        triggers = [each for way in ways.values() for each in way if each.action in evacuations]
-        triggers.sort(key=lambda each: each.action.latest_index, reverse=True)
-        if growth := self._growth():
-            if missing > len(order) and not triggers:  # it would lack nodes anyway
-                return [growth, *causes, *further]
-            triggers.append(growth)
-        if not causes:
-            return [*triggers, *further]
+        causes = self._with_creation(_minimal([others[node] for node in order]))
+        triggers = [*evacuations, *filter(None, [self._growth()])]
+        if self._job.is_system or not causes:  # a system job needs each of its nodes
+            return [*causes, *triggers, *further]
+        if evacuations and not self._inquiry.course.baseline:  # the other nodes may never have had room
+            return [*triggers, *(each._replace(weight=Weight.LIKELY) for each in causes)]
+        if not evacuations and missing > len(order):  # with its new count, it would lack nodes anyway
+            return [*triggers, *causes, *further]
         return [*causes, *(each._replace(weight=Weight.TRIGGER) for each in triggers), *further]
+
+    def _ways(self) -> dict[str, list[Suspect]]:
+        """Return, by node ID, the changes that have to be undone for the node to fit."""
+        served = {node.ID for node in self._own_nodes} if self._job.is_system else set()
+        blamed = {node.ID: self._blame(node) for node in self._nodes() if node.ID not in served}
+        ways = {node: suspects for node, suspects in blamed.items() if suspects}
+        if [] in blamed.values():  # a node is free, so it only matters what happened to those that it ran on
+            return {node: suspects for node, suspects in ways.items() if node in self._inquiry.course.nodes}
+        return ways
+
+    def _with_creation(self, causes: list[Suspect]) -> list[Suspect]:
+        """Add the registration of a job that has never had a node. What was gone before that was never its own."""
+        creation = self._inquiry.introduced(lambda job: True)
+        if creation is None:
+            return causes
+        later = [each for each in causes if each.action.latest_index > creation.written]
+        earlier = [each._replace(weight=Weight.LIKELY) for each in causes if each not in later]
+        return [*later, Suspect(creation.action, Weight.CAUSE, "no snapshot shows it on a node since then"), *earlier]
 
     def _is_late(self, suspect: Suspect) -> bool:
         return bool(self._inquiry.course.baseline) and self._inquiry.is_late(suspect.action)
@@ -78,7 +92,7 @@ class Nodes:
     def departures(self) -> Iterator[Suspect]:
         """Yield the changes after which a system job no longer runs on some nodes."""
         course = self._inquiry.course
-        left = {node for day in course.days for node in day.nodes} - course.today.nodes
+        left = {node for day in course.days for node in day.nodes} - {node.ID for node in self._own_nodes}
         for node in self._nodes():
             if node.ID in left:
                 yield from (each._replace(weight=Weight.FITS) for each in self._blame(node) or ())
@@ -114,12 +128,23 @@ class Nodes:
             if not constraint.fits(node):
                 yield Obstacle("constraint", _attribute(constraint))
         yield from (Obstacle("equipment", text) for text in lacking(group, node, self._volumes))
+        yield from (Obstacle("equipment", text) for text in self._lacking_for_csi(group, node))
         if node.is_unreachable:
             yield Obstacle(DOWN)
         if node.is_draining or node.SchedulingEligibility == "ineligible":
             yield Obstacle(CLOSED)
         yield from (Obstacle("spread", each.operand) for each in constraints if self._is_crowded(each, node))
         yield from (Obstacle("resource", name) for name in self._capacity.shortages(ask_of(group), node))
+
+    def _lacking_for_csi(self, group: JobGroup, node: Node) -> Iterator[str]:
+        for request in (each for each in group.volumes if each.Type == "csi"):
+            volumes = self._inquiry.evidence.snapshot.records("csi_volumes")
+            volume: CsiVolume | None = decoded(volumes.get((self._job.Namespace, request.first_source), b""), CsiVolume)
+            plugins = decoded(node.CSINodePlugins, dict[str, Plugin]) or {}
+            if volume is None:
+                yield f"CSI volume {request.Source}"
+            elif not plugins.get(volume.PluginID, Plugin()).Healthy:
+                yield f"CSI plugin {volume.PluginID}"
 
     @cached_property
     def _own_nodes(self) -> list[Node]:
@@ -156,7 +181,8 @@ class Nodes:
 
     def _behind(self, obstacle: Obstacle, node: Node) -> list[Suspect]:
         """Return the changes that created an obstacle."""
-        relation = "it ran on this node" if node.ID in self._inquiry.course.nodes else "it could use this node"
+        has_run_there = any(node.ID in day.nodes for day in self._inquiry.course.days)
+        relation = "it ran on this node" if has_run_there else "it could use this node"
         if obstacle.kind in _AVAILABILITY:
             action = _made_unavailable(self._inquiry.actions("nodes", (node.ID,)), obstacle.kind)
             return [Suspect(action, Weight.CAUSE, relation)] if action else []
@@ -164,7 +190,8 @@ class Nodes:
         suspects = []
         if obstacle.kind == "equipment" and (deletion := self._deleted_volume(obstacle, node)):
             return [Suspect(deletion, Weight.CAUSE, "it mounts this volume")]
-        if edit := self._inquiry.introduced(lambda job: obstacle in self._obstacles(job, node)):
+        edit = self._inquiry.introduced(lambda job: obstacle in self._obstacles(job, node))
+        if edit is not None and not edit.is_first:
             suspects.append(Suspect(edit.action, Weight.CAUSE, f"this version of it {need}, and no node fits"))
         if change := self._node_change(obstacle, node):
             suspects.append(Suspect(change, Weight.CAUSE, f"{relation}, and {need}"))

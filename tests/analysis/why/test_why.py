@@ -16,10 +16,13 @@ from snapkit.errors import AmbiguousError, NotInSnapshotError
 
 from ... import forge, samples
 from ...cli import run
+from ...conftest import DATA
 
 RECORDED = Path(__file__).parent / "recorded"
 CAUSES = json.loads((RECORDED / "causes.json").read_text("utf-8"))
 SECOND = ("noop",)  # a release and a dormant change of a value explain its exit equally well
+LARGER = DATA / "larger/larger.snap"
+DRAINED = Path(__file__).parents[1] / "health/drained.snap"
 NODE_CHANGES = Path(__file__).parents[1] / "actions/node_changes"
 
 
@@ -195,3 +198,21 @@ def test_a_csi_volume_is_deleted_claimed_or_loses_its_plugin():
     assert explain(before, taken) == [("cause", "jobs", ("default", "other"))]
     stopped = plugin | {"Stop": True, "Version": 1, "JobModifyIndex": 16, "ModifyIndex": 16}
     assert explain(before, after | {"jobs": [web, stopped], "allocs": []}) == [("cause", "jobs", ("default", "ebs"))]
+
+
+# -- other real clusters, each with one snapshot
+
+
+@pytest.mark.parametrize(
+    ("path", "job", "expected"),
+    [
+        (LARGER, "warehouse", [("cause", "jobs")]),  # it never had its volume, so the node that is down is innocent
+        (LARGER, "log-shipper", [("cause", "nodes")]),
+        (LARGER, "redis", [("cause", "nodes"), ("likely cause", "jobs"), ("likely cause", "jobs")]),
+        (LARGER, "mailer", []),
+        (DRAINED, "drain-batch-free", [("cause", "nodes")]),
+        (DRAINED, "low-svc", [("cause", "jobs")]),
+    ],
+)
+def test_one_snapshot_of_another_cluster(path, job, expected):
+    assert [row[:2] for row in rows(snapkit.why(job, path))] == expected
