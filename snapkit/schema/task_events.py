@@ -8,8 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import suppress
-from typing import Any
+from typing import Any, cast
 
 import msgspec
 
@@ -24,8 +23,8 @@ MIN_UNQUOTED = 6
 MAX_WORK = 2 * 10**9  # the size of the task states times that of the secrets. Beyond that, whole messages are masked
 MAX_JOBS = 1_000  # whose fields a masker remembers
 
-#: Only errors and the scripts of templates quote a task's fields. Their type or message has one of these.
-_SIGNS = (b"failed", b"Failure", b"Failed ", b"Task hook")
+#: Only errors and the scripts of templates quote a task's fields. Their type or message matches this.
+_SIGN = re.compile(rb"ail(?:ure|ed |(?<=fail)ed)|Task hook")  # but not the field names Failed and FailedSibling
 _QUOTE_NOTHING = (b"Terminated", b"Sibling Task Failed", b"Alloc Unhealthy")  # types of events
 _LETTERS = r"""[^\s"'`\\\[\]()<>/:@,=.]++"""
 _WORD = re.compile(rf"{_LETTERS}(?:\.++{_LETTERS})*+")
@@ -34,16 +33,25 @@ _PROSE = re.compile(r"[A-Z]?[a-z]+|[A-Z]+|\d{1,5}")  # Nomad's own text consists
 #: A variable from `env`, `meta` or a template. Those of the node and the allocation are no secrets.
 _VARIABLE = re.compile(r"\$\{(?!attr\.|node\.|NOMAD_(?!META_))")
 _INTERPOLATED = ("Task.Config", "TaskArtifact.GetterSource", "TaskArtifact.RelativeDest", "ChangeScript.Command")
+_NIL = msgspec.Raw(NIL)
 _JOB = Type("struct", struct="Job")
 
 
 class _Parts(msgspec.Struct, gc=False):
-    Job: msgspec.Raw = NIL
-    TaskGroup: msgspec.Raw = NIL
-    TaskStates: msgspec.Raw = NIL
+    Job: msgspec.Raw = _NIL
+    TaskGroup: msgspec.Raw = _NIL
+    TaskStates: msgspec.Raw = _NIL
 
 
 _decode_parts = msgspec.msgpack.Decoder(_Parts).decode
+
+
+def _parts_of(alloc: Buffer) -> _Parts:
+    try:
+        return _decode_parts(alloc)
+    except MSGSPEC_ERRORS:  # such as a key that is not UTF-8
+        fields = split_map(alloc)
+        return _Parts(*(msgspec.Raw(bytes(fields.get(name, NIL))) for name in _Parts.__struct_fields__))
 
 
 class _GroupFields:
@@ -117,21 +125,16 @@ class EventMasker:
 
     def record(self, alloc: Buffer) -> Buffer:
         """Return a packed allocation with masked events. Its reader reports any damage."""
-        with suppress(RecordError):
-            try:
-                parts = _decode_parts(alloc)
-                job, group, states = bytes(parts.Job), bytes(parts.TaskGroup), bytes(parts.TaskStates)
-            except MSGSPEC_ERRORS:  # such as a key that is not UTF-8
-                job, group, states = (bytes(split_map(alloc).get(name, NIL)) for name in _Parts.__struct_fields__)
-            if not any(map(states.__contains__, _SIGNS)):
+        try:
+            parts = _parts_of(alloc)
+            if not _SIGN.search(parts.TaskStates):
                 return alloc
+            job, group, states = bytes(parts.Job), bytes(parts.TaskGroup), bytes(parts.TaskStates)
             tasks = unpack(states)
-            is_changed = False
-            for part in _error_events(tasks):
-                is_changed |= self._hide_in(part, self._fields_of(job, group), len(states))
-            if is_changed:
-                return bytes(alloc).replace(states, pack(tasks))
-        return alloc
+            changes = [self._hide_in(part, self._fields_of(job, group), len(states)) for part in _error_events(tasks)]
+        except RecordError:
+            return alloc
+        return bytes(alloc).replace(states, pack(tasks)) if any(changes) else alloc
 
     def _hide_in(self, part: dict[Any, Any], fields: _GroupFields, size: int) -> bool:
         """Mask the messages of an event or of its details. Return whether there was something to mask."""
@@ -157,8 +160,8 @@ def _error_events(tasks: object) -> Iterator[dict[Any, Any]]:
     for state in tasks.values() if isinstance(tasks, dict) else ():
         for event in maps(state, b"Events") if isinstance(state, dict) else ():
             heading = pack([event.get(name) for name in (b"Type", b"DisplayMessage", b"Message")])
-            if event.get(b"Type") not in _QUOTE_NOTHING and any(map(heading.__contains__, _SIGNS)):
-                yield event
+            if event.get(b"Type") not in _QUOTE_NOTHING and _SIGN.search(heading):
+                yield cast("dict[Any, Any]", event)
                 if isinstance(details := event.get(b"Details"), dict):
                     yield details
 

@@ -257,7 +257,7 @@ class Log:
             AmbiguousError: Several tokens match.
         """
         names = dict(zip(self.writes["Accessor"], self.writes["Token"], strict=True)) | dict(self.tokens)
-        found = [id_ for id_, name in names.items() if id_ and _is_token(accessor, id_, name)]
+        found = [str(id_) for id_, name in names.items() if id_ and _is_token(accessor, id_, name)]
         if not found:
             advice = suggest(as_text(accessor), sorted(filter(None, set(names.values()))))
             raise NotInSnapshotError("The log has no token with this name or AccessorID.", "accessor", advice)
