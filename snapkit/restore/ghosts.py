@@ -1,15 +1,16 @@
 """Replaces ghosts: allocations that the restored state lists as running, although their clients have finished them.
 
 `nomad alloc stop` is not enough. A replacement on another node waits until Nomad lists its predecessor as terminal,
-and a client does not report an allocation twice. The first matching row applies:
+and a client does not report an allocation twice. So the client is first asked to collect the ghost. Some releases
+report it then, and an evaluation of the job is enough. Each other ghost is stopped. The first matching row applies:
 
-| the ghost                                      | what happens                                                      |
-| ---------------------------------------------- | ----------------------------------------------------------------- |
-| its client still has its directory             | the client collects it, and reports it then. The job is evaluated |
-| its client has forgotten it                    | it is stopped, which the client reports                           |
-| it has no other node to go to                  | it is stopped. A replacement on the same node does not wait       |
-| anything else                                  | the same, while the job's other nodes are ineligible              |
+| the ghost                      | why its replacement starts                                                         |
+| ------------------------------ | ---------------------------------------------------------------------------------- |
+| its client has forgotten it    | the client reports the stop                                                        |
+| it has no other node to go to  | a replacement on the same node does not wait                                       |
+| anything else                  | the job's other nodes are ineligible during the stop, so it stays on the same node |
 
+In the last two cases, Nomad lists the ghost as running until the client restarts, and so forgets what it collected.
 The directory of a batch job or of a sticky disk has data, and is never collected.
 Source: destroyImpl in Nomad's client/allocrunner/alloc_runner.go, and client/allocwatcher.
 """
@@ -33,7 +34,8 @@ from snapkit.restore.options import Tell
 from snapkit.restore.wording import nomad_command
 from snapkit.restore.workloads import Allocation, Stub, is_forgotten, list_allocations, should_run
 
-REPORT_TIMEOUT = 30.0  # seconds for a client to report an allocation, or for the scheduler to process an evaluation
+REPORT_TIMEOUT = 5.0  # seconds for a client to report a collected allocation, if its release does that
+SCHEDULER_TIMEOUT = 30.0  # seconds for the scheduler to process an evaluation
 RESTART_TIMEOUT = 60.0  # seconds for replacements to run
 
 
@@ -105,10 +107,10 @@ def _collect(client: Client, ghosts: Iterable[Allocation]) -> set[str]:
     if not accepted:
         return accepted
 
-    def unreported() -> set[str]:
+    def still_listed() -> set[str]:
         return accepted & {stub["ID"] for stub in list_allocations(client) if should_run(stub)}
 
-    return accepted - poll(unreported, REPORT_TIMEOUT)
+    return accepted - poll(still_listed, REPORT_TIMEOUT)
 
 
 def _rival_nodes(client: Client, ghost: Allocation, record: Stub, nodes: Iterable[Stub]) -> set[str]:
@@ -144,7 +146,14 @@ def _wait_for_scheduler(client: Client, evaluations: Collection[str]) -> None:
         return {evaluation["ID"] for evaluation in listed}.intersection(evaluations)
 
     if evaluations:
-        poll(pending, REPORT_TIMEOUT)
+        poll(pending, SCHEDULER_TIMEOUT)
+
+
+def unreported(client: Client, replaced: Collection[str]) -> list[str]:
+    """Return the client's name for each of these stopped allocations that Nomad still lists as running."""
+    stubs = list_allocations(client) if replaced else ()
+    stopped = (stub for stub in stubs if (stub["DesiredStatus"], stub["ClientStatus"]) == ("stop", "running"))
+    return [stub["NodeName"] for stub in stopped if stub["ID"] in replaced]
 
 
 @phase("Waiting for the replacements")

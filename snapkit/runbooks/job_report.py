@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from snapkit.report.text import key_text, listed
+from snapkit.report.text import counted, key_text, listed
 from snapkit.restore.job_goals import JobKey
 from snapkit.restore.workloads import Allocation, Workloads
 from snapkit.runbooks.verdict import Table
@@ -17,9 +17,12 @@ class JobReport:
 
     workloads: Workloads
     restarted: dict[JobKey, int] = field(default_factory=dict)  # with the index of its newest allocation before that
+    replaced: set[str] = field(default_factory=set)  # the IDs of the allocations
+    unreported: Sequence[str] = ()  # the client of each of these that Nomad still lists as running
     deleted_addresses: int = 0
 
-    def note_restart(self, allocations: Iterable[Allocation]) -> None:
+    def note_restart(self, allocations: Sequence[Allocation]) -> None:
+        self.replaced |= {each.id for each in allocations}
         self.restarted |= {each.job: self.workloads.newest[each.job] for each in allocations}
 
     @property
@@ -52,7 +55,16 @@ class JobReport:
                 f"Nomad did not start these jobs again: {listed(list(map(key_text, absent)), 10)}. It runs a sysbatch "
                 "job only once on each node, so stop it with `nomad job stop -purge`, and run its file again."
             )
+        if sentences and self.unreported:
+            sentences.append(f"{self._leftovers} That can block a replacement, as of a system job with a static port.")
         return " ".join(sentences)
+
+    @property
+    def _leftovers(self) -> str:
+        return (
+            f"Nomad still lists {counted(len(self.unreported), 'stopped allocation')} as running, and reserves their "
+            f"ports and memory until you restart the Nomad agent of {listed(sorted(set(self.unreported)), 10)}."
+        )
 
     def _with_count(self, job: JobKey) -> str:
         count = self.workloads.counts.get(job)
@@ -64,12 +76,14 @@ class JobReport:
         text = f"{self.workloads.summary} Restarted: {len(self.restarted):,}."
         if self.deleted_addresses:
             text += f" Dead service addresses that were deleted: {self.deleted_addresses:,}."
+        if self.unreported:
+            text += f" {self._leftovers} Tasks keep running during such a restart."
         return text
 
     @property
     def has_warnings(self) -> bool:
-        """Whether a job has too few allocations, or a batch job may not be running."""
-        return any(state != "running" for state in self.workloads.jobs.values())
+        """Whether a job has too few allocations, a batch job may not be running, or a client needs a restart."""
+        return bool(self.unreported) or any(state != "running" for state in self.workloads.jobs.values())
 
     @property
     def table(self) -> Table:

@@ -28,6 +28,7 @@ from snapkit.restore.dead_addresses import dead_addresses, delete_addresses
 from snapkit.restore.eligibility import restore_eligibility
 from snapkit.restore.final_check import compare_named_servers, record_jobs, work_before
 from snapkit.restore.ghosts import restart as restart_allocations
+from snapkit.restore.ghosts import unreported
 from snapkit.restore.impact import Effect
 from snapkit.restore.job_goals import Goals
 from snapkit.restore.journal import Journal, JournalEntry, newest_restore, read
@@ -333,6 +334,7 @@ class Replacing(Runbook):
             restore_eligibility(self.client, run.journal)
             work = work_before(SafetySave(run.journal, is_rollback=self.outcome.status == "rolled back"))
             report = self._converge(run.journal, JobWatch(self.client, Goals(self._wanted), work), named)
+            report.unreported = unreported(self.client, report.replaced)
             self.outcome = record_jobs(run, self.outcome, report.workloads)
         findings = self.findings("Findings", (f for f in self._findings if f.check.startswith("check.job-")))
         if report.problem:

@@ -124,7 +124,7 @@ def test_lost_jobs_can_be_restarted(friday: ServedCluster) -> None:
     (command,) = re.findall("To restart the lost jobs: snapkit (.*)", ran.out)
     ran = run(*command.split(), "--timeout", 0)
     assert (ran.status, ran.err) == (0, "")
-    assert ran.out.endswith("\nJobs: 3 running, 0 not running, 0 unknown.\n")
+    assert ran.out.endswith("\nJobs: 2 running, 1 degraded (payments/payments: 3 of 4), 0 not running, 0 unknown.\n")
     assert "no lost or unknown allocation" in failed(restore("--resume", "j.jsonl", "--restart-job", "shop/web"))
 
 

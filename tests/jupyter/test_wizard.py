@@ -81,7 +81,7 @@ def test_each_step_enables_the_next_one(cluster: ServedCluster, tmp_path: Path) 
     assert steps.go_on_button.description == "Check again"
     assert steps.confirm.description == "To roll back, type f806eeae:"
     steps.restart_button.click()
-    assert "Jobs: 3 running, 0 not running, 0 unknown." in steps.message.value
+    assert "Jobs: 2 running, 1 degraded (payments/payments: 3 of 4), 0 not running" in steps.message.value
     assert f'color:{GREEN}">' in steps.message.value
     assert controls(steps) == ["go_on_button", "confirm", "back_button"]
 

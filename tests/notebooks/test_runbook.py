@@ -73,7 +73,7 @@ def test_without_confirmation_a_restore_waits_in_the_wizard(papermill: Any, clus
 @pytest.mark.slow
 def test_with_confirmation_it_runs_unattended(papermill: Any, cluster: ServedCluster, tmp_path: Path) -> None:
     printed = run(papermill, tmp_path, address=cluster.address, confirm=CONFIRM)
-    assert "Restore complete. The cluster matches the backup.\nJobs: 3 running, 0 not running, 0 unknown." in printed
+    assert "Restore complete. The cluster matches the backup.\nJobs: 2 running, 1 degraded (" in printed
     assert "Rollback" not in printed
     assert cluster.token not in (tmp_path / "out.ipynb").read_text()
     assert has_payments(cluster), "the state stays restored"

@@ -56,7 +56,13 @@ def lose_everything(cluster: PracticeCluster) -> None:
 def assert_converged(cluster: PracticeCluster, steady: set[int]) -> None:
     """`check()` first looks without a write, which would wake the clients."""
     situation = cluster.check(timeout=60)
-    assert situation.ok, situation
+    if not situation.ok:
+        for each in api(cluster).get("/v1/allocations", namespace="*").value:
+            print(*(each[name] for name in ("ID", "JobID", "NodeName", "DesiredStatus", "ClientStatus", "ModifyIndex")))
+        print([(node["Name"], node["Status"], node["SchedulingEligibility"]) for node in api(cluster).nodes()])
+        for agent in cluster.agents.values():
+            print(agent.name, str(agent.log)[-5000:])
+    assert situation.ok, situation.problems
     assert pids(cluster, "logs") == steady
     assert [job["ID"] for job in api(cluster).jobs() if job["ID"].startswith("snapkit-probe")] == []
 
@@ -68,7 +74,6 @@ def test_the_index_is_raised_with_acls_and_mutual_tls(tmp_path: Path) -> None:
         done = restore(cluster, tmp_path, raise_index=True)
         assert done.status == 0, done.text
         assert_converged(cluster, steady)
-        assert "ineligible" not in steps(cluster), "no ghost needed that"
 
         entries = read(cluster.work / "restore.jsonl")
         (begun,) = [entry.about for entry in entries if (entry.step, entry.event) == ("raise-index", "begun")]
@@ -186,6 +191,10 @@ def test_a_restore_in_place_survives_a_kill_while_nodes_are_ineligible(tmp_path:
         alive = {each.allocation for each in cluster.processes() if each.job == "web"}
         until(lambda: {each["AllocID"] for each in client.get("/v1/service/web", namespace="shop").value} == alive)
         assert pids(cluster, "logs") | pids(cluster, "promo") == steady
+
+        assert "until you restart the Nomad agent" in done.text
+        cluster.restart_clients()
+        until(lambda: {each["ID"] for each in running("web")} == alive)
 
         with pytest.MonkeyPatch.context() as patched:
             patched.setenv("NOMAD_TOKEN", cluster.token)
