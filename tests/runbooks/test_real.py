@@ -1,11 +1,10 @@
-"""papermill runs each runbook against real Nomad."""
+"""The drill and a restore, with a backup of an older release. tests/training/test_game_day.py has the disasters."""
 
 from __future__ import annotations
 
-import os
 import re
 import shutil
-from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
 
 import pyrage
@@ -13,93 +12,18 @@ import pytest
 
 import snapkit
 from snapkit import Client
-from snapkit.restore.journal import read
 from snapkit.restore.restore import apply, plan
 from tests.agents import binary, bootstrap, installed, servers, until, wait_for_key
-from tests.runbooks.cluster import JOBS, PASSWORD, attempt, harbour
 from tests.runbooks.running import papermill
 
 pytestmark = pytest.mark.nomad
+PASSWORD = "kelp-7f3a-forest"
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="a client needs root")
-def test_total_loss_then_recovery_then_undo(tmp_path: Path) -> None:
-    backups, key = tmp_path / "backups", pyrage.x25519.Identity.generate()
-    (tmp_path / "key.txt").write_text(str(key))
-    with harbour(tmp_path) as cluster:
-        old_id, before = cluster.cluster_id(), cluster.processes()
-        good = Path(cluster.client().save(f"{backups}/", encrypt_to=str(key.to_public())).path)
-        (backups / "truncated.snap.age").write_bytes(good.read_bytes()[:-100])
-        cluster.lose_servers()
-        until(lambda: cluster.processes().keys() == {"calm"})
-        new_token = cluster.start_new_servers()
-        new_id = cluster.cluster_id(new_token)
-        environment = cluster.environment(new_token) | {"SNAPKIT_IDENTITY": str(tmp_path / "key.txt")}
-        common = {"address": cluster.address, "backup": backups}
-        addresses = ",".join(server.address for server in cluster.servers)
-
-        done = papermill("restore-cluster", tmp_path, environment, **common, confirm=new_id, servers=addresses)
-        assert done.status == 0, done.text
-        assert "1 newer backup did not" in done.text
-        assert "Jobs: 3 running, 0 not running, 0 unknown." in done.text, done.text
-        assert "3 of 3 servers compared" in done.text
-        assert not [secret for secret in (new_token, cluster.token, PASSWORD, str(key)) if secret in done.file]
-        assert (cluster.cluster_id(), cluster.password()) == (old_id, PASSWORD)
-        assert cluster.processes().keys() == JOBS.keys()
-        assert cluster.processes()["calm"] == before["calm"], "it survived, so nothing may restart it"
-        shutil.copy(tmp_path / "out.ipynb", tmp_path / "restore-record.ipynb")
-        (work,) = (tmp_path / "snapkit-incidents").iterdir()
-        assert not [path for path in work.glob("after-restore*") if path.suffix != ".age"]
-        assert [entry.step for entry in read(work / "restore.jsonl") if "rollback" in entry.step] == []
-
-        cluster.delete("/v1/job/tides", namespace="marina", purge="true")
-        until(lambda: "tides" not in cluster.processes())
-        cluster.delete("/v1/var/nomad/jobs", namespace="marina")
-        with_old_token = environment | cluster.environment()
-        done = papermill("recover-objects", tmp_path, with_old_token, **common, confirm=old_id, objects="*/marina/*")
-        assert done.status == 0, done.text
-        assert "2 objects: 2 written" in done.text
-        assert cluster.password() == PASSWORD
-        assert PASSWORD not in done.file
-        assert "tides" in cluster.processes()
-        assert cluster.processes()["calm"] == before["calm"]
-
-        done = papermill("undo-restore", tmp_path, environment, address=cluster.address, confirm=old_id)
-        assert done.status == 0, done.text
-        assert (cluster.cluster_id(new_token), cluster.client(new_token).jobs()) == (new_id, [])
-
-
-def test_a_lost_token_and_a_lost_quorum(tmp_path: Path) -> None:
-    with harbour(tmp_path, with_client=False) as cluster:
-        work, cluster_id = tmp_path / "work", cluster.cluster_id()
-        common = {"address": cluster.address, "confirm": cluster_id, "work": work}
-        backup = attempt(lambda: cluster.client().save(tmp_path / "night.snap").path)
-        done = papermill(
-            "lost-token", tmp_path, cluster.environment(""), **common, backup=backup, leaked="Bootstrap Token"
-        )
-        assert done.status == 0, done.text
-        token = (work / "management-token").read_text()
-        assert cluster.client(token).self_token()["Name"] == "on-call"
-        assert "Rotate 2 tokens, 1 root key, 1 variable" in done.text
-        assert not [secret for secret in (token, cluster.token, PASSWORD) if secret in done.file]
-
-        survivor, *lost = cluster.servers
-        until(lambda: attempt(lambda: cluster.client(token).self_token(stale=True)))
-        for server in lost:
-            server.stop()
-        until(lambda: not attempt(lambda: cluster.client().get("/v1/status/leader", stale=True).value))
-        with ThreadPoolExecutor(1) as pool:
-            running = pool.submit(papermill, "lost-quorum", tmp_path, cluster.environment(token), **common, timeout=90)
-            until(lambda: (work / "peers.json").exists() or running.done(), 200)
-            assert not running.done(), running.result().text
-            survivor.stop()
-            shutil.copy(work / "peers.json", survivor.data / "server" / "raft")
-            survivor.start()
-            done = running.result()
-        assert done.status == 0, done.text
-        assert "The cluster has a leader and 1 server. It has the saved state." in done.text
-        assert f"cp peers.json {survivor.data}/server/raft/" in done.text
-        assert cluster.password(token) == PASSWORD
+def attempt(request):
+    with suppress(snapkit.SnapshotError):
+        return request()
+    return None
 
 
 @pytest.fixture(scope="module")

@@ -10,8 +10,8 @@ import pytest
 
 import snapkit
 from snapkit import Client
-from snapkit.runbooks.verdict import Code, StepFailedError
-from tests.agents import agent, installed, servers, until, wait_for_leader
+from snapkit.runbooks.verdict import StepFailedError
+from tests.agents import agent, installed, until
 from tests.ports import closed_address
 from tests.raftlog.disks import DAMAGES, damaged_disk, states, unpacked
 from tests.runbooks.running import papermill, run_cells
@@ -98,21 +98,3 @@ def test_the_runbook_leads_from_a_panic_to_a_running_server(
         assert client.get("/v1/var/app/db").value["Items"] == {"password": variable}
     assert token not in first.file + second.file
     assert files_of(disk / "server.damaged" / "raft") == before
-
-
-@pytest.mark.nomad
-def test_a_server_rejoins_if_the_others_have_a_leader(tmp_path: Path) -> None:
-    with servers(tmp_path, 3, acls=False, nomad=installed("1.11.3")) as (broken, other, _):
-        until(lambda: len(snapkit.verify(broken.data).server.peers) == 3)
-        broken.stop()
-        DAMAGES["both-metas"](broken.data)
-        run = snapkit.ServerWillNotStart(data_dir=broken.data, address=other.address, work=tmp_path / "work")
-        run.check_directory()
-        until(lambda: "have a leader" in run.check_others().text)
-        (command,) = (each.text for each in run.verdicts["Check the other servers"].details if isinstance(each, Code))
-        run.rescue(), run.prepare_directory()
-        assert [path.name for path in (tmp_path / "work").iterdir()] == ["timeline.jsonl"]
-        subprocess.run(command, shell=True, check=True)
-        broken.start()
-        wait_for_leader(broken.address)
-        assert "The cluster has a leader" in run.check().text
