@@ -1,4 +1,4 @@
-"""The drill and a restore, with a backup of an older release. tests/training/test_game_day.py has the disasters."""
+"""The drill and a restore, with a backup of an older release. tests/training/ has the disasters."""
 
 from __future__ import annotations
 
