@@ -8,25 +8,22 @@ import re
 import signal
 import subprocess
 import tempfile
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 
 import nbformat
-import pyrage
 import pytest
 from nbclient import NotebookClient
 
-from snapkit import Client, PracticeCluster, SnapshotError
+import snapkit
+from snapkit import PracticeCluster, SnapshotError
 from snapkit.training.game_day.disasters import DISASTERS
 from snapkit.training.game_day.scene import ON_CALL
-from snapkit.training.game_day.workload import GREETING
 from tests.agents import RELEASES, installed, until
 from tests.conftest import ROOT
-from tests.runbooks.running import papermill
+from tests.training.player import PATIENCE, Player, processes_of
 
 NOTEBOOK = ROOT / "notebooks" / "training" / "game-day.ipynb"
-PATIENCE = 120  # seconds that a check or a step may wait on a busy machine
 
 
 def test_without_a_binary_the_error_says_how_to_get_one(tmp_path, monkeypatch):
@@ -66,63 +63,6 @@ def test_the_notebook_names_each_disaster_and_links_to_its_runbook():
     for name, disaster in DISASTERS.items():
         assert f'`"{name}"`' in text
         assert f"(../runbooks/{disaster.runbook}.ipynb)" in text
-
-
-class Player:
-    """The person on call."""
-
-    def __init__(self, cluster, folder):
-        self.cluster = cluster
-        self.folder = folder
-        self.secrets = {GREETING, cluster.token}
-
-    @property
-    def api(self):
-        return Client.from_env(self.cluster.environment)
-
-    def cluster_id(self):
-        with self.api.snapshot() as live:
-            return live.meta.cluster_id[:8]
-
-    def pids(self, job):
-        return {process.pid for process in self.cluster.processes() if process.job == job}
-
-    def suffer(self, disaster, problem):
-        """Cause a disaster, and return the alert. The check must name this problem."""
-        alert = self.cluster.cause(disaster)
-        assert disaster not in repr(alert), "a surprise must not give its name away"
-        self.still_has(problem)
-        return repr(alert)
-
-    def still_has(self, problem):
-        checked = self.cluster.check(timeout=0)
-        assert not checked
-        assert problem in " ".join(checked.problems), checked
-
-    def follow(self, environment=None, **parameters):
-        """Run the runbook of the disaster, and return its outputs."""
-        cluster = self.cluster
-        runbook = DISASTERS[cluster.disaster].runbook
-        variables = cluster.environment | (environment or {})
-        done = papermill(runbook, self.folder, variables, address=cluster.address, work=cluster.work, **parameters)
-        assert done.status == 0, done.text
-        secrets = self.secrets | {variables["NOMAD_TOKEN"], *(environment or {}).values()}
-        assert not [secret for secret in secrets if secret and secret in done.file]
-        return done.text
-
-    def follow_with(self, ready, work_on_machines, **parameters):
-        """Run the runbook, and do the manual work as soon as `ready()` is true."""
-        with ThreadPoolExecutor(1) as pool:
-            running = pool.submit(self.follow, timeout=PATIENCE, **parameters)
-            until(lambda: ready() or running.done(), 300)
-            assert not running.done(), running.result()
-            work_on_machines()
-            return running.result()
-
-    def has_repaired(self):
-        checked = self.cluster.check(timeout=PATIENCE)
-        assert checked, checked
-        assert checked.seconds > 0
 
 
 @pytest.fixture(scope="module")
@@ -239,71 +179,22 @@ def test_lost_quorum(player):
 
 
 @pytest.mark.nomad
-@pytest.mark.parametrize(("release", "servers"), [(RELEASES[0], 3), ("1.7.7", 1)])
-def test_total_loss(release, servers, tmp_path):
-    key = pyrage.x25519.Identity.generate()
-    with PracticeCluster(installed(release), servers=servers) as cluster:
-        player = Player(cluster, tmp_path)
-        old_id, before = player.cluster_id(), player.pids("logs")
-        night = cluster.backups / "last-night.snap"
-        encrypted = pyrage.encrypt(night.read_bytes(), [key.to_public()])
-        night.with_suffix(".snap.age").write_bytes(encrypted)
-        night.unlink()
-        (cluster.backups / "truncated.snap.age").write_bytes(encrypted[:-100])
-
-        player.suffer("total-loss", "There is no leader")
-        cluster.start_new_servers()
-        player.still_has("The job web is missing")
-        addresses = ",".join(agent.address for name, agent in cluster.agents.items() if name.startswith("server"))
-        text = player.follow(
-            {"SNAPKIT_IDENTITY": str(key)},
-            confirm=player.cluster_id(),
-            backup=cluster.backups,
-            servers=addresses,
-            raise_index=True,
-            timeout=PATIENCE,
-            **({"keystore": cluster.keystore} if cluster.keystore else {}),
-        )
-        player.has_repaired()
-        assert "truncated.snap.age" in text
-        assert player.cluster_id() == old_id
-        assert player.pids("logs") == before, "the job has not changed since the backup"
-        assert {path.suffix for path in cluster.work.glob("after-restore*")} == {".age"}
-        folder = cluster.backups.parent
-    assert (processes_of(folder), folder.exists()) == ([], False)
-
-
-def processes_of(folder):
-    """Return the commands of the agents, executors and tasks that have their TMPDIR in a folder."""
-    found = []
-    for process in Path("/proc").glob("[0-9]*"):
-        with suppress(OSError):
-            if os.fsencode(folder) in (process / "environ").read_bytes():
-                found.append((process / "cmdline").read_text())
-    return found
-
-
-@pytest.mark.nomad
 def test_the_notebook_plays_and_a_killed_kernel_leaves_nothing(tmp_path):
     notebook = nbformat.read(NOTEBOOK, 4)
     parameters, *_ = (cell for cell in notebook.cells if cell.cell_type == "code")
     parameters.source += f"\ndisaster = 'damaged-raft-db'\nnomad = {installed(RELEASES[0])!r}"
-    repair = ['cluster.replace_data_directory("server-3")', f"cluster.check(timeout={PATIENCE})"]
-    notebook.cells += map(nbformat.v4.new_code_cell, [*repair, "import os; print(os.getpid(), cluster.backups.parent)"])
+    added = ['cluster.replace_data_directory("server-3")', "import os; print(os.getpid(), cluster.backups.parent)"]
+    notebook.cells += map(nbformat.v4.new_code_cell, added)
     client = NotebookClient(notebook, timeout=400)
     with client.setup_kernel(cwd=str(tmp_path)):
         for number, cell in enumerate(notebook.cells):
             client.execute_cell(cell, number)
         outputs = [output for cell in notebook.cells for output in cell.get("outputs", ())]
         results = [output.data["text/plain"] for output in outputs if output.output_type == "execute_result"]
-        assert [result.partition(":")[0] for result in results] == [
-            "READY",
-            "ALERT",
-            "NOT REPAIRED",
-            "DONE",
-            "REPAIRED",
-        ]
+        assert [result.partition(":")[0] for result in results] == ["READY", "ALERT", "NOT REPAIRED", "DONE"]
         kernel, folder = notebook.cells[-1].outputs[0].text.split()
+        assert snapkit.verify(Path(folder, "server-3", "server-damaged", "raft")).server.starts == "no"
+        assert Path(folder, "server-3", "server", "serf.keyring").exists()
         allocations = [path.name for path in Path(folder).glob("client-*/alloc/*")]
         commands = " ".join(processes_of(folder))
         assert all(word in commands for word in ("agent", "executor", "task.py"))

@@ -20,7 +20,7 @@ from snapkit.client.cluster_errors import ClusterError
 from snapkit.client.isolated_server import find_nomad
 from snapkit.errors import SnapshotError, SourceError, suggest
 from snapkit.files import read_errors, temporary_folder
-from snapkit.parameters import as_number, normalize_arguments
+from snapkit.parameters import as_number, as_text, normalize_arguments
 from snapkit.progress import phase
 from snapkit.report.text import counted
 from snapkit.restore.safety_save import unused_path
@@ -65,7 +65,7 @@ class PracticeCluster:
         for name, count in (("servers", servers), ("clients", clients)):
             if type(count) is not int or not 1 <= count <= MAX_AGENTS:
                 raise SnapshotError(f"`{name}` is {count!r:.20}.", "", f"Choose a number from 1 to {MAX_AGENTS}.")
-        self._nomad = nomad
+        self._nomad = as_text(nomad)
         self._size = servers, clients
         self._tls = tls
         self._running: Scene | None = None
@@ -203,10 +203,11 @@ class PracticeCluster:
         """
         scene = self._scene
         possible = [name for name, each in DISASTERS.items() if each.min_servers <= len(scene.machines.servers)]
+        disaster = as_text(disaster).lower()
         if disaster == SURPRISE:
             disaster = secrets.choice([name for name in possible if name != self.disaster])
         if disaster not in possible:
-            advice = suggest(str(disaster), [*possible, SURPRISE])
+            advice = suggest(disaster, [*possible, SURPRISE])
             raise SnapshotError(f"This cluster has no disaster {disaster!r:.40}.", "", advice)
         if self.disaster and not self._repaired:
             advice = "Repair it until `check()` passes, or begin again with `start()`."
@@ -262,7 +263,7 @@ class PracticeCluster:
 
     def _new_tokens(self, given: str) -> list[str]:
         """Return the given token, and the one that the runbook lost-token has saved, unless they are known."""
-        candidates = [str(given or "").strip()]
+        candidates = [as_text(given)]
         with suppress(OSError, ValueError):
             candidates.append((self.work / "management-token").read_text(encoding="utf-8-sig").strip())
         known = {"", self._scene.goal.leaked, *self._tokens}
