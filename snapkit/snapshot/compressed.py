@@ -73,6 +73,11 @@ class RecentTables:
     def __init__(self) -> None:
         self._tables: OrderedDict[Hashable, tuple[dict[str, Any], str, int]] = OrderedDict()
         self._bytes = 0
+        self._keys: dict[tuple[Any, ...], tuple[Any, ...]] = {}
+
+    def shared(self, keys: list[tuple[Any, ...]]) -> list[tuple[Any, ...]]:
+        """Return equal keys that take little memory, because all snapshots of the series share them."""
+        return list(map(self._keys.setdefault, keys, keys))
 
     def use(self, cache: dict[str, Any], table: str, size: int) -> None:
         """Record the use of a table in a snapshot's cache. This removes other tables from their caches."""

@@ -130,6 +130,7 @@ class Snapshot:
         # Caches. In this class, the number of a record is its position in state.bin.
         self._frames: dict[str, pd.DataFrame] = {}  # by table
         self._values_by_key: dict[str, dict[tuple[Any, ...], memoryview]] = {}  # by table, for records()
+        self._shared_keys: dict[str, list[tuple[Any, ...]]] = {}  # by table, if records() may have to read it again
         self._numbers: dict[str, Sequence[int]] = {}  # by table
         self._numbers_by_key: dict[int, dict[tuple[str, ...], int]] = {}  # by type byte, for _keys_of()
 
@@ -142,6 +143,8 @@ class Snapshot:
     def close(self) -> None:
         """Free the memory and the temporary file. DataFrames from this snapshot stay valid."""
         self._frames.clear()
+        self._shared_keys.clear()
+        self._recent = None
         self._values_by_key.clear()
         for store in (self._whole, self._compressed):
             if store is not None:
@@ -622,7 +625,10 @@ class Snapshot:
         values = list(self._packed_records(kind))
         if not kind.struct:
             return {(f"sha256:{hashlib.sha256(value).hexdigest()}",): value for value in values}
-        by_key = dict(zip(self._record_keys(kind, values), values, strict=True))
+        keys = self._shared_keys.get(table) or self._record_keys(kind, values)
+        if self._recent is not None and table not in self._shared_keys:
+            keys = self._shared_keys[table] = self._recent.shared(keys)
+        by_key = dict(zip(keys, values, strict=True))
         if len(by_key) <= MAX_CACHED_RECORDS:
             self._values_by_key[table] = by_key
         return by_key

@@ -14,19 +14,23 @@ from __future__ import annotations
 
 import operator
 from bisect import bisect_right
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import cache
 from itertools import chain, groupby
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 from weakref import WeakKeyDictionary
 
+import msgspec
 import numpy as np
 
 from snapkit.analysis.records.packed import MAX_SECONDS, REPLICATED, number, replicates_acls, time_of
 from snapkit.errors import RecordError
+from snapkit.raftlog.requests import plain
 from snapkit.report.frames import TIME, typed_frame
-from snapkit.schema.codec import pick, split_list
+from snapkit.schema.codec import MSGSPEC_ERRORS, Buffer, pick, split_list
 from snapkit.schema.types import BY_TABLE, fields
+from snapkit.snapshot.keys import part_of_key
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -295,7 +299,16 @@ def _pairs_in_table(snapshot: Snapshot, table: str, kinds: Sequence[IndexTimePai
     records: Iterable[tuple[tuple[Any, ...], Any]] = snapshot.records(table).items()
     if table == "time_table":  # its entries are in one record
         records = (((), entry) for _, record in records for entry in split_list(record))
+    decode = _fast_decoder(tuple(requested)) if len(numbers) == len(in_pairs) else None
     for key, record in records:
+        if decode is not None:
+            try:
+                decoded = decode(record)
+            except MSGSPEC_ERRORS:
+                pass  # The code below reports what is wrong.
+            else:
+                yield from _decoded_pairs(decoded, key, kinds)
+                continue
         values = pick(record, requested)
         for name in numbers:
             if (value := values.get(name)) is not None and not isinstance(value, int):
@@ -309,10 +322,29 @@ def _pairs_in_table(snapshot: Snapshot, table: str, kinds: Sequence[IndexTimePai
                 yield Pair(index, time, table, key, kind.time)
 
 
+@cache
+def _fast_decoder(names: tuple[str, ...]) -> Callable[[Buffer], Any]:
+    """Return a function that decodes some fields of a record, if its indexes and times are integers."""
+    typed = [(name, int if name.endswith(("Index", "Time")) else str | bool | None, 0) for name in names]
+    return msgspec.msgpack.Decoder(msgspec.defstruct("Times", typed, gc=False)).decode
+
+
+def _decoded_pairs(record: Any, key: tuple[Any, ...], kinds: Sequence[IndexTimePair]) -> list[Pair]:
+    pairs = []
+    for kind in kinds:
+        if kind.unless and getattr(record, kind.unless[0]) == plain(kind.unless[1]):
+            continue
+        index = getattr(record, kind.index)
+        time = getattr(record, kind.time)
+        if index > 0 and MAX_SECONDS < time < _MAX_TIME:
+            pairs.append(Pair(index, time, kind.table, key, kind.time))
+    return pairs
+
+
 def _scaling_pairs(snapshot: Snapshot, kind: IndexTimePair) -> Iterator[Pair]:
     """Yield the pairs in the lists of events that a record has for each task group."""
     for record in snapshot.objects("scaling_events", dict.fromkeys(("Namespace", "JobID", "ScalingEvents"))):
-        key = record.get("Namespace"), record.get("JobID")
+        key = part_of_key(record.get("Namespace")), part_of_key(record.get("JobID"))
         try:
             events = [event for group in (record.get("ScalingEvents") or {}).values() for event in group or ()]
             pairs = [[operator.index(event.get(name) or 0) for name in (kind.index, kind.time)] for event in events]
