@@ -90,7 +90,7 @@ def _names_of_clones(
     for lineage in lineages({path: backup.identity for path, backup in known.items()}):
         members = [known[path] for path in lineage.keys]
         clones[members[0].cluster_id].append(members)
-    result = {}
+    result: dict[str, str] = {}
     for cluster_id, clusters in clones.items():
         if len(clusters) == 1:
             continue

@@ -25,7 +25,7 @@ from snapkit.restore.options import PreflightOptions, RestoreOptions
 from snapkit.restore.preflight_inputs import PreflightInputs, collect_inputs, release, settings_text
 from snapkit.restore.wording import CHECKS
 from snapkit.snapshot import Snapshot
-from snapkit.snapshot.cluster_identity import server_ids
+from snapkit.snapshot.cluster_identity import ClusterIdentity, compare, server_ids
 
 if TYPE_CHECKING:
     import os
@@ -244,6 +244,11 @@ def _recovery_point(inputs: PreflightInputs, live: Snapshot, backup: Snapshot) -
     else:
         mismatch = f"The backup is from cluster {clusters[0]}, but this is {clusters[1]}."
         yield CHECKS["preflight.other-cluster"].finding(name, mismatch)
+    saved, current = (ClusterIdentity(servers=server_ids(state.meta.servers)) for state in (backup, live))
+    if is_same and all(clusters) and saved.servers and current.servers and compare(saved, current) != "same":
+        mismatch = "The backup has this cluster's ID, but was taken on other servers."
+        advice = "If these servers have not replaced them, the backup is from a clone, such as a standby."
+        yield CHECKS["preflight.other-cluster"].finding(name, mismatch, advice)
     yield CHECKS["preflight.recovery-point"].finding(name, message)
     if is_same and index > live_index:
         message = f"The backup's index is {index}, but the cluster's is only {live_index}."

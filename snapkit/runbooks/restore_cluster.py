@@ -22,7 +22,7 @@ from snapkit.restore.plan import ConfirmationError, plan_from
 from snapkit.restore.preflight import WHAT_STOPS
 from snapkit.restore.preflight_inputs import collect_inputs
 from snapkit.restore.restore import Plan, apply
-from snapkit.runbooks.backups import Backup
+from snapkit.runbooks.backups import ListedBackup
 from snapkit.runbooks.practice import delete, objects_to_delete
 from snapkit.runbooks.replacing import REPLACE, RESTART_CLIENTS, Replacing, begin_entry, effects_table, newest_journal
 from snapkit.runbooks.runbook import Runbook, step
@@ -94,7 +94,7 @@ class RestoreCluster(Replacing):
                 sources += [backup.source for backup in self._backups_of(journal) or self.list_backups()[:1]]
         return sources
 
-    def _backups_of(self, journal: Path) -> list[Backup]:
+    def _backups_of(self, journal: Path) -> list[ListedBackup]:
         """Return the backups with the path that a journal names, or else those with its file name."""
         source = begin_entry(journal).about["source"]
         backups = self.list_backups()
@@ -120,7 +120,7 @@ class RestoreCluster(Replacing):
         restored_id = begin_entry(journal).about["plan"]["archive"]["cluster_id"]
         return journal if restored_id in (None, self.cluster_id) else None
 
-    def candidates(self) -> list[Backup]:
+    def candidates(self) -> list[ListedBackup]:
         """Return the backups to choose from. A run that continues a restore keeps its backup."""
         journal = self._current_journal()
         same = self._backups_of(journal) if journal is not None else []
@@ -240,7 +240,9 @@ class RestoreCluster(Replacing):
         if state == "rolling back":
             self.fail("A rollback of this restore is unfinished.", "Finish it with the runbook undo-restore.")
         if state == "uploading":  # the backup may be sent again
-            self.require_confirmation(self._change(), self.cluster_id, self.planned.confirmation)
+            self.require_confirmation(
+                self._change(), self.cluster_id, self.planned.live["cluster_id"] or self.planned.id
+            )
         self.check_again(**options)
         self.switch_token()
         with self._current_state() as live:

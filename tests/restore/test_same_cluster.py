@@ -1,11 +1,15 @@
 """A plan or a journal works only on its own servers, and one rule decides what confirms a write."""
 
+from dataclasses import replace
+
 import pytest
 
 import snapkit
-from snapkit.restore.restore import ConfirmationError, PlanChangedError, RestoreError
+from snapkit.restore.restore import ConfirmationError, PlanChangedError, RestoreError, plan
+from snapkit.restore.same_cluster import require_cluster_of_journal
+from tests import damage
 from tests.cli import run
-from tests.restore.restoring import CONFIRM, FRIDAY, THURSDAY, client_of, state, state_of
+from tests.restore.restoring import CONFIRM, FRIDAY, THURSDAY, build_archive, client_of, found, state, state_of
 
 
 def test_a_clone_is_refused_for_a_plan_a_resume_and_a_rollback(runs):
@@ -48,3 +52,19 @@ def test_all_front_ends_accept_the_same_confirmations(runs, monkeypatch, tmp_pat
             "recover": run("recover", FRIDAY, "namespaces/payments", "--confirm", typed).status == 0,
         }
         assert decisions == dict.fromkeys(decisions, expected), typed
+
+
+def test_the_plan_warns_about_a_backup_of_a_clone_and_allows_it(runs):
+    servers = {"Servers": [{"Suffrage": 0, "ID": "standby", "Address": "10.0.0.9:4647"}]}
+    planned = plan(runs.client, build_archive(damage.meta(Configuration=servers), base=THURSDAY))
+    assert (len(found(planned.report, "preflight.other-cluster")), planned.errors()) == (1, [])
+    assert found(runs.plan.report, "preflight.other-cluster") == []
+
+
+def test_a_rollback_is_allowed_after_the_servers_were_replaced_one_at_a_time(runs):
+    """Raft's configuration is then newer than the restore. That of a clone is older."""
+    planned = replace(runs.plan, archive={**runs.plan.archive, "server_ids": runs.plan.live["server_ids"]})
+    with snapkit.serve(build_archive(damage.meta(ConfigurationIndex=10_000))) as replaced:
+        require_cluster_of_journal(client_of(replaced), planned, runs.journal, "")
+    with snapkit.serve(FRIDAY) as clone, pytest.raises(RestoreError, match="other servers"):
+        require_cluster_of_journal(client_of(clone), planned, runs.journal, "")
