@@ -91,7 +91,8 @@ def all_secrets(snapshots: Iterable[Snapshot]) -> pd.DataFrame:
         for row in _everything(Access(snapshot, None, strict=False), _BY_MANAGEMENT, seen):
             rows.setdefault(row[:2], row)
     kinds = list(dict.fromkeys(kind for kind, _ in rows))
-    return typed_frame(_COLUMNS, sorted(rows.values(), key=lambda row: kinds.index(row[0])))
+    by_kind = sorted(rows.values(), key=lambda row: kinds.index(row[0]))
+    return typed_frame(_COLUMNS, by_kind)
 
 
 def _everything(access: Access, why: str, seen: set[bytes] | None = None) -> Iterator[_Row]:

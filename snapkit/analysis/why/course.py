@@ -100,7 +100,7 @@ def _family(snapshot: Snapshot, key: JobKey) -> list[Job]:
     family = []
     for (other_namespace, other), record in snapshot.records("jobs").items():
         if other_namespace == namespace and (other == name or str(other).startswith(f"{name}/")):
-            job: Job | None = decoded(record, Job)
+            job: Job | None = decoded(bytes(record), Job)  # a view would keep the whole table in memory
             if job is not None and (other == name or job.ParentID):
                 family.append(job)
     return sorted(family, key=lambda job: job.CreateIndex)
