@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextlib import ExitStack
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import pandas as pd
 
@@ -96,7 +96,7 @@ def _rows(nodes: pd.DataFrame, most: int) -> pd.DataFrame:
         if len(group) > 1:
             row = row.assign(Name=f"{len(group):,} {name}", **{column: group[column].sum() for column in summed})
         rows.append(row)
-    types = {"Name": STR, "Schedulable": "boolean", **dict.fromkeys(summed, "Int64")}
+    types: dict[str, Any] = {"Name": STR, "Schedulable": "boolean", **dict.fromkeys(summed, "Int64")}
     return pd.concat([row[list(types)].astype(types) for row in rows], ignore_index=True)
 
 

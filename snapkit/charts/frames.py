@@ -32,7 +32,9 @@ def bar_chart(values: pd.Series[Any], title: str) -> Chart:
         axes.xaxis.set_visible(False)
         axes.margins(x=0.12)
 
-    return Chart(draw, 0.28 * len(values) + 0.7, title, values.to_frame(values.name or "Value"))
+    return Chart(
+        draw, 0.28 * len(values) + 0.7, title, values.to_frame("Value" if values.name is None else values.name)
+    )
 
 
 def _label(label: Any) -> str:

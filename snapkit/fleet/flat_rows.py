@@ -82,8 +82,7 @@ def _row_ids(frame: pd.DataFrame, key: bytes) -> Ids:
     hash_key = hashlib.sha256(key).hexdigest()[:16]
     hashes = pd.util.hash_pandas_object(frame, index=False, hash_key=hash_key)
     occurrences = hashes.groupby(hashes).cumcount()
-    ids: Ids = hashes.to_numpy("u8") + occurrences.to_numpy("u8")
-    return ids
+    return np.asarray(hashes, np.uint64) + np.asarray(occurrences, np.uint64)
 
 
 def _stream(rows: pa.Table) -> bytes:

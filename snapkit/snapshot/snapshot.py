@@ -329,7 +329,7 @@ class Snapshot:
         if names != list(frame):
             frame = frame[names]
         if len(rows.kind.key) > 1 and not rows.count:  # pandas can't join with the empty levels of `set_index()`
-            levels = [pd.Index([], dtype=frame[name].dtype) for name in rows.kind.key]
+            levels: list[Any] = [pd.Index([], dtype=frame[name].dtype) for name in rows.kind.key]
             index = pd.MultiIndex(levels, [[] for _ in levels], names=rows.kind.key)
             return frame.drop(columns=list(rows.kind.key)).set_axis(index)
         if rows.kind.key:

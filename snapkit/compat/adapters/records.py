@@ -83,7 +83,8 @@ def extract(catalog: Catalog, tables: Sequence[str] | None = None, *, progress: 
 
 def _of_files(files: pd.Series[str], backups: Mapping[str, Backup], field: str, dtype: Any) -> pd.Series[Any]:
     """Return a field of the backup in each file."""
-    return pd.Series([getattr(backups[file], field) for file in files], index=files.index, dtype=dtype)
+    values: pd.Series[Any] = pd.Series([getattr(backups[file], field) for file in files], files.index, dtype)
+    return values
 
 
 def _with_ends(frame: pd.DataFrame, backups: Mapping[str, Backup], first: str, last: str) -> pd.DataFrame:
