@@ -443,7 +443,7 @@ def test_a_missing_or_ambiguous_subject_is_an_error(open_: Open) -> None:
                 rights(snap, kind, "nope")
         with pytest.raises(NotInSnapshotError, match="The kinds are anonymous, policy, role, token and workload"):
             rights(snap, "node", "x")
-        with pytest.raises(SnapshotError, match=r"have the name 'twice'.* one of these IDs: a-twice, a-other"):
+        with pytest.raises(SnapshotError, match=r"have the name 'twice'.* one of these: a-twice, a-other"):
             rights(snap, "token", "twice")
         with pytest.raises(NotInSnapshotError, match="has no record 'nope'"):
             rights_changes(snap, snap, [("token", "nope")])
