@@ -9,10 +9,9 @@ from pathlib import Path
 from typing import Any
 
 from snapkit.archive import RereadableSource, age
-from snapkit.arguments import check_arguments
 from snapkit.client.result import is_unwritten_since
 from snapkit.errors import SnapshotError, SourceError
-from snapkit.parameters import as_flag, as_list, as_text, expand_home
+from snapkit.parameters import as_flag, as_list, as_text, expand_home, normalize_arguments
 from snapkit.remedies import remedy
 from snapkit.report.text import key_text, listed
 from snapkit.restore import raised_index
@@ -25,7 +24,7 @@ from snapkit.restore.restore import Plan, apply
 from snapkit.runbooks.backups import ListedBackup
 from snapkit.runbooks.practice import delete, objects_to_delete
 from snapkit.runbooks.replacing import REPLACE, RESTART_CLIENTS, Replacing, begin_entry, effects_table, newest_journal
-from snapkit.runbooks.runbook import Runbook, step
+from snapkit.runbooks.runbook import step
 from snapkit.runbooks.verdict import Table, Verdict
 from snapkit.snapshot import Snapshot
 
@@ -46,16 +45,35 @@ class RestoreCluster(Replacing):
     _first: Snapshot | None = None  # the state that `connect()` read, until a step has used it
     _has_lost_objects = False  # whether a practice run has deleted some
 
-    @check_arguments(Runbook)
-    def __init__(self, *, raise_index: bool = False, **options: Any) -> None:
-        """Take the parameters.
+    @normalize_arguments
+    def __init__(
+        self,
+        *,
+        address: str = "",
+        backup: str | os.PathLike[str] = "",
+        confirm: str | float | None = "",
+        work: str | os.PathLike[str] = "",
+        practice: bool | None = None,
+        tls: Mapping[str, str] | None = None,
+        keystore: str | os.PathLike[str] = "",
+        timeout: float = 120,
+        raise_index: bool = False,
+    ) -> None:
+        """Take the parameters. See `Runbook` for all but the last.
 
-        Args:
-            raise_index: If clients ignore new servers, restore the backup once more with a higher Raft index, so that
-                they need no restart. Nomad does not support this. False: offer it at a prompt.
-            options: See `Runbook`.
+        With `raise_index`, the backup is restored once more with a higher Raft index if clients ignore new servers, so
+        that they need no restart. Nomad does not support this. Without it, a prompt offers this.
         """
-        super().__init__(**options)
+        super().__init__(
+            address=address,
+            backup=backup,
+            confirm=confirm,
+            work=work,
+            practice=practice,
+            tls=tls,
+            keystore=keystore,
+            timeout=timeout,
+        )
         self._raises_index = raise_index
         self._allows_changes = False
 
