@@ -257,7 +257,7 @@ class IndexTimePair:
     index: str
     time: str
     why: str  # the code of Nomad that sets the time
-    unless: tuple[str, bytes | bool] | None = None  # a field and its value in records whose pair can't be trusted
+    unless: tuple[str, str | bool] | None = None  # a field and its value in records whose pair can't be trusted
 
 
 #: The pairs that one write sets together. The server that creates the entry takes the time. bench/dating.py has pairs
@@ -265,7 +265,7 @@ class IndexTimePair:
 INDEX_TIME_PAIRS: tuple[IndexTimePair, ...] = (
     IndexTimePair("evals", "CreateIndex", "CreateTime", "job, node and alloc endpoints, drainer, worker.go"),
     # A plan changes only the index of an evaluation (state_store.go, updateEvalModifyIndex).
-    IndexTimePair("evals", "ModifyIndex", "ModifyTime", "Evaluation.UpdateModifyTime", ("Status", b"pending")),
+    IndexTimePair("evals", "ModifyIndex", "ModifyTime", "Evaluation.UpdateModifyTime", ("Status", "pending")),
     IndexTimePair("allocs", "CreateIndex", "CreateTime", "plan_apply.go, updateAllocTimestamps"),
     # Before about 1.5, a stopped job keeps its time (fsm.go, handleJobDeregister).
     IndexTimePair("job_versions", "JobModifyIndex", "SubmitTime", "job_endpoint.go, periodic.go", ("Stop", True)),
@@ -315,7 +315,7 @@ def _pairs_in_table(snapshot: Snapshot, table: str, kinds: Sequence[IndexTimePai
                 location = f"{BY_TABLE[table].name} records, field {name.decode()}"
                 raise RecordError(f"The value is not a number: {value!r:.60}", location)
         for kind in kinds:
-            if kind.unless and values.get(kind.unless[0].encode()) == kind.unless[1]:
+            if kind.unless and plain(values.get(kind.unless[0].encode())) == kind.unless[1]:
                 continue
             index, time = number(values, kind.index), time_of(values, kind.time) or 0
             if index and 0 < time < _MAX_TIME:
@@ -332,7 +332,7 @@ def _fast_decoder(names: tuple[str, ...]) -> Callable[[Buffer], Any]:
 def _decoded_pairs(record: Any, key: tuple[Any, ...], kinds: Sequence[IndexTimePair]) -> list[Pair]:
     pairs = []
     for kind in kinds:
-        if kind.unless and getattr(record, kind.unless[0]) == plain(kind.unless[1]):
+        if kind.unless and getattr(record, kind.unless[0]) == kind.unless[1]:
             continue
         index = getattr(record, kind.index)
         time = getattr(record, kind.time)

@@ -49,7 +49,7 @@ def node_actions(period: Period) -> Iterator[Action]:
     """Yield the actions of a period on nodes, unordered."""
     drains = {(each.key, each.index): each.id for each in node_drains(period.after) if each.by == "token"}
     for key, old, new in period.differing("nodes"):
-        if new is None or not period.series.selection.has("nodes", key):
+        if new is None or not period.series.selection.has("nodes", key) or _is_only_reordered(old, new):
             continue
         if old is None:
             added = Action("added", "nodes", key, period.indexes, index=index_of(new, "CreateIndex"), after=new)
@@ -67,6 +67,11 @@ def node_actions(period: Period) -> Iterator[Action]:
         if deletion.record is not None and _status(deletion.record) == "down":
             removed = replace(removed, detail="perhaps Nomad itself, because it was down", is_unclear=True)
         yield removed
+
+
+def _is_only_reordered(old: bytes | None, new: bytes) -> bool:
+    """Whether nothing wrote a node, and only the order of its map keys differs. This is true of most nodes."""
+    return old is not None and len(old) == len(new) and index_of(old) == index_of(new) and sum(old) == sum(new)
 
 
 def _time_of_registration(node: bytes) -> int | None:
