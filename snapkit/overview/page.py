@@ -15,6 +15,7 @@ from typing import Any
 from snapkit.analysis.log import Log
 from snapkit.archive import DEFAULT_LIMITS, Limits, Progress, RereadableSource, Source
 from snapkit.archive.age import Identity
+from snapkit.arguments import check_arguments
 from snapkit.checks import verify
 from snapkit.compat import with_old_arguments
 from snapkit.errors import SnapshotError
@@ -154,6 +155,7 @@ def handout(
         return write_handout(SectionWriter(checked, now, key, rows, log))
 
 
+@check_arguments(open_snapshot)
 def check_source(
     stack: ExitStack, source: Source, now: datetime | None = None, *, key: bytes | str | None = None, **options: Any
 ) -> CheckedSource:

@@ -7,6 +7,7 @@ from contextlib import ExitStack
 from typing import Any
 
 from snapkit.archive import Source
+from snapkit.arguments import check_arguments
 from snapkit.snapshot.compressed import RecentTables
 from snapkit.snapshot.opening import open_snapshot
 from snapkit.snapshot.snapshot import Snapshot
@@ -14,6 +15,7 @@ from snapkit.snapshot.snapshot import Snapshot
 MAX_WHOLE_BYTES = 512 << 20  # of all states of a series. A larger series keeps only its last state uncompressed
 
 
+@check_arguments(open_snapshot)
 def enter_series(stack: ExitStack, sources: Iterable[Source | Snapshot], **options: Any) -> list[Snapshot]:
     """Open sources until the stack closes, each as `enter_snapshot()` does.
 

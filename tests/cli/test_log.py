@@ -107,7 +107,8 @@ def test_a_folder_without_a_log_is_explained(tmp_path: Path) -> None:
     assert "Specify a Nomad server's data directory" in failed(run("log", tmp_path))
 
 
-def test_a_timeline_of_events_says_that_it_does_not_use_the_log() -> None:
+def test_a_timeline_of_events_has_the_authors_from_the_log() -> None:
     saved = snapshot_path("v2.0.5", "friday")
-    assert "--log is ignored" in run("timeline", saved, "--log", SERVER, "--all").err
-    assert "--log is ignored" not in run("timeline", saved, "--log", SERVER).err
+    events = json.loads(fine("timeline", saved, "--log", SERVER, "--json"))
+    by_intruder = [event["Action"] for event in events if event["Author"] == "svc-backup"]
+    assert by_intruder == ["changed", "registered", "purged", "changed"]
