@@ -228,11 +228,6 @@ def _job_state(allocations: Sequence[Allocation], count: JobCount | None) -> Sta
     return worst
 
 
-def running_jobs(snapshot: Snapshot) -> set[JobKey]:
-    """Return the service and system jobs that a snapshot lists with a running allocation."""
-    return {key for key, goal in Goals(snapshot).jobs.items() if goal.ran}
-
-
 def list_allocations(client: Client) -> list[Stub]:
     """List the allocations of all namespaces, without their task states."""
     return list(client.get("/v1/allocations", namespace="*", task_states="false").value or ())

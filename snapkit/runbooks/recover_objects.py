@@ -6,7 +6,6 @@ from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
-from urllib.parse import quote
 
 import pandas as pd
 
@@ -16,9 +15,10 @@ from snapkit.report.findings import Finding
 from snapkit.report.html import brief
 from snapkit.report.text import counted, key_text, listed
 from snapkit.restore.impact import effects
+from snapkit.restore.job_goals import Goals, JobKey
 from snapkit.restore.recover import RecoverError, Recovery, recover
 from snapkit.restore.selection import TABLES, TableAndKey, finished_jobs, is_pattern, matching, parse
-from snapkit.restore.workloads import running_jobs
+from snapkit.restore.workloads import JobWatch, Workloads
 from snapkit.runbooks.practice import delete, objects_to_delete
 from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.verdict import Table, Verdict
@@ -212,29 +212,37 @@ class RecoverObjects(Runbook):
 
     @step("Wait for the jobs", after="Check")
     def wait_for_jobs(self) -> Verdict:
-        """Wait until the selected service and system jobs run, unless they did not run at the time of the backup."""
+        """Wait until the selected service and system jobs run at their counts, or at least as in the backup."""
         if self.practice:
             return self.not_tried("A served snapshot runs no tasks.")
         steps = self.recovery.steps
         jobs = steps[(steps["Table"] == "jobs") & (steps["Action"] != "omit")]
         with self.open_backup() as backup:
-            expected = sorted(set(jobs["Target"]) & running_jobs(backup))
-        skipped = set(jobs["Target"][jobs["Action"] == "skip"])
-        live = {(job["Namespace"], job["ID"]): job for job in self.client.jobs()}
-        stopped = [key_text(job) for job in expected if job in skipped and live.get(job, {}).get("Stop")]
-        if stopped:
-            self.fail(f"These jobs were stopped after the backup, and were skipped: {listed(stopped, 10)}.", _OVERWRITE)
-        waiting = self.wait_until_empty(lambda: [job for job in expected if not self._runs(*job)])
-        if waiting:
-            advice = "`nomad job status -namespace=NAMESPACE JOB` shows why. Then run this cell again."
-            self.fail(f"These jobs have no running allocation: {listed(list(map(key_text, waiting)), 10)}.", advice)
+            goals = Goals(backup)
+        expected = sorted(job for job in set(jobs["Target"]) & goals.jobs.keys() if goals.jobs[job].ran)
         if not expected:
             return self.ok("No service or system job was selected that ran at the time of the backup.")
-        return self.ok(f"Running: {listed(list(map(key_text, expected)), 20)}.")
+        skipped = set(jobs["Target"][jobs["Action"] == "skip"])
+        watch = JobWatch(self.client, goals)
+        should_run = watch.look(expected).counts
+        stopped = [key_text(job) for job in expected if job in skipped and job not in should_run]
+        if stopped:
+            names = listed(stopped, 10)
+            self.fail(f"These jobs were stopped or scaled to zero after the backup: {names}.", _OVERWRITE)
+        self.wait_until_empty(lambda: _not_recovered(watch.look(expected), expected))
+        workloads = watch.look(expected)
+        described = {job: f"{key_text(job)} ({workloads.counts.get(job, 'stopped')})" for job in expected}
+        if waiting := _not_recovered(workloads, expected):
+            names = listed([described[job] for job in waiting], 10)
+            advice = "`nomad job status -namespace=NAMESPACE JOB` shows why. Then run this cell again."
+            self.fail(f"These jobs don't run at their counts: {names}.", advice)
+        is_degraded = any(count.running < count.desired for count in workloads.counts.values())
+        note = "A job that is below its count ran no better at the time of the backup." if is_degraded else ""
+        return self.ok(f"Running: {listed(list(described.values()), 20)}.", note, warn=is_degraded)
 
-    def _runs(self, namespace: str, job: str) -> bool:
-        allocations = self.client.get(f"/v1/job/{quote(job, safe='')}/allocations", namespace=namespace).value
-        return any((each["ClientStatus"], each["DesiredStatus"]) == ("running", "run") for each in allocations)
+
+def _not_recovered(workloads: Workloads, jobs: Sequence[JobKey]) -> list[JobKey]:
+    return [job for job in jobs if job not in workloads.counts or not workloads.counts[job].is_recovered]
 
 
 def _selected(backup: Snapshot, objects: Sequence[str]) -> list[tuple[str, ...]]:

@@ -55,14 +55,14 @@ def run_cells(name: str, *, times: int = 1, of: Path = RUNBOOKS, **parameters: A
     return values["run"]
 
 
-def plain_commands(name: str) -> dict[str, str]:
-    """Return the commands that a runbook prints, by the title of their step ("" for the introduction)."""
+def plain_commands(name: str) -> dict[str, list[str]]:
+    """Return the blocks of commands that a runbook prints, by the title of their step ("" for the introduction)."""
     commands = {}
     for cell in nbformat.read(RUNBOOKS / f"{name}.ipynb", 4).cells:
         blocks = re.findall(r"^ *```sh\n(.*?)^ *```", cell.source, re.MULTILINE | re.DOTALL)
         if cell.cell_type == "markdown" and blocks:
             title = re.match(r"## \d+\. (.*)|", cell.source)[1]
-            commands[title or ""] = "".join(blocks)
+            commands[title or ""] = blocks
     return commands
 
 

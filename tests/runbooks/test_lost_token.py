@@ -86,7 +86,7 @@ def test_access_returns_and_the_cluster_stays_closed(release: str, tmp_path: Pat
 
         # The same with the commands in the notebook.
         variables = {"ADDRESS": server.address, "DATA_DIR": server.data, "INDEX": index}
-        output = shell(plain_commands("lost-token")["Regain access"], tmp_path, nomad, check=False, **variables)
+        output = shell(plain_commands("lost-token")["Regain access"][0], tmp_path, nomad, check=False, **variables)
         admin.with_token(re.search(r"Secret ID += (\S+)", output)[1]).restore(backup)
         assert_bootstrap_is_refused(server.address)
 

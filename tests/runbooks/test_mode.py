@@ -24,7 +24,7 @@ def test_a_released_copy_practices_with_its_defaults(name: str) -> None:
     assert run.finish().status != "failed"
 
 
-@pytest.mark.parametrize("name", [name for name in NAMES if name not in ("restore-cluster", "undo-restore")])
+@pytest.mark.parametrize("name", NAMES)
 @pytest.mark.parametrize("empty", ["", " "])
 def test_an_empty_string_is_refused(name: str, empty: str) -> None:
     with pytest.raises(SnapshotError, match=f"{TARGETS[name]} is empty"):
@@ -41,6 +41,7 @@ def test_an_empty_string_is_refused(name: str, empty: str) -> None:
         ("restore-drill", {"nomad": "/usr/bin/nomad"}),
         ("restore-drill", {"keystore": "keystore"}),
         ("lost-quorum", {"servers": "http://127.0.0.1:1"}),
+        ("restore-cluster", {"save_to": "backups"}),
         ("server-will-not-start", {"backup": THURSDAY}),
         ("server-will-not-start", {"others": "copy"}),
     ],
@@ -70,6 +71,8 @@ def test_cron_notices_a_drill_without_a_backup(of: Path, parameters: dict, statu
         ("recover-objects", {"overwrite": "maybe"}, "overwrite"),
         ("recover-objects", {"keystore": "missing"}, "keystore"),
         ("recover-objects", {"timeout": "soon"}, "timeout"),
+        ("restore-cluster", {"encrypt_to": "nobody"}, "nobody"),
+        ("restore-cluster", {"allow_changes": "maybe"}, "allow_changes"),
         ("restore-drill", {"allow_plaintext": "maybe"}, "allow_plaintext"),
         ("restore-drill", {"max_age_hours": ""}, "max_age_hours"),
         ("lost-quorum", {"servers": "https://127.0.0.1:1"}, "https"),

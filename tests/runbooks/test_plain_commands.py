@@ -1,0 +1,123 @@
+"""The commands under each step work without snapkit."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from pathlib import Path
+
+import nbformat
+import pytest
+
+from snapkit import Client, PracticeCluster
+from tests.agents import bootstrap, installed, servers, until, wait_for_key
+from tests.ports import closed_address, free_port
+from tests.runbooks.running import RUNBOOKS, plain_commands, shell
+
+NAMES = sorted(path.stem for path in RUNBOOKS.glob("*.ipynb"))
+#: These commands contact no cluster.
+LOCAL = (
+    "nomad agent ",
+    "nomad operator snapshot inspect ",
+    "nomad operator snapshot state ",
+    "nomad operator raft info ",
+)
+
+
+def script_of(name: str) -> str:
+    return "".join(block for blocks in plain_commands(name).values() for block in blocks)
+
+
+@pytest.mark.parametrize("name", NAMES)
+def test_each_step_has_commands_or_says_that_nomad_has_none(name: str) -> None:
+    cells = nbformat.read(RUNBOOKS / f"{name}.ipynb", 4).cells
+    steps = [cell.source for cell in cells if re.match(r"## \d+\. ", cell.source)]
+    assert steps
+    assert [step for step in steps if "```sh" not in step and not re.search("Nomad (has no|can't)", step)] == []
+
+
+@pytest.mark.parametrize("name", NAMES)
+def test_no_command_falls_back_to_nomad_addr(name: str) -> None:
+    lines = [line.partition("   #")[0] for line in script_of(name).splitlines()]
+    commands = [command for line in lines for command in re.findall(r"(?<!-u )\bnomad [a-z][^|]*", line)]
+    assert commands
+    address = r'-address=("\$\{\w+:\?\}"|http://127\.0\.0\.1:14646)'
+    assert [each for each in commands if not re.search(address, each) and not each.startswith(LOCAL)] == []
+
+
+@pytest.mark.nomad
+def test_the_drill_and_the_recovery_of_objects(tmp_path: Path) -> None:
+    nomad = installed("1.7.7")  # Its backups need the keystore.
+    with servers(tmp_path, 1, nomad=nomad) as (server,):
+        token = bootstrap(server.address)
+        wait_for_key(server.address, token)
+        client = Client(server.address, token=token)
+        client.put("/v1/namespace/marina", {"Name": "marina"})
+        client.put("/v1/var/anchor", {"Path": "anchor", "Items": {"depth": "7"}}, namespace="marina")
+        task = {"Name": "t", "Driver": "raw_exec", "Config": {"command": "true"}}
+        job = {"ID": "tides", "Namespace": "marina", "TaskGroups": [{"Name": "g", "Tasks": [task]}]}
+        client.put("/v1/jobs", {"Job": job})
+        client.save(tmp_path / "night.snap")
+        client._request("DELETE", "/v1/job/tides", {"namespace": "marina", "purge": "true"})
+        client._request("DELETE", "/v1/var/anchor", {"namespace": "marina"})
+        client._request("DELETE", "/v1/namespace/marina", {})
+
+        drill = script_of("restore-drill")
+        ports = {printed: str(free_port()) for printed in ("14646", "14647", "14648")}
+        for printed, port in ports.items():
+            drill = drill.replace(printed, port)
+        *start, stop = drill.splitlines()
+        recovery = script_of("recover-objects")
+        # The comments of these two commands say why they fail.
+        recovery = re.sub(r"   # (fails if|indexes and).*", " || true", recovery)
+        variables = {"ADDRESS": server.address, "NOMAD_TOKEN": token, "TEMPORARY": f"http://127.0.0.1:{ports['14646']}"}
+        variables |= {"BACKUP": "night.snap", "NAMESPACE": "marina", "VARIABLE": "anchor", "JOB": "tides"}
+        variables["KEYSTORE"] = str(server.data / "server" / "keystore")
+        variables["CONSUL_HTTP_ADDR"] = closed_address()  # An agent asks Consul for its version.
+        script = "\n".join([f"trap {shlex.quote('kill $! 2>/dev/null || true')} EXIT", *start, recovery, stop])
+        shell(script, tmp_path, nomad, **variables)
+
+        assert client.get("/v1/var/anchor", namespace="marina").value["Items"] == {"depth": "7"}
+        assert [job["ID"] for job in client.jobs()] == ["tides"]
+        assert not (tmp_path / "temporary").exists()
+
+
+@pytest.mark.nomad
+def test_a_total_loss_is_restored_with_the_printed_commands_alone(tmp_path: Path) -> None:
+    nomad = installed("1.11.3")
+    steps = plain_commands("restore-cluster")
+    with PracticeCluster(nomad, servers=1) as cluster:
+        variables = {"ADDRESS": cluster.address, "BACKUP": cluster.backups / "last-night.snap"}
+        variables["TOKEN_AFTER"] = cluster.token
+        survivors = {process.pid for process in cluster.processes() if process.job == "logs"}
+        cluster.cause("total-loss")
+        cluster.start_new_servers()
+        variables["NOMAD_TOKEN"] = cluster.token
+
+        def paste(block: str) -> str:
+            """Run commands as in one shell. The clients of the practice cluster have neither ssh nor systemd."""
+            output = ""
+            for number, part in enumerate(
+                re.split(r"^for host in .* systemctl restart nomad; done$", block, flags=re.M)
+            ):
+                if number:
+                    cluster.restart_clients()
+                output += shell(f'{part}\nprintf %s "$NOMAD_TOKEN" > token', tmp_path, nomad, **variables)
+                variables["NOMAD_TOKEN"] = (tmp_path / "token").read_text()
+            return output
+
+        for title in ("Connect", "Choose the backup", "Plan", "Restore"):
+            paste(*steps.pop(title))
+        restart, respond = steps.pop("Wait for the clients")
+        paste(restart)
+        until(lambda: "no response" not in paste(respond))
+        find, replace = steps.pop("Restart jobs")
+        paste(find)
+        assert [line.split()[2] for line in (tmp_path / "no-processes.txt").read_text().splitlines()] == ["web"] * 2
+        paste(replace)
+        situation = cluster.check(timeout=120)
+        assert situation, situation.problems
+        assert survivors == {process.pid for process in cluster.processes() if process.job == "logs"}
+        for blocks in steps.values():
+            paste(*blocks)
+        assert (tmp_path / "after-restore.snap").exists()
