@@ -41,9 +41,6 @@ class ListedBackup:
         return self.location.address
 
 
-Backup = ListedBackup
-
-
 def newest_first(
     source: str, identity: Identity | None, on_note: Callable[[str], object] = lambda note: None
 ) -> list[ListedBackup]:
