@@ -4,13 +4,15 @@
 and a client does not report an allocation twice. So the client is first asked to collect the ghost. Some releases
 report it then, and an evaluation of the job is enough. Each other ghost is stopped. The first matching row applies:
 
-| the ghost                      | why its replacement starts                                                         |
-| ------------------------------ | ---------------------------------------------------------------------------------- |
-| its client has forgotten it    | the client reports the stop                                                        |
-| it has no other node to go to  | a replacement on the same node does not wait                                       |
-| anything else                  | the job's other nodes are ineligible during the stop, so it stays on the same node |
+| the ghost                     | nodes that are ineligible during the stop | why its replacement starts             |
+| ----------------------------- | ----------------------------------------- | -------------------------------------- |
+| its client has forgotten it   | none                                      | the client reports the stop            |
+| it belongs to a system job    | none                                      | on the same node, it does not wait     |
+| it has ports, no sticky disk  | all that the job may use                  | it is placed later, without the link   |
+| anything else                 | the others that the job may use           | on the same node, it does not wait     |
 
-In the last two cases, Nomad lists the ghost as running until the client restarts, and so forgets what it collected.
+Except in the first case, Nomad lists the ghost as running until the client restarts, and so forgets what it collected.
+A replacement in the same plan as the stop could get the ghost's port. Nomad then places nothing more on that node.
 The directory of a batch job or of a sticky disk has data, and is never collected.
 Source: destroyImpl in Nomad's client/allocrunner/alloc_runner.go, and client/allocwatcher.
 """
@@ -18,7 +20,7 @@ Source: destroyImpl in Nomad's client/allocrunner/alloc_runner.go, and client/al
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from fnmatch import fnmatchcase
 from urllib.parse import quote
@@ -60,21 +62,29 @@ def restart(client: Client, journal: Journal, allocations: Sequence[Allocation],
         remaining = [ghost for ghost in ghosts if ghost.id not in collected]
 
         nodes = client.nodes()
-        rivals = {ghost.id: _rival_nodes(client, ghost, records[ghost.id], nodes) for ghost in remaining}
-        _stop(client, [ghost for ghost in remaining if not rivals[ghost.id]])
+        to_exclude = {ghost: _nodes_to_exclude(client, ghost, records[ghost.id], nodes) for ghost in remaining}
+        _stop(client, [ghost for ghost in remaining if not to_exclude[ghost]])
         ended = [each for each in allocations if each.state == "failed" or each.id in collected or _is_system(each)]
-        _wait_for_scheduler(client, [_evaluate(client, each) for each in {each.job: each for each in ended}.values()])
-
-        by_node = defaultdict(list)
-        for ghost in remaining:
-            if rivals[ghost.id]:
-                by_node[ghost.node].append(ghost)
-        with excluding_nodes(client, journal, set().union(*rivals.values())) as exclude:
-            for ghosts_of_node in by_node.values():
-                exclude(set().union(*(rivals[ghost.id] for ghost in ghosts_of_node)))
-                _stop(client, ghosts_of_node)
+        _evaluate_jobs(client, ended)
+        _stop_with_exclusions(client, journal, {ghost: nodes for ghost, nodes in to_exclude.items() if nodes})
         for ghost in ghosts:
             tell(f"Stopped allocation {ghost.id[:8]} of {'/'.join(ghost.job)}.")
+
+
+def _stop_with_exclusions(client: Client, journal: Journal, to_exclude: Mapping[Allocation, set[str]]) -> None:
+    """Stop each ghost while its nodes are ineligible. Those whose replacement stays on its node come first."""
+    rounds = defaultdict(list)
+    unlinked = []
+    for ghost, nodes in to_exclude.items():
+        if ghost.node in nodes:
+            unlinked.append(ghost)
+        else:
+            rounds[ghost.node].append(ghost)
+    with excluding_nodes(client, journal, set().union(*to_exclude.values())) as exclude:
+        for ghosts in filter(None, [*rounds.values(), unlinked]):
+            exclude(set().union(*(to_exclude[ghost] for ghost in ghosts)))
+            _stop(client, ghosts)
+    _evaluate_jobs(client, unlinked)
 
 
 def _is_system(allocation: Allocation) -> bool:
@@ -91,10 +101,19 @@ def _read(client: Client, allocation: Allocation) -> Stub:
 
 def _is_disposable(ghost: Allocation, record: Stub) -> bool:
     """Whether nothing needs the directory of an allocation."""
+    return ghost.job_type in LONG_RUNNING_TYPES and not _is_sticky(record)
+
+
+def _is_sticky(record: Stub) -> bool:
     groups = (record.get("Job") or {}).get("TaskGroups") or ()
-    disks = [group.get("EphemeralDisk") or {} for group in groups if group["Name"] == ghost.group]
-    is_sticky = any(disk.get("Sticky") or disk.get("Migrate") for disk in disks)
-    return ghost.job_type in LONG_RUNNING_TYPES and not is_sticky
+    disks = [group.get("EphemeralDisk") or {} for group in groups if group["Name"] == record["TaskGroup"]]
+    return any(disk.get("Sticky") or disk.get("Migrate") for disk in disks)
+
+
+def _has_ports(record: Stub) -> bool:
+    resources = record.get("AllocatedResources") or {}
+    tasks = (resources.get("Tasks") or {}).values()
+    return bool((resources.get("Shared") or {}).get("Ports")) or any(task.get("Networks") for task in tasks)
 
 
 def _collect(client: Client, ghosts: Iterable[Allocation]) -> set[str]:
@@ -113,24 +132,31 @@ def _collect(client: Client, ghosts: Iterable[Allocation]) -> set[str]:
     return accepted - poll(still_listed, REPORT_TIMEOUT)
 
 
-def _rival_nodes(client: Client, ghost: Allocation, record: Stub, nodes: Iterable[Stub]) -> set[str]:
-    """Return the nodes on which the replacement of an allocation could be placed, and would then wait forever."""
+def _nodes_to_exclude(client: Client, ghost: Allocation, record: Stub, nodes: Iterable[Stub]) -> set[str]:
+    """Return the eligible nodes that must not get the replacement of a ghost while it is stopped."""
     if _is_system(ghost) or is_forgotten(client, record):
         return set()
     job = record.get("Job") or {}
     pool = job.get("NodePool") or "all"  # Nomad has node pools since 1.6
-    rivals = set()
+    usable = set()
     for node in nodes:
         is_eligible = node["Status"] == "ready" and node["SchedulingEligibility"] == "eligible"
         is_in_datacenter = any(fnmatchcase(node["Datacenter"], pattern) for pattern in job.get("Datacenters") or "*")
         if is_eligible and is_in_datacenter and pool in ("all", node.get("NodePool")):
-            rivals.add(node["ID"])
-    return rivals - {ghost.node}
+            usable.add(node["ID"])
+    if _has_ports(record) and not _is_sticky(record):
+        return usable
+    return usable - {ghost.node}
 
 
 def _stop(client: Client, ghosts: Iterable[Allocation]) -> None:
     responses = [client.put(f"/v1/{_path(ghost)}/stop", {}, namespace=ghost.job[0]) for ghost in ghosts]
     _wait_for_scheduler(client, [response.value["EvalID"] for response in responses])
+
+
+def _evaluate_jobs(client: Client, allocations: Iterable[Allocation]) -> None:
+    one_per_job = {allocation.job: allocation for allocation in allocations}
+    _wait_for_scheduler(client, [_evaluate(client, allocation) for allocation in one_per_job.values()])
 
 
 def _evaluate(client: Client, allocation: Allocation) -> str:
