@@ -233,3 +233,51 @@ def test_what_is_the_memory_trend():
             live = [alloc for alloc in snapshot.objects("allocs") if alloc["ClientStatus"] in ("running", "pending")]
         expected = sum(alloc["Resources"]["MemoryMB"] for alloc in live)
         assert answer.set_index("File").MB[str(file)] == expected
+
+
+def test_when_did_a_count_change():
+    changes = snapkit.Catalog(DATA / "v2.0.5").history("jobs", "shop/web").changes
+    answer = changes[changes.Path == 'TaskGroups["front"].Count']
+
+    assert answer[["Before", "After"]].to_numpy().tolist() == [[3, 4], [4, 2]]
+    assert answer.From.dt.strftime("%H:%M:%S").tolist() == ["22:08:54", "22:09:20"]  # Tuesday and Friday
+
+
+def test_which_namespaces_reserve_the_memory(snap):
+    answer = snap.alloc_resources.query("HoldsResources").groupby("Namespace").MemoryMB.sum()
+
+    expected = Counter({"shop": -3 * 1024 - 2 * 64})  # tasks that never run together
+    for alloc in LIVE:
+        expected[alloc["Namespace"]] += alloc["Resources"]["MemoryMB"]
+    assert answer.to_dict() == expected
+
+
+def test_which_groups_have_an_unfinished_deployment_and_lack_allocations(snap):
+    unfinished = snap.deployments.query("Status != 'successful'")[["Namespace", "JobID", "Status"]]
+    answer = unfinished.merge(snap.job_counts, on=["Namespace", "JobID"]).query("Running < Desired")
+
+    assert set(answer.JobID) == set(unfinished.JobID) - {alloc["JobID"] for alloc in RUNNING}
+    assert len(answer) == 8
+
+
+def test_which_variables_does_no_job_outside_a_namespace_use(snap):
+    used = snap.job_references.query("Kind == 'variable' and Namespace != 'shop'")
+    answer = snap.variables.index.difference(list(zip(used.Namespace, used.Name, strict=True)))
+
+    assert set(answer) == {("shop", each["Path"]) for each in API["variables"] if each["Namespace"] == "shop"}
+
+
+def test_which_versions_do_the_nodes_that_accept_no_work_have(snap):
+    versions = snap.table("nodes", ["Attributes.nomad.version"])
+    answer = snap.node_resources.query("not Schedulable").join(versions, on="NodeID")
+
+    closed = [node for node in API["nodes"] if (node["Status"], node["SchedulingEligibility"]) != ("ready", "eligible")]
+    expected = Counter((node["Name"], node["Attributes"]["nomad.version"]) for node in closed)
+    assert rows(answer[["Name", "Attributes.nomad.version"]]) == expected
+
+
+def test_which_fields_of_a_job_changed():
+    changes = snapkit.compare(DATA / "v2.0.5/monday.snap", DATA / "v2.0.5/tuesday.snap")
+    answer = changes.fields.query("Table == 'jobs' and KeyText == 'payments/payments'")
+
+    assert answer.Path.tolist() == ['TaskGroups["api"].Count', "Stable", "Version", "SubmitTime"]
