@@ -78,6 +78,9 @@ def timeline(
         for name in filters.tables:
             snapshots[0].records(name)  # raises if there is no such stored table
         only_actions = not (all_ or kind or json_ or output is not None)
+        if only_actions and not any(filters):
+            _show_all_actions(snapshots, raft_log, row_limit(limit))
+            return
         events = _events(snapshots, raft_log, filters, only_actions)
     if output is not None:
         _write(events.head(limit or len(events)), output, format_, overwrite, json_)
@@ -144,19 +147,31 @@ def _write(events: pd.DataFrame, output: Path, fmt: str | None, overwrite: bool,
     print_result(json_, {"Path": str(output), "Events": len(events)}, f"{output}: {counted(len(events), 'event')}")
 
 
+def _show_all_actions(snapshots: Sequence[Snapshot], log: Log | None, limit: int) -> None:
+    """Print the actions without a DataFrame, because importing pandas takes longer than the rest."""
+    from snapkit.analysis.actions import ActionTimes, describe_actions, find_actions, names_of_tokens
+
+    actions = find_actions(snapshots, log)
+    rows = describe_actions(actions[: limit or None], names_of_tokens(snapshots, log), ActionTimes(snapshots))
+    _draw_actions(list(rows), len(actions))
+
+
 def _show_actions(events: pd.DataFrame, limit: int) -> None:
     import pandas as pd
 
     from snapkit.analysis.actions import time_text
 
-    shown = events[: limit or None]
     rows = []
-    for event in shown.to_dict("records"):
+    for event in events[: limit or None].to_dict("records"):
         window = (None if pd.isna(event[name]) else event[name].value for name in ("TimeEarliest", "TimeLatest"))
-        rows.append((time_text(*window), cell(event["Author"]), cell(event["Summary"])))
+        rows.append((time_text(*window), event["Author"], event["Summary"]))
+    _draw_actions(rows, len(events))
+
+
+def _draw_actions(rows: Sequence[tuple[str, str, str]], total: int) -> None:
     if rows:
-        draw(("When (UTC)", "Token", "Action"), rows)
-    echo(f"{count_summary(len(events), 'action', len(shown))}; --all includes system events")
+        draw(("When (UTC)", "Token", "Action"), ([*map(cell, row)] for row in rows))
+    echo(f"{count_summary(total, 'action', len(rows))}; --all includes system events")
 
 
 def _show(events: pd.DataFrame, limit: int) -> None:

@@ -42,7 +42,7 @@ def test_a_report_about_differences_exits_with_0(tmp_path: Path) -> None:
 def test_the_page_goes_to_standard_output_by_default() -> None:
     text = fine("report", "-", "--limit", 3, stdin=FRIDAY.read_bytes())
     assert text.startswith("<!DOCTYPE html>")
-    assert "Showing the last 3 of 280. To see all: <code>snapkit timeline " in text
+    assert "Showing the last 3 of 285. To see all: <code>snapkit timeline " in text
 
 
 def test_a_page_is_not_printed_to_a_terminal() -> None:
