@@ -119,6 +119,7 @@ exported("sqlite", "SELECT Namespace, ID, Status, Version FROM jobs ORDER BY 1, 
 exported("sqlite", "SELECT json_extract(TaskGroups, '$[0].Count'), SubmitTime FROM jobs WHERE ID = 'web'")
 exported("duckdb", "SELECT JobID, count(*), epoch(max(ModifyTime)) FROM allocs GROUP BY 1 ORDER BY 1")
 stored("SELECT File, Cluster, count(*) FROM allocs GROUP BY ALL ORDER BY ALL")
+after_history("SELECT DISTINCT Name FROM acl_tokens WHERE Type = 'management' ORDER BY 1")
 snapkit.open("week/friday.snap").tasks[["Namespace", "JobID", "Task", "Driver", "CPU", "MemoryMB"]]
 snapkit.open("week/friday.snap").node_resources
 snapkit.open("week/friday.snap").ports.head(5)
@@ -211,6 +212,12 @@ def helpers(run: Callable[..., tuple[Any, ...]]) -> dict[str, Any]:
         with duckdb.connect("week-store/fleet.duckdb", read_only=True) as connection:
             return connection.execute(query).fetchall()
 
+    def after_history(query: str) -> Any:
+        """Query a store with DuckDB, after a command that needed only the jobs."""
+        status("fleet history 'week/[tw]*day.snap' jobs shop web --store history-store")
+        with duckdb.connect("history-store/fleet.duckdb", read_only=True) as connection:
+            return connection.execute(query).fetchall()
+
     def pruned(**options: Any) -> Any:
         catalog = snapkit.Catalog(f"{shutil.copytree('nightly', 'pruned')}/*.snap")
         return {"result": catalog.prune(**options), "left": sorted(os.listdir("pruned"))}  # noqa: PTH208
@@ -220,7 +227,7 @@ def helpers(run: Callable[..., tuple[Any, ...]]) -> dict[str, Any]:
 
     week = cache(lambda: snapkit.Catalog("week/*.snap", store="week-store"))
     nightly = cache(lambda: snapkit.Catalog("nightly/*.snap", store="nightly-store"))
-    functions = {each.__name__: each for each in (status, metrics, exported, stored, pruned, distinct)}
+    functions = {each.__name__: each for each in (status, metrics, exported, stored, after_history, pruned, distinct)}
     return functions | {"cli": command, "week": week, "nightly": nightly, "snapkit": snapkit, "datetime": datetime}
 
 
