@@ -180,6 +180,8 @@ def _is_in_log(action: Action, log: Log, written: Sequence[int]) -> bool:
     other actions, of those that wrote the object.
     """
     since, until = action.limits
+    if (action.table, action.action) == ("node_pools", "created"):  # a node that moves to a new pool creates it
+        return _has_index(written, until - 1, until)
     return log_covers(log, min(since + 1, until), until) or _has_index(written, since, until)
 
 
@@ -190,6 +192,8 @@ def _has_index(indexes: Sequence[int], since: int, until: int) -> bool:
 
 def _with_details(action: Action, same: Action) -> Action:
     """Return an action of the log with the details of the same action in the snapshots."""
+    if action.action == "locked" and same.action in ("created", "changed"):  # acquiring a lock also writes the items
+        action = replace(action, action=same.action, detail="with a lock")
     if action.action == same.action == "registered":
         # A request lacks what the servers fill in, such as the version. And a stop has no job in its request.
         is_previous = same.before is not None and index_of(same.before, "Version") + 1 == same.version

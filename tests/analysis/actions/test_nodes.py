@@ -1,4 +1,4 @@
-"""What happened to nodes. `node_changes/` has snapshots of real clusters of Nomad 1.11.3, and the log of one.
+"""What happened to nodes. `node_changes/` has snapshots of real clusters, and the logs of two.
 
 Between d2 and d3, n1 lost a host volume and n2 got metadata. Between the two `pool` files, c1 moved to another pool.
 """
@@ -125,3 +125,16 @@ def test_the_heartbeats_that_a_disconnected_node_misses_are_one_outage():
         (12, "it is down or disconnected"),
         (18, "it is disconnected"),
     ]
+
+
+def test_a_client_goes_down_moves_to_a_new_pool_and_is_purged(tmp_path):
+    with tarfile.open(FOLDER / "down-1.9.7.tar.xz") as tar:
+        tar.extractall(tmp_path, filter="data")
+    files = sorted(tmp_path.glob("*.snap"))
+    alone = snapkit.actions(*files)
+    with snapkit.open_log(tmp_path / "server") as log:
+        dated = snapkit.actions(*files, log=log)
+    expected = ["lost contact with", "created", "changed", "regained contact with", "removed"]
+    assert sorted(alone["Action"]) == sorted(expected)
+    assert sorted(dated["Action"]) == sorted([*expected, "lost contact with"])  # no snapshot has the second outage
+    assert dated["Time"][dated["Table"] == "nodes"].notna().all()
