@@ -303,7 +303,8 @@ class Catalog:
         selected: dict[str, tuple[Backup, str]] = {}
         for backup in backups:
             if backup.skipped or backup.verdict == "unread":
-                omitted.append(f"{backup.file}: {backup.skipped or backup.error}")
+                reason = (backup.skipped or backup.error).removeprefix(f"{backup.file}: ")
+                omitted.append(f"{backup.file}: {reason}")
             elif from_future(backup, now) and not is_local_clock_wrong:
                 omitted.append(f"{backup.file}: Its timestamp is in the future")
             elif not self.known.has_records(backup, tables):

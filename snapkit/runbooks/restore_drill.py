@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from datetime import timedelta
 from typing import Any
 
+from snapkit.archive.finding import why_not_checked
 from snapkit.checks import verify
 from snapkit.checks.as_backup import as_backup
 from snapkit.client.isolated_server import find_nomad, read_version
@@ -69,6 +70,8 @@ class RestoreDrill(Runbook):
             self._binary = find_nomad(expand_home(as_text(nomad)))
             build = read_version(self._binary).removeprefix("Nomad ")
             target = oldest_release([RegionServer("", build, "alive", "")])
+        if reason := why_not_checked(self.chosen.location):
+            self.fail(f"{self.chosen.name}: {reason}")
         report = verify(self.chosen.source, target=target or None, keystore=self.keystore, identity=self.identity)
         report = as_backup(report)
         table = self.findings("Findings", report.finding_list)

@@ -25,6 +25,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, NoReturn, ParamSpec, Self, T
 
 from snapkit.archive import describe
 from snapkit.archive.age import IdentityMissingError
+from snapkit.archive.finding import why_not_checked
 from snapkit.checks import verify
 from snapkit.client.client import Client
 from snapkit.client.connection import parse_address
@@ -396,7 +397,7 @@ class Runbook:
             errors = [finding for finding in report.finding_list if self.rules_out(finding)]
             if not errors:
                 return backup, report, Table("Newer backups that were skipped", ("Backup", "Reason"), rows)
-            rows.append((backup.name, str(errors[0])))
+            rows.append((backup.name, why_not_checked(backup.location) or str(errors[0])))
         name, reason = rows[0]
         tried = Table("Backups that were tried", ("Backup", "Reason"), rows)
         self.fail(f"{name}: {as_sentence(reason)} There is no valid backup.", "Set `backup` to another copy.", tried)

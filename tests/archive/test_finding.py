@@ -117,6 +117,10 @@ def test_failed_saves_are_damaged_and_gnupg_is_not_checked(tmp_path):
     verified = run("verify", tmp_path)
     assert verified.status == 2
     assert "gpg -d FILE | snapkit verify -" in verified.err
+    drill = snapkit.RestoreDrill(backup=tmp_path / "4.snap.gpg", practice=True)
+    drill.chosen = drill.list_backups()[0]
+    with pytest.raises(snapkit.SnapshotError, match="Not checked"):
+        drill.newest_good([drill.chosen])
 
 
 def test_an_encrypted_copy_does_not_fail_the_nightly_check(tmp_path):
