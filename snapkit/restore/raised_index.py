@@ -32,8 +32,8 @@ STEP = "raise-index"
 NEWEST_TESTED = (1, 11)  # the newest series of Nomad on which the tests raise an index
 SIDE_EFFECTS = (
     "Nomad says that archives are not designed to be modified, and does not support this. The Raft index jumps to "
-    "about 10^12 for good, and `nomad operator raft logs` hangs on a log with that gap. Tasks that were started since "
-    "the backup stop at once, and a periodic job may be launched again."
+    "about 10^12 for good, and `nomad operator raft logs` hangs on a log with that gap. A periodic job may be launched "
+    "twice."
 )
 #: Servers and clients write these tables by themselves after a restore, and do so again after the second one.
 _SELF_WRITTEN = ("nodes", "root_keys", "root_key_meta", "cluster_metadata", "csi_volumes", "host_volumes")

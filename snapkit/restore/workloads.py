@@ -9,7 +9,7 @@ from __future__ import annotations
 import copy
 import time
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from typing import Any, Literal, TypeAlias
@@ -49,6 +49,7 @@ class Allocation:
     state: State
     node: str = ""  # the ID of its node
     group: str = ""  # its task group
+    index: int = 0  # its ModifyIndex
 
     @property
     def job_names(self) -> tuple[str, str]:
@@ -105,6 +106,10 @@ class JobWatch:
         self._ran_before = {allocation for ids in (work or {}).values() for allocation in ids}
         self._seen_running: set[tuple[str, int]] = set()  # IDs and ModifyIndexes: a client reports a task that ends
 
+    def continue_from(self, allocations: Iterable[Allocation]) -> None:
+        """Take over the results of a recent look, so that running allocations are queried only if they change."""
+        self._seen_running = {(each.id, each.index) for each in allocations if each.state == "running"}
+
     @phase("Reading the allocations")
     def look(self, only: Collection[JobKey] | None = None) -> Workloads:
         """Query the clients for each allocation that Nomad lists as running. `only` selects jobs."""
@@ -124,7 +129,8 @@ class JobWatch:
         for stub, state in with_states:
             key = _job_of(stub)
             job_type = jobs.get(key, {}).get("Type", "")
-            by_job[key].append(Allocation(stub["ID"], key, job_type, state, stub["NodeID"], stub["TaskGroup"]))
+            place = stub["NodeID"], stub["TaskGroup"]
+            by_job[key].append(Allocation(stub["ID"], key, job_type, state, *place, stub["ModifyIndex"]))
 
         counts = {}
         for key, goal in goals.items():

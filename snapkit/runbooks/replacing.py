@@ -94,6 +94,7 @@ class Replacing(Runbook):
     outcome: Outcome  #: The result of the latest check
     _successor: Token | None = None  # works after the replacement, if the operator's token does not
     _table_indexes: Mapping[str, int] = {}  # as last seen while the cluster had the expected state
+    _just_checked: Sequence[Allocation] = ()  # from the check after the upload, until the jobs are restarted
     _restart: Sequence[str] = ()  # the parameter `restart`, if it is known before its step
 
     def open_wanted(self) -> Snapshot:
@@ -243,6 +244,7 @@ class Replacing(Runbook):
         outcome = self.outcome
         self.switch_token()
         self._table_indexes = table_indexes(self.client)
+        self._just_checked = outcome.workloads.allocations if outcome.workloads else ()
         wanted_id = self._wanted.meta.cluster_id
         if wanted_id not in (None, self.cluster_id) and outcome.state_ok:
             self.cluster_id = wanted_id or ""
@@ -280,6 +282,8 @@ class Replacing(Runbook):
             problem = f"These clients respond, but ignore the scheduler: {listed(ignoring, 10)}."
             note = self._help_ignoring_clients(problem, _clients_table(results))
             results, silent = self._probe_clients()
+        obeying = {each.node for each in results if each.result == "obeys"}
+        self._just_checked = [each for each in self._just_checked if each.node in obeying]
         return self._clients_verdict(results, silent, note)
 
     def _probe_clients(self) -> tuple[list[Probed], set[str]]:
@@ -333,7 +337,10 @@ class Replacing(Runbook):
         with self._continuing() as run:
             restore_eligibility(self.client, run.journal)
             work = work_before(SafetySave(run.journal, is_rollback=self.outcome.status == "rolled back"))
-            report = self._converge(run.journal, JobWatch(self.client, Goals(self._wanted), work), named)
+            watch = JobWatch(self.client, Goals(self._wanted), work)
+            watch.continue_from(self._just_checked)
+            self._just_checked = ()
+            report = self._converge(run.journal, watch, named)
             report.unreported = unreported(self.client, report.replaced)
             self.outcome = record_jobs(run, self.outcome, report.workloads)
         findings = self.findings("Findings", (f for f in self._findings if f.check.startswith("check.job-")))

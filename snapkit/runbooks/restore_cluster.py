@@ -285,11 +285,11 @@ class RestoreCluster(Replacing):
         if refusal:
             self.fail(problem, RESTART_CLIENTS, refusal, table)
         side_effects = f"Side effects of a raised index: {raised_index.SIDE_EFFECTS}"
-        change = "This restores the backup once more, with a higher Raft index."
+        change = "The next write restores the backup once more, with a higher Raft index."
         if self._raises_index:
             self._require_confirmation_again(f"{problem} {change}")
         else:
-            alternative = "To avoid that, stop here, restart the Nomad agent of each client, and run this cell again."
+            alternative = "Instead, you can stop here, restart the Nomad agent of each client, and run this cell again."
             try:
                 self._require_confirmation_again(f"{problem} {change} {side_effects} {alternative}", prompt=True)
             except ConfirmationError:
