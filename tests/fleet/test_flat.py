@@ -111,7 +111,7 @@ def test_each_file_is_verified_once(store, backups, tmp_path, verified):
 
 def test_a_file_that_rots_after_its_verdict_is_verified_again(backups, verified):
     catalog = Catalog(str(backups)).refresh()
-    file, copy = backups / "1.snap", shutil.copy2(backups / "1.snap", backups / "copy")
+    file, copy = backups / "1.snap", shutil.copy2(backups / "1.snap", backups.with_name("copy"))
     file.write_bytes(damaged(file.read_bytes()))
     shutil.copystat(copy, file)
     with pytest.warns(LeftOutWarning, match="1.snap"):
