@@ -156,7 +156,8 @@ def compare_named_servers(replacement: Replacement) -> Iterator[Finding]:
                 [server], replacement.states, replacement.index_before, replacement.run.timeout, stale=True
             )
         except (ClusterError, KeyError, TypeError) as error:
-            state, message = "unreadable", str(error)
+            state = "unreadable"
+            message = str(error)
         place = f"server {name or address}"
         if state == "unreadable":
             yield CHECKS["check.server-unread"].finding(place, message)
@@ -199,9 +200,11 @@ def _unsaved_entries(saved: SafetySave) -> Iterator[Finding]:
 def _lost_write(effect: Effect, saved: str) -> Finding:
     """Return the finding for a write that the restore has undone. `saved` is the file that contains it."""
     if effect.happens == "comes back":
-        message, advice = "It was deleted. The restore recreated it.", "Delete it again"
+        message = "It was deleted. The restore recreated it."
+        advice = "Delete it again"
     else:
-        message, advice = "It was written. The restore reverted this write.", f"The file {saved} contains it"
+        message = "It was written. The restore reverted this write."
+        advice = f"The file {saved} contains it"
         if effect.table in TABLES:
             arguments = shlex.join([saved, "/".join((effect.table, *effect.key))])
             name = "recover_changed" if effect.happens == "changes" else "recover_missing"

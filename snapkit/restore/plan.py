@@ -165,7 +165,8 @@ class Plan:
             yield f"  {finding}"
 
     def _facts(self) -> Iterator[tuple[str, str]]:
-        backup, live = self.archive, self.live
+        backup = self.archive
+        live = self.live
         taken = "at an unknown time"
         if backup["created"]:
             taken = _utc(backup["created"])
@@ -312,7 +313,9 @@ def plan(client: Client, src: Source, **options: Unpack[PreflightOptions]) -> Pl
 @phase("Planning the restore")
 def plan_from(inputs: PreflightInputs) -> Plan:
     """Return the plan for inputs that have already been collected."""
-    live, backup, source = inputs.live, inputs.backup, inputs.source
+    live = inputs.live
+    backup = inputs.backup
+    source = inputs.source
     if live is None or backup is None:
         first = next((finding for finding in run_checks(inputs).finding_list if finding.severity == "error"), None)
         if first is None:

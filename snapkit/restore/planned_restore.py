@@ -164,7 +164,8 @@ def _preflight_error(report: Report, errors: Sequence[Finding]) -> PreflightErro
     if len(errors) > 1:
         message += f" {len(errors) - 1:,} more errors follow."
     error = PreflightError(message, first.place, first.advice)
-    error.report, error.errors = report, tuple(errors)
+    error.report = report
+    error.errors = tuple(errors)
     return error
 
 

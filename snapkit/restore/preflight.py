@@ -53,7 +53,9 @@ def run_checks(inputs: PreflightInputs, changes: Iterable[Effect] | None = None)
     Checks whose input is unreadable are skipped, because the inputs already have a finding for that.
     """
     assert inputs.verified is not None
-    live, backup, options = inputs.live, inputs.backup, inputs.options
+    live = inputs.live
+    backup = inputs.backup
+    options = inputs.options
     verified = [_tolerate_wrapping(finding) for finding in inputs.verified.finding_list]
     findings = [*inputs.findings, *_servers(inputs)]
     is_ok = all(finding.severity != "error" for finding in verified)
@@ -126,12 +128,14 @@ def _token(inputs: PreflightInputs) -> Iterator[Finding]:
 
 def _token_after(inputs: PreflightInputs, backup: Snapshot) -> Finding:
     """Return the finding on which token works after the restore."""
-    token, token_after = inputs.token, (inputs.options.get("token_after") or "").strip()
+    token = inputs.token
+    token_after = (inputs.options.get("token_after") or "").strip()
     tokens = backup.table("acl_tokens", ["SecretID", "Type", "ExpirationTime"], reveal=True)
     valid = tokens[(tokens["Type"] == "management") & ~(tokens["ExpirationTime"] <= inputs.now)]
     accessor = str(token.get("AccessorID") or "")
     is_in_state = inputs.live is None or accessor in inputs.live.table("acl_tokens", ["Type"]).index
-    token_stays, token_lost = CHECKS["preflight.token-stays"], CHECKS["preflight.token-lost"]
+    token_stays = CHECKS["preflight.token-stays"]
+    token_lost = CHECKS["preflight.token-lost"]
     # Nomad finds a token by its secret. `nomad acl bootstrap FILE` gives an old secret a new accessor.
     if (valid["SecretID"] == token.get("SecretID")).any():
         return token_stays.finding("the token", "Your token is a management token in the backup, too.")
@@ -175,17 +179,22 @@ def _keys(backup: Snapshot, live: Snapshot | None, keystore: str | os.PathLike[s
         uses = " and ".join(counted(count, noun) for noun, count in counts.items()) or "New variables"
         need = f"{uses} {'needs' if sum(counts.values()) == 1 else 'need'} this key"
         if row["Material"] == "external":
-            check, message = "key-external", f"{need}, and {row['Providers']} has to unwrap it."
+            check = "key-external"
+            message = f"{need}, and {row['Providers']} has to unwrap it."
         elif row["Material"] == "here" and "state" in str(row["Places"]):
             continue
         elif key_id in live_keys:
-            check, message = "key-on-disk", f"{need}, and the live servers have it."
+            check = "key-on-disk"
+            message = f"{need}, and the live servers have it."
         elif row["Material"] == "here":
-            check, message = "key-in-keystore", f"{need}, and the live servers do not have it."
+            check = "key-in-keystore"
+            message = f"{need}, and the live servers do not have it."
         elif row["Material"] == "damaged":
-            check, message = "key-missing", f"{need}, and its only copy is damaged."
+            check = "key-missing"
+            message = f"{need}, and its only copy is damaged."
         else:
-            check, message = "key-missing", f"{need}, and no copy of it was found."
+            check = "key-missing"
+            message = f"{need}, and no copy of it was found."
         yield CHECKS[f"preflight.{check}"].finding(f"root key {key_id}", message)
 
 
@@ -212,7 +221,8 @@ def _periodic(backup: Snapshot, jobs: pd.DataFrame, now: datetime) -> Iterator[F
     fields = dict.fromkeys(("Namespace", "ID", "Stop", "Periodic", "ParameterizedJob", "Dispatched"))
     launched = [position for position, key in enumerate(jobs.index) if key in last_launch]
     for job in backup.objects("jobs", fields, positions=launched):
-        key, schedule = (job["Namespace"], job["ID"]), job["Periodic"]
+        key = (job["Namespace"], job["ID"])
+        schedule = job["Periodic"]
         is_launched = job["Dispatched"] or not job["ParameterizedJob"]
         is_active = schedule and schedule.get("Enabled") and not job["Stop"] and is_launched
         if not is_active:
@@ -231,7 +241,9 @@ def _periodic(backup: Snapshot, jobs: pd.DataFrame, now: datetime) -> Iterator[F
 
 
 def _recovery_point(inputs: PreflightInputs, live: Snapshot, backup: Snapshot) -> Iterator[Finding]:
-    name, index, live_index = inputs.source.name, backup.meta.index or 0, live.meta.index or 0
+    name = inputs.source.name
+    index = backup.meta.index or 0
+    live_index = live.meta.index or 0
     clusters = backup.meta.cluster_id, live.meta.cluster_id
     is_same = not all(clusters) or clusters[0] == clusters[1]  # an unknown ID proves nothing
     taken = backup.meta.taken
@@ -264,7 +276,8 @@ def are_new_servers(live: Snapshot, backup: Snapshot) -> bool:
     if live.meta.cluster_id and backup.meta.cluster_id and live.meta.cluster_id != backup.meta.cluster_id:
         return True
     # An earlier restore gives new servers the cluster's ID. Replacing all servers one at a time takes a new term.
-    live_ids, backup_ids = server_ids(live.meta.servers), server_ids(backup.meta.servers)
+    live_ids = server_ids(live.meta.servers)
+    backup_ids = server_ids(backup.meta.servers)
     are_others = bool(live_ids and backup_ids) and live_ids.isdisjoint(backup_ids)
     is_raised = (live.meta.index or 0) >= RAISED_INDEX
     return are_others and not is_raised and (live.meta.term or 0) <= (backup.meta.term or 0)
@@ -306,7 +319,8 @@ def _unsaved(inputs: PreflightInputs) -> Iterator[Finding]:
 
 
 def _clients(live: Snapshot, backup: Snapshot) -> Iterator[Finding]:
-    live_nodes, backup_nodes = _nodes_by_id(live), _nodes_by_id(backup)
+    live_nodes = _nodes_by_id(live)
+    backup_nodes = _nodes_by_id(backup)
     for node_id, node in live_nodes.items():
         if node_id not in backup_nodes:
             if node.Status != "down":

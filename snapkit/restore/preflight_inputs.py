@@ -97,7 +97,8 @@ def collect_inputs(
     `download` replaces `client.snapshot()`, for a caller that keeps the live state as a file.
     """
     options = with_environment(options)
-    identity, keystore = options.get("identity"), options.get("keystore")
+    identity = options.get("identity")
+    keystore = options.get("keystore")
     with ExitStack() as stack:
         inputs = PreflightInputs(client, source, options, options.get("now") or datetime.now(UTC))
         is_reachable = _query_cluster(inputs)
@@ -171,7 +172,8 @@ def region_servers(client: Client) -> tuple[str, list[RegionServer]]:
     for member in members.get("Members") or ():
         tags = member.get("Tags") or {}  # gossip also lists the servers of other regions
         if tags.get("region") in (None, "", region) or not region:
-            build, address = str(tags.get("build") or ""), f"{tags.get('rpc_addr')}:{tags.get('port')}"
+            build = str(tags.get("build") or "")
+            address = f"{tags.get('rpc_addr')}:{tags.get('port')}"
             servers.append(RegionServer(str(member.get("Name")), build, str(member.get("Status")), address))
     return region, servers
 
@@ -184,7 +186,8 @@ def live_server_ids(client: Client) -> frozenset[str]:
 
 
 def _query_servers(inputs: PreflightInputs) -> None:
-    client, stale = inputs.client, not inputs.leader
+    client = inputs.client
+    stale = not inputs.leader
     try:
         inputs.region, inputs.servers = region_servers(client)
     except (ClusterError, AttributeError) as error:

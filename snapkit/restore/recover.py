@@ -197,7 +197,8 @@ def _check_target(step: Step, target: Target) -> Step:
 
 
 def _omitted_step(omitted: Omitted) -> Step:
-    table, key = omitted.key[0], omitted.key[1:]
+    table = omitted.key[0]
+    key = omitted.key[1:]
     return Step(ApiObject(table, key, key, {}, by_pattern=True), "omit", note=omitted.reason)
 
 

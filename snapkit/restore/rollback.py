@@ -68,7 +68,8 @@ def finish_rollback(run: RestoreRun, replacement: Replacement) -> Outcome:
     """Check the cluster after a rollback, and end the restore."""
     checked = check_replacement(replacement)
     message = f"Rolled back to the state from before the restore. {checked.report.verdict}"
-    saved, newest = run.journal.last("rollback-save", "begun"), run.journal.last("rollback-save")
+    saved = run.journal.last("rollback-save", "begun")
+    newest = run.journal.last("rollback-save")
     is_saved = newest is not None and newest.event == "done"  # a file that failed verification would not restore
     if saved is not None and is_saved and Path(saved.about["path"]).exists():
         message += f" Changes since the restore are saved in {saved.about['path']}."

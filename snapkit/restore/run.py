@@ -113,7 +113,8 @@ class RestoreRun:
 
     def outcome(self) -> Outcome:
         """Return the result recorded in the journal."""
-        end, upload = self.journal.last("end"), self.journal.last("upload")
+        end = self.journal.last("end")
+        upload = self.journal.last("upload")
         assert end is not None
         status = end.about["status"]
         ok = end.about.get("ok", status != "unchanged")  # earlier versions did not write this

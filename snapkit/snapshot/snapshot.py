@@ -492,7 +492,8 @@ class Snapshot:
             NotInSnapshotError: There is no such table or object.
             AmbiguousError: The short ID or the name matches several objects.
         """
-        kind, parts = self._kind(table), _key_parts(table, key)
+        kind = self._kind(table)
+        parts = _key_parts(table, key)
         if parts not in self._keys_of(kind):
             parts = key_named(table, parts, self._names(kind))
         self._find(table, parts)  # raises an error if there is no such object

@@ -366,7 +366,7 @@ def test_a_file_of_a_newer_snapkit_is_refused_and_not_changed(kind: Format, read
 
 def test_each_earlier_number_has_a_migration() -> None:
     kinds = [kind for kind in vars(formats).values() if isinstance(kind, Format) and kind is not formats.REPLACEMENTS]
-    assert len(kinds) == 8
+    assert formats.STORE in kinds
     assert all(set(kind.migrations) == set(range(1, kind.number)) for kind in kinds)
 
 

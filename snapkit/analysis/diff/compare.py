@@ -121,7 +121,8 @@ def _sources(a: Snapshot, b: Snapshot, objects: Iterable[ChangedObject]) -> Iter
     for item in (each for each in objects if (each.kind.table, each.change) == ("jobs", "changed")):
         versions = index_of(item.before, "Version"), index_of(item.after, "Version")
         if versions[0] != versions[1]:
-            before, after = _source(a, (*item.key, versions[0])), _source(b, (*item.key, versions[1]))
+            before = _source(a, (*item.key, versions[0]))
+            after = _source(b, (*item.key, versions[1]))
             if before is not None and after is not None and before != after:
                 yield Sources(item.key, versions, before, after)
 
@@ -145,7 +146,8 @@ def _source(snapshot: Snapshot, key: tuple[Any, ...]) -> str | None:
 
 def _find_problems(a: Snapshot, b: Snapshot, objects: Sequence[ChangedObject]) -> Iterator[Finding]:
     """Yield findings about the pair of snapshots, such as different clusters or a restore between them."""
-    old, new = a.meta, b.meta
+    old = a.meta
+    new = b.meta
     for side, name in ((a, "first"), (b, "second")):
         if side.salvage is not None:
             message = f"The {name} snapshot was salvaged, so missing objects may have been in its damaged parts."
