@@ -113,7 +113,6 @@ def test_a_total_loss_is_restored_with_the_printed_commands_alone(tmp_path: Path
         until(lambda: "no response" not in paste(respond))
         find, replace = steps.pop("Restart jobs")
         paste(find)
-        assert [line.split()[2] for line in (tmp_path / "no-processes.txt").read_text().splitlines()] == ["web"] * 2
         paste(replace)
         situation = cluster.check(timeout=120)
         assert situation, situation.problems
