@@ -104,6 +104,7 @@ def growth_chart(values: pd.DataFrame, title: str) -> Chart:
             numbers = values[name].to_numpy(dtype=float)
             axes.plot(times.to_numpy(), numbers, LINES[i % len(LINES)], marker="o", markersize=3, label=str(name))
         axes.yaxis.set_major_formatter("{x:,.0f}")
+        axes.locator_params(axis="y", integer=True)  # else small counts have labels twice
         axes.legend(frameon=False, loc="center left", bbox_to_anchor=(1.0, 0.5))
         axes.set_ylim(bottom=0)
         axes.grid(axis="y", color=INK, alpha=0.2)

@@ -125,8 +125,8 @@ def decoded(monkeypatch: pytest.MonkeyPatch) -> Counter[str]:
 
 def test_without_a_store_a_query_extracts_only_its_tables(decoded: Counter[str]) -> None:
     catalog = Catalog(WEEK)
-    assert len(catalog.history("jobs", "shop/web")) == 3
-    assert set(decoded) == {"jobs", "cluster_metadata"}
+    assert len(catalog.history("jobs", "shop/web")) == 4
+    assert set(decoded) == {"jobs", "job_versions", "cluster_metadata"}
     catalog.sql("FROM snapshots")
     assert catalog.read_now == []
     decoded.clear()
