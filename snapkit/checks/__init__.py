@@ -121,6 +121,8 @@ def verify(
                 on_snapshot=on_snapshot,
             )
         )
+        digest = None if expected_digest is None else _sha256(src, path)
+        reference = None if against is None else enter_snapshot(stack, against, identity=identity)
         subject = CheckInput(
             content.archive,
             content.state,
@@ -128,16 +130,17 @@ def verify(
             target=release,
             enterprise=enterprise,
             keystore=keystore,
-            digest=None if expected_digest is None else _sha256(src, path),
+            digest=digest,
             expected_digest=expected_digest,
-            against=None if against is None else enter_snapshot(stack, against, identity=identity),
+            against=reference,
             now=now,
         )
         if on_input is not None:
             on_input(subject)
         findings = sorted(_without_effects_of_redaction(content.findings + _run(subject, levels, most)), key=_sort_key)
         checks = tuple(check.id for check in CHECKS.values() if _can_run(check, subject, levels))
-        checked_levels = {CHECKS[check].level for check in checks} | {CHECKS[each.check].level for each in findings}
+        reported = [finding.check for finding in findings]
+        checked_levels = {CHECKS[check].level for check in (*checks, *reported)}
         version_range = ""
         if subject.framed is not None and decoding is not None:
             version_range = subject.meta.version_range

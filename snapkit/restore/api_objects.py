@@ -365,7 +365,9 @@ def _has_identities(group: Mapping[str, Any]) -> bool:
     """Whether a group has workload identities besides the default ones of its tasks."""
     tasks = _not_none(group.get("Tasks"))
     services = [service for owner in (group, *tasks) for service in _not_none(owner.get("Services"))]
-    return any(task.get("Identities") for task in tasks) or any(service.get("Identity") for service in services)
+    in_tasks = any(task.get("Identities") for task in tasks)
+    in_services = any(service.get("Identity") for service in services)
+    return in_tasks or in_services
 
 
 def _scaling_policy(policy: Mapping[str, Any]) -> Object:

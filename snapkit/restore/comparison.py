@@ -104,8 +104,10 @@ def _supported_by(release: tuple[int, ...], value: Any, type_: Type) -> Any:
     if not isinstance(value, dict):
         return value
     known = {field.json: field for field in fields(type_.struct).values()}
-    return {
-        name: _supported_by(release, item, known[name].type if name in known else element)
-        for name, item in value.items()
-        if name not in known or known[name].exists_in(release)
-    }
+    kept = {}
+    for name, item in value.items():
+        if name not in known:
+            kept[name] = _supported_by(release, item, element)
+        elif known[name].exists_in(release):
+            kept[name] = _supported_by(release, item, known[name].type)
+    return kept

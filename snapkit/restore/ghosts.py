@@ -113,7 +113,8 @@ def _is_sticky(record: Stub) -> bool:
 def _has_ports(record: Stub) -> bool:
     resources = record.get("AllocatedResources") or {}
     tasks = (resources.get("Tasks") or {}).values()
-    return bool((resources.get("Shared") or {}).get("Ports")) or any(task.get("Networks") for task in tasks)
+    shared = resources.get("Shared") or {}
+    return bool(shared.get("Ports")) or any(task.get("Networks") for task in tasks)
 
 
 def _collect(client: Client, ghosts: Iterable[Allocation]) -> set[str]:

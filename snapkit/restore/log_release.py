@@ -110,7 +110,9 @@ def _strictness(bound: str) -> tuple[tuple[int, ...], bool]:
 
 
 def _bounds(entries: Sequence[Entry]) -> list[str]:
-    return version_range((), ((unpack(memoryview(entry.data)[1:]), REQUEST) for entry in entries)).split(",")
+    bodies = (memoryview(entry.data)[1:] for entry in entries)
+    requests = ((unpack(body), REQUEST) for body in bodies)
+    return version_range((), requests).split(",")
 
 
 def newest_client(entries: Sequence[Entry], state: Snapshot | None) -> str:

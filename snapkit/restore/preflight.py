@@ -110,7 +110,8 @@ def _servers(inputs: PreflightInputs) -> Iterator[Finding]:
     if inputs.servers and total and len(alive) < total // 2 + 1:
         message = f"{len(alive)} of {total} servers are alive, and a quorum needs {total // 2 + 1}."
         yield CHECKS["preflight.quorum"].finding("the servers", message)
-    builds = sorted({server.build for server in alive if server.build}, key=lambda build: (release(build), build))
+    known_builds = {server.build for server in alive if server.build}
+    builds = sorted(known_builds, key=lambda build: (release(build), build))
     if len(builds) > 1:
         message = f"The servers run {', '.join(builds)}. The backup was checked for {inputs.target}."
         yield CHECKS["preflight.versions"].finding("the servers", message)

@@ -98,11 +98,12 @@ def raise_index(replacement: Replacement) -> None:
     index = raised(backup.meta.index or 0)
     copy = io.BytesIO()  # in memory, because the backup may be encrypted
     write_to(copy, {**backup.archive.meta, "Index": index}, backup.chunks(), backup.meta.size)
+    state = next(member for member in backup.archive.members if member.name == STATE)
     facts = {
         "raised_to": index,
         "archive": run.begun.archive,
         "copy": hashlib.sha256(copy.getbuffer()).hexdigest(),
-        "state_bin": next(member.sha256 for member in backup.archive.members if member.name == STATE),
+        "state_bin": state.sha256,
         "saved": saved,
     }
     with run.journal.step(STEP, **facts) as details:

@@ -151,7 +151,10 @@ def _read_log(source: Path) -> tuple[Entries, list[str]]:
 
 def _without_malformed(log: Entries, start: int, notes: list[str]) -> Entries:
     """Return a log without the requests after `start` on which Nomad would panic, and note the first ones."""
-    reasons = {entry.index: reason for entry in log.entries if entry.index > start and (reason := malformed(entry))}
+    reasons = {}
+    for entry in log.entries:
+        if entry.index > start and (reason := malformed(entry)):
+            reasons[entry.index] = reason
     if not reasons:
         return log
     notes += list(reasons.values())[:MAX_NOTES]

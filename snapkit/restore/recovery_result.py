@@ -190,7 +190,10 @@ class Recovery:
     @property
     def progress(self) -> str:
         """The objects that were written before a failure, and those that were not tried."""
-        steps = {result: [s for s in self._steps if s.result == result] for result in ("written", "not tried")}
+        steps = {
+            "written": [step for step in self._steps if step.result == "written"],
+            "not tried": [step for step in self._steps if step.result == "not tried"],
+        }
         notes = [f"{result}: {_names(group)}" for result, group in steps.items() if group]
         if not steps["written"]:
             notes.insert(0, "nothing else was written")

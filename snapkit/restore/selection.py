@@ -40,7 +40,10 @@ def parse(selector: TableAndKey) -> tuple[str, ...]:
         return tuple(map(str, selector)) or ("",)  # the error for an unknown table also covers an empty one
     name, _, key = selector.partition("/")
     table = table_name(name)
-    return (table, *split_key("jobs" if table == "*" else table, key)) if key else (table,)
+    if not key:
+        return (table,)
+    key_table = "jobs" if table == "*" else table
+    return (table, *split_key(key_table, key))
 
 
 def is_pattern(snapshot: Snapshot, selector: tuple[str, ...]) -> bool:
@@ -128,7 +131,8 @@ def _keys(snapshot: Snapshot, table: str, parts: Sequence[str]) -> list[tuple[st
         volumes = snapshot.objects(table, dict.fromkeys(("Namespace", "ID", "Name")))
         names = {(str(each.get("Namespace")), str(each.get("ID"))): str(each.get("Name")) for each in volumes}
         return [key for key, name in names.items() if matches(key) or matches((key[0], name))]
-    return [key for key in (tuple(map(str, key)) for key in snapshot.records(table)) if matches(key)]
+    keys = (tuple(map(str, key)) for key in snapshot.records(table))
+    return [key for key in keys if matches(key)]
 
 
 def finished_jobs(snapshot: Snapshot) -> dict[tuple[str, ...], str]:

@@ -141,7 +141,8 @@ class JobWatch:
                 by_job[key] = [each for each in by_job[key] if each.state != "failed"]
         job_states = {key: _job_state(by_job[key], counts.get(key)) for key in {**goals, **by_job}}
         allocations = tuple(each for of_job in by_job.values() for each in of_job)
-        newest = {_job_of(stub): stub["CreateIndex"] for stub in sorted(stubs, key=lambda stub: stub["CreateIndex"])}
+        oldest_first = sorted(stubs, key=lambda stub: stub["CreateIndex"])
+        newest = {_job_of(stub): stub["CreateIndex"] for stub in oldest_first}
         return Workloads(allocations, job_states, counts, newest)
 
     def _goal(self, key: JobKey, job: Stub) -> JobGoal:

@@ -96,7 +96,6 @@ class JobReport:
             notes = ["restarted"] if job in self.restarted else []
             if count and count.running < count.desired and count.is_recovered:
                 notes.append(f"{count.in_snapshot:,} ran in the restored state")
-            rows.append(
-                (key_text(job), "not running" if state == "starting" else state, "; ".join(notes), str(count or ""))
-            )
+            shown_state = "not running" if state == "starting" else state
+            rows.append((key_text(job), shown_state, "; ".join(notes), str(count or "")))
         return Table("Jobs", ("Job", "State", "Note", "Allocations"), rows)

@@ -77,7 +77,9 @@ def begin_entry(journal: Path) -> JournalEntry:
 def moved_with(journal: Path, path: str) -> str:
     """Return the path of a file that a journal names. Users may move it together with the journal."""
     sibling = journal.with_name(Path(path).name) if path else None
-    return str(sibling) if sibling and sibling.exists() and not Path(path).exists() else path
+    if sibling and sibling.exists() and not Path(path).exists():
+        return str(sibling)
+    return path
 
 
 def effects_table(effects: Iterable[Effect], title: str = "Objects that change") -> Table:

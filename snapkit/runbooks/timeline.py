@@ -59,7 +59,8 @@ class Timeline:
         for line in lines:
             with suppress(ValueError, KeyError, TypeError, RecursionError):  # a line that was cut off
                 stored = json.loads(line)
-                entries.append(Entry(*(str(stored[field.name]) for field in fields(Entry))))
+                values = [str(stored[field.name]) for field in fields(Entry)]
+                entries.append(Entry(*values))
         return entries
 
     def table(self, runbook: str) -> Table:

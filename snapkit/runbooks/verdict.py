@@ -52,7 +52,8 @@ class Verdict:
         details: list[Detail] = []
         for detail in self.details:
             if isinstance(detail, Table):
-                details.append(replace(detail, rows=[[reword(str(cell)) for cell in row] for row in detail.rows]))
+                rows = [[reword(str(cell)) for cell in row] for row in detail.rows]
+                details.append(replace(detail, rows=rows))
             elif isinstance(detail, Code):
                 details.append(Code(reword(detail.text)))
             else:

@@ -88,7 +88,7 @@ def _tables(a: Snapshot, b: Snapshot, names: Iterable[str] | None) -> list[str]:
 def _compare_tables(
     names: Sequence[str], a: Snapshot, b: Snapshot, progress: Progress | None
 ) -> Iterator[ChangedObject]:
-    sizes = [sum(side.table_sizes.get(name, 0) for side in (a, b)) for name in names]
+    sizes = [a.table_sizes.get(name, 0) + b.table_sizes.get(name, 0) for name in names]
     for count, name in enumerate(names, 1):
         yield from _compare_table(name, a, b)
         if progress is not None:
