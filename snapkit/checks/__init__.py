@@ -121,7 +121,7 @@ def verify(
                 on_snapshot=on_snapshot,
             )
         )
-        digest = None if expected_digest is None else _sha256(src, path)
+        file_digest = None if expected_digest is None else _sha256(src, path)
         reference = None if against is None else enter_snapshot(stack, against, identity=identity)
         subject = CheckInput(
             content.archive,
@@ -130,7 +130,7 @@ def verify(
             target=release,
             enterprise=enterprise,
             keystore=keystore,
-            digest=digest,
+            digest=file_digest,
             expected_digest=expected_digest,
             against=reference,
             now=now,

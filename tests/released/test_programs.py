@@ -93,7 +93,7 @@ def test_fleet_also_gives_the_former_words(backups: Path) -> None:
 
 def test_history_also_gives_the_former_words(backups: Path) -> None:
     found = json.loads(fine("fleet", "history", "[fm]*.snap", "acl_policies", "anonymous", "--json"))
-    assert [(row["Change"], row["FormerChange"]) for row in found["states"]][0] == ("existed", "there")
+    assert next((row["Change"], row["FormerChange"]) for row in found["states"]) == ("existed", "there")
 
 
 # -- old names
