@@ -101,6 +101,8 @@ def damaged_raft_db(scene: Scene) -> list[Detail]:
     start_of_run = len(server.log)
     server.start()
     scene.machines.wait(f"{server.name} to exit", lambda: not server.is_running)
+    if len(scene.machines.servers) > 2:  # It may have been the leader.
+        scene.machines.wait("a leader", scene.api.jobs)
     lines = server.log[start_of_run:].splitlines()
     errors = [line for line in lines if line.startswith(("panic:", "==> Error"))]
     return [

@@ -124,7 +124,11 @@ class Machines:
             with api.snapshot() as state:
                 return bool(state.meta.cluster_id and api.get("/v1/operator/keyring/keys").value)
 
+        def is_replicated() -> bool:
+            return all(api.at(server.address).get("/v1/acl/tokens", stale=True).value for server in self.servers)
+
         self.wait("a leader", has_token, self.servers)
+        self.wait("the followers", is_replicated, self.servers)
         self.wait("the root key", is_initialized, self.servers)
         return secret
 
