@@ -537,7 +537,7 @@ def test_snapkit_lab_opens_the_course(folder: str | None, tmp_path: Path, monkey
     folder = folder or "snapkit-training"
     assert ran == (0, "", f"Your course is in {folder}. Press Ctrl-C twice to stop JupyterLab.\n")
     [command] = started
-    assert command[:3] == [sys.executable, "-m", "jupyterlab"]
+    assert command[:4] == [sys.executable, "-P", "-m", "jupyterlab"]
     assert f"--ServerApp.root_dir={tmp_path / folder}" in command
     assert "--LabApp.default_url=/lab/tree/00-start-here.ipynb" in command
     assert command[-1] == "--allow-root"
