@@ -103,7 +103,7 @@ def show_it_all(page, cells) -> None:
     expect(changes.get_by_role("status").first).to_have_text("3 rows")  # Otherwise the click could hit an earlier row.
     changes.get_by_role("row").filter(has_text="anonymous").click()
     expect(changes.get_by_text('+namespace "*" { policy = "write" }').last).to_be_visible()
-    expect(timeline.locator(".snapkit-events [role=status]")).to_contain_text("219 of 411")
+    expect(timeline.locator(".snapkit-events [role=status]")).to_contain_text("220 of 415")
     report.get_by_role("searchbox").fill("")
 
 
@@ -149,8 +149,8 @@ def zoom_the_timeline(page, cell) -> None:
     cell.scroll_into_view_if_needed()
     status = cell.locator(".snapkit-events [role=status]")
     rows = cell.locator(".snapkit-grid [role=status]")
-    expect(status).to_contain_text("219 of 411 events in view: 46.2 s")
-    expect(rows).to_have_text("219 rows")
+    expect(status).to_contain_text("220 of 415 events in view: 46.2 s")
+    expect(rows).to_have_text("220 rows")
     for day in ("monday", "tuesday", "wednesday", "thursday", "friday"):
         expect(cell.locator("svg").get_by_text(day, exact=True)).to_be_visible()
     picture_ = cell.get_by_role("application")
@@ -158,18 +158,18 @@ def zoom_the_timeline(page, cell) -> None:
     page.keyboard.press("ArrowUp")
     page.keyboard.press("ArrowUp")
     page.keyboard.press("ArrowLeft")
-    expect(status).not_to_contain_text("219 of 411")
+    expect(status).not_to_contain_text("220 of 415")
     page.keyboard.press("Home")
-    expect(status).to_contain_text("219 of 411")
+    expect(status).to_contain_text("220 of 415")
     cell.get_by_role("button", name="All", exact=True).click()
-    expect(status).to_contain_text("410 of 411")  # The last event is a future expiration.
-    expect(rows).to_have_text("410 rows")
+    expect(status).to_contain_text("414 of 415")  # The last event is a future expiration.
+    expect(rows).to_have_text("414 rows")
     box = picture_.bounding_box()
     page.mouse.move(box["x"] + 160, box["y"] + 40)
     page.mouse.down()
     page.mouse.move(box["x"] + 260, box["y"] + 60, steps=4)
     page.mouse.up()
-    expect(rows).not_to_have_text("410 rows")
+    expect(rows).not_to_have_text("414 rows")
     cell.get_by_role("searchbox").fill("anonymous Kind=acl_policy.changed")
     expect(status).to_contain_text("2 of 2 events")
     row = cell.get_by_role("row").filter(has_text="acl_policy.changed").first
