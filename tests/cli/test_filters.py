@@ -76,7 +76,7 @@ def test_a_comma_is_not_ignored_in_a_duration(tmp_path):
     assert "3.5d" in failed(ran)
 
 
-def test_a_folder_has_files_in_capitals_and_names_what_it_skips(tmp_path):
+def test_a_folder_has_snapshots_under_any_name(tmp_path):
     (tmp_path / "monday.snap").write_bytes(MONDAY.read_bytes())
     (tmp_path / "FRIDAY.SNAP").write_bytes(FRIDAY.read_bytes())
     (tmp_path / "thursday.tgz").write_bytes(THURSDAY.read_bytes())
@@ -84,8 +84,7 @@ def test_a_folder_has_files_in_capitals_and_names_what_it_skips(tmp_path):
     (tmp_path / "notes.txt").write_text("all fine")
     os.mkfifo(tmp_path / "pipe.snap")
     ran = run("inspect", tmp_path)
-    assert "FRIDAY.SNAP is the newest of 2 snapshots" in ran.err
-    assert "To read these files, pass them explicitly: thursday.snap.txt, thursday.tgz\n" in ran.err
+    assert "FRIDAY.SNAP is the newest of 4 snapshots" in ran.err
 
 
 def test_the_command_for_a_damaged_snapshot_in_a_folder_names_the_file(tmp_path):

@@ -102,18 +102,28 @@ def dated_events(
     """Return the timeline of open snapshots.
 
     With `max_messages`, only that many rows at the end have a Message. With `only_actions`, it has only the rows of
-    `actions()`, which is much faster. These have the table and the key of their object.
+    `actions()`, in their order, which is much faster. These have the table and the key of their object.
     """
     ordered = sorted(snapshots, key=lambda each: (each.meta.index or 0, getattr(each.meta.created, "value", 0)))
     require_one_cluster(ordered, log)
     events = [] if only_actions else events_of(ordered, progress)
     tokens = names_of_tokens(ordered, log)
     events = with_actions(events, find_actions(ordered, log, routine=not only_actions), tokens)
-    return _date(events, clock or Clock.of(*ordered), max_messages, tokens)
+    return _date(events, clock or Clock.of(*ordered), max_messages, tokens, in_order=only_actions)
 
 
-def _date(events: Sequence[Event], clock: Clock, max_messages: int | None, tokens: Mapping[str, str]) -> pd.DataFrame:
-    """Return the timeline of some events, with times or time ranges from the clock."""
+def _date(
+    events: Sequence[Event],
+    clock: Clock,
+    max_messages: int | None,
+    tokens: Mapping[str, str],
+    *,
+    in_order: bool = False,
+) -> pd.DataFrame:
+    """Return the timeline of some events, with times or time ranges from the clock.
+
+    With `in_order`, the events keep their order.
+    """
     timestamps, indexes = _times_and_indexes(events, clock)
     exact = timestamps != NAT
     # A deletion or restore happened between two indexes, such as 100 and 200, those of two snapshots. Other events have
@@ -125,6 +135,8 @@ def _date(events: Sequence[Event], clock: Clock, max_messages: int | None, token
     # the time of the first snapshot, which is later than write 100.
     last_known = clock.last_known(np.where(indexes > 0, indexes, since), after=(indexes == 0) & (since < until))
     order = np.lexsort((until, np.where(exact, timestamps, last_known)))
+    if in_order:
+        order = np.arange(len(events))
     messages: list[str | None] = [None] * len(events)
     for position in order[::-1][:max_messages].tolist():
         messages[position] = events[position].message
