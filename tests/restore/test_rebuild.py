@@ -281,7 +281,7 @@ def test_the_release_is_that_of_the_newest_term_and_can_be_overruled(tmp_path: P
     pretend(nomad, "v2.0.5-tuesday", "1.4.9")
     assert "The result would be wrong" in failed(run("rebuild", disk, tmp_path / "x.snap"))
     assert "can't apply entry 24" in failed(run("rebuild", disk, tmp_path / "x.snap", "--release", "1.4.9"))
-    assert "but --release is 1.6.3" in failed(run("rebuild", disk, tmp_path / "x.snap", "--release", "1.6.3"))
+    assert "the requested release is 1.6.3" in failed(run("rebuild", disk, tmp_path / "x.snap", "--release", "1.6.3"))
     pretend(nomad, "v2.0.5-tuesday", "1.11.3")
     said = run("rebuild", data_directory("v2.0.5"), tmp_path / "x.snap", "--index", 155, "--release", "1.11.3")
     assert (said.status, "the result of Nomad 1.11.3 may be wrong" in said.err) == (0, True)
