@@ -9,6 +9,7 @@ in a read can't block the exit after an error or Ctrl-C.
 
 from __future__ import annotations
 
+import io
 import os
 import threading
 from collections.abc import Callable, Iterator
@@ -47,6 +48,14 @@ class _BackgroundCall(threading.Thread, Generic[T]):
         if self._error is not None:
             raise self._error
         return self._result
+
+
+def read_interruptibly(stream: IO[bytes], size: int) -> bytes:
+    """Read from a stream. Another thread waits for a pipe, so that the main thread can't miss a Ctrl-C."""
+    is_pipe = type(stream) is io.BufferedReader and not stream.seekable()
+    if is_pipe and threading.current_thread() is threading.main_thread():
+        return _BackgroundCall(lambda: stream.read(size), "snapkit-reader").result()
+    return stream.read(size)
 
 
 class Consumer(Generic[T]):

@@ -15,8 +15,9 @@ from snapkit.archive import age, wrapping
 from snapkit.archive.age import Identity
 from snapkit.archive.model import BLOCK, CHUNK, DEFAULT_LIMITS, Limits, Progress, Source
 from snapkit.archive.other_files import reject_other_nomad_file
+from snapkit.archive.pipes import read_interruptibly
 from snapkit.archive.spool import Spool
-from snapkit.archive.storage import NamedStream, describe, open_remote, read_interruptibly
+from snapkit.archive.storage import NamedStream, describe, open_remote
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.files import read_errors
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import errno
 import hashlib
-import io
 import os
 import re
 import shutil
@@ -14,6 +13,7 @@ from pathlib import Path
 from typing import IO, Any, cast
 
 from snapkit.archive.model import Source
+from snapkit.archive.pipes import read_interruptibly
 from snapkit.errors import SnapshotError, SourceError, requires
 
 REQUEST_BYTES = 8 << 20  # bytes per request to object storage
@@ -80,16 +80,6 @@ def file_system(address: str, options: Mapping[str, Any] = _NO_OPTIONS) -> tuple
     ):
         system, path = fsspec.url_to_fs(address, **options)
     return system, path
-
-
-def read_interruptibly(stream: IO[bytes], size: int) -> bytes:
-    """Read from a stream. For a pipe, Python's own `read()` would wait for more bytes without handling a Ctrl-C."""
-    if type(stream) is not io.BufferedReader or size < 0 or stream.seekable():
-        return stream.read(size)
-    data = bytearray()
-    while len(data) < size and (chunk := stream.read1(size - len(data))):
-        data += chunk
-    return bytes(data)
 
 
 class NamedStream:
