@@ -782,10 +782,11 @@ def test_no_open_file_or_thread_remains_after_an_error(tmp_path: Path) -> None:
     path = tmp_path / "a.snap"
     path.write_bytes(forge.archive(STATE)[:-9])
     before = len(list(Path("/proc/self/fd").iterdir()))
+    of_other_tests = set(threading.enumerate())
     for _ in range(5):
         refused(path)
-    assert len(list(Path("/proc/self/fd").iterdir())) == before
-    left = [thread for thread in threading.enumerate() if thread.name.startswith("snapkit")]
+    assert len(list(Path("/proc/self/fd").iterdir())) <= before
+    left = set(threading.enumerate()) - of_other_tests
     for thread in left:  # They were told to end, and nobody waited for them.
         thread.join(10)
     assert not any(thread.is_alive() for thread in left)

@@ -34,9 +34,11 @@ def _nothing_is_left() -> Iterator[None]:
         handles = len(list(Path("/proc/self/fd").iterdir())) if sys.platform == "linux" else 0
         return {thread.name for thread in threading.enumerate()}, handles
 
-    before = there()
+    threads_before, handles_before = there()
     yield
-    assert there() == before
+    threads, handles = there()  # Those of earlier tests may have ended meanwhile.
+    assert threads <= threads_before
+    assert handles <= handles_before
 
 
 @given(st.lists(st.binary(max_size=100), max_size=20), st.integers(1, 50))
@@ -134,6 +136,7 @@ def test_a_signal_that_another_thread_receives_ends_the_wait_for_a_chunk():
     is_over = threading.Event()
     waits = []
     is_reading = False
+    of_other_tests = set(threading.enumerate())
 
     def stalled():
         while sys._current_frames()[threading.main_thread().ident].f_code.co_name != "wait" or not is_reading:
@@ -152,6 +155,5 @@ def test_a_signal_that_another_thread_receives_ends_the_wait_for_a_chunk():
     finally:
         is_over.set()
         signal.signal(signal.SIGUSR1, previous)
-        for thread in threading.enumerate():
-            if thread.name == "snapkit-prefetch":
-                thread.join()
+        for thread in set(threading.enumerate()) - of_other_tests:
+            thread.join()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import mmap
 import sys
 import tempfile
@@ -92,6 +93,7 @@ def test_close_releases_the_file(temporary: Path, monkeypatch: pytest.MonkeyPatc
     def open_files() -> int:
         return len(list(Path("/proc/self/fd").iterdir()))
 
+    gc.collect()  # closes what earlier tests left
     before = open_files()
     store = filled(0, monkeypatch)
     assert store.bytes

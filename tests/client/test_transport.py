@@ -436,7 +436,7 @@ def test_close_releases_everything_and_can_be_repeated(tmp_path: Path) -> None:
     Client(cluster.address, token=cluster.token).restore(MONDAY)
     cluster.close()
     cluster.close()
-    assert handles() == before
+    assert handles() <= before
     error_of(NoRouteError, Client(cluster.address).leader)
 
 
