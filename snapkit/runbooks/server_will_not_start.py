@@ -26,6 +26,7 @@ from snapkit.parameters import as_list, as_path, as_text
 from snapkit.raftlog.boltdb import BoltFile
 from snapkit.report.server_status import RaftPeer, ServerStatus
 from snapkit.report.text import counted
+from snapkit.restore.preflight_inputs import live_server_ids
 from snapkit.restore.rebuild import rebuild
 from snapkit.restore.server_files import write_server_directory
 from snapkit.runbooks.runbook import Runbook, step
@@ -343,6 +344,9 @@ class ServerWillNotStart(Runbook):
             ids.add(self.status.peers[0].id)
         if not ids:
             return ""
+        peers = live_server_ids(self.client)
+        if len(peers) == 1 and peers <= ids:  # It is the leader. Autopilot does not list it if its address is new.
+            return "This server"
         reports: dict[str, str] = {}
         deadline = time.monotonic() + max(self.timeout, HEALTH_TIMEOUT)
         while time.monotonic() < deadline:

@@ -171,7 +171,10 @@ def test_a_policy_can_allow_saving_but_not_restoring(target: Target, rules: str)
             time.sleep(0.2)
         assert answer.status_code == 200
         body_of(answer)
-        assert target.restore(FRIDAY, token=intern).status_code == 403
+        # Nomad closes the stream when it denies a request. If the upload notices that first, the response is 500.
+        # So send nothing.
+        with target.restore(b"", token=intern) as answer:
+            assert answer.status_code == 403
     finally:
         assert target.has(FRIDAY)
 
