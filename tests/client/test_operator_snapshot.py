@@ -45,7 +45,12 @@ class Target:
         return requests.request(method, self.address + path, headers=headers, stream=True, timeout=60, **kwargs)
 
     def restore(self, data: bytes, token: str | None = None) -> requests.Response:
-        return self.ask("PUT", data=data, token=token)
+        """Upload an archive. If Nomad closes its stream early, the response can lack the reason; then send it again."""
+        for _ in range(50):
+            answer = self.ask("PUT", data=data, token=token)
+            if "closed pipe" not in answer.text:
+                break
+        return answer
 
     def has(self, data: bytes) -> bool:
         """Restore a valid archive. A real server may need several attempts shortly after another restore."""
@@ -142,7 +147,7 @@ def test_other_methods_are_refused(target: Target, method: str) -> None:
 @pytest.mark.parametrize("method", ["GET", "PUT"])
 @pytest.mark.parametrize("token", ["", "11111111-2222-3333-4444-555555555555", "no uuid"])
 def test_a_request_without_a_valid_token_is_denied(target: Target, method: str, token: str) -> None:
-    answer = target.ask(method, token=token, data=FRIDAY if method == "PUT" else None)
+    answer = target.restore(FRIDAY, token) if method == "PUT" else target.ask(method, token=token)
     assert (answer.status_code, answer.text.strip().partition(":")[0]) == (403, "Permission denied")
     assert answer.headers["Content-Type"].startswith("text/plain")
 
@@ -171,10 +176,7 @@ def test_a_policy_can_allow_saving_but_not_restoring(target: Target, rules: str)
             time.sleep(0.2)
         assert answer.status_code == 200
         body_of(answer)
-        # Nomad closes the stream when it denies a request. If the upload notices that first, the response is 500.
-        # So send nothing.
-        with target.restore(b"", token=intern) as answer:
-            assert answer.status_code == 403
+        assert target.restore(FRIDAY, token=intern).status_code == 403
     finally:
         assert target.has(FRIDAY)
 
