@@ -341,7 +341,7 @@ def test_the_search_covers_the_project_s_files() -> None:
     assert {"README.md", "Makefile", "pyproject.toml", "constraints.txt", "tests/test_project.py"} <= set(found)
 
 
-@pytest.mark.parametrize("path", PATHS)
+@pytest.mark.parametrize("path", PATHS, ids=lambda path: path.strip("/"))
 def test_no_file_contains_a_local_path(path: str) -> None:
     pattern = re.compile(rf"(?<![\w.}}/]){re.escape(path)}")
     assert [name for name, text in texts() if pattern.search(text)] == []

@@ -167,7 +167,7 @@ def test_backups_removed_by_retention_are_not_missing(tmp_path: Path) -> None:
     assert len(first.pruned) == len(hours) - 24 - 6
     names = [path.removeprefix(f"{tmp_path}/") for path in sorted(first.pruned)]
     assert f"{len(names)} removed: {tmp_path}/{names[0]}, {tmp_path}/{names[1]}, " in " ".join(first.to_text().split())
-    assert first.to_text().endswith(f" and {len(names) - 5} more.\n")
+    assert first.to_text().split()[-3:] == ["and", str(len(names) - 5), "more."]
     again = checked(tmp_path, keep=keep, now=now)
     assert (kinds(again), again.clusters[0].missing) == ([], 0)
     assert kinds(checked(tmp_path, now=now)) == []  # without the rule, too
