@@ -279,11 +279,13 @@ class Watch:
         self.secrets = secrets
         self.seen: set[str] = set()
         self.looks = 0
+        self.of_other_tests = {name for name in files() if not name.startswith(str(folder))}
 
     def __call__(self, *_: object) -> None:
         self.looks += 1
         there = files() | {str(path): path.read_bytes() for path in self.folder.rglob("*") if path.is_file()}
-        self.seen |= {name for name, data in there.items() if any(secret in data for secret in self.secrets)}
+        found = {name for name, data in there.items() if any(secret in data for secret in self.secrets)}
+        self.seen |= found - self.of_other_tests
 
 
 @pytest.fixture
