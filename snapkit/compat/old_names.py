@@ -127,6 +127,7 @@ NAMES = {
     "Report(found)": "finding_list",
     "RestoreWizard(patience)": "timeout",
     "Report.to_text(most)": IGNORED,
+    "Triage.to_text(most)": IGNORED,
     "Salvage(vouched)": "intact",
     "Snapshot(found)": "container",
     "Snapshot.search(wanted)": "pattern",

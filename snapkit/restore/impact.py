@@ -110,7 +110,7 @@ def _described(table: str, key: Any, live: Snapshot, backup: Snapshot, paths: Co
         stored = differences(before, after, BY_TABLE[table].type)
         changes = [each for each in stored if each.path in paths and not each.path.endswith(("Index", "Time"))]
     texts = dict.fromkeys(describe_change(change, live.mask) for change in changes)
-    return ", ".join(texts) or "only the time of the last write"
+    return ", ".join(texts) or "only indexes and timestamps"
 
 
 #: Fields that servers and clients set. They change without a restore, too.

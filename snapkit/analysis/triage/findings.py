@@ -7,6 +7,8 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from snapkit.archive.locations import shown
+from snapkit.compat import with_old_arguments
+from snapkit.parameters import normalize_arguments
 from snapkit.report.findings import Finding, Report
 from snapkit.report.frames import typed_frame
 from snapkit.report.html import plain, render
@@ -82,6 +84,8 @@ class Triage(Report):
     def _repr_html_(self) -> str:
         return render("triage.html", triage=self, limit=MAX_FINDINGS)
 
+    @with_old_arguments
+    @normalize_arguments
     def to_text(self, *, details: bool = True, hint: str = "") -> str:
         """Return the findings for a terminal, each with its evidence, impact and suggested command.
 
