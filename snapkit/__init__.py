@@ -44,6 +44,7 @@ if TYPE_CHECKING:  # the names in _LAZY, for type checkers and editors
     from snapkit.analysis.sizes import sizes as sizes
     from snapkit.analysis.timeline import timeline as timeline
     from snapkit.analysis.triage import triage as triage
+    from snapkit.analysis.triage.rotation_list import rotation_list as rotation_list
     from snapkit.analysis.why import why as why
     from snapkit.archive import Limits as Limits
     from snapkit.charts.allocations import allocation_chart as allocation_chart
@@ -144,6 +145,7 @@ _LAZY = {
     "rights": ("snapkit.analysis.access.who", "rights"),
     "rights_changes": ("snapkit.analysis.access.who", "rights_changes"),
     "rollback_restore": ("snapkit.restore.restore", "rollback"),
+    "rotation_list": ("snapkit.analysis.triage.rotation_list", "rotation_list"),
     "secrets_to_rotate": ("snapkit.analysis.access.rotation", "secrets_to_rotate"),
     "serve": ("snapkit.server.server", "serve"),
     "sizes": ("snapkit.analysis.sizes", "sizes"),

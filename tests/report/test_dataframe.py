@@ -50,6 +50,7 @@ FRAMES = [
     "snapkit.plain(pd.DataFrame({'a': [1, 'x', None]}))",
     "snapkit.rights(b)",
     "snapkit.rights_changes(a, b)",
+    "snapkit.rotation_list(a, b)",
     "snapkit.secrets_to_rotate(b)",
     "snapkit.sizes(b, 'field')",
     "snapkit.sizes(b, 'job')",

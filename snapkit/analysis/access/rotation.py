@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import ExitStack
 from datetime import datetime
 from hashlib import sha256
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from snapkit.analysis.access.acl import Acl
 from snapkit.analysis.access.holders import Holder
@@ -37,8 +37,18 @@ _HOW = {
 }
 _BY_MANAGEMENT = "a management token can read it"
 _COLUMNS = ("Kind", "Name", "What", "Why", "How")
-#: Kind, name, the exposed secret, the reason, and how to rotate it.
-_Row = tuple[str, str, str, str, str]
+
+
+class Secret(NamedTuple):
+    """An object with secrets that a leaked token exposes."""
+
+    kind: str
+    name: str
+    what: str  # the secret, or the fields that may have one
+    why: str
+    how: str
+    key: tuple[str, ...] = ()  # of a token or a job
+    fields: frozenset[str] = frozenset()  # the masked fields of a job
 
 
 def secrets_to_rotate(
@@ -53,6 +63,7 @@ def secrets_to_rotate(
 
     A management token, or one that may save snapshots, exposes every secret: a snapshot has all tokens, and since
     Nomad 1.9 the root keys. The list does not cover what a job could read on a client's host, or in Consul and Vault.
+    It has every masked field of a job. `rotation_list()` has only the probable secrets, after the changed ACL objects.
 
     Args:
         src: The state of the cluster, as recent as possible.
@@ -70,52 +81,62 @@ def secrets_to_rotate(
     """
     with ExitStack() as stack:
         snapshot = enter_snapshot(stack, src, identity=identity)
-        access = Access(snapshot, now, strict=False)
-        rows = _everything(access, _BY_MANAGEMENT)
-        if token is not None:
-            token_access = access if rights_from is None else Access(rights_from, None, strict=False)
-            holder = token_access.holders.named("token", token)
-            acl = token_access.acl(holder.policies)
-            if not holder.management:
-                rows = _readable(access, holder, acl)
-                if acl.allow_operator("snapshot-save"):
-                    rows = _everything(access, "the token can save a snapshot")
-        return typed_frame(_COLUMNS, list(rows))
+        return _frame(exposed(snapshot, token, snapshot if rights_from is None else rights_from, now))
 
 
 def all_secrets(snapshots: Iterable[Snapshot]) -> pd.DataFrame:
     """Return what `secrets_to_rotate()` lists for any of several snapshots, each secret once."""
-    rows: dict[tuple[str, str], _Row] = {}
+    rows: dict[tuple[str, str], Secret] = {}
     seen: set[bytes] = set()
     for snapshot in snapshots:
         for row in _everything(Access(snapshot, None, strict=False), _BY_MANAGEMENT, seen):
-            rows.setdefault(row[:2], row)
+            rows.setdefault((row.kind, row.name), row)
     kinds = list(dict.fromkeys(kind for kind, _ in rows))
-    by_kind = sorted(rows.values(), key=lambda row: kinds.index(row[0]))
-    return typed_frame(_COLUMNS, by_kind)
+    return _frame(sorted(rows.values(), key=lambda row: kinds.index(row.kind)))
 
 
-def _everything(access: Access, why: str, seen: set[bytes] | None = None) -> Iterator[_Row]:
+def _frame(secrets: Iterable[Secret]) -> pd.DataFrame:
+    return typed_frame(_COLUMNS, [secret[: len(_COLUMNS)] for secret in secrets])
+
+
+def exposed(
+    snapshot: Snapshot, token: str | None, rights_from: Snapshot, now: datetime | None, seen: set[bytes] | None = None
+) -> Iterator[Secret]:
+    """Return the secrets of a snapshot that a token of `rights_from` can read. For `seen`, see `unseen_jobs()`."""
+    access = Access(snapshot, now, strict=False)
+    if token is None:
+        return _everything(access, _BY_MANAGEMENT, seen)
+    token_access = access if rights_from is snapshot else Access(rights_from, None, strict=False)
+    holder = token_access.holders.named("token", token)
+    if holder.management:
+        return _everything(access, _BY_MANAGEMENT, seen)
+    acl = token_access.acl(holder.policies)
+    if acl.allow_operator("snapshot-save"):
+        return _everything(access, "the token can save a snapshot", seen)
+    return _readable(access, holder, acl, seen)
+
+
+def _everything(access: Access, why: str, seen: set[bytes] | None) -> Iterator[Secret]:
     snapshot = access.snapshot
     for holder in access.holders.all:
         if holder.subject.kind == "token" and holder.validity(access.holders.now) != "expired":
             yield _token(holder, why)
     for key in dict.fromkeys([*snapshot.records("root_keys"), *snapshot.records("root_key_meta")]):
-        yield "root key", key_text(key), "decrypts variables, signs identities", why, _HOW["root key"]
+        yield Secret("root key", key_text(key), "decrypts variables, signs identities", why, _HOW["root key"])
     for key in snapshot.records("variables"):
-        yield "variable", key_text(key), "all items", why, _HOW["variable"]
+        yield Secret("variable", key_text(key), "all items", why, _HOW["variable"])
     for key, fields in _job_fields(snapshot, seen).items():
-        yield "job", key_text(key), fields, why, _HOW["job"]
+        yield _job(key, fields, why)
     for table, (kind, how) in _CLUSTER_SECRETS.items():
         for record in snapshot.objects(table):
             if names := sorted(set(_masked_fields(record))):
                 name = key_text(filter(None, (record.get("Namespace"), record.get("ID") or record.get("Name"))))
-                yield kind, name, ", ".join(names), why, how
+                yield Secret(kind, name, ", ".join(names), why, how)
     for node in snapshot.objects("nodes", {"ID": None, "Name": None}):
-        yield "node", f"{node.get('Name')} ({node.get('ID')})", "SecretID", why, _HOW["node"]
+        yield Secret("node", f"{node.get('Name')} ({node.get('ID')})", "SecretID", why, _HOW["node"])
 
 
-def _readable(access: Access, holder: Holder, acl: Acl) -> Iterator[_Row]:
+def _readable(access: Access, holder: Holder, acl: Acl, seen: set[bytes] | None) -> Iterator[Secret]:
     """Yield the secrets that a client token can read directly, or through the tasks that it controls."""
     yield _token(holder, "it leaked")
     namespaces = {"default", *(str(name) for (name,) in access.snapshot.records("namespaces"))}
@@ -125,53 +146,76 @@ def _readable(access: Access, holder: Holder, acl: Acl) -> Iterator[_Row]:
     workloads = [each for each in access.holders.all if each.subject.kind == "workload"]
     workload_acls = [access.acl(each.policies) for each in workloads if each.subject.id.partition("/")[0] in controlled]
     if any(each.allow_operator("snapshot-save") for each in workload_acls):
-        rows = _everything(access, "the token controls a task that can save a snapshot")
-        yield from (row for row in rows if row[:2] != _token(holder, "")[:2])
+        rows = _everything(access, "the token controls a task that can save a snapshot", seen)
+        yield from (row for row in rows if row.key != (holder.subject.id,))
         return
     for key in access.snapshot.records("variables"):
         namespace, path = map(str, key)
         is_for_tasks = namespace in controlled and f"{path}/".startswith("nomad/jobs/")
         if acl.allow_variable(namespace, path, "read"):
-            yield "variable", key_text(key), "all items", "the token can read it", _ROTATE_VALUE
+            yield Secret("variable", key_text(key), "all items", "the token can read it", _ROTATE_VALUE)
         elif is_for_tasks or any(each.allow_variable(namespace, path, "read") for each in workload_acls):
-            yield "variable", key_text(key), "all items", "the token controls a task that can read it", _ROTATE_VALUE
-    for key, fields in _job_fields(access.snapshot).items():
+            why = "the token controls a task that can read it"
+            yield Secret("variable", key_text(key), "all items", why, _ROTATE_VALUE)
+    for key, fields in _job_fields(access.snapshot, seen).items():
         if key[0] in controlled or acl.allow_namespace(key[0], "read-job"):
-            yield "job", key_text(key), fields, "the token can read the job", _HOW["job"]
+            yield _job(key, fields, "the token can read the job")
 
 
-def _token(holder: Holder, why: str) -> _Row:
+def _token(holder: Holder, why: str) -> Secret:
     kind = "management" if holder.management else "client"
-    return "token", f"{holder.name} ({holder.subject.id})", f"SecretID of a {kind} token", why, _HOW["token"]
+    accessor = holder.subject.id
+    return Secret(
+        "token", f"{holder.name} ({accessor})", f"SecretID of a {kind} token", why, _HOW["token"], (accessor,)
+    )
 
 
-def _job_fields(snapshot: Snapshot, seen: set[bytes] | None = None) -> dict[tuple[str, str], str]:
-    """Return the fields that may hold secrets, per job with its older versions and its child jobs.
+def _job(key: tuple[str, str], fields: set[str], why: str) -> Secret:
+    return Secret("job", key_text(key), ", ".join(sorted(fields)), why, _HOW["job"], key, frozenset(fields))
+
+
+def _job_fields(snapshot: Snapshot, seen: set[bytes] | None) -> dict[tuple[str, str], set[str]]:
+    """Return the masked fields, per job with its older versions and its child jobs."""
+    fields: dict[tuple[str, str], set[str]] = {}
+    for key, job in unseen_jobs(snapshot, set() if seen is None else seen):
+        if names := set(_masked_fields(job)):
+            fields.setdefault(key, set()).update(names)
+    return dict(sorted(fields.items()))
+
+
+def unseen_jobs(
+    snapshot: Snapshot, seen: set[bytes], *, reveal: bool = False
+) -> Iterator[tuple[tuple[str, str], dict[str, Any]]]:
+    """Yield each version of each job with its key. A child job has the key of its parent.
 
     `seen` has the digests of the records to skip, and receives those of the others.
     """
-    seen = set() if seen is None else seen
-    fields: dict[tuple[str, str], set[str]] = {}
     for table in ("jobs", "job_versions"):
         for position, (_, record) in enumerate(snapshot.raw(table)):
             digest = sha256(record).digest()
             if digest in seen:
                 continue
             seen.add(digest)
-            job = snapshot.at(table, position)
-            if names := set(_masked_fields(job)):
-                key = str(job.get("Namespace")), str(job.get("ParentID") or job.get("ID"))
-                fields.setdefault(key, set()).update(names)
-    return {key: ", ".join(sorted(names)) for key, names in sorted(fields.items())}
+            job = snapshot.at(table, position, reveal=reveal)
+            yield (str(job.get("Namespace")), str(job.get("ParentID") or job.get("ID"))), job
 
 
-def _masked_fields(value: Any, parent: str = "", name: str = "") -> Iterator[str]:
-    """Yield the last two names on the path of each masked value, such as `Env.DB_PASSWORD`."""
+def _masked_fields(record: Any) -> Iterator[str]:
+    return (field for field, text in text_fields(record) if "masked:" in text)
+
+
+def text_fields(value: Any, parent: str = "", name: str = "") -> Iterator[tuple[str, str]]:
+    """Yield each string with the last two names on its path, such as `Env.DB_PASSWORD`.
+
+    A list of strings counts as one, because an option and its value are separate arguments.
+    """
+    if isinstance(value, list) and all(isinstance(item, str) for item in value):
+        value = " ".join(value)
     if isinstance(value, dict):
         for key, item in value.items():
-            yield from _masked_fields(item, name, str(key))
+            yield from text_fields(item, name, str(key))
     elif isinstance(value, list):
         for item in value:
-            yield from _masked_fields(item, parent, name)
-    elif isinstance(value, str) and "masked:" in value:
-        yield f"{parent}.{name}".lstrip(".")
+            yield from text_fields(item, parent, name)
+    elif isinstance(value, str):
+        yield f"{parent}.{name}".lstrip("."), value
