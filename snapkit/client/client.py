@@ -646,6 +646,18 @@ class Client:
         """
         return self._request("PUT", path, query, accept, json.dumps(body).encode())
 
+    def delete(self, path: str, **query: str | int | bool | None) -> ApiResponse:
+        """Return the response to a DELETE request. It is sent once, like that of `put()`.
+
+        Args:
+            path: The path, with or without `/v1/`.
+            query: Parameters, as in `get()`.
+
+        Raises:
+            ClusterError: The request failed.
+        """
+        return self._request("DELETE", path, query)
+
     def _query(self, query: Mapping[str, str | int | bool | None], namespace: bool = True) -> dict[str, str]:
         """Return the parameters of a request, with the client's region and, if `namespace` is true, its namespace."""
         defaults = {"region": self.region or None, "namespace": (namespace and self.namespace) or None}

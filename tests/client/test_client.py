@@ -1318,6 +1318,13 @@ def test_a_parameter_of_zero_is_sent(raw: Callable[..., Raw]) -> None:
     assert server.heard[0].target == "/v1/var/a?cas=0&list="
 
 
+def test_a_delete_has_parameters_and_accepts_an_empty_response(raw: Callable[..., Raw]) -> None:
+    server = raw(http(b""))
+    response = Client(server.address).delete("job/web", namespace="shop", purge="true")
+    assert [heard.target for heard in server.asked("DELETE")] == ["/v1/job/web?namespace=shop&purge=true"]
+    assert (response.status, response.value) == (200, None)
+
+
 def test_from_env_uses_the_environment_of_the_process(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("NOMAD_ADDR", "http://a:1")
     assert Client.from_env().address == "http://a:1"
