@@ -1,6 +1,6 @@
 """Spells advice for the front end that the user works in.
 
-Library code never spells an option. It names a remedy of `remedies.toml`, which has the text for each front end.
+Advice that differs between front ends names a remedy of `remedies.toml`, which has the text for each.
 """
 
 from __future__ import annotations

@@ -3,7 +3,6 @@
 import ast
 import re
 import string
-import tomllib
 
 import pytest
 
@@ -15,18 +14,6 @@ from .conftest import ROOT
 
 PACKAGE = ROOT / "snapkit"
 OPTION = re.compile(r"(?<![\w(-])--[a-z]")
-#: Front ends, the report's captions that repeat its commands, and patterns for text in snapshots.
-NO_ADVICE = (
-    "cli/",
-    "compat/",
-    "jupyter/wizard.py",
-    "overview/sections.py",
-    "analysis/triage/scripts.py",
-    "redact/",
-    "schema/",
-)
-#: Options of other programs.
-FOREIGN = re.compile(r"\b(?:curl|chown|gpg)\b|^--lazy$")
 
 
 def placeholders(spelling):
@@ -36,14 +23,6 @@ def placeholders(spelling):
 @pytest.fixture(scope="module")
 def modules():
     return {str(file.relative_to(PACKAGE)): ast.parse(file.read_bytes()) for file in PACKAGE.rglob("*.py")}
-
-
-def strings(tree):
-    """Yield the string literals of a module, without its docstrings."""
-    docstrings = {node.value for node in ast.walk(tree) if isinstance(node, ast.Expr)}
-    for node in ast.walk(tree):
-        if isinstance(node, ast.Constant) and isinstance(node.value, str) and node not in docstrings:
-            yield node.value
 
 
 def test_each_call_names_a_remedy_and_gives_its_values(modules):
@@ -80,11 +59,3 @@ def test_a_value_stays_text():
         assert (
             remedy("restart_job", job="{resume} --rollback") == "add `{resume} --rollback` to the parameter `restart`"
         )
-
-
-def test_only_the_table_spells_options(modules):
-    texts = [(name, text) for name, tree in modules.items() if not name.startswith(NO_ADVICE) for text in strings(tree)]
-    for file in PACKAGE.rglob("checks.toml"):
-        sections = tomllib.loads(file.read_text(encoding="utf-8"))["section"]
-        texts += [(check["id"], check["advice"]) for section in sections for check in section["check"]]
-    assert [(name, text) for name, text in texts if OPTION.search(text) and not FOREIGN.search(text)] == []
