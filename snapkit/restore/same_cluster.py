@@ -67,28 +67,15 @@ def _other_cluster(
     live = ClusterIdentity(servers=live_server_ids(client))
     if compare(planned, live) == "same":  # the usual case, which needs no download
         return None
-    configuration_index = 0
     with suppress(ClusterError, AttributeError):
         live = replace(live, region=region_servers(client)[0])
     with suppress(SnapshotError), client.snapshot(stale=True) as state:
         live = replace(live, cluster_id=state.meta.cluster_id or "")
-        configuration_index = state.meta.configuration_index or 0
         if not live.servers or "server_ids" not in plan.live:
             live = replace(live, servers=live.servers | server_ids(state.meta.servers))
     if may_be_restored and live.cluster_id == plan.archive["cluster_id"]:
         planned = replace(planned, cluster_id=live.cluster_id)
     sameness = compare(planned, live)
     if sameness == "unknown" and planned.servers and live.servers:
-        return None if _may_have_replaced(plan, planned, configuration_index) else live
+        return live  # a clone can't be told from servers that have replaced the planned ones
     return live if sameness == "different" else None
-
-
-def _may_have_replaced(plan: Plan, planned: ClusterIdentity, configuration_index: int) -> bool:
-    """Whether other servers with the same cluster ID may have replaced the planned ones, one at a time.
-
-    Then Raft's configuration was written after the plan. That proves nothing if the backup came from other servers,
-    because these have the same cluster ID and their own Raft log.
-    """
-    source = ClusterIdentity(servers=frozenset(plan.archive.get("server_ids") or ()))
-    is_own_backup = compare(planned, source) == "same"
-    return is_own_backup and configuration_index > int(plan.live["index"] or 0)

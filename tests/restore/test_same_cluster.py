@@ -61,10 +61,9 @@ def test_the_plan_warns_about_a_backup_of_a_clone_and_allows_it(runs):
     assert found(runs.plan.report, "preflight.other-cluster") == []
 
 
-def test_a_rollback_is_allowed_after_the_servers_were_replaced_one_at_a_time(runs):
-    """Raft's configuration is then newer than the restore. That of a clone is older."""
+def test_a_busier_source_that_has_added_a_server_is_refused_too(runs):
+    """Its Raft configuration is newer than the plan, but the indexes of two logs can't be compared."""
     planned = replace(runs.plan, archive={**runs.plan.archive, "server_ids": runs.plan.live["server_ids"]})
-    with snapkit.serve(build_archive(damage.meta(ConfigurationIndex=10_000))) as replaced:
-        require_cluster_of_journal(client_of(replaced), planned, runs.journal, "")
-    with snapkit.serve(FRIDAY) as clone, pytest.raises(RestoreError, match="other servers"):
-        require_cluster_of_journal(client_of(clone), planned, runs.journal, "")
+    source = build_archive(damage.meta(ConfigurationIndex=10_000))
+    with snapkit.serve(source) as served, pytest.raises(RestoreError, match="other servers"):
+        require_cluster_of_journal(client_of(served), planned, runs.journal, "")
