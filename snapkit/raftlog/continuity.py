@@ -10,7 +10,7 @@ Run: TypeAlias = tuple[int, int]  # the first and the last index of consecutive 
 MAX_LISTED = 5  # gaps listed in a message
 #: A raised index is at least the time in milliseconds. No cluster gets there by writing: see restore/raised_index.py.
 RAISED_INDEX = 10**12
-MIN_RAISE = 10**6  # also if the backup has a raised index already
+MIN_RAISE = 10**6  # for a backup whose index is ahead of the clock
 
 
 def is_jump(first: int, last: int) -> bool:

@@ -29,7 +29,7 @@ from snapkit.restore.safety_save import unused_path
 from snapkit.snapshot import Snapshot, open_snapshot
 
 STEP = "raise-index"
-NEWEST_TESTED = (1, 11)  # the newest series of Nomad on which the tests raise an index
+NEWEST_TESTED = (2, 0)  # the newest series of Nomad on which raising the index was tested
 SIDE_EFFECTS = (
     "Nomad says that archives are not designed to be modified, and does not support this. The Raft index jumps to "
     "about 10^12 for good, and `nomad operator raft logs` hangs on a log with that gap. A periodic job may be launched "
@@ -81,8 +81,12 @@ def _series_text(series: Iterable[int]) -> str:
 
 
 def raised(index: int) -> int:
-    """Return the index for a backup with this one. The time in milliseconds also outruns any earlier raise."""
-    return max(time.time_ns() // 10**6, index + MIN_RAISE)
+    """Return the index for a backup with this one.
+
+    It is the time in milliseconds, which outruns any earlier raise, unless that raise was ahead of the clock.
+    """
+    now = time.time_ns() // 10**6
+    return now if now > index else index + MIN_RAISE
 
 
 @phase("Raising the Raft index")

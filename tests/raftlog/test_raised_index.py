@@ -40,5 +40,17 @@ def test_without_the_state_after_the_jump_no_trillion_entries_are_lost(disk: Pat
 
 def test_a_second_raise_is_a_jump_too_and_a_gap_after_it_is_a_loss() -> None:
     now = raised(0)
-    second, lost = describe_gaps([(now + 30, raised(now)), (now + 10**7, now + 10**7 + 9000)])
+    second, lost = describe_gaps([(now + 30, now + 3_600_000), (now + 10**7, now + 10**7 + 9000)])
     assert ("raised" in second, "missing" in lost) == (True, True)
+
+
+def test_a_later_raise_of_an_older_backup_outruns_all_earlier_raises(monkeypatch: pytest.MonkeyPatch) -> None:
+    def raised_at(minute: int, index: int) -> int:
+        with monkeypatch.context() as patch:
+            patch.setattr("time.time_ns", lambda: (1_800_000_000 + 60 * minute) * 10**9)
+            return raised(index)
+
+    first = raised_at(0, 50)
+    second = raised_at(1, first + 200)
+    assert first + 200 < second < raised_at(2, 50)
+    assert raised_at(-60, second) > second  # with a clock that is slow
