@@ -1,0 +1,84 @@
+"""Jobs for the cluster with Docker. Each is a web server that tells its job, release and allocation."""
+
+from dataclasses import dataclass, field
+
+from tests.containers.cluster import IMAGE
+
+SECOND = 10**9
+#: Nomad replaces `${NAME}` in arguments, and leaves `$NAME` to the shell.
+SERVE = """
+cd $NOMAD_TASK_DIR
+echo $NOMAD_JOB_ID $RELEASE $NOMAD_ALLOC_ID > index.html
+[ $HEALTHY = yes ] && echo ok > health
+exec /bin/busybox httpd -f -p $NOMAD_PORT_http -h .
+"""
+
+
+@dataclass(frozen=True)
+class Job:
+    """A job with one group `app`, whose main task is `server`."""
+
+    name: str
+    driver: str = "docker"
+    type: str = "service"
+    count: int = 1  #: A system job runs on every node instead
+    node: str = ""  #: The only node that it may run on
+    port: int = 0  #: A static port. Default: a dynamic one
+    bridge: bool = False  #: Whether the group has a network namespace, which takes a second container
+    sticky: bool = False
+    sidecar: bool = False
+    check: bool = False  #: Whether Nomad checks /health, which an unhealthy release lacks
+    distinct_hosts: bool = False
+    reschedule: bool = True
+    update: dict = field(default_factory=dict)  #: Settings of the block `update`
+
+    def spec(self, release=1, *, healthy=True):
+        """Return the job for Nomad's API."""
+        server = self._task("server", SERVE)
+        server["Env"] = {"RELEASE": str(release), "HEALTHY": "yes" if healthy else "no"}
+        if self.driver == "docker" and not self.bridge:
+            server["Config"]["network_mode"] = "host"
+        tasks = [server]
+        if self.sidecar:
+            sidecar = self._task("sidecar", "exec /bin/busybox sleep 365d")
+            tasks.append(sidecar | {"Lifecycle": {"Hook": "prestart", "Sidecar": True}})
+
+        network = {"Mode": "bridge" if self.bridge else "host"}
+        network["ReservedPorts" if self.port else "DynamicPorts"] = [{"Label": "http", "Value": self.port}]
+        service = {"Name": self.name, "Provider": "nomad", "PortLabel": "http"}
+        if self.check:
+            service["Checks"] = [{"Type": "http", "Path": "/health", "Interval": 2 * SECOND, "Timeout": 10 * SECOND}]
+        group = {
+            "Name": "app",
+            "Count": self.count,
+            "Tasks": tasks,
+            "Networks": [network],
+            "Services": [service],
+            "EphemeralDisk": {"Sticky": self.sticky, "Migrate": self.sticky, "SizeMB": 50},
+            "RestartPolicy": {"Attempts": 2, "Delay": 5 * SECOND, "Mode": "fail"},
+        }
+        if self.type == "service":
+            group["Update"] = {"MaxParallel": self.count, "MinHealthyTime": SECOND // 2} | self.update
+        if not self.reschedule:
+            group["ReschedulePolicy"] = {"Attempts": 0, "Unlimited": False}
+
+        constraints = []
+        if self.node:
+            constraints.append({"LTarget": "${node.unique.name}", "Operand": "=", "RTarget": self.node})
+        if self.distinct_hosts:
+            constraints.append({"Operand": "distinct_hosts"})
+        job = {"ID": self.name, "Type": self.type, "Constraints": constraints, "TaskGroups": [group]}
+        return {"Job": job}
+
+    def _task(self, name, script):
+        config = {"command": "/bin/busybox", "args": ["sh", "-c", script]}
+        if self.driver == "docker":
+            config["image"] = IMAGE
+        return {
+            "Name": name,
+            "Driver": self.driver,
+            "Config": config,
+            "KillTimeout": SECOND,  # The first process of a container ignores the signal.
+            "Resources": {"CPU": 20, "MemoryMB": 32},
+            "LogConfig": {"Disabled": True, "MaxFiles": 1, "MaxFileSizeMB": 1},  # Saves two processes for each task.
+        }
