@@ -69,7 +69,6 @@ if TYPE_CHECKING:  # the names in _LAZY, for type checkers and editors
     from snapkit.redact.leaks import leaks as leaks
     from snapkit.redact.redactor import redact as redact_snapshot  # noqa: F401
     from snapkit.report.dataframe import plain as plain
-    from snapkit.restore.peers import write_peers as write_peers
     from snapkit.restore.rebuild import rebuild as rebuild
     from snapkit.restore.recover import recover as recover
     from snapkit.restore.rehearse import rehearse as rehearse
@@ -78,6 +77,7 @@ if TYPE_CHECKING:  # the names in _LAZY, for type checkers and editors
     from snapkit.restore.restore import preflight as preflight
     from snapkit.restore.restore import resume as resume_restore  # noqa: F401
     from snapkit.restore.restore import rollback as rollback_restore  # noqa: F401
+    from snapkit.restore.servers.peers import write_peers as write_peers
     from snapkit.runbooks.lost_quorum import LostQuorum as LostQuorum
     from snapkit.runbooks.lost_token import LostToken as LostToken
     from snapkit.runbooks.recover_objects import RecoverObjects as RecoverObjects
@@ -157,7 +157,7 @@ _LAZY = {
     "who_could": ("snapkit.analysis.access.who", "who_could"),
     "who_did": ("snapkit.analysis.access.who", "who_did"),
     "why": ("snapkit.analysis.why", "why"),
-    "write_peers": ("snapkit.restore.peers", "write_peers"),
+    "write_peers": ("snapkit.restore.servers.peers", "write_peers"),
 }
 
 __all__ = ["SnapshotError", "__version__", "open"]

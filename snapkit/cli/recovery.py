@@ -23,8 +23,8 @@ from snapkit.schema.types import BY_TABLE, table_name
 if TYPE_CHECKING:
     from snapkit.client.client import Client
     from snapkit.restore.object_files import ObjectFile
+    from snapkit.restore.objects.selection import Omitted
     from snapkit.restore.recover import Recovery
-    from snapkit.restore.selection import Omitted
     from snapkit.snapshot import Snapshot
 
 
@@ -125,7 +125,7 @@ def recover(
                 echo(f"Nothing to recover: {', '.join(changed)} did not change since the snapshot{apart}.")
                 return
         if to is not None:
-            from snapkit.restore.selection import omitted_by
+            from snapkit.restore.objects.selection import omitted_by
 
             note(*_omitted_lines(omitted_by(snapshot, [*requested, *omitted])))
             _write_files(snapshot, requested, to, options | {"overwrite": overwrite}, json_)
@@ -155,7 +155,7 @@ def _last_with(file: str, requested: list[tuple[str, ...]], identity: str | None
 
 
 def _has(snapshot: Snapshot, table: str, *key: str) -> bool:
-    from snapkit.restore.selection import is_pattern, matching
+    from snapkit.restore.objects.selection import is_pattern, matching
 
     with suppress(NotInSnapshotError):
         if is_pattern(snapshot, (table, *key)):
@@ -169,7 +169,7 @@ def _has(snapshot: Snapshot, table: str, *key: str) -> bool:
 def _from_log(directory: Path, requested: list[tuple[str, ...]], index: int | None) -> Iterator[Snapshot]:
     """Open a state with the versions of the objects at a Raft index. Default: the last index."""
     from snapkit.analysis.log import open_log
-    from snapkit.restore.older_states import open_from_log
+    from snapkit.restore.objects.older_states import open_from_log
 
     if any("*" in part for one in requested for part in one):
         advice = "List each object, or write a snapshot with `snapkit rebuild` and recover from that"
@@ -188,7 +188,7 @@ def _objects(words: list[str], need_full_keys: bool) -> list[tuple[str, ...]]:
 
     The words can be `jobs/shop/web`, `jobs shop/web` or `jobs shop web`, also several of these forms.
     """
-    from snapkit.restore.selection import parse
+    from snapkit.restore.objects.selection import parse
     from snapkit.snapshot.ids import split_key
 
     remaining, objects = list(words), []
@@ -218,7 +218,7 @@ def _objects(words: list[str], need_full_keys: bool) -> list[tuple[str, ...]]:
 
 def _with_full_key(snapshot: Snapshot, table: str, *key: str) -> tuple[str, ...]:
     """Return the table and the complete key. Parts of it may be missing, and IDs may be short."""
-    from snapkit.restore.selection import is_pattern
+    from snapkit.restore.objects.selection import is_pattern
 
     if is_pattern(snapshot, (table, *key)):
         return (table, *key)
@@ -282,7 +282,7 @@ def _require_confirmation(client: Client, typed: str) -> None:
     from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError
     from snapkit.client.connection import parse_address
     from snapkit.restore.confirmation import confirms
-    from snapkit.restore.plan import CONFIRMATION_LENGTH
+    from snapkit.restore.planning.plan import CONFIRMATION_LENGTH
 
     with suppress(ClusterError):
         if parse_address(typed).shown == client.address:
@@ -303,7 +303,7 @@ def _require_confirmation(client: Client, typed: str) -> None:
 
 def _show(recovery: Recovery, json_: bool, reveal: bool) -> None:
     """Print a line for each object, the fields that change in live ones, and the items of variables."""
-    from snapkit.restore.selection import Omitted
+    from snapkit.restore.objects.selection import Omitted
     from snapkit.snapshot.export import records
 
     steps, fields, tokens = recovery.steps, recovery.fields, recovery.tokens(reveal=reveal)

@@ -10,6 +10,12 @@ _RECORDS = "snapkit.compat.adapters.records"
 _BUNDLED = ("IN_LAB", "notebook_for_this_python", "notebook_metadata", "shared")
 _COURSE = ("answers", "drill_timer", "exercises", "learner", "live", "results", "setup", "story")
 _FLEET = ("anomalies", "check", "extract", "growth", "history", "list", "sql", "when")
+#: The modules that were directly in `snapkit.restore`, by their folder.
+_RESTORE = {
+    "clients": ("client_probe", "ghosts", "raised_index", "workloads"),
+    "planning": ("impact", "plan", "preflight", "preflight_inputs"),
+    "servers": ("peers",),
+}
 
 #: Each deprecated name -> the current name, or its adapter.
 NAMES = {
@@ -43,12 +49,12 @@ NAMES = {
     "snapkit.analysis.triage_rules": "snapkit.analysis.triage.rule_files",
     "snapkit.cluster.client": "snapkit.client.client",
     "snapkit.cluster.journal": "snapkit.restore.journal",
-    "snapkit.cluster.plan": "snapkit.restore.plan",
+    "snapkit.cluster.plan": "snapkit.restore.planning.plan",
     "snapkit.cluster.recover": "snapkit.restore.recover",
     "snapkit.cluster.recover:write_files": "snapkit.restore.object_files:write_files",
     "snapkit.cluster.rehearse": "snapkit.restore.rehearse",
     "snapkit.cluster.restore": "snapkit.restore.restore",
-    "snapkit.cluster.restore:preflight": "snapkit.restore.preflight:preflight",
+    "snapkit.cluster.restore:preflight": "snapkit.restore.planning.preflight:preflight",
     "snapkit.cluster.server": "snapkit.server.server",
     "snapkit.fleet.questions:LeftOutWarning": "snapkit.fleet.catalog:LeftOutWarning",
     "snapkit.format.archive": "snapkit.archive",
@@ -58,6 +64,11 @@ NAMES = {
     "snapkit.format.values": "snapkit.schema.codec",
     **{f"snapkit.jupyter.lab:{name}": f"snapkit.bundled:{name}" for name in _BUNDLED},
     "snapkit.jupyter.training": "snapkit.training",
+    **{
+        f"snapkit.restore.{name}": f"snapkit.restore.{folder}.{name}"
+        for folder, names in _RESTORE.items()
+        for name in names
+    },
     **{f"snapkit.jupyter.training.{name}": f"snapkit.training.{name}" for name in _COURSE},
     "snapkit.old_names": "snapkit.compat.old_names",
     "snapkit.state.access.who": "snapkit.analysis.access.who",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from snapkit.parameters import is_number_of
-from snapkit.restore.plan import CONFIRMATION_LENGTH, Plan
+from snapkit.restore.planning.plan import CONFIRMATION_LENGTH, Plan
 
 
 def confirms(given: object, cluster_id: str) -> bool:

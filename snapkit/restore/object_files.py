@@ -19,10 +19,10 @@ from snapkit.client.transfer import translate_write_errors
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.files import atomic, refuse_existing
 from snapkit.remedies import remedy
-from snapkit.restore.api_objects import ApiObject, api_objects, job_to_send
-from snapkit.restore.job_files import flags_as_hcl
+from snapkit.restore.objects.api_objects import ApiObject, api_objects, job_to_send
+from snapkit.restore.objects.job_files import flags_as_hcl
+from snapkit.restore.objects.selection import TableAndKey
 from snapkit.restore.options import ObjectOptions
-from snapkit.restore.selection import TableAndKey
 from snapkit.restore.wording import nomad_command
 from snapkit.snapshot import Snapshot, enter_snapshot
 

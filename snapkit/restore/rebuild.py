@@ -35,8 +35,8 @@ from snapkit.raftlog.continuity import Continuity, continuity, is_jump, runs_of
 from snapkit.raftlog.entries import RAFT_DB, Entries, Entry, OutsideLogError, read_entries, write_entries
 from snapkit.remedies import remedy
 from snapkit.report.text import format_time
-from snapkit.restore.log_release import check_release, newest_client, possible_releases, require_applicable
-from snapkit.restore.server_files import save_state
+from snapkit.restore.servers.log_release import check_release, newest_client, possible_releases, require_applicable
+from snapkit.restore.servers.server_files import save_state
 from snapkit.snapshot import Snapshot, open_snapshot
 
 MAX_NOTES = 3  # damaged locations listed in the result

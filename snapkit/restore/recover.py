@@ -32,14 +32,14 @@ from snapkit.errors import RecordError, SnapshotError
 from snapkit.progress import phase
 from snapkit.remedies import remedy
 from snapkit.report.text import listed
-from snapkit.restore.api_objects import ApiObject, api_objects, job_to_send, parse_source
-from snapkit.restore.comparison import differences, hidden_secrets
-from snapkit.restore.impact import LAST_WRITE
-from snapkit.restore.live_objects import find_live, is_live, write
+from snapkit.restore.objects.api_objects import ApiObject, api_objects, job_to_send, parse_source
+from snapkit.restore.objects.comparison import differences, hidden_secrets
+from snapkit.restore.objects.live_objects import find_live, is_live, write
+from snapkit.restore.objects.recovery_result import RecoverError, Recovery, Step, joined
+from snapkit.restore.objects.selection import Omitted, TableAndKey, matching, omitted_by, reasons_to_omit
+from snapkit.restore.objects.target import Target
 from snapkit.restore.options import ObjectOptions
-from snapkit.restore.recovery_result import RecoverError, Recovery, Step, joined
-from snapkit.restore.selection import Omitted, TableAndKey, matching, omitted_by, reasons_to_omit
-from snapkit.restore.target import Target
+from snapkit.restore.planning.impact import LAST_WRITE
 from snapkit.snapshot import Snapshot, enter_snapshot
 
 __all__ = ["RecoverError", "Recovery", "Step", "changed_objects", "matching", "recover"]

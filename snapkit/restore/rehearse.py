@@ -28,7 +28,7 @@ from snapkit.parameters import normalize_arguments
 from snapkit.remedies import remedy
 from snapkit.report.findings import Finding, findings_frame
 from snapkit.report.text import counted, size_text
-from snapkit.restore.preflight import limit_findings
+from snapkit.restore.planning.preflight import limit_findings
 from snapkit.schema.types import BY_TABLE
 from snapkit.snapshot import Snapshot, enter_snapshot, open_snapshot
 from snapkit.snapshot.keyring import Keyring, keyring_of

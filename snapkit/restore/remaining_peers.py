@@ -1,47 +1,6 @@
-"""Chooses the members of a new Raft configuration from the data directories of the remaining servers."""
+"""The old path of a module, until its last importer has moved."""
 
-from __future__ import annotations
+import sys
+from importlib import import_module
 
-import re
-from collections.abc import Mapping, Sequence
-from pathlib import Path
-
-from snapkit.errors import SnapshotError
-from snapkit.remedies import remedy
-from snapkit.report.findings import Report
-from snapkit.report.server_status import current_peers, most_advanced
-
-
-def remaining_peers(reports: Sequence[Report], addresses: Mapping[str, str]) -> tuple[dict[str, str], list[str]]:
-    """Return the RPC address of each server by its ID, and the addresses of the peers that have no report.
-
-    Args:
-        reports: The `verify()` report for the data directory of each remaining server.
-        addresses: New RPC addresses by directory. The default is the newest address that the directories show.
-    """
-    servers = {report.source: report.server for report in reports if report.server is not None}
-    for report in reports:
-        if report.server is None or not report.server.node_id:
-            advice = "Specify the complete data directory of each server."
-            raise SnapshotError("There is no server/node-id, which peers.json needs.", report.source, advice)
-        if report.server.starts == "no":
-            advice = "Omit this server. It can join with an empty data directory later."
-            raise SnapshotError("Nomad will not start on this directory.", report.source, advice)
-    if not most_advanced(servers):
-        raise SnapshotError("The directories have no state, or are from different clusters.", "", "Use one cluster's.")
-    given = {Path(name): address for name, address in addresses.items()}
-    if unknown := given.keys() - set(map(Path, servers)):
-        raise SnapshotError(f"{min(unknown)} is not one of the directories.", "", f"Use one of: {', '.join(servers)}")
-    known = {peer.id: peer.new_address or peer.address for peer in current_peers(servers)}
-    if any(peer.id == peer.address for peer in current_peers(servers)):
-        advice = 'Write peers.json as a list of their addresses, such as ["10.0.0.5:4647"].'
-        raise SnapshotError("These servers use Raft protocol 2, which has no IDs.", "", advice)
-    peers = {}
-    for name, status in servers.items():
-        address = given.get(Path(name), known.get(status.node_id, ""))
-        if not re.fullmatch(r"[\w.:\[\]-]+:\d{1,5}", address):
-            raise SnapshotError("This server has no valid RPC address.", name, remedy("give_peer_address", name=name))
-        if status.node_id in peers:
-            raise SnapshotError("Another directory belongs to the same server.", name, "Specify each server once.")
-        peers[status.node_id] = address
-    return peers, [address for id_, address in known.items() if id_ not in peers]
+sys.modules[__name__] = import_module("snapkit.restore.servers.remaining_peers")

@@ -18,11 +18,12 @@ from snapkit.client.client import Client
 from snapkit.errors import SnapshotError
 from snapkit.files import refuse_existing
 from snapkit.remedies import remedy
+from snapkit.restore.clients.raised_index import require_raisable
 from snapkit.restore.confirmation import confirms_restore
-from snapkit.restore.impact import Effect
 from snapkit.restore.journal import CHANGED_NOTHING, Journal, changed_nothing, journal_html
 from snapkit.restore.options import PreflightOptions, RestoreOptions
-from snapkit.restore.plan import (
+from snapkit.restore.planning.impact import Effect
+from snapkit.restore.planning.plan import (
     CONFIRMATION_LENGTH,
     ConfirmationError,
     Plan,
@@ -30,14 +31,13 @@ from snapkit.restore.plan import (
     RestoreError,
     plan,
 )
-from snapkit.restore.planned_restore import PreflightError, restore_as_planned
-from snapkit.restore.preflight import preflight
-from snapkit.restore.raised_index import require_raisable
-from snapkit.restore.replacement import Replacement
-from snapkit.restore.rollback import finish_rollback, roll_back
+from snapkit.restore.planning.preflight import preflight
+from snapkit.restore.planning.same_cluster import require_cluster_of_journal, require_cluster_of_plan
 from snapkit.restore.run import Outcome, RestoreRun
-from snapkit.restore.safety_save import SafetySaveError, unused_path
-from snapkit.restore.same_cluster import require_cluster_of_journal, require_cluster_of_plan
+from snapkit.restore.state.planned_restore import PreflightError, restore_as_planned
+from snapkit.restore.state.replacement import Replacement
+from snapkit.restore.state.rollback import finish_rollback, roll_back
+from snapkit.restore.state.safety_save import SafetySaveError, unused_path
 from snapkit.restore.wording import CHECKS
 
 __all__ = [

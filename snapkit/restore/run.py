@@ -15,11 +15,11 @@ from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError
 from snapkit.report.findings import Report, findings_frame
 from snapkit.report.hash_chain import ChainError
 from snapkit.report.html import plain, render
-from snapkit.restore.after_restore import Checked
+from snapkit.restore.clients.workloads import Workloads
 from snapkit.restore.journal import Journal, Status
 from snapkit.restore.options import TIMEOUT, RestoreOptions, with_environment
-from snapkit.restore.plan import Plan
-from snapkit.restore.workloads import Workloads
+from snapkit.restore.planning.plan import Plan
+from snapkit.restore.state.after_restore import Checked
 
 
 @dataclass(frozen=True, slots=True)

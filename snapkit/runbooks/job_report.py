@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from snapkit.report.text import counted, key_text, listed
-from snapkit.restore.job_goals import JobKey
-from snapkit.restore.workloads import Allocation, Workloads
+from snapkit.restore.clients.job_goals import JobKey
+from snapkit.restore.clients.workloads import Allocation, Workloads
 from snapkit.runbooks.verdict import Table
 
 

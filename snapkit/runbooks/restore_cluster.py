@@ -14,12 +14,12 @@ from snapkit.errors import SnapshotError, SourceError
 from snapkit.parameters import as_flag, as_list, as_text, expand_home, normalize_arguments
 from snapkit.remedies import remedy
 from snapkit.report.text import key_text, listed
-from snapkit.restore import raised_index
-from snapkit.restore.impact import effects
+from snapkit.restore.clients import raised_index
 from snapkit.restore.journal import CHANGED_NOTHING, Journal, read, state_of
-from snapkit.restore.plan import ConfirmationError, plan_from
-from snapkit.restore.preflight import WHAT_STOPS
-from snapkit.restore.preflight_inputs import collect_inputs
+from snapkit.restore.planning.impact import effects
+from snapkit.restore.planning.plan import ConfirmationError, plan_from
+from snapkit.restore.planning.preflight import WHAT_STOPS
+from snapkit.restore.planning.preflight_inputs import collect_inputs
 from snapkit.restore.restore import Plan, apply
 from snapkit.runbooks.backups import ListedBackup
 from snapkit.runbooks.practice import delete, objects_to_delete

@@ -8,11 +8,11 @@ from typing import Any
 
 from snapkit.arguments import check_arguments
 from snapkit.report.text import counted, key_text, listed
-from snapkit.restore.impact import effects
 from snapkit.restore.journal import CHANGED_NOTHING, read, state_of
-from snapkit.restore.preflight import stopped_by
+from snapkit.restore.planning.impact import effects
+from snapkit.restore.planning.preflight import stopped_by
 from snapkit.restore.restore import apply, plan, rollback
-from snapkit.restore.rollback import refuse_empty_state
+from snapkit.restore.state.rollback import refuse_empty_state
 from snapkit.runbooks.practice import delete, objects_to_delete
 from snapkit.runbooks.replacing import REPLACE, Replacing, begin_entry, effects_table, moved_with, newest_journal
 from snapkit.runbooks.runbook import INCIDENTS, Runbook, step

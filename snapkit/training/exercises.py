@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 
 import snapkit
 from snapkit.errors import SnapshotError
-from snapkit.restore.impact import Effect
+from snapkit.restore.planning.impact import Effect
 from snapkit.schema.codec import unpack
 from snapkit.schema.types import BY_BYTE
 from snapkit.training.answers import Expected, Feedback, Name, judge_answer, name

@@ -19,7 +19,7 @@ from snapkit.bundled import shared
 from snapkit.client.client import Client
 from snapkit.errors import SnapshotError
 from snapkit.files import closed_on_error
-from snapkit.restore.impact import Effect, effects
+from snapkit.restore.planning.impact import Effect, effects
 from snapkit.server.api import ApiError
 from snapkit.server.api.jobspec import same_spec
 from snapkit.server.server import NO_FAULTS, Faults, ServedCluster

@@ -14,9 +14,9 @@ import snapkit
 from snapkit.client.connection import PermissionDeniedError, ServerError
 from snapkit.jupyter.wizard import RestoreWizard
 from snapkit.report.html import AMBER, GREEN, RED
+from snapkit.restore.clients.workloads import State, Workloads
 from snapkit.restore.journal import read
 from snapkit.restore.restore import Outcome
-from snapkit.restore.workloads import State, Workloads
 from snapkit.server.server import ServedCluster
 
 from ..conftest import ORACLES, path_of

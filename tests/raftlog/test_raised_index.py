@@ -9,7 +9,7 @@ import pytest
 
 import snapkit
 from snapkit.raftlog.continuity import describe_gaps
-from snapkit.restore.raised_index import raised
+from snapkit.restore.clients.raised_index import raised
 from tests.cli import run
 from tests.raftlog.disks import states, unpacked
 

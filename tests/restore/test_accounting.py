@@ -6,8 +6,8 @@ import pytest
 
 import snapkit
 from snapkit.analysis.access.rules import extra_keys
+from snapkit.restore.objects.selection import matching, omitted_by
 from snapkit.restore.recover import recover
-from snapkit.restore.selection import matching, omitted_by
 from tests import samples
 from tests.cli import run
 from tests.damage import put

@@ -9,11 +9,11 @@ import pytest
 
 import snapkit
 from snapkit.client.task_probe import COMMAND, read_task_status
-from snapkit.restore.ghosts import restart_command
-from snapkit.restore.job_goals import Goals
+from snapkit.restore.clients.ghosts import restart_command
+from snapkit.restore.clients.job_goals import Goals
+from snapkit.restore.clients.workloads import JobWatch
 from snapkit.restore.journal import read
 from snapkit.restore.restore import Plan, PlanChangedError, plan, preflight
-from snapkit.restore.workloads import JobWatch
 from tests import samples
 from tests.conftest import path_of
 from tests.restore.restoring import THURSDAY, Runs, client_of, errors, found, late, serving

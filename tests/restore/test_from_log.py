@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 import snapkit
-from snapkit.restore.older_states import open_from_log
+from snapkit.restore.objects.older_states import open_from_log
 from tests.cli import failed, fine, run
 from tests.conftest import ORACLES
 from tests.raftlog.servers import data_directory

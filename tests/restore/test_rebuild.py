@@ -18,8 +18,8 @@ import pytest
 import snapkit
 from snapkit.errors import SnapshotError
 from snapkit.raftlog.entries import read_entries
-from snapkit.restore.log_release import possible_releases
 from snapkit.restore.rehearse import rehearse
+from snapkit.restore.servers.log_release import possible_releases
 from snapkit.schema.codec import unpack
 from tests.agents import installed, recorded_release
 from tests.cli import failed, fine, run

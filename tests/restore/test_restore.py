@@ -31,9 +31,9 @@ from snapkit.client.cluster_errors import (
 from snapkit.errors import NotInSnapshotError, SourceError, TargetExistsError
 from snapkit.report.findings import Report
 from snapkit.report.hash_chain import ChainError
-from snapkit.restore import preflight as preflight_module
-from snapkit.restore.impact import MANAGED
 from snapkit.restore.journal import Journal, read
+from snapkit.restore.planning import preflight as preflight_module
+from snapkit.restore.planning.impact import MANAGED
 from snapkit.restore.restore import (
     CHECKS,
     ConfirmationError,
@@ -908,7 +908,8 @@ def test_an_altered_journal_can_not_be_continued(runs: Runs) -> None:
 _ZYGOTE = """
 import os, signal, sys
 from snapkit import Client
-from snapkit.restore import journal, restore
+from snapkit.restore import journal
+from snapkit.restore import restore
 import snapkit.checks, snapkit.snapshot, snapkit.analysis.diff.compare
 
 def run(address, token, archive, path, plan, number, when, mode):

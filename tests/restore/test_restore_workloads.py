@@ -15,9 +15,9 @@ import requests
 
 import snapkit
 from snapkit import Client
+from snapkit.restore.clients.workloads import client_work
 from snapkit.restore.journal import Journal, not_seen_running
 from snapkit.restore.restore import Outcome, apply, plan, resume, rollback
-from snapkit.restore.workloads import client_work
 from tests.agents import binary, bootstrap, real_client, servers, until, wait_for_key
 from tests.conftest import path_of
 

@@ -15,10 +15,10 @@ from snapkit import Client
 from snapkit.client.client import ApiResponse
 from snapkit.client.cluster_errors import ClusterTimeoutError, PermissionDeniedError, ServerError
 from snapkit.report.findings import Finding, Report
-from snapkit.restore.after_restore import check_cluster
-from snapkit.restore.job_goals import Goals
+from snapkit.restore.clients.job_goals import Goals
+from snapkit.restore.clients.workloads import JobWatch
 from snapkit.restore.restore import apply, plan, preflight, rollback
-from snapkit.restore.workloads import JobWatch
+from snapkit.restore.state.after_restore import check_cluster
 from snapkit.schema.types import BY_TABLE
 from tests import damage, forge
 from tests.client.raw import Raw, http

@@ -128,7 +128,7 @@ def test_without_a_remedy_the_runbook_fails_and_restarted_clients_cure_it(tmp_pa
 #: Runs the runbook, and dies without any cleanup when it stops an allocation.
 KILLED_WHILE_STOPPING = """
 import json, os, signal, sys, snapkit
-from snapkit.restore import ghosts
+from snapkit.restore.clients import ghosts
 
 ghosts._stop = lambda client, allocations: allocations and os.kill(os.getpid(), signal.SIGKILL)
 run = snapkit.RestoreCluster(raise_index=True, **json.loads(sys.argv[1]))

@@ -15,9 +15,9 @@ import pytest
 import snapkit
 from snapkit import Client, SnapshotError
 from snapkit.raftlog.continuity import RAISED_INDEX
-from snapkit.restore import raised_index
-from snapkit.restore.client_probe import Probed
-from snapkit.restore.job_goals import JobCount
+from snapkit.restore.clients import raised_index
+from snapkit.restore.clients.client_probe import Probed
+from snapkit.restore.clients.job_goals import JobCount
 from snapkit.restore.journal import read
 from snapkit.runbooks.verdict import StepFailedError
 from snapkit.server.server import ServedCluster
@@ -133,7 +133,7 @@ def test_a_raised_index_keeps_the_state_and_needs_no_seventh_download(
     for module in ("restore.obedience", "runbooks.replacing"):
         monkeypatch.setattr(f"snapkit.{module}.probe_clients", probe)
         monkeypatch.setattr(f"snapkit.{module}.wait_for_connections", lambda *_: set())
-    monkeypatch.setattr("snapkit.restore.plan.are_new_servers", lambda *_: True)
+    monkeypatch.setattr("snapkit.restore.planning.plan.are_new_servers", lambda *_: True)
     monkeypatch.setattr(raised_index, "NEWEST_TESTED", (2, 0))
     monkeypatch.setattr("snapkit.runbooks.runbook.ask", lambda _: None if raise_index else CONFIRM)
     run = planned(cluster, raise_index=raise_index)
@@ -165,7 +165,7 @@ def test_the_index_is_raised_only_on_tested_new_servers_with_work(cluster: Serve
 def test_a_client_that_ignores_a_restore_in_place_gets_no_raised_index(
     cluster: ServedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("snapkit.restore.obedience.probe_clients", lambda *_: [Probed("c", "id", "ignores")])
+    monkeypatch.setattr("snapkit.restore.clients.obedience.probe_clients", lambda *_: [Probed("c", "id", "ignores")])
     client = client_of(cluster)
     plan = snapkit.plan_restore(client, THURSDAY)
     outcome = snapkit.apply_restore(client, plan, THURSDAY, journal="j", confirm=CONFIRM, raise_index=True, timeout=0)

@@ -22,7 +22,7 @@ import pytest
 import requests
 
 import snapkit
-from snapkit.restore.api_objects import api_objects
+from snapkit.restore.objects.api_objects import api_objects
 from snapkit.schema.codec import decompress_payload, pack, unpack
 from snapkit.schema.types import BY_TABLE
 from snapkit.server.api import ApiError

@@ -20,12 +20,12 @@ from snapkit.progress import phase
 from snapkit.raftlog.continuity import MIN_RAISE
 from snapkit.remedies import remedy
 from snapkit.report.text import key_text, listed
-from snapkit.restore.impact import effects
 from snapkit.restore.journal import Journal
-from snapkit.restore.plan import Plan, RestoreError
-from snapkit.restore.preflight_inputs import release
-from snapkit.restore.replacement import REPLICATION_TIMEOUT, Replacement
-from snapkit.restore.safety_save import unused_path
+from snapkit.restore.planning.impact import effects
+from snapkit.restore.planning.plan import Plan, RestoreError
+from snapkit.restore.planning.preflight_inputs import release
+from snapkit.restore.state.replacement import REPLICATION_TIMEOUT, Replacement
+from snapkit.restore.state.safety_save import unused_path
 from snapkit.snapshot import Snapshot, open_snapshot
 
 STEP = "raise-index"

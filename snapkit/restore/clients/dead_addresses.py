@@ -10,8 +10,8 @@ from urllib.parse import quote
 
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ServerError
+from snapkit.restore.clients.workloads import Allocation, Stub, list_allocations, should_run
 from snapkit.restore.journal import Journal
-from snapkit.restore.workloads import Allocation, Stub, list_allocations, should_run
 
 
 def dead_addresses(client: Client, allocations: Iterable[Allocation]) -> list[Stub]:

@@ -13,9 +13,9 @@ from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError
 from snapkit.remedies import remedy
 from snapkit.report.text import listed
-from snapkit.restore.api_objects import ApiObject
-from snapkit.restore.comparison import unsupported_fields
-from snapkit.restore.preflight_inputs import region_servers, release
+from snapkit.restore.objects.api_objects import ApiObject
+from snapkit.restore.objects.comparison import unsupported_fields
+from snapkit.restore.planning.preflight_inputs import region_servers, release
 from snapkit.schema.types import BY_TABLE
 from snapkit.snapshot.release import parse
 

@@ -20,9 +20,9 @@ from snapkit.progress import phase
 from snapkit.raftlog.continuity import RAISED_INDEX
 from snapkit.report.findings import MORE_FINDINGS, SEVERITIES, Finding, Report, Severity, by_kind
 from snapkit.report.text import counted, duration_text, format_time
-from snapkit.restore.impact import MANAGED, ChangeKind, Effect, effects
 from snapkit.restore.options import PreflightOptions, RestoreOptions
-from snapkit.restore.preflight_inputs import PreflightInputs, collect_inputs, release, settings_text
+from snapkit.restore.planning.impact import MANAGED, ChangeKind, Effect, effects
+from snapkit.restore.planning.preflight_inputs import PreflightInputs, collect_inputs, release, settings_text
 from snapkit.restore.wording import CHECKS
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.cluster_identity import ClusterIdentity, compare, server_ids

@@ -26,9 +26,9 @@ from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError, S
 from snapkit.client.polling import poll
 from snapkit.progress import phase
 from snapkit.report.findings import Finding
+from snapkit.restore.clients.workloads import MAX_CONCURRENT, Stub
 from snapkit.restore.journal import Journal
 from snapkit.restore.wording import CHECKS
-from snapkit.restore.workloads import MAX_CONCURRENT, Stub
 
 PREFIX = "snapkit-probe-"
 NAMESPACE = "default"

@@ -6,7 +6,7 @@ from urllib.parse import quote
 
 from snapkit.client.client import ApiResponse, Client
 from snapkit.client.cluster_errors import PermissionDeniedError, ServerError
-from snapkit.restore.api_objects import ApiObject, Object, job_to_send
+from snapkit.restore.objects.api_objects import ApiObject, Object, job_to_send
 from snapkit.schema.types import BY_TABLE
 
 

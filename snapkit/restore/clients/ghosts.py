@@ -29,12 +29,12 @@ from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ServerError
 from snapkit.client.polling import poll
 from snapkit.progress import phase
-from snapkit.restore.eligibility import excluding_nodes
-from snapkit.restore.job_goals import LONG_RUNNING_TYPES, JobKey
+from snapkit.restore.clients.eligibility import excluding_nodes
+from snapkit.restore.clients.job_goals import LONG_RUNNING_TYPES, JobKey
+from snapkit.restore.clients.workloads import Allocation, Stub, is_forgotten, list_allocations, should_run
 from snapkit.restore.journal import Journal
 from snapkit.restore.options import Tell
 from snapkit.restore.wording import nomad_command
-from snapkit.restore.workloads import Allocation, Stub, is_forgotten, list_allocations, should_run
 
 REPORT_TIMEOUT = 5.0  # seconds for a client to report a collected allocation, if its release does that
 SCHEDULER_TIMEOUT = 30.0  # seconds for the scheduler to process an evaluation

@@ -19,15 +19,15 @@ from snapkit.remedies import remedy
 from snapkit.report.findings import Finding, Report
 from snapkit.report.html import plain
 from snapkit.report.text import listed
-from snapkit.restore.final_check import check_replacement
-from snapkit.restore.impact import effects
+from snapkit.restore.clients.raised_index import about_raise
 from snapkit.restore.options import RestoreOptions
-from snapkit.restore.plan import Plan, PlanChangedError, RestoreError, plan_from
-from snapkit.restore.preflight_inputs import collect_inputs
-from snapkit.restore.raised_index import about_raise
-from snapkit.restore.replacement import Replacement
+from snapkit.restore.planning.impact import effects
+from snapkit.restore.planning.plan import Plan, PlanChangedError, RestoreError, plan_from
+from snapkit.restore.planning.preflight_inputs import collect_inputs
 from snapkit.restore.run import Outcome, RestoreRun
-from snapkit.restore.safety_save import details_of
+from snapkit.restore.state.final_check import check_replacement
+from snapkit.restore.state.replacement import Replacement
+from snapkit.restore.state.safety_save import details_of
 from snapkit.snapshot import Snapshot, open_snapshot
 
 

@@ -17,8 +17,8 @@ from snapkit.remedies import remedy
 from snapkit.report.frames import typed_frame
 from snapkit.report.html import plain, render
 from snapkit.report.text import counted, listed
-from snapkit.restore.api_objects import ApiObject, Object
-from snapkit.restore.comparison import described_differences
+from snapkit.restore.objects.api_objects import ApiObject, Object
+from snapkit.restore.objects.comparison import described_differences
 from snapkit.schema.codec import Mask
 
 MAX_ROWS = 30  # objects, and fields of each, shown in a notebook

@@ -12,17 +12,17 @@ from snapkit.client.cluster_errors import ClusterError
 from snapkit.errors import SnapshotError
 from snapkit.remedies import remedy
 from snapkit.report.text import counted, listed
-from snapkit.restore.client_probe import wait_for_connections
+from snapkit.restore.clients.client_probe import wait_for_connections
+from snapkit.restore.clients.workloads import list_allocations, should_run
 from snapkit.restore.confirmation import confirms_rollback
-from snapkit.restore.final_check import check_replacement, compare_named_servers
-from snapkit.restore.impact import effects
 from snapkit.restore.journal import newest_restore
-from snapkit.restore.plan import ConfirmationError, Plan, RestoreError
-from snapkit.restore.replacement import Replacement
+from snapkit.restore.planning.impact import effects
+from snapkit.restore.planning.plan import ConfirmationError, Plan, RestoreError
+from snapkit.restore.planning.same_cluster import require_cluster_of_journal
 from snapkit.restore.run import Outcome, RestoreRun
-from snapkit.restore.safety_save import details_of, unused_path
-from snapkit.restore.same_cluster import require_cluster_of_journal
-from snapkit.restore.workloads import list_allocations, should_run
+from snapkit.restore.state.final_check import check_replacement, compare_named_servers
+from snapkit.restore.state.replacement import Replacement
+from snapkit.restore.state.safety_save import details_of, unused_path
 from snapkit.snapshot import Snapshot, open_snapshot
 
 MAX_LISTED = 10  # objects named in an error message

@@ -21,9 +21,9 @@ from snapkit.errors import SnapshotError, as_sentence
 from snapkit.progress import phase
 from snapkit.remedies import remedy
 from snapkit.report.html import plain
-from snapkit.restore.plan import RestoreError
+from snapkit.restore.planning.plan import RestoreError
 from snapkit.restore.run import RestoreRun
-from snapkit.restore.safety_save import SafetySave
+from snapkit.restore.state.safety_save import SafetySave
 from snapkit.snapshot import Snapshot, open_snapshot
 
 REPLICATION_TIMEOUT = 5.0  # seconds for a follower to receive the restored state from the leader

@@ -27,15 +27,15 @@ from snapkit.progress import phase
 from snapkit.remedies import remedy
 from snapkit.report.findings import JOB_FAILED, JOB_IDLE, JOB_LOST, SEVERITIES, Finding, Report
 from snapkit.report.text import counted, format_time
-from snapkit.restore.client_probe import is_connected, wait_for_connections
-from snapkit.restore.ghosts import restart_command
-from snapkit.restore.impact import MANAGED
-from snapkit.restore.job_goals import LONG_RUNNING_TYPES, Goals
+from snapkit.restore.clients.client_probe import is_connected, wait_for_connections
+from snapkit.restore.clients.ghosts import restart_command
+from snapkit.restore.clients.job_goals import LONG_RUNNING_TYPES, Goals
+from snapkit.restore.clients.workloads import Allocation, ClientWork, JobWatch, Workloads
 from snapkit.restore.options import TIMEOUT
-from snapkit.restore.preflight import decreased_indexes
-from snapkit.restore.preflight_inputs import AUTOPILOT, autopilot_settings, settings_text
+from snapkit.restore.planning.impact import MANAGED
+from snapkit.restore.planning.preflight import decreased_indexes
+from snapkit.restore.planning.preflight_inputs import AUTOPILOT, autopilot_settings, settings_text
 from snapkit.restore.wording import CHECKS, nomad_command
-from snapkit.restore.workloads import Allocation, ClientWork, JobWatch, Workloads
 from snapkit.snapshot import Snapshot
 
 PAUSE = 0.5  # seconds between two requests

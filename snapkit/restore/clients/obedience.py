@@ -7,11 +7,11 @@ import time
 from snapkit.client.cluster_errors import ClusterError
 from snapkit.errors import SnapshotError
 from snapkit.report.findings import Finding
-from snapkit.restore import client_probe
-from snapkit.restore.after_restore import has_leader, ready_nodes
-from snapkit.restore.client_probe import Probed, probe_clients, probe_findings, wait_for_connections
-from snapkit.restore.raised_index import raise_index, refusal
-from snapkit.restore.replacement import Replacement
+from snapkit.restore.clients import client_probe
+from snapkit.restore.clients.client_probe import Probed, probe_clients, probe_findings, wait_for_connections
+from snapkit.restore.clients.raised_index import raise_index, refusal
+from snapkit.restore.state.after_restore import has_leader, ready_nodes
+from snapkit.restore.state.replacement import Replacement
 from snapkit.restore.wording import CHECKS
 
 

@@ -13,20 +13,20 @@ from snapkit.client.result import StateOrigin, detect_state, origin_of
 from snapkit.progress import phase
 from snapkit.remedies import remedy
 from snapkit.report.findings import SEVERITIES, Finding, Report
-from snapkit.restore.after_restore import Checked, check_cluster, job_findings
-from snapkit.restore.dead_addresses import dead_addresses, delete_addresses
-from snapkit.restore.eligibility import restore_eligibility
-from snapkit.restore.ghosts import restart, wait_for_replacements
-from snapkit.restore.impact import Effect, effects
-from snapkit.restore.obedience import advice_to_restart, make_clients_obey
-from snapkit.restore.preflight import limit_findings
-from snapkit.restore.preflight_inputs import RegionServer, region_servers
-from snapkit.restore.replacement import Replacement
+from snapkit.restore.clients.dead_addresses import dead_addresses, delete_addresses
+from snapkit.restore.clients.eligibility import restore_eligibility
+from snapkit.restore.clients.ghosts import restart, wait_for_replacements
+from snapkit.restore.clients.obedience import advice_to_restart, make_clients_obey
+from snapkit.restore.clients.workloads import ClientWork, Workloads
+from snapkit.restore.objects.selection import TABLES
+from snapkit.restore.planning.impact import Effect, effects
+from snapkit.restore.planning.preflight import limit_findings
+from snapkit.restore.planning.preflight_inputs import RegionServer, region_servers
 from snapkit.restore.run import Outcome, RestoreRun
-from snapkit.restore.safety_save import SafetySave
-from snapkit.restore.selection import TABLES
+from snapkit.restore.state.after_restore import Checked, check_cluster, job_findings
+from snapkit.restore.state.replacement import Replacement
+from snapkit.restore.state.safety_save import SafetySave
 from snapkit.restore.wording import CHECKS
-from snapkit.restore.workloads import ClientWork, Workloads
 
 
 @phase("Checking the cluster")

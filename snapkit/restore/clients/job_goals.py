@@ -1,0 +1,101 @@
+"""Says how many allocations each job should have. `analysis/health` decides this for the jobs of a snapshot."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, NamedTuple, TypeAlias
+
+from snapkit.analysis.health.evidence import Evidence
+from snapkit.analysis.health.records import Alloc, Job, read
+from snapkit.analysis.health.schedule import is_parent
+from snapkit.analysis.health.slots import slots
+from snapkit.client.result import last_writes
+from snapkit.snapshot import Snapshot
+
+#: The job types that are restarted by default. A batch job that has finished since would run a second time.
+LONG_RUNNING_TYPES = ("service", "system")
+
+JobKey: TypeAlias = tuple[str, str]
+Place: TypeAlias = tuple[str, str]  # a task group and a node. The node is empty if it may be any
+
+
+class JobCount(NamedTuple):
+    """How many allocations of a service or system job are running."""
+
+    running: int
+    desired: int
+    in_snapshot: int  # how many of the desired ones ran in the snapshot
+
+    def __str__(self) -> str:
+        return f"{self.running:,} of {self.desired:,}"
+
+    @property
+    def is_recovered(self) -> bool:
+        """Whether it has its desired count, or at least as many allocations as in the snapshot."""
+        return self.running >= min(self.desired, self.in_snapshot)
+
+
+@dataclass(frozen=True, slots=True)
+class JobGoal:
+    """The desired allocations of one version of a service or system job."""
+
+    index: int  # the JobModifyIndex of that version
+    is_system: bool
+    places: tuple[Place, ...]  # one for each desired allocation
+    ran: int  # how many ran in the snapshot
+
+    def count(self, existing: Iterable[Place], running: Sequence[Place], ready_nodes: Collection[str]) -> JobCount:
+        """Count the running allocations. `existing` has all that should run, whether they do or not."""
+        if not self.is_system:
+            desired = Counter(group for group, _ in self.places)
+            useful = Counter(group for group, _ in running) & desired
+            return JobCount(useful.total(), desired.total(), self.ran)
+        # No record has the feasible nodes of a system job. A node that is down does not count.
+        on_nodes = {place for place in self.places if place[1] in ready_nodes}
+        unplaced = sum(not node for _, node in self.places)
+        desired_count = max(len(on_nodes.union(existing)), len(on_nodes) + unplaced, 1)
+        return JobCount(len(set(running)), desired_count, self.ran)
+
+
+class Goals:
+    """What a snapshot says about the work that a cluster should do. It does not keep the snapshot open.
+
+    Attributes:
+        jobs: The goal of each job that should run all the time.
+        started: The allocations that should run, by ID, with the time when a task last started.
+        ended: The IDs of the other allocations.
+    """
+
+    def __init__(self, snapshot: Snapshot) -> None:
+        evidence = Evidence(snapshot)
+        indexes = last_writes(snapshot, "jobs", "JobModifyIndex")
+        self.jobs: dict[JobKey, JobGoal] = {}
+        for job in read(snapshot, "jobs", Job):
+            if job.Type in LONG_RUNNING_TYPES and not job.Stop and not is_parent(job):
+                self.jobs[job.key] = _goal(evidence, job, indexes.get(job.key, 0))
+        self.started = {alloc.ID: last_event_time(alloc, "Started") for alloc in evidence.allocs if alloc.is_live}
+        self.ended = {alloc.ID for alloc in evidence.allocs if not alloc.is_live}
+
+    def of_newer_version(self, job: Mapping[str, Any]) -> JobGoal:
+        """Return the goal of a job from the API that was written since the snapshot."""
+        earlier = self.jobs.get((job["Namespace"], job["ID"]))
+        groups = [group for group in job["TaskGroups"] or () if group["Count"] > 0]
+        is_system = job["Type"] == "system"
+        places = [(group["Name"], "") for group in groups for _ in range(1 if is_system else group["Count"])]
+        return JobGoal(job["JobModifyIndex"], is_system, tuple(places), earlier.ran if earlier else 0)
+
+
+def _goal(evidence: Evidence, job: Job, index: int) -> JobGoal:
+    allocs = evidence.allocs_of.get(job.key, [])
+    groups = [group for group in job.TaskGroups or () if group.Count > 0]
+    job_slots = [slot for group in groups for slot in slots(evidence, job, group, allocs)]
+    places = tuple((slot.group, slot.alloc.NodeID if slot.alloc and job.is_system else "") for slot in job_slots)
+    return JobGoal(index, job.is_system, places, sum(slot.works for slot in job_slots))
+
+
+def last_event_time(alloc: Alloc, event_type: str) -> int:
+    """Return when an event last happened to a task of the allocation, in Unix nanoseconds; 0 for never."""
+    events = (event for task in alloc.tasks.values() for event in task.Events or ())
+    return max((event.Time for event in events if event.Type == event_type), default=0)

@@ -1,0 +1,1 @@
+"""The parts of `recover()`, which writes individual objects into a live cluster."""

@@ -1,0 +1,379 @@
+"""Converts objects of a snapshot into the JSON that Nomad's API accepts.
+
+A job keeps the counts that it was scaled to, and its job file. If the snapshot no longer has the job itself, its last
+version is used, or the copy in an allocation, or its job file.
+"""
+
+from __future__ import annotations
+
+import base64
+import json
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime
+from typing import Any, TypeAlias, Unpack
+
+from snapkit.arguments import check_arguments
+from snapkit.client.client import Client
+from snapkit.errors import NotInSnapshotError, RecordError, SnapshotError
+from snapkit.remedies import remedy
+from snapkit.restore.objects.job_files import flags_as_hcl, submission_of
+from snapkit.restore.objects.older_states import older_copies
+from snapkit.restore.objects.selection import TABLES, TableAndKey, has_finished, is_pattern, matching, parse
+from snapkit.restore.options import ObjectOptions
+from snapkit.schema.codec import from_json
+from snapkit.schema.types import ANY, BY_TABLE, Type, fields, set_by_server
+from snapkit.snapshot import Snapshot, open_snapshot
+from snapkit.snapshot.keyring import Keyring, keyring_of
+
+Object: TypeAlias = dict[str, Any]
+
+#: Fields of a job that are not sent when it is registered again. The last four belong to one registration or run.
+_NOT_SENT = (*set_by_server("Job"), "VersionTag", "Payload", "VaultToken", "ConsulToken")
+#: The defaults that a server sets for empty values. Older releases lack these fields.
+_DEFAULTS = {
+    ("ACLAuthMethod", "TokenNameFormat"): "${auth_method_type}-${auth_method_name}",
+    ("NodePool", "NodeIdentityTTL"): 24 * 3600 * 10**9,
+    ("Vault", "Cluster"): "default",
+}
+#: A constraint that the server adds to a group with identities on each registration, so it would be duplicated.
+_IMPLIED_CONSTRAINT = {"LTarget": "${attr.nomad.version}", "RTarget": ">= 1.7.0-a", "Operand": "semver"}
+
+_ONLY_JOB_FILE = "source of version "  # the origin of a job of which only the job file is left
+REDACTED = "redacted"  # the server shows this instead of an auth method's secrets
+
+
+@dataclass(frozen=True, slots=True)
+class ApiObject:
+    """An object of a snapshot, converted for the API."""
+
+    table: str  # the table of the object
+    key: tuple[str, ...]  # the key in the snapshot
+    target: tuple[str, ...]  # the key that it will have in the cluster
+    body: Object = field(repr=False)  # the JSON for the API. See `needs_parsing`
+    origin: str = "record"  # `record`. For a deleted job, the record that still had it, such as `version 3`
+    needs: tuple[tuple[str, ...], ...] = ()  # the tables and keys of objects that must exist before this one
+    notes: tuple[str, ...] = ()  # notes for the user
+    submission: Object | None = field(default=None, repr=False)  # the job file, with its format and variables
+    problem: str = ""  # the reason why it can't be recovered; empty if it can
+    by_pattern: bool = False  # selected by a pattern, and not by name
+
+    @property
+    def live_key(self) -> tuple[str, ...]:
+        """The table and the key in the cluster. Dependent objects list it in `needs`."""
+        return (self.table, *self.target)
+
+    @property
+    def needs_parsing(self) -> bool:
+        """Whether only the job file is left of a job. `parse_source()` then gets the `body` from a server."""
+        return self.origin.startswith(_ONLY_JOB_FILE)
+
+
+@check_arguments(ObjectOptions)
+def api_objects(
+    snapshot: Snapshot, objects: Iterable[TableAndKey], **options: Unpack[ObjectOptions]
+) -> list[ApiObject]:
+    """Convert objects for the API, in the order in which they must be written.
+
+    A missing object is an error. If there are several objects, any other failure is stored in `problem`.
+    """
+    selected = _select(snapshot, objects, is_moved=bool(options.get("namespace")))
+    name = options.get("name")
+    if not selected:
+        raise SnapshotError("No objects were given", "", "Specify some, such as ('jobs', 'shop', 'web')")
+    if name is not None and len(selected) > 1:
+        message = f"The name {name!r:.60} is for one object, and several were given"
+        raise SnapshotError(message, "", "Recover them one by one")
+    converted, errors = _convert(snapshot, selected, options)
+    for path in older_copies(snapshot):
+        missing = [key for key, error in errors.items() if isinstance(error, NotInSnapshotError)]
+        if not missing:
+            break
+        with open_snapshot(path) as older_state:
+            note = "from an older state"
+            if older_state.meta.taken:
+                note += f", of {older_state.meta.taken:%Y-%m-%d %H:%M} UTC"
+            older_objects, remaining_errors = _convert(older_state, missing, options)
+        converted += [replace(obj, notes=(note, *obj.notes)) for obj in older_objects]
+        errors = {key: error for key, error in errors.items() if key not in missing} | remaining_errors
+    for (table, *names), error in errors.items():
+        if isinstance(error, NotInSnapshotError) or len(selected) == 1:
+            raise error
+        converted.append(ApiObject(table, tuple(names), tuple(names), {}, problem=str(error)))
+    converted = [replace(obj, by_pattern=selected[obj.table, *obj.key]) for obj in converted]
+    return sorted(converted, key=lambda obj: TABLES.index(obj.table))
+
+
+def _select(snapshot: Snapshot, objects: Iterable[TableAndKey], is_moved: bool) -> dict[tuple[str, ...], bool]:
+    """Return the table and the key of each object, and whether only a pattern selected it."""
+    selected: dict[tuple[str, ...], bool] = {}
+    for selector in map(parse, [objects] if isinstance(objects, str) else objects):
+        if not is_pattern(snapshot, selector):
+            selected[_resolve_key(snapshot, selector)] = False
+            continue
+        for key in matching(snapshot, selector):
+            is_old_namespace = is_moved and (selector[0], key[0]) == ("*", "namespaces")
+            if not is_old_namespace:
+                selected.setdefault(key, True)
+    return selected
+
+
+def _convert(
+    snapshot: Snapshot, keys: Iterable[tuple[str, ...]], options: ObjectOptions
+) -> tuple[list[ApiObject], dict[tuple[str, ...], SnapshotError]]:
+    """Return the objects that can be converted, and an error for each other one, by its table and key."""
+    converted = []
+    errors = {}
+    keyring = None
+    for table, *names in keys:
+        key = tuple(names)
+        try:
+            if table == "jobs":
+                converted.append(_job(snapshot, key, options))
+            elif table == "variables":
+                keyring = keyring or keyring_of(snapshot, options.get("keystore"))
+                converted.append(_variable(snapshot, key, keyring, options))
+            else:
+                converted.append(_other_object(snapshot, table, key, options))
+        except SnapshotError as error:
+            errors[table, *key] = error
+    return converted, errors
+
+
+def _resolve_key(snapshot: Snapshot, selector: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the table and the complete key of an object that the API can write."""
+    table, *key = selector
+    if table == "scaling_policies":
+        target = snapshot.get("scaling_policies", *key)["Target"]
+        return ("jobs", str(target.get("Namespace", "default")), str(target["Job"]))
+    if table not in TABLES:
+        advice = f"Supported tables: {', '.join((*TABLES, 'scaling_policies'))}"
+        raise SnapshotError(f"Objects of the table {table!r:.60} can't be recovered", "", advice)
+    if len(key) != len(BY_TABLE[table].key):
+        key_fields = ", ".join(BY_TABLE[table].key)
+        raise NotInSnapshotError(f"A key of {table} has the fields {key_fields}, and {len(key)} were given")
+    if table == "acl_roles":
+        roles = (_validated("acl_roles", role) for role in snapshot.objects("acl_roles", {"Name": None, "ID": None}))
+        names = {role["Name"]: role["ID"] for role in roles}
+        key = [str(names.get(key[0], key[0]))]
+    return (table, *key)
+
+
+def _other_object(snapshot: Snapshot, table: str, key: tuple[str, ...], options: ObjectOptions) -> ApiObject:
+    """Convert an object that is neither a job nor a variable."""
+    record = _validated(table, snapshot.get(table, *key, reveal=True))
+    body = {name: value for name, value in record.items() if name not in set_by_server(BY_TABLE[table].struct)}
+    needs: list[tuple[str, ...]] = []
+    notes: list[str] = []
+    problem = ""
+    if options.get("name") is not None and "Name" in body:
+        body["Name"] = options["name"]
+    if table == "acl_roles":
+        needs = [("acl_policies", str(link.get("Name"))) for link in _not_none(body["Policies"])]
+    elif table == "node_pools" and not body.get("NodeIdentityTTL"):
+        body.pop("NodeIdentityTTL", None)  # a pool from before an upgrade has 0, which the server rejects
+    elif table == "acl_binding_rules":
+        needs = [("acl_auth_methods", str(body["AuthMethod"]))]
+        notes = ["gets a new ID unless it still exists"]
+    elif table == "acl_tokens":
+        body["Roles"] = [{"Name": _role_name(snapshot, link)} for link in _not_none(body.get("Roles"))]
+        needs = [("acl_policies", str(policy)) for policy in _not_none(body["Policies"])]
+        needs += [("acl_roles", str(link["Name"])) for link in body["Roles"]]
+        notes = ["the new token gets a new accessor and secret"]
+        expires = body.get("ExpirationTime")
+        if expires and datetime.fromisoformat(expires) <= datetime.now(UTC):
+            problem = f"the token expired at {expires}"
+        if options.get("same_secrets"):
+            if body["Type"] != "client":
+                advice = remedy("new_secret")
+                raise SnapshotError(f"The management token {key[0]} can't keep its secret", "", advice)
+            body |= {"AccessorID": record["AccessorID"], "SecretID": record["SecretID"]}
+            notes = ["keeps its accessor and secret"]
+    elif table == "acl_auth_methods" and REDACTED in json.dumps(body["Config"] or {}):
+        notes = ["its secret is not in the snapshot"]
+    target = key
+    if table not in ("acl_binding_rules", "acl_tokens"):
+        target = (str(body["Name"]),)
+    return ApiObject(table, key, target, body, needs=tuple(needs), notes=tuple(notes), problem=problem)
+
+
+def _validated(table: str, record: Mapping[str, Any]) -> Object:
+    """Return a record as it was saved. Raise RecordError if a value has the wrong type."""
+    kind = BY_TABLE[table]
+    as_record(record, kind.type)
+    in_all_releases = [name for name, field in fields(kind.struct).items() if not field.since and not field.last]
+    return {**dict.fromkeys(in_all_releases), **record}
+
+
+def as_record(value: Any, type_: Type) -> Any:
+    """Convert a value from Nomad's JSON into a form that is the same for all releases, and that `pack()` accepts.
+
+    Unlike `from_json()`, this keeps removed and unknown fields. Empty lists and maps become None.
+    """
+    element = type_.element or ANY
+    if type_.kind == "list" and isinstance(value, list):
+        return [as_record(item, element) for item in value] or None
+    if type_.kind == "map" and isinstance(value, dict):
+        return {key.encode(): as_record(item, element) for key, item in value.items()} or None
+    if type_.kind != "struct" or not isinstance(value, dict):
+        return from_json(value, type_)
+    record = {}
+    unknown = dict(value)
+    for name, known in fields(type_.struct).items():
+        item = unknown.pop(known.json or name, None)
+        if not item:
+            item = _DEFAULTS.get((type_.struct, name), item)
+        if item is None and known.type.kind == "struct" and not known.nilable:
+            item = {}
+        try:
+            record[name.encode()] = None if item is None and known.nilable else as_record(item, known.type)
+        except RecordError as error:
+            raise error.at(f"{type_.struct}.{name}") from error.__cause__
+    return record | {name.encode(): from_json(item, ANY) for name, item in unknown.items() if item}
+
+
+def _not_none(items: Iterable[Any] | None) -> list[Any]:
+    """Return the items that are not None."""
+    return [item for item in items or () if item is not None]
+
+
+def _role_name(snapshot: Snapshot, link: Mapping[str, Any]) -> str:
+    try:
+        return str(snapshot.get("acl_roles", str(link.get("ID")))["Name"])
+    except NotInSnapshotError:
+        return str(link.get("Name") or link.get("ID"))
+
+
+def _target(key: tuple[str, ...], options: ObjectOptions) -> tuple[str, str]:
+    """Return the namespace and name that a job or a variable will have."""
+    return options.get("namespace") or key[0], options.get("name") or key[1]
+
+
+def _variable(snapshot: Snapshot, key: tuple[str, ...], keyring: Keyring, options: ObjectOptions) -> ApiObject:
+    record = _validated("variables", snapshot.get("variables", *key, reveal=True))
+    data = base64.b64decode(record["Data"] or "")
+    items = keyring.open_variable(key[0], key[1], str(record["KeyID"]), data)
+    target = _target(key, options)
+    body = {"Namespace": target[0], "Path": target[1], "Items": items}
+    obj = ApiObject("variables", key, target, body, needs=(("namespaces", target[0]),))
+    if not items:
+        return replace(obj, problem="it is only a lock, and Nomad rejects a variable without items")
+    if (record.get("Lock") or {}).get("ID"):
+        return replace(obj, notes=("it was locked, and is recovered without its lock",))
+    return obj
+
+
+def _job(snapshot: Snapshot, key: tuple[str, ...], options: ObjectOptions) -> ApiObject:
+    job, origin = _find_job(snapshot, key)
+    record = _validated("jobs", job)
+    if record.get("ParentID") or record.get("Dispatched"):
+        parent = record.get("ParentID") or key[1].partition("/")[0]
+        message = "This is a child of a periodic or parameterized job, which can't be recovered"
+        raise SnapshotError(message, f"job {'/'.join(key)}", f"Recover {parent}, and dispatch it again")
+    target = _target(key, options)
+    notes = []
+    submission = submission_of(snapshot, key, record)
+    if origin.startswith(_ONLY_JOB_FILE):
+        notes = ["only its job file is left, so it gets the counts in that file"]
+        return ApiObject("jobs", key, target, {}, origin, (("namespaces", target[0]),), tuple(notes), submission)
+    body = _renamed(job_body(record), key, target, options.get("stopped"))
+    if submission is None:
+        notes.append("the snapshot does not have its job file")
+    elif target != key:
+        submission = None
+        notes.append("its job file is omitted, because it contains the old name")
+    if has_finished(record | {"Stop": body.get("Stop")}):
+        notes.append("it was finished, and will run again")
+    if body.get("Stop"):
+        notes.append("stopped")
+    needs = [("namespaces", target[0])]
+    if (pool := record.get("NodePool")) and pool not in ("all", "default"):  # those exist, or the release has no pools
+        needs.append(("node_pools", str(pool)))
+    return ApiObject("jobs", key, target, body, origin, tuple(needs), tuple(notes), submission)
+
+
+def _renamed(body: Object, key: tuple[str, ...], target: tuple[str, ...], stopped: bool | None) -> Object:
+    """Return a job with another name, namespace and state."""
+    if body.get("Name") in (key[1], None):  # a job can also have a name that is not its ID
+        body["Name"] = target[1]
+    body |= {"ID": target[1], "Namespace": target[0]}
+    if stopped is not None:
+        body["Stop"] = stopped
+    return body
+
+
+def parse_source(client: Client, obj: ApiObject, stopped: bool | None) -> ApiObject:
+    """Return a job after the server has parsed its job file. Needed only if nothing but the job file is left."""
+    assert obj.submission is not None
+    source = str(obj.submission["Source"])
+    variables = str(obj.submission.get("Variables") or "")
+    if obj.submission["Format"] == "json":
+        body = json.loads(source)
+        body = body.get("Job", body)
+    else:
+        variables += f"\n{flags_as_hcl(obj.submission)}"
+        request = {"JobHCL": source, "Variables": variables, "Canonicalize": True}
+        body = client.put("/v1/jobs/parse", request, namespace=obj.target[0]).value
+    return replace(obj, body=_renamed(job_body(body), obj.key, obj.target, stopped))
+
+
+def _find_job(snapshot: Snapshot, key: tuple[str, ...]) -> tuple[Object, str]:
+    """Return a job and its origin: its record, its last version, the copy in an allocation, or its job file."""
+    if key in snapshot.records("jobs"):
+        return snapshot.get("jobs", *key, reveal=True), "record"
+    # The keys of versions and job files are those of the job, with the version: `("shop", "web", 3)`.
+    versions = [version for version in snapshot.records("job_versions") if tuple(version[:2]) == key]
+    if versions:
+        newest = max(versions, key=lambda version: int(version[2]))
+        return snapshot.get("job_versions", *newest, reveal=True), f"version {newest[2]}"
+    copies = [
+        (int(alloc["Job"]["Version"]), str(alloc["ID"]))
+        for alloc in snapshot.objects("allocs", {"ID": None, "Namespace": None, "JobID": None, "Job": ["Version"]})
+        if (alloc.get("Namespace"), alloc.get("JobID")) == key and alloc.get("Job")
+    ]
+    if copies:
+        version, alloc = max(copies)
+        return snapshot.get("allocs", alloc, reveal=True)["Job"], f"version {version}, of allocation {alloc}"
+    sources = [int(source[2]) for source in snapshot.records("job_submissions") if tuple(source[:2]) == key]
+    if sources:
+        return {"Version": max(sources)}, f"{_ONLY_JOB_FILE}{max(sources)}"
+    message = "The snapshot has no trace of this job: no version, no allocation and no job file"
+    raise NotInSnapshotError(message, f"job {'/'.join(key)}", "Search for its name with `snapkit search`")
+
+
+def job_body(record: Mapping[str, Any]) -> Object:
+    """Return a job without the fields that the server sets."""
+    body: Object = {name: value for name, value in record.items() if name not in _NOT_SENT}
+    groups = []
+    for group in _not_none(body.get("TaskGroups")):
+        constraints = _not_none(group.get("Constraints"))
+        if _has_identities(group):
+            constraints = [each for each in constraints if not _IMPLIED_CONSTRAINT.items() <= each.items()]
+        tasks = []
+        for task in _not_none(group.get("Tasks")):
+            policies = [_scaling_policy(policy) for policy in _not_none(task.get("ScalingPolicies"))]
+            tasks.append({**task, "ScalingPolicies": policies or None})
+        scaling = _scaling_policy(group.get("Scaling") or {})
+        if body.get("Type") == "sysbatch" and not any((group.get("ReschedulePolicy") or {}).values()):
+            group = {**group, "ReschedulePolicy": None}  # Nomad stored an empty one, and rejects it since 1.11
+        groups.append({**group, "Constraints": constraints or None, "Tasks": tasks, "Scaling": scaling or None})
+    body["TaskGroups"] = groups
+    return body
+
+
+def _has_identities(group: Mapping[str, Any]) -> bool:
+    """Whether a group has workload identities besides the default ones of its tasks."""
+    tasks = _not_none(group.get("Tasks"))
+    services = [service for owner in (group, *tasks) for service in _not_none(owner.get("Services"))]
+    in_tasks = any(task.get("Identities") for task in tasks)
+    in_services = any(service.get("Identity") for service in services)
+    return in_tasks or in_services
+
+
+def _scaling_policy(policy: Mapping[str, Any]) -> Object:
+    return {name: value for name, value in policy.items() if name not in set_by_server("ScalingPolicy")}
+
+
+def job_to_send(obj: ApiObject) -> Object:
+    """Return a job without its region. Nomad would forward the request there, wherever it was sent."""
+    return {name: value for name, value in obj.body.items() if name != "Region"}

@@ -1,0 +1,113 @@
+"""Compares an object of a snapshot with a live one, including the fields of all releases and unknown fields."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from snapkit.analysis.diff.result import short_value
+from snapkit.analysis.records.changed_fields import describe_change
+from snapkit.analysis.records.field_diff import FieldChange
+from snapkit.analysis.records.field_diff import differences as field_differences
+from snapkit.errors import RecordError
+from snapkit.restore.objects.api_objects import REDACTED, ApiObject, Object, as_record, job_body
+from snapkit.schema.codec import Mask, pack, to_json
+from snapkit.schema.job_defaults import with_defaults
+from snapkit.schema.types import ANY, BY_TABLE, Type, fields
+
+
+def differences(obj: ApiObject, live: Object | None, mask: Mask) -> Iterator[tuple[str, Any, Any]]:
+    """Yield the path, the live value, and the value in the snapshot of each difference."""
+    if obj.table == "variables":
+        yield from _different_items((live or {}).get("Items") or {}, obj.body["Items"], mask)
+        return
+    kind = BY_TABLE[obj.table]
+    if live is None:
+        values = to_json(as_record(obj.body, kind.type), kind.type, mask)
+        yield from ((name, None, value) for name, value in values.items() if value and obj.body.get(name))
+        return
+    for change in _field_changes(obj, live):
+        yield change.path, *change.values(mask)
+
+
+def described_differences(obj: ApiObject, live: Object | None, mask: Mask) -> list[str]:
+    """Return what a recovery would change in a live object, as `diff` shows it: `front Count 2 → 3`."""
+    if obj.table == "variables":
+        items = differences(obj, live, mask)
+        return [f"{path} {short_value(was or 'none')} → {short_value(now or 'none')}" for path, was, now in items]
+    if live is None:
+        return []
+    return [describe_change(change, mask) for change in _field_changes(obj, live)]
+
+
+def _field_changes(obj: ApiObject, live: Object) -> Iterator[FieldChange]:
+    kind = BY_TABLE[obj.table]
+    bodies = [{name: live.get(name) for name in (*kind.settable, *obj.body)}, obj.body]
+    if obj.table == "jobs":
+        bodies = [_complete_job(obj, body) for body in (job_body(live), obj.body)]
+    before, after = (pack(as_record(body, kind.type)) for body in bodies)
+    for change in field_differences(before, after, kind.type):
+        live_value, saved_value = change.values(None)
+        is_hidden = obj.table == "acl_auth_methods" and live_value == REDACTED and saved_value
+        if not is_hidden:
+            yield change
+
+
+def hidden_secrets(obj: ApiObject, live: Object) -> dict[str, bool]:
+    """Return the fields that can't be compared because the server redacts them, and whether the snapshot has each."""
+    if obj.table != "acl_auth_methods":
+        return {}
+    return {path: saved != REDACTED for path, saved in _redacted(live.get("Config"), obj.body.get("Config"), "Config")}
+
+
+def _redacted(live: Any, saved: Any, path: str) -> Iterator[tuple[str, Any]]:
+    """Yield the path and the saved value of each value that is redacted in a live object."""
+    if live == REDACTED and saved:
+        yield path, saved
+    elif isinstance(live, dict) and isinstance(saved, dict):
+        for name, value in live.items():
+            yield from _redacted(value, saved.get(name), f"{path}.{name}")
+
+
+def _different_items(live: Mapping[str, str], saved: Mapping[str, str], mask: Mask) -> Iterator[tuple[str, Any, Any]]:
+    """Yield the differences between the items of two variables."""
+    for name in sorted({*live, *saved}):
+        values = live.get(name), saved.get(name)
+        if values[0] != values[1]:
+            before, after = (text if text is None or mask is None else mask(text.encode()) for text in values)
+            yield f"Items[{json.dumps(name)}]", before, after
+
+
+def _complete_job(obj: ApiObject, body: Object) -> Object:
+    """Return a job with the defaults that current servers fill in, and without its region, which a server sets."""
+    job = BY_TABLE["jobs"].type
+    try:
+        return with_defaults(to_json(as_record(body, job), job), obj.target[0], region="")
+    except (AttributeError, KeyError, TypeError) as error:
+        raise RecordError(f"The record is damaged ({error})", f"job {'/'.join(obj.key)}") from error
+
+
+def unsupported_fields(obj: ApiObject, release: tuple[int, ...]) -> list[str]:
+    """Return the paths of the values that a release has no field for, and would drop. Default values don't count."""
+    if obj.table == "variables":
+        return []
+    kept = _supported_by(release, obj.body, BY_TABLE[obj.table].type)
+    return [path for path, _, _ in differences(obj, kept, None)]
+
+
+def _supported_by(release: tuple[int, ...], value: Any, type_: Type) -> Any:
+    """Return a value in Nomad's JSON without the fields that a release lacks."""
+    element = type_.element or ANY
+    if isinstance(value, list):
+        return [_supported_by(release, item, element) for item in value]
+    if not isinstance(value, dict):
+        return value
+    known = {field.json: field for field in fields(type_.struct).values()}
+    kept = {}
+    for name, item in value.items():
+        if name not in known:
+            kept[name] = _supported_by(release, item, element)
+        elif known[name].exists_in(release):
+            kept[name] = _supported_by(release, item, known[name].type)
+    return kept

@@ -1,0 +1,155 @@
+"""Selects the objects to recover, also with patterns such as `jobs/billing/*`."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from fnmatch import fnmatchcase
+from typing import Any, TypeAlias
+
+from snapkit.errors import NotInSnapshotError, SnapshotError
+from snapkit.schema.types import BY_TABLE, table_name
+from snapkit.snapshot import Snapshot
+from snapkit.snapshot.ids import split_key
+
+#: A table and a key in it: `("jobs", "shop", "web")` or `"jobs/shop/web"`. With `*` in it, it is a pattern.
+TableAndKey: TypeAlias = Sequence[str]
+
+#: The tables whose objects can be recovered. They are in dependency order.
+TABLES = (
+    "namespaces", "node_pools", "acl_policies", "acl_roles", "acl_auth_methods", "acl_binding_rules", "acl_tokens",
+    "variables", "jobs",
+)  # fmt: skip
+#: The other tables of a namespace with objects that users create. They can't be recovered.
+_VOLUMES = ("csi_volumes", "host_volumes")
+_BUILT_IN = (("node_pools", "all"), ("node_pools", "default"))
+
+
+@dataclass(frozen=True, slots=True)
+class Omitted:
+    """An object that a pattern matches, and that is not recovered."""
+
+    key: tuple[str, ...]  # the table and the key
+    reason: str
+
+
+def parse(selector: TableAndKey) -> tuple[str, ...]:
+    """Return the table and the parts of the key."""
+    if not isinstance(selector, str):
+        return tuple(map(str, selector)) or ("",)  # the error for an unknown table also covers an empty one
+    name, _, key = selector.partition("/")
+    table = table_name(name)
+    if not key:
+        return (table,)
+    key_table = "jobs" if table == "*" else table
+    return (table, *split_key(key_table, key))
+
+
+def is_pattern(snapshot: Snapshot, selector: tuple[str, ...]) -> bool:
+    """Whether a table and a key are a pattern. A job ID may contain `*`, so the key of an existing object is not."""
+    table, *key = selector
+    if table not in TABLES:
+        return table == "*"
+    return any("*" in part for part in key) and tuple(key) not in snapshot.records(table)
+
+
+def matching(snapshot: Snapshot, pattern: TableAndKey) -> list[tuple[str, ...]]:
+    """Return the tables and keys of the recoverable objects that match a pattern, in the order of their recovery.
+
+    `*` matches any string, including slashes. `*/billing/*` matches the namespace `billing`, its variables and its
+    jobs. Finished batch jobs and the children of periodic and parameterized jobs never match, because they would run
+    again.
+
+    Args:
+        snapshot: The snapshot to search.
+        pattern: Such as `"jobs/billing/*"` or `("variables", "*", "nomad/jobs/*")`. Roles match by name, too.
+
+    Raises:
+        NotInSnapshotError: Nothing matches.
+    """
+    matches = _all_matches(snapshot, pattern)
+    reasons = reasons_to_omit(snapshot, matches)
+    if recoverable := [key for key in matches if key not in reasons]:
+        return recoverable
+    message = f"No recoverable object matches {'/'.join(parse(pattern))!r:.80}"
+    if matches:
+        message += f". It matches {'/'.join(matches[0])!r:.80}, but {reasons[matches[0]]}"
+    raise NotInSnapshotError(message, "", "`snapkit show FILE TABLE` lists the objects of a table")
+
+
+def omitted_by(snapshot: Snapshot, objects: Iterable[TableAndKey | Omitted]) -> list[Omitted]:
+    """Return the objects that the patterns among some selectors match, but don't recover, unless they are named too."""
+    omitted: dict[tuple[str, ...], Omitted] = {}
+    named = set()
+    for each in objects:
+        if isinstance(each, Omitted):
+            omitted[each.key] = each
+        elif is_pattern(snapshot, parse(each)):
+            reasons = reasons_to_omit(snapshot, _all_matches(snapshot, each))
+            omitted |= {key: Omitted(key, reason) for key, reason in reasons.items()}
+        else:
+            named.add(parse(each))
+    return [each for key, each in omitted.items() if key not in named]
+
+
+def reasons_to_omit(snapshot: Snapshot, keys: Sequence[tuple[str, ...]]) -> dict[tuple[str, ...], str]:
+    """Return the reason for each of some objects that is only recovered by name, or not at all."""
+    reasons: dict[tuple[str, ...], str] = dict.fromkeys(_BUILT_IN, "Nomad creates this node pool itself")
+    if any(key[0] == "jobs" for key in keys):
+        reasons |= finished_jobs(snapshot)
+    for key in keys:
+        if key[0] in _VOLUMES:
+            reasons[key] = "a volume needs `nomad volume register`"
+    return {key: reasons[key] for key in keys if key in reasons}
+
+
+def _all_matches(snapshot: Snapshot, pattern: TableAndKey) -> list[tuple[str, ...]]:
+    table, *key = parse(pattern)
+    if table == "*" and len(key) != 2:
+        raise SnapshotError("A pattern for all tables has the form */NAMESPACE/NAME", "", "Try '*/billing/*'")
+    searches = {table: key} if table in TABLES else {}
+    if table == "*":
+        searches = {"namespaces": key[:1]} if key[1] == "*" else {}
+        searches |= dict.fromkeys(("variables", "jobs", *_VOLUMES), key)
+    elif table in TABLES and len(key) < len(BY_TABLE[table].key):  # as `jobs/web`, which is in any namespace
+        searches = {table: ["*", *key]}
+    return [(name, *each) for name, parts in searches.items() for each in _keys(snapshot, name, parts)]
+
+
+def _keys(snapshot: Snapshot, table: str, parts: Sequence[str]) -> list[tuple[str, ...]]:
+    """Return the keys of a table that match the parts of a pattern."""
+    globs = [re.sub(r"[?[]", r"[\g<0>]", part) for part in parts]  # only `*` is special
+
+    def matches(key: Sequence[str]) -> bool:
+        return len(key) == len(globs) and all(map(fnmatchcase, key, globs))
+
+    if table == "acl_roles":
+        roles = snapshot.objects(table, {"ID": None, "Name": None})
+        return [(str(role.get("ID")),) for role in roles if any(matches([str(text)]) for text in role.values())]
+    if table == "host_volumes":  # the ID is a UUID, and jobs use the name
+        volumes = snapshot.objects(table, dict.fromkeys(("Namespace", "ID", "Name")))
+        names = {(str(each.get("Namespace")), str(each.get("ID"))): str(each.get("Name")) for each in volumes}
+        return [key for key, name in names.items() if matches(key) or matches((key[0], name))]
+    keys = (tuple(map(str, key)) for key in snapshot.records(table))
+    return [key for key in keys if matches(key)]
+
+
+def finished_jobs(snapshot: Snapshot) -> dict[tuple[str, ...], str]:
+    """Return the batch jobs that have finished, and the children of other jobs, with the reason to omit each.
+
+    A service is `dead` too, if it is scaled to zero or has failed. It is not finished.
+    """
+    finished: dict[tuple[str, ...], str] = {}
+    for job in snapshot.objects("jobs", dict.fromkeys(("Namespace", "ID", "ParentID", "Type", "Status", "Stop"))):
+        key = ("jobs", str(job.get("Namespace")), str(job.get("ID")))
+        if job.get("ParentID"):
+            finished[key] = "a run of a periodic or parameterized job can't be recovered"
+        elif has_finished(job):
+            finished[key] = "a finished batch job would run again, so it is only recovered by name"
+    return finished
+
+
+def has_finished(job: Mapping[str, Any]) -> bool:
+    """Whether a job is a batch job that has ended by itself."""
+    return job.get("Type") in ("batch", "sysbatch") and job.get("Status") == "dead" and not job.get("Stop")

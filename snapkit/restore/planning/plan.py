@@ -1,0 +1,357 @@
+"""The plan of a restore: what it will change, and what to type to confirm it."""
+
+from __future__ import annotations
+
+import json
+import os
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import asdict, dataclass
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Unpack
+
+import msgspec
+
+from snapkit.archive import RereadableSource, Source
+from snapkit.arguments import check_arguments
+from snapkit.client.client import Client
+from snapkit.errors import SnapshotError, SourceError, as_sentence
+from snapkit.files import atomic
+from snapkit.formats import PLAN
+from snapkit.parameters import normalize_arguments
+from snapkit.progress import phase
+from snapkit.remedies import remedy
+from snapkit.report.findings import Finding, Report, fragment
+from snapkit.report.frames import typed_frame
+from snapkit.report.hash_chain import canonical, digest
+from snapkit.report.html import page, plain, render
+from snapkit.report.text import format_time, listed
+from snapkit.restore.options import PreflightOptions, RestoreOptions
+from snapkit.restore.planning.impact import MANAGED, Effect, effects
+from snapkit.restore.planning.preflight import are_new_servers, run_checks
+from snapkit.restore.planning.preflight_inputs import PreflightInputs, collect_inputs
+from snapkit.snapshot import Snapshot
+from snapkit.snapshot.cluster_identity import server_ids
+
+if TYPE_CHECKING:
+    import pandas as pd
+
+CONFIRMATION_LENGTH = 8  # characters of the live ClusterID that the user types to confirm a restore
+MAX_ROWS = 30  # rows of a plan shown in a notebook cell
+MAX_LISTED = 5  # objects or locations listed in one line of text
+_PLURALS = {"comes back": "come back", "goes away": "go away", "changes": "change"}
+
+
+class RestoreError(SnapshotError):
+    """A restore did not start, or did not finish."""
+
+
+class PlanChangedError(RestoreError):
+    """The backup or the live state changed since the plan. Nothing was restored."""
+
+
+class ConfirmationError(RestoreError):
+    """The confirmation is not the first eight characters of the live cluster's ID. Nothing was sent."""
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """The planned effects of a restore."""
+
+    #: The backup: `source`, `sha256` (of the file), `id`, `index`, `created`, `cluster_id`, `server_ids`, and
+    #: `keystore` if given
+    archive: Mapping[str, Any]
+    #: The cluster: `address`, `region`, `cluster_id`, `index`, `taken`, `servers` (names with releases), `autopilot`,
+    #: `server_ids`, `new_servers`, `empty` (whether it has no jobs and no variables)
+    live: Mapping[str, Any]
+    effects: tuple[Effect, ...]  #: The user-managed objects that are restored, deleted or changed
+    #: For each table that servers and clients write: its name, and its record counts live and in the backup
+    counts: tuple[tuple[str, int, int], ...]
+    report: Report  #: The report of the preflight checks
+
+    @property
+    def id(self) -> str:
+        """The SHA-256 of the backup's hash, the cluster's ID and the effects; 64 hex digits."""
+        rows = [[e.table, list(e.key), e.happens, e.live, e.what] for e in self.effects]
+        content = {"archive": self.archive["sha256"], "cluster": self.live["cluster_id"], "effects": rows}
+        return digest(canonical(content))
+
+    @property
+    def confirmation(self) -> str:
+        """The text to type: the first eight characters of the live cluster's ID, or of the plan's ID if it has none."""
+        return str(self.live["cluster_id"] or self.id)[:CONFIRMATION_LENGTH]
+
+    @property
+    def has_new_servers(self) -> bool:
+        """Whether the servers' Raft log does not continue that of the backup, as after a total loss."""
+        cluster_ids = {self.live["cluster_id"], self.archive["cluster_id"]} - {None}
+        return bool(self.live.get("new_servers", len(cluster_ids) > 1))  # plans of earlier versions lack the key
+
+    def errors(self, accept: Collection[str] = ()) -> list[Finding]:
+        """Return the errors that stop the restore: those of checks that are not accepted."""
+        return [f for f in self.report.finding_list if f.severity == "error" and f.check not in accept]
+
+    @property
+    def table(self) -> pd.DataFrame:
+        """Return the user-managed objects that the restore changes, one per row.
+
+        Returns:
+            Table (str), Key (object; tuples), Happens (str; comes back, goes away or changes), Name (str), Live (Int64;
+            the index at which the live object was last written, if known), What (str; the fields that change).
+        """
+        dtypes = {"Table": "str", "Key": "object", "Happens": "str", "Name": "str", "Live": "Int64", "What": "str"}
+        return typed_frame(dtypes, [(e.table, e.key, e.happens, e.name, e.live, e.text) for e in self.effects])
+
+    @property
+    def summary(self) -> str:
+        """Such as `3 come back, 1 goes away, 2 change`."""
+        counts = Counter(str(effect.happens) for effect in self.effects)
+        parts = [_counted(counts[happens], happens) for happens in _PLURALS if counts[happens]]
+        return ", ".join(parts) or "no user-managed object changes"
+
+    def __repr__(self) -> str:
+        return plain(f"<Plan {self.id[:12]}: {self.archive['source']} into {self.live['address']}: {self.summary}>")
+
+    @normalize_arguments
+    def to_text(self, *, details: bool = False) -> str:
+        """Return the plan as text: blocking errors, warnings, then the changes.
+
+        Args:
+            details: Add every object, finding and fact, for example for a change ticket.
+        """
+        return "".join(f"{plain(line)}\n" for line in self._lines(details))
+
+    def _lines(self, details: bool) -> Iterator[str]:
+        yield f"Plan: restore {self.archive['source']} into {self.live['address']}"
+        if errors := self.errors():
+            yield "Errors that block the restore:"
+            yield from _grouped(errors)
+        warnings = [finding for finding in self.report.finding_list if finding.severity == "warning"]
+        # Warnings about the cluster come before those from `verify` about the file.
+        warnings.sort(key=lambda finding: not finding.check.startswith("preflight."))
+        if warnings:
+            yield "Warnings:"
+            yield from _grouped(warnings)
+        yield f"What changes: {self.summary}"
+        groups: dict[tuple[str, str], list[Effect]] = {}
+        for effect in self.effects:
+            groups.setdefault((effect.table, effect.happens), []).append(effect)
+        for (name, happens), group in groups.items():
+            keys = ["/".join(effect.key) + effect.label for effect in group]
+            line = f"  {name}: {_counted(len(keys), happens)}"
+            if any(keys):  # the single record of cluster_metadata has none
+                line += f" ({listed(keys, MAX_LISTED)})"
+            yield line
+        if details:
+            yield from self._details()
+        yield f"To confirm, type {self.confirmation}: the beginning of the live cluster's ID."
+
+    def _details(self) -> Iterator[str]:
+        yield f"Plan ID: {self.id}"
+        for name, value in self._facts():
+            yield f"{name}: {value}"
+        yield "All changed objects:"
+        for effect in self.effects:
+            line = f"  {effect.happens}: {effect.place}{effect.label}"
+            if effect.text:
+                line += f": {effect.text}"
+            yield line
+        yield "Records that servers and clients write:"
+        for name, live, restored in self.counts:
+            yield f"  {name}: {live:,} now, {restored:,} after the restore"
+        yield f"All findings: {self.report.summary}"
+        for finding in self.report.finding_list:
+            yield f"  {finding}"
+
+    def _facts(self) -> Iterator[tuple[str, str]]:
+        backup = self.archive
+        live = self.live
+        taken = "at an unknown time"
+        if backup["created"]:
+            taken = _utc(backup["created"])
+        yield "archive", f"{backup['source']}, taken {taken}, index {backup['index']}, id {backup['id']}"
+        yield "SHA-256", str(backup["sha256"])
+        location = f"{live['address']}, region {live['region'] or 'unknown'}"
+        yield "cluster", f"{location}, index {live['index']} at {_utc(live['taken'])}"
+        yield "ClusterID", f"{live['cluster_id'] or 'none'}; to confirm, type {self.confirmation}"
+        if live["servers"]:
+            yield "servers", ", ".join(live["servers"])
+
+    def to_html(self) -> str:
+        """Return the plan as an HTML page."""
+        return page("Restore plan", [self._fragment(None)])
+
+    def _repr_html_(self) -> str:
+        return self._fragment(MAX_ROWS)
+
+    def _fragment(self, limit: int | None) -> str:
+        """Return the plan as an HTML fragment, with at most `limit` objects, or all for None."""
+        return render(
+            "plan.html", plan=self, known=list(self._facts()), most=limit, report=fragment(self.report, limit)
+        )
+
+    def to_json(self) -> dict[str, Any]:
+        """Return JSON-serializable data. `schema` is `snapkit.plan/1`."""
+        return {
+            "schema": PLAN.schema,
+            "id": self.id,
+            "confirmation": self.confirmation,
+            "archive": dict(self.archive),
+            "live": dict(self.live),
+            "effects": [asdict(effect) | {"key": list(effect.key)} for effect in self.effects],
+            "counts": [list(count) for count in self.counts],
+            "report": self.report.to_json(),
+        }
+
+    @normalize_arguments
+    def save(self, path: str | os.PathLike[str], *, overwrite: bool = False) -> None:
+        """Write the plan to a file, as JSON.
+
+        Raises:
+            TargetExistsError: The file exists, and `overwrite` is false.
+            SourceError: The file can't be written.
+        """
+        with atomic(path, overwrite) as file:
+            file.write(json.dumps(self.to_json(), indent=1).encode() + b"\n")
+
+    @classmethod
+    @normalize_arguments
+    def load(cls, path: str | os.PathLike[str]) -> Plan:
+        """Read a plan from a file.
+
+        Raises:
+            SourceError: The file can't be read.
+            RestoreError: The file is not a plan, or was altered.
+        """
+        try:
+            document = json.loads(Path(path).read_bytes())
+        except OSError as error:
+            message = f"The plan can't be read ({error.strerror})"
+            raise SourceError(message, os.fspath(path), "Check the path") from error
+        except (ValueError, RecursionError) as error:
+            raise _not_a_plan(os.fspath(path)) from error
+        return cls.from_json(document, os.fspath(path))
+
+    @classmethod
+    def from_json(cls, document: Any, place: str = "the plan") -> Plan:
+        """Load a plan from the output of `to_json()`.
+
+        Raises:
+            RestoreError: The document is not a plan, or it was altered.
+        """
+        try:
+            number = PLAN.number_of(document["schema"])
+            if number is None:
+                raise ValueError("another kind of document")
+            document = PLAN.upgrade(document, number, place)
+            # In JSON, the field `finding_list` of a report is called `findings`.
+            report = {**document["report"], "finding_list": document["report"]["findings"]}
+            plan = msgspec.convert({**document, "report": report}, cls)
+            is_altered = plan.id != document["id"] or plan.confirmation != document["confirmation"]
+        except SnapshotError as error:  # a later version wrote it
+            raise RestoreError(error.message, error.place, error.advice) from error
+        except (KeyError, TypeError, ValueError, AttributeError) as error:
+            raise _not_a_plan(place) from error
+        if is_altered:
+            raise RestoreError("The plan was altered.", place, "Create a new one.")
+        return plan
+
+    def to_frame(self) -> pd.DataFrame:
+        """Return `table`."""
+        return self.table
+
+
+def _counted(count: int, happens: str) -> str:
+    """Return `1 comes back` or `3 go away`."""
+    if count != 1:
+        happens = _PLURALS[happens]
+    return f"{count:,} {happens}"
+
+
+def _grouped(findings: Iterable[Finding]) -> Iterator[str]:
+    """Return one line for each check, with its first locations."""
+    groups: dict[tuple[str, str], list[Finding]] = {}
+    for finding in findings:
+        groups.setdefault((finding.check, finding.advice), []).append(finding)
+    for (check, advice), group in groups.items():
+        locations = [finding.located.removesuffix(".") for finding in group[:MAX_LISTED]]
+        if len(group) > MAX_LISTED:
+            locations.append(f"and {len(group) - MAX_LISTED:,} more")
+        yield f"  {check}: {as_sentence('; '.join(locations))} {as_sentence(advice)}"
+
+
+def _utc(timestamp: Any) -> str:
+    try:
+        return f"{format_time(datetime.fromisoformat(timestamp).astimezone(UTC))} UTC"
+    except (TypeError, ValueError, OverflowError):
+        return str(timestamp)
+
+
+def _not_a_plan(place: str) -> RestoreError:
+    advice = remedy("first_plan")
+    return RestoreError("The file is not a restore plan", place, advice)
+
+
+@check_arguments(RestoreOptions)  # so that `plan()` and `apply()` can be given the same options
+def plan(client: Client, src: Source, **options: Unpack[PreflightOptions]) -> Plan:
+    """Return what a restore will do, with the report of the preflight checks. Nothing is changed.
+
+    Args:
+        client: The live cluster.
+        src: The backup.
+        options: See `PreflightOptions`.
+
+    Raises:
+        SourceError: There is nothing to read.
+        RestoreError: The live state or the backup can't be read, so nothing can be planned.
+    """
+    with RereadableSource(src) as source, collect_inputs(client, source, options) as inputs:
+        return plan_from(inputs)
+
+
+@phase("Planning the restore")
+def plan_from(inputs: PreflightInputs) -> Plan:
+    """Return the plan for inputs that have already been collected."""
+    live = inputs.live
+    backup = inputs.backup
+    source = inputs.source
+    if live is None or backup is None:
+        first = next((finding for finding in run_checks(inputs).finding_list if finding.severity == "error"), None)
+        if first is None:
+            message = "The restore can't be planned, because the backup can't be read."
+            raise RestoreError(message, "", f"Run `snapkit verify {source.name}` to see why.")
+        raise RestoreError(first.message, first.place, first.advice)
+    archive_facts = {
+        "source": source.path or source.name,
+        "sha256": source.sha256,
+        "id": backup.meta.id,
+        "index": backup.meta.index,
+        "created": backup.meta.created.isoformat() if backup.meta.created is not None else None,
+        "cluster_id": backup.meta.cluster_id,
+        "server_ids": sorted(server_ids(backup.meta.servers)),
+    }
+    if keystore := inputs.options.get("keystore"):
+        archive_facts["keystore"] = str(Path(keystore).absolute())
+    live_facts = {
+        "address": inputs.client.address,
+        "region": inputs.region,
+        "cluster_id": live.meta.cluster_id,
+        "index": live.meta.index,
+        "taken": f"{inputs.now.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}",
+        "servers": [f"{server.name} {server.build} {server.status}" for server in inputs.servers],
+        "autopilot": inputs.autopilot,
+        "server_ids": sorted(inputs.server_ids or server_ids(live.meta.servers)),
+        "new_servers": are_new_servers(live, backup),
+        "empty": not live.records("jobs") and not live.records("variables"),
+    }
+    changes = tuple(effects(live, backup))
+    return Plan(archive_facts, live_facts, changes, _counts(live, backup), run_checks(inputs, changes))
+
+
+def _counts(live: Snapshot, backup: Snapshot) -> tuple[tuple[str, int, int], ...]:
+    live_counts, backup_counts = (
+        dict(zip(side.tables.index, map(int, side.tables["Count"]), strict=True)) for side in (live, backup)
+    )
+    names = [name for name in {**live_counts, **backup_counts} if name not in MANAGED]
+    return tuple((name, live_counts.get(name, 0), backup_counts.get(name, 0)) for name in sorted(names))

@@ -1,0 +1,248 @@
+"""Collects the inputs of the preflight checks: the backup, API responses, and the live state."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from typing import Any, NamedTuple
+
+from snapkit.archive import RereadableSource
+from snapkit.checks import verify
+from snapkit.client.client import ACLS_DISABLED, Client
+from snapkit.client.cluster_errors import ClusterError, NoLeaderError, PermissionDeniedError, ServerError
+from snapkit.errors import SnapshotError, SourceError, as_sentence
+from snapkit.progress import phase
+from snapkit.remedies import remedy
+from snapkit.report.findings import Finding, Report, Severity
+from snapkit.restore.options import PreflightOptions, with_environment
+from snapkit.restore.wording import CHECKS
+from snapkit.snapshot import Snapshot, open_snapshot
+from snapkit.snapshot.cluster_identity import server_ids
+from snapkit.snapshot.release import parse
+
+AUTOPILOT = "/v1/operator/autopilot/configuration"
+#: Stands for the token of a cluster without ACLs, where every request is allowed.
+NO_ACLS = {"Type": "management", "AccessorID": ""}
+
+
+class RegionServer(NamedTuple):
+    """A server of the region, as gossip reports it."""
+
+    name: str
+    build: str  # its version, such as `2.0.5` or `1.10.5+ent`; empty if unknown
+    status: str  # `alive`, `failed` or `left`
+    address: str  # its RPC address, as `leader()` returns it
+
+
+@dataclass(slots=True)
+class PreflightInputs:
+    """The inputs of the preflight checks, as far as they could be read."""
+
+    client: Client  # the client of the live cluster
+    source: RereadableSource  # the file with the backup
+    options: PreflightOptions  # the options of the preflight checks
+    now: datetime  # the reference time for ages and expiry
+    verified: Report | None = None  # the report of `verify` for the oldest live server
+    backup: Snapshot | None = None  # the backup; None if it can't be read
+    live: Snapshot | None = None  # the live state; None if it can't be read
+    leader: bool = False  # whether the cluster has a leader
+    token: dict[str, Any] = field(default_factory=dict)  # the token of the client, as the API returns it
+    servers: list[RegionServer] = field(default_factory=list)  # the servers of the region
+    server_ids: frozenset[str] = frozenset()  # the IDs in Raft's configuration; empty if unknown
+    peers: int = 0  # the number of servers in Raft's configuration; 0 if unknown
+    region: str = ""  # the region of the cluster; empty if unknown
+    regions: list[str] = field(default_factory=list)  # all regions that the servers know
+    authoritative: str = ""  # the authoritative region; empty if unknown
+    autopilot: dict[str, Any] = field(default_factory=dict)  # Autopilot's settings; empty if unknown
+    claims: list[dict[str, Any]] = field(default_factory=list)  # the claims of task groups on sticky host volumes
+    findings: list[Finding] = field(default_factory=list)  # the findings so far
+
+    @property
+    def target(self) -> str:
+        """The release of the oldest live server, as a `verify` target; empty if it is unknown."""
+        return oldest_release(self.servers)
+
+    def add(self, check: str, message: str, advice: str = "", severity: Severity | None = None) -> None:
+        self.findings.append(CHECKS[check].finding(self.client.address, as_sentence(message), advice, severity))
+
+
+def oldest_release(servers: Iterable[RegionServer]) -> str:
+    """Return the release of the oldest live server, as a `verify` target; empty if it is unknown."""
+    alive = [server.build for server in servers if server.status == "alive" and release(server.build)]
+    oldest = min(alive, key=release, default="")
+    target = ".".join(map(str, release(oldest)))
+    if "+ent" in oldest:
+        target += "+ent"
+    return target
+
+
+def release(build: str) -> tuple[int, ...]:
+    """Return the release of a server's build; () if it has none."""
+    match = re.match(r"v?(\d{1,4}\.\d{1,4}\.\d{1,4})", build)
+    if match:
+        return parse(match[1])
+    return ()
+
+
+@contextmanager
+def collect_inputs(
+    client: Client, source: RereadableSource, options: PreflightOptions, download: Callable[[], Snapshot] | None = None
+) -> Iterator[PreflightInputs]:
+    """Query the cluster and open the backup. Each failed request becomes a finding.
+
+    `download` replaces `client.snapshot()`, for a caller that keeps the live state as a file.
+    """
+    options = with_environment(options)
+    identity = options.get("identity")
+    keystore = options.get("keystore")
+    with ExitStack() as stack:
+        inputs = PreflightInputs(client, source, options, options.get("now") or datetime.now(UTC))
+        is_reachable = _query_cluster(inputs)
+        target = inputs.target or None
+
+        def set_backup(snapshot: Snapshot) -> None:
+            inputs.backup = stack.enter_context(snapshot)
+
+        inputs.verified = verify(
+            source.source,
+            target=target,
+            keystore=keystore,
+            now=inputs.now,
+            identity=identity,
+            on_snapshot=set_backup,
+            state_only=True,
+        )
+        if inputs.backup is None:  # some archives with errors can still be opened, such as wrapped ones
+            try:
+                set_backup(open_snapshot(source.source, identity=identity))
+            except SourceError:
+                raise
+            except SnapshotError:  # verify has reported it
+                pass
+        if is_reachable:  # last, so that the live state is as recent as possible
+            _read_live_state(inputs, stack, download)
+        yield inputs
+
+
+@phase("Querying the cluster")
+def _query_cluster(inputs: PreflightInputs) -> bool:
+    """Store the cluster's responses in `inputs`, and return whether it is reachable."""
+    client = inputs.client
+    try:
+        # The stale read comes first: without a leader, each consistent read would wait for seconds.
+        inputs.leader = bool(client.get("/v1/status/leader", stale=True).value) and bool(client.leader())
+    except NoLeaderError:
+        pass
+    except PermissionDeniedError as error:
+        inputs.add("preflight.token", error.message, error.advice)
+    except ClusterError as error:
+        inputs.add("preflight.unreachable", error.message, error.advice)
+        return False
+    if not inputs.leader and not inputs.findings:
+        inputs.add("preflight.leader", "The cluster has no leader.")
+    _query_servers(inputs)
+    inputs.server_ids = live_server_ids(client)
+    _query_token(inputs)
+    _query_unsaved(inputs)
+    return True
+
+
+def _read_live_state(inputs: PreflightInputs, stack: ExitStack, download: Callable[[], Snapshot] | None) -> None:
+    """Store the live state in `inputs`. It stays open until the stack closes."""
+    try:
+        live = download() if download and inputs.leader else inputs.client.snapshot(stale=not inputs.leader)
+        inputs.live = stack.enter_context(live)
+    except PermissionDeniedError as error:
+        if not any(finding.check == "preflight.token" for finding in inputs.findings):
+            inputs.add("preflight.token", error.message, error.advice)
+    except SnapshotError as error:
+        message = f"The live state can't be read. {as_sentence(error.message)}"
+        inputs.add("preflight.untold", message, error.advice, severity="error")
+
+
+def region_servers(client: Client) -> tuple[str, list[RegionServer]]:
+    """Return the region that the client's requests go to, and its servers. If the region is unknown, it is empty."""
+    members = client.get("/v1/agent/members").value
+    region = client.region or str(members.get("ServerRegion") or "")  # an agent never forwards this request
+    servers = []
+    for member in members.get("Members") or ():
+        tags = member.get("Tags") or {}  # gossip also lists the servers of other regions
+        if tags.get("region") in (None, "", region) or not region:
+            build = str(tags.get("build") or "")
+            address = f"{tags.get('rpc_addr')}:{tags.get('port')}"
+            servers.append(RegionServer(str(member.get("Name")), build, str(member.get("Status")), address))
+    return region, servers
+
+
+def live_server_ids(client: Client) -> frozenset[str]:
+    """Return the IDs of the servers in Raft's configuration; none if they can't be read. This needs no leader."""
+    with suppress(ClusterError, AttributeError, KeyError, TypeError):
+        return server_ids(client.get("/v1/operator/raft/configuration", stale=True).value["Servers"])
+    return frozenset()
+
+
+def _query_servers(inputs: PreflightInputs) -> None:
+    client = inputs.client
+    stale = not inputs.leader
+    try:
+        inputs.region, inputs.servers = region_servers(client)
+    except (ClusterError, AttributeError) as error:
+        inputs.add("preflight.untold", f"The servers and their releases are unknown ({error})")
+    if client.region and not inputs.target:
+        message = f"The agent lists no live server of region {client.region}, so their releases are unknown."
+        inputs.add("preflight.untold", message, f"Set {remedy('address')} to a server of that region", severity="error")
+    try:
+        inputs.peers = len(client.get("/v1/status/peers", stale=stale).value)
+        inputs.regions = [str(region) for region in client.get("/v1/regions", stale=stale).value]
+        if len(inputs.regions) > 1:
+            config = client.get("/v1/agent/self").value.get("config") or {}
+            inputs.authoritative = str((config.get("Server") or {}).get("AuthoritativeRegion") or "")
+    except (ClusterError, AttributeError, TypeError):
+        pass  # the quorum and federation checks then report less
+
+
+def autopilot_settings(client: Client, *, stale: bool = False) -> dict[str, Any]:
+    """Return Autopilot's settings, in the API's format. Snapshots do not contain them."""
+    settings = client.get(AUTOPILOT, stale=stale).value
+    return {name: value for name, value in settings.items() if name not in ("CreateIndex", "ModifyIndex")}
+
+
+def settings_text(autopilot: Mapping[str, Any]) -> str:
+    """Return Autopilot's settings for display."""
+    return ", ".join(f"{name} {json.dumps(value)}" for name, value in autopilot.items())
+
+
+def _query_unsaved(inputs: PreflightInputs) -> None:
+    """Read what a restore discards and snapshots lack: Autopilot's settings, and sticky host volume claims."""
+    stale = not inputs.leader
+    try:
+        inputs.autopilot = autopilot_settings(inputs.client, stale=stale)
+        claims = inputs.client.find("/v1/volumes/claims", namespace="*", stale=stale)
+        if claims is not None:  # Nomad has them since 1.10
+            inputs.claims = list(claims.value or ())
+    except PermissionDeniedError:
+        pass  # the token check reports it
+    except (ClusterError, AttributeError) as error:
+        message = f"Autopilot's settings and the claims of sticky volumes are unknown ({error})"
+        inputs.add("preflight.untold", message)
+
+
+def _query_token(inputs: PreflightInputs) -> None:
+    unknown = "It is unknown whether the token has permission to restore"
+    try:
+        inputs.token = inputs.client.self_token(reveal=True, stale=not inputs.leader)
+    except NoLeaderError:
+        inputs.add("preflight.untold", f"{unknown}, as there is no leader.")
+    except ServerError as error:
+        if "ACL support disabled" in error.body:  # up to Nomad 1.10.0
+            inputs.token = NO_ACLS
+        else:
+            inputs.add("preflight.token", error.message, error.advice)
+    except ClusterError as error:
+        inputs.add("preflight.untold", f"{unknown} ({error.message.rstrip('.')}).")
+    if inputs.token.get("AccessorID") == ACLS_DISABLED:
+        inputs.token = NO_ACLS

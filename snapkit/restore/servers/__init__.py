@@ -1,0 +1,1 @@
+"""Works on the data directories of stopped servers."""
