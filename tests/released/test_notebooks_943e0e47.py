@@ -1,0 +1,88 @@
+"""Copies of the notebooks and runbooks of 943e0e47 still run. `notebooks-943e0e47.json` has their code cells."""
+
+import ast
+import json
+import os
+import re
+from pathlib import Path
+
+import pytest
+
+from tests.conftest import DATA
+
+NOTEBOOKS = json.loads(Path(__file__).with_name("notebooks-943e0e47.json").read_bytes())
+RUNBOOKS = [name for name in NOTEBOOKS if name.startswith("runbooks/")]
+EXERCISES = [name for name in NOTEBOOKS if re.match("training/0[1-6]", name)]
+#: A notebook -> expressions, and their values after its last cell.
+RESULTS = {
+    "01-open-and-verify": {"len(snap.jobs) > 0": True},
+    "02-explore-state": {"len(snap.jobs) > 0": True},
+    "03-compare-snapshots": {"len(changes.objects)": 48},
+    "04-restore-runbook": {"outcome.status": "restored", "back.status": "rolled back"},
+    "05-forensics": {"len(snaps)": 5, "len(rotate) > 0": True, "os.path.exists(report)": True},
+    "06-fleet": {"len(catalog.backups)": 3, "len(periods)": 1},
+    "07-who-did-it": {"len(by_suspect) > 0": True},
+    "08-why-is-it-down": {"len(changes) > 0": True},
+}
+PARAMETERS = {"06-fleet": {"backups": "../data/v2.0.5/[tw]*.snap"}}  # its sample takes long to write
+
+
+@pytest.fixture(autouse=True)
+def lab(tmp_path, monkeypatch):
+    """An empty home directory, with the samples where the notebooks expect them."""
+    (tmp_path / "data").symlink_to(DATA)
+    (tmp_path / "notebooks").mkdir()
+    monkeypatch.chdir(tmp_path / "notebooks")
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setenv("MPLBACKEND", "agg")
+    for name in list(os.environ):
+        if name.startswith(("NOMAD_", "SNAPKIT_")):
+            monkeypatch.delenv(name)
+
+
+def execute(name):
+    """Run the cells of a notebook, and return its variables."""
+    values = {"display": repr}
+    first, *others = NOTEBOOKS[name]
+    exec(first, values)
+    values.update(PARAMETERS.get(name, {}))
+    for cell in others:
+        exec(cell, values)
+    return values
+
+
+@pytest.mark.parametrize("name", NOTEBOOKS)
+def test_every_imported_name_exists(name):
+    """This includes the attributes of imported names, also in branches that the samples don't take."""
+    nodes = list(ast.walk(ast.parse("\n".join(NOTEBOOKS[name]))))
+    imports = [node for node in nodes if isinstance(node, ast.Import | ast.ImportFrom)]
+    imported = {}
+    exec("\n".join(map(ast.unparse, imports)), imported)
+    missing = []
+    for node in nodes:
+        is_of_import = isinstance(node, ast.Attribute) and getattr(node.value, "id", None) in imported
+        if is_of_import and not hasattr(imported[node.value.id], node.attr):
+            missing.append(ast.unparse(node))
+    assert missing == []
+
+
+@pytest.mark.parametrize("name", RESULTS)
+def test_a_notebook_runs(name):
+    values = execute(name) | {"os": os}
+    assert {line: eval(line, values) for line in RESULTS[name]} == RESULTS[name]
+
+
+@pytest.mark.parametrize("name", RUNBOOKS)
+def test_a_runbook_practices_with_its_defaults(name):
+    run = execute(name)["run"]
+    assert run.practice
+    assert run.finish().status != "failed"
+
+
+@pytest.mark.parametrize("name", EXERCISES)
+def test_an_exercise_runs_without_answers(name):
+    values = execute(name)
+    exercise = values.get("exercise") or values["drill"]
+    assert list(exercise.folder.glob("*.snap"))
+    if hasattr(exercise, "close"):
+        exercise.close()

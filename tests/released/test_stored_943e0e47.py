@@ -1,0 +1,193 @@
+"""The files that 943e0e47 stored open, and its runs continue. The README beside them says how they were written."""
+
+import json
+import os
+import shutil
+import tarfile
+from contextlib import ExitStack
+from dataclasses import replace
+from pathlib import Path
+
+import duckdb
+import pytest
+
+import snapkit
+from snapkit.restore.journal import read
+from snapkit.restore.restore import Plan, journal_html
+from tests.cli import failed, fine, run
+
+HERE = Path(__file__).parent
+FRIDAY, MONDAY = "backups/friday.snap", "backups/monday.snap"
+#: A work directory -> the cluster's state at that time, and the backup.
+RESTORES = {
+    "total-loss": ("total-loss/after-restore.snap", "night.snap"),
+    "killed/probe": ("killed/probe.snap", "night.snap"),
+    "killed/raise-index": ("killed/raise-index.snap", "night.snap"),
+    "killed/ineligible": ("killed/ineligible.snap", "night.snap"),
+    "uploaded": ("uploaded-cluster.snap", MONDAY),
+}
+
+
+@pytest.fixture(autouse=True)
+def stored(tmp_path, monkeypatch):
+    """Work in a copy, because some commands write."""
+    monkeypatch.chdir(shutil.copytree(HERE / "stored-943e0e47", tmp_path / "stored"))
+    shutil.copytree(HERE / "stored-4b05164d/backups", "backups")
+    unpack("killed.tar.xz")
+    for name in list(os.environ):
+        if name.startswith(("NOMAD_", "SNAPKIT_")):
+            monkeypatch.delenv(name)
+
+
+def unpack(file):
+    with tarfile.open(file) as tar:
+        tar.extractall(filter="data")
+
+
+class Served:
+    """A served state, whose server has the ID that a stored plan or journal is valid for."""
+
+    def __init__(self, cluster, confirm):
+        self.client = snapkit.Client(cluster.address, token=cluster.token)
+        self.parameters = {"address": cluster.address, "confirm": confirm, "timeout": 0}
+        self.options = ("--confirm", confirm, "--timeout", "0")
+        self.uploads = 0
+
+    def ineligible(self):
+        return [node["Name"] for node in self.client.nodes() if node["SchedulingEligibility"] == "ineligible"]
+
+    def tokens(self):
+        return {token["AccessorID"] for token in self.client.get("/v1/acl/tokens").value}
+
+
+@pytest.fixture
+def serve(monkeypatch):
+    upload = snapkit.Client.restore
+
+    def start(state, plan=None):
+        with snapkit.open(state) as snapshot:
+            confirm = snapshot.meta.cluster_id[:8]
+        cluster = stack.enter_context(snapkit.serve(state, version="2.0.5"))
+        if plan is not None:
+            cluster.server = replace(cluster.server, id=plan["live"]["server_ids"][0])
+        served = Served(cluster, confirm)
+
+        def counted_upload(*args, **options):
+            served.uploads += 1
+            return upload(*args, **options)
+
+        monkeypatch.setattr(snapkit.Client, "restore", counted_upload)
+        monkeypatch.setenv("NOMAD_ADDR", cluster.address)
+        monkeypatch.setenv("NOMAD_TOKEN", cluster.token)
+        return served
+
+    with ExitStack() as stack:
+        yield start
+
+
+def plan_in(work):
+    first_line = Path(work, "restore.jsonl").read_text().splitlines()[0]
+    return json.loads(first_line)["about"]["plan"]
+
+
+def test_a_plan_can_be_applied(serve):
+    served = serve(FRIDAY, json.loads(Path("plan.json").read_bytes()))
+    ran = run("restore", MONDAY, "--apply", "plan.json", "--journal", "applied.jsonl", *served.options)
+    assert (ran.status, served.uploads) == (0, 1), ran
+
+
+def test_a_plan_for_new_servers_loads():
+    plan = Plan.load("plan-new-servers.json")
+    assert (plan.has_new_servers, len(plan.table)) == (True, 11)
+
+
+def test_the_page_of_a_journal_has_all_steps():
+    steps = {entry.step for entry in read("total-loss/restore.jsonl")}
+    assert steps >= {"probe", "raise-index", "delete-addresses", "restart-lost", "ineligible", "compare-servers"}
+    page = journal_html("total-loss/restore.jsonl")
+    assert [step for step in steps if step not in page] == []
+
+
+@pytest.mark.parametrize("work", RESTORES)
+def test_the_runbook_continues_a_restore_without_an_upload(serve, work):
+    state, backup = RESTORES[work]
+    served = serve(state, plan_in(work))
+    assert len(served.ineligible()) == (work == "killed/ineligible")
+    runbook = snapkit.RestoreCluster(backup=backup, work=work, **served.parameters)
+    for step in (runbook.connect, runbook.choose_backup, runbook.plan, runbook.restore):
+        step()
+    assert (runbook.outcome.status, served.uploads, served.ineligible()) == ("restored", 0, [])
+    if work == "total-loss":
+        rows = [row for table in runbook.finish().details for row in table.rows]
+        assert "Restarted: 2. Dead service addresses that were deleted: 1." in str(rows)  # from the stored timeline
+
+
+@pytest.mark.parametrize("work", RESTORES)
+def test_the_command_continues_a_restore_without_an_upload(serve, work):
+    state, backup = RESTORES[work]
+    served = serve(state, plan_in(work))
+    journal = Path(work, "restore.jsonl")
+    before = journal.read_bytes()
+    ran = run("restore", backup, "--resume", journal, "--timeout", "0", "--json")
+    assert (json.loads(ran.out)["Status"], served.uploads, served.ineligible()) == ("restored", 0, []), ran
+    assert journal.read_bytes().startswith(before)
+
+
+@pytest.mark.parametrize(
+    ("work", "state"),
+    [("uploaded", "uploaded-cluster.snap"), ("rolling-back", "rolling-back/restore-before-rolled-back.snap")],
+)
+def test_a_restore_rolls_back(serve, work, state):
+    served = serve(state, plan_in(work))
+    runbook = snapkit.UndoRestore(work=work, **served.parameters)
+    for step in (runbook.connect, runbook.plan, runbook.roll_back):
+        step()
+    assert (runbook.outcome.status, served.uploads) == ("rolled back", 1)
+
+
+def test_a_journal_is_refused_on_other_servers(serve):
+    served = serve("uploaded-cluster.snap")
+    assert "other servers" in failed(run("restore", "--rollback", "uploaded/restore.jsonl", *served.options))
+    assert served.uploads == 0
+
+
+def test_lost_token_spares_a_new_token_with_the_name_of_the_revoked_one(serve, monkeypatch):
+    served = serve("lost-token-cluster.snap")
+    monkeypatch.delenv("NOMAD_TOKEN")  # the work directory has one
+    before = served.tokens()
+    runbook = snapkit.LostToken(work="lost-token", **served.parameters)
+    runbook.regain_access()
+    runbook.list_secrets("deploy-key")
+    runbook.create_token()
+    runbook.revoke_token()
+    assert served.tokens() >= before
+
+
+def test_the_store_knows_what_it_reported():
+    unpack("fleet.tar.xz")
+    options = ("--store", "fleet", "--only-new", "--max-age", "900000h", "--name", "190742ea=backups")
+    assert run("fleet", "check", "backups/*.snap", *options).status == 0
+
+
+@pytest.mark.parametrize("store", ["fleet", "fleet-migrated"])
+def test_a_store_has_its_flat_tables(store):
+    unpack(f"{store}.tar.xz")
+    query = "SELECT count(*) AS tasks, (SELECT count(*) FROM job_counts) AS counts FROM tasks"
+    with duckdb.connect(f"{store}/fleet.duckdb", read_only=True) as connection:
+        assert connection.sql(query).fetchall() == [(4, 4)]
+    ran = run("fleet", "sql", "backups/*.snap", query, "--store", store, "--json")
+    assert json.loads(ran.out) == [{"tasks": 4, "counts": 4}]
+
+
+def test_the_evidence_is_intact_and_covers_the_raft_log():
+    unpack(HERE / "stored-4b05164d/server.tar.xz")
+    check = ("verify", "--check-evidence", "evidence/evidence.jsonl")
+    assert "intact; newest entry 1" in fine(*check)
+    with Path("server/raft/raft.db").open("ab") as log:
+        log.write(b"\n")
+    assert "file-altered" in run(*check).out
+
+
+def test_the_key_gives_the_same_redacted_copy():
+    fine("redact", "original.snap", "again.snap", "--key-file", "secret.key")
+    assert run("diff", "redacted.snap", "again.snap", "--all").status == 0
