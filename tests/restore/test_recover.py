@@ -32,10 +32,10 @@ from snapkit.client.cluster_errors import (
 from snapkit.errors import NotInSnapshotError, SourceError, TargetExistsError
 from snapkit.restore import object_files
 from snapkit.restore import recover as module
-from snapkit.restore.api_objects import api_objects
 from snapkit.restore.object_files import LeftOutError, write_files
+from snapkit.restore.objects.api_objects import api_objects
+from snapkit.restore.objects.selection import TABLES
 from snapkit.restore.recover import RecoverError, recover
-from snapkit.restore.selection import TABLES
 from snapkit.schema.codec import pack, unpack
 from snapkit.schema.types import BY_TABLE
 from snapkit.server.server import ServedCluster

@@ -12,13 +12,13 @@ import snapkit
 from snapkit import Client
 from snapkit.client.client import ApiResponse
 from snapkit.restore import recover as module
-from snapkit.restore.api_objects import ApiObject, api_objects, job_body
-from snapkit.restore.comparison import differences, unsupported_fields
-from snapkit.restore.job_files import flags_as_hcl, submission_of
 from snapkit.restore.object_files import write_files
+from snapkit.restore.objects.api_objects import ApiObject, api_objects, job_body
+from snapkit.restore.objects.comparison import differences, unsupported_fields
+from snapkit.restore.objects.job_files import flags_as_hcl, submission_of
+from snapkit.restore.objects.selection import TABLES
 from snapkit.restore.recover import RecoverError, recover
 from snapkit.restore.restore import plan
-from snapkit.restore.selection import TABLES
 from snapkit.schema.types import BY_TABLE, Type, fields, releases
 from snapkit.snapshot.release import parse
 from tests import forge, samples

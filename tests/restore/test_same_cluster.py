@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 import snapkit
+from snapkit.restore.planning.same_cluster import require_cluster_of_journal
 from snapkit.restore.restore import ConfirmationError, PlanChangedError, RestoreError, plan
-from snapkit.restore.same_cluster import require_cluster_of_journal
 from tests import damage
 from tests.cli import run
 from tests.restore.restoring import CONFIRM, FRIDAY, THURSDAY, build_archive, client_of, found, state, state_of

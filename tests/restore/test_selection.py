@@ -6,7 +6,7 @@ import pytest
 
 import snapkit
 from snapkit import Client
-from snapkit.restore.api_objects import api_objects
+from snapkit.restore.objects.api_objects import api_objects
 from snapkit.restore.recover import RecoverError, matching, recover
 from tests import samples
 from tests.cli import failed, fine, run
