@@ -136,7 +136,7 @@ class TargetExistsError(SnapshotError):
 #: An optional package -> the extra of snapkit that installs it.
 EXTRAS = {
     **dict.fromkeys(("anywidget", "ipywidgets", "jupyterlab", "matplotlib", "papermill"), "lab"),
-    **dict.fromkeys(("google-re2", "starlette", "uvicorn"), "serve"),
+    **dict.fromkeys(("starlette", "uvicorn"), "serve"),
     **dict.fromkeys(("distributed", "duckdb", "prometheus-client"), "fleet"),
     **{"adlfs": "abfs", "gcsfs": "gcs", "pyrage": "age", "s3fs": "s3", "sqlite-utils": "export"},
 }

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Mapping
 from functools import lru_cache
 from typing import Any, NamedTuple
 
-from snapkit.errors import SnapshotError, requires
+from snapkit.errors import SnapshotError
 from snapkit.schema.types import ANY, Type, fields
 from snapkit.server.go import parse_bool, parse_float, parse_integer, quote, zero_value
 
@@ -212,8 +212,8 @@ def _convert(text: str, kind: str) -> Any:
 @lru_cache
 def _regular_expression(text: str) -> Any:
     """Compile a regular expression with RE2, which has Go's syntax and always matches in linear time."""
-    with requires("A filter with `matches`", "google-re2"):
-        import re2
+    import re2
+
     options = re2.Options()
     options.log_errors = False
     try:

@@ -35,7 +35,7 @@ from snapkit.server.cluster import NO_FAULTS, Faults, SimulatedCluster
 from snapkit.server.days import Days, list_sources, log_of
 from snapkit.server.web_ui import WebUI, WebUILink
 
-with requires("A served snapshot", "starlette", "uvicorn", "google-re2"):
+with requires("A served snapshot", "starlette", "uvicorn"):
     import uvicorn
 
     from snapkit.server.endpoint import Endpoint, Site, is_loopback

@@ -7,7 +7,7 @@ of each action. Without one, snapshots still bound the time. `snapkit.analysis.a
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -223,13 +223,13 @@ class Describer:
         self._variables = VariableReader(self._snapshots)
         self._mask = mask_of(self._snapshots, reveal)
 
-    def describe(self, action: Action) -> Action:
-        """Return an action with its changes described in `detail`."""
+    def describe(self, action: Action, first: Collection[str] = ()) -> Action:
+        """Return an action with its changes described in `detail`, those with a path in `first` before the others."""
         if action.message is not None:
             action = replace(action, detail=action.detail + action.message.shown(self._mask))
         if action.action not in _DESCRIBED or action.was_overwritten:
             return action
-        changes = self._items(action) if action.table == "variables" else _describe_change(action, self._mask)
+        changes = self._items(action) if action.table == "variables" else _describe_change(action, self._mask, first)
         changes = (
             mask_credentials(changes, self._mask) if action.table.startswith("acl_") else changes
         )  # namespaces and paths
@@ -265,7 +265,7 @@ class Describer:
         return "a new value"
 
 
-def _describe_change(action: Action, mask: Mask) -> str:
+def _describe_change(action: Action, mask: Mask, first: Collection[str]) -> str:
     """Describe the changes of an action. For a new job, describe its programs if secrets are revealed.
 
     Command lines and variables can hold secrets, and the schema does not mark them.
@@ -280,7 +280,7 @@ def _describe_change(action: Action, mask: Mask) -> str:
     if action.table == "acl_tokens":
         return _describe_token(after)
     if before is not None:
-        return describe_changes(action.table, before, after, mask)
+        return describe_changes(action.table, before, after, mask, first)
     if action.table == "jobs" and mask is None:
         return describe_programs(after)
     return ""

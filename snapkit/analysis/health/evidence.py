@@ -23,10 +23,13 @@ from snapkit.analysis.health.records import (
     nanoseconds,
     read,
 )
+from snapkit.analysis.health.resources import Resources
 from snapkit.analysis.health.words import clock_time
 from snapkit.snapshot import Snapshot
+from snapkit.snapshot.reservations import BEFORE_POSTSTART
 
 JobKey = tuple[str, str]  # the namespace and the ID of a job
+MAX_PREDECESSORS = 1_000  # of an allocation that are counted
 Record = TypeVar("Record", Alloc, Eval)
 
 
@@ -69,10 +72,30 @@ class Evidence:
         return {eval_id: self.now - time if time else 0 for eval_id, time in due.items() if time <= self.now}
 
     @cached_property
+    def _all_deployments(self) -> list[Deployment]:
+        return sorted(read(self.snapshot, "deployments", Deployment), key=lambda each: each.CreateIndex)
+
+    @cached_property
     def deployments(self) -> dict[JobKey, Deployment]:
         """The latest deployment of each job."""
-        deployments = sorted(read(self.snapshot, "deployments", Deployment), key=lambda each: each.CreateIndex)
-        return {(each.Namespace, each.JobID): each for each in deployments}
+        return {(each.Namespace, each.JobID): each for each in self._all_deployments}
+
+    @cached_property
+    def rollbacks(self) -> dict[tuple[JobKey, tuple[int, int]], Deployment]:
+        """The deployments that failed and reverted their job, by job and version."""
+        reverted = [each for each in self._all_deployments if "rolling back to job version" in each.StatusDescription]
+        return {((each.Namespace, each.JobID), (each.JobCreateIndex, each.JobVersion)): each for each in reverted}
+
+    def failed_predecessors(self, alloc: Alloc) -> list[Alloc]:
+        """Return the failed allocations that an allocation has replaced in a row, the newest first."""
+        found: dict[str, Alloc] = {}
+        while alloc.PreviousAllocation and len(found) < MAX_PREDECESSORS:
+            previous = self.allocs_by_id.get(alloc.PreviousAllocation)
+            if previous is None or previous.ClientStatus != "failed" or previous.ID in found:
+                break
+            found[previous.ID] = previous
+            alloc = previous
+        return list(found.values())
 
     @cached_property
     def failed_groups(self) -> set[tuple[JobKey, str]]:
@@ -119,7 +142,12 @@ class Evidence:
 
     @cached_property
     def placement(self) -> Placement:
-        return Placement(self.snapshot, list(self.nodes.values()), self.allocs)
+        return Placement(self.snapshot, list(self.nodes.values()), self.allocs, self.resources)
+
+    @cached_property
+    def resources(self) -> Resources:
+        is_old = any(True for _ in self.snapshot.raw(BEFORE_POSTSTART))
+        return Resources(self.allocs, counts_poststart=not is_old)
 
     @cached_property
     def now(self) -> int:

@@ -8,12 +8,14 @@ Source: scheduler/feasible/feasible.go and scheduler/feasible/rank.go in Nomad.
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from functools import cached_property
 from typing import Any
 
-from snapkit.analysis.health.constraints import Constraint, constraints_of, is_in_datacenter, is_in_pool, unmet
+from snapkit.analysis.health.constraints import Constraint, constraints_of, is_in_datacenter, is_in_pool, resolve, unmet
 from snapkit.analysis.health.equipment import lacking
+from snapkit.analysis.health.faults import Fault, Kind
+from snapkit.analysis.health.implicit import requirement
 from snapkit.analysis.health.records import (
     NIL,
     Alloc,
@@ -27,6 +29,7 @@ from snapkit.analysis.health.records import (
     decoded,
     read,
 )
+from snapkit.analysis.health.resources import CORES, CPU, DISK, MEMORY, UNITS, UNLIMITED, Resources, capacity
 from snapkit.analysis.health.words import name_or_count, reason
 from snapkit.snapshot import Snapshot
 
@@ -41,35 +44,54 @@ _FILTER_REASONS = (
     (re.compile(r"CSI plugin (\S+) has the maximum"), "the CSI plugin {0} reached its volume limit"),
     (re.compile(r"CSI volume (\S+) is unschedulable"), "its CSI volume {0} is read-only or not schedulable"),
 )
-_CONSTRAINT = re.compile(r"(?P<left>\$\{[^}]+\}) (?P<operand>\S+) (?P<right>.+)")
+_CONSTRAINT = re.compile(r"(?P<left>\$\{[^}]+\}) (?P<operand>\S+) (?P<right>.*)")
 _ATTEMPTS = re.compile(r"maximum attempts reached \((\d+)\)")
+#: The scheduler's name of a resource -> ours.
+_DIMENSIONS = {"memory": MEMORY, "cpu": CPU, "cores": CORES, "disk": DISK}
 CLASS_INELIGIBLE = "computed class ineligible"  # another node of the same class was infeasible
 
 
 class Placement:
     """Explains why allocations could not be placed."""
 
-    def __init__(self, snapshot: Snapshot, nodes: Sequence[Node], allocs: Sequence[Alloc]) -> None:
+    def __init__(
+        self, snapshot: Snapshot, nodes: Sequence[Node], allocs: Sequence[Alloc], resources: Resources
+    ) -> None:
         self._snapshot = snapshot
         self._nodes = nodes
         self._allocs = allocs
+        self._resources = resources
         # Many jobs have the same pool and datacenters, and the same constraints.
         self._candidates: dict[tuple[Any, ...], tuple[list[Node], list[Node]]] = {}
         self._unmet: dict[tuple[Any, ...], list[Constraint]] = {}
+        self._allowed: dict[tuple[Any, ...], list[Node]] = {}
 
-    def why(self, job: Job, group: JobGroup, evals: Sequence[Eval]) -> str:
-        """Return why a task group has too few allocations, or "" if no evaluation records a reason."""
+    def fault(self, job: Job, group: JobGroup, evals: Sequence[Eval]) -> Fault | None:
+        """Return why a task group has too few allocations. None if no evaluation records a reason."""
         eligible, ineligible = self._nodes_for(job)
-        none_eligible = "" if eligible else self._why_none_eligible(job, ineligible)
-        metric = next((metric for each in evals if (metric := each.failed.get(group.Name)) is not None), None)
-        if metric is not None and (eligible or ineligible):
+        summary = "" if eligible else self._why_none_eligible(job, ineligible)
+        detail = ""
+        blockers: tuple[str, ...] = ()
+        failed = next((each for each in evals if group.Name in each.failed), None)
+        if failed is not None and (eligible or ineligible):
+            metric = failed.failed[group.Name]
+            recorded, detail = self._explain(job, group, metric)
             # Such as `memory exhausted; client1 is draining`. Identical reasons appear once.
-            return reason(*dict.fromkeys([self._explain(job, group, metric), none_eligible]))
-        if none_eligible:
-            return none_eligible
+            summary = reason(*dict.fromkeys([recorded, summary]))
+            blockers = _blockers(metric)
+        elif not summary:
+            summary = self._why_given_up(group, evals, eligible)
+        if not summary:
+            return None
+        time = 0 if failed is None else failed.CreateTime
+        return Fault(
+            Kind.UNPLACED, summary, detail, version=job.Version, group=group.Name, time=time, blockers=blockers
+        )
+
+    def _why_given_up(self, group: JobGroup, evals: Sequence[Eval], nodes: Sequence[Node]) -> str:
         for each in evals:
             if match := _ATTEMPTS.search(each.StatusDescription):
-                return self._port_collision(group, eligible) or f"the scheduler gave up after {match[1]} attempts"
+                return self._port_collision(group, nodes) or f"the scheduler gave up after {match[1]} attempts"
         return ""
 
     def _nodes_for(self, job: Job) -> tuple[list[Node], list[Node]]:
@@ -89,50 +111,106 @@ class Placement:
             return f"its node pool {job.NodePool} has no node"
         return f"no node is in {' or '.join(job.Datacenters or ('its datacenter',))}"
 
-    def _explain(self, job: Job, group: JobGroup, metric: Metric) -> str:
-        """Return the reason for a placement failure, from the scheduler's metrics."""
+    def _allowed_nodes(self, job: Job, group: JobGroup) -> list[Node]:
+        """Return the nodes that meet the constraints of a task group, whether they are eligible or not."""
+        constraints = constraints_of(job, group)
+        key = job.NodePool, tuple(job.Datacenters or ()), tuple(constraints)
+        if key not in self._allowed:
+            eligible, ineligible = self._nodes_for(job)
+            self._allowed[key] = [node for node in eligible + ineligible if all(c.fits(node) for c in constraints)]
+        return self._allowed[key]
+
+    def _explain(self, job: Job, group: JobGroup, metric: Metric) -> tuple[str, str]:
+        """Return the summary and the detail of a placement failure, from the scheduler's metrics."""
         if metric.QuotaExhausted:
-            return "the quota of its namespace is exhausted"
+            return "the quota of its namespace is exhausted", ""
         for dimension in metric.DimensionExhausted or {}:
             if match := _PORT.search(dimension):
                 eligible, ineligible = self._nodes_for(job)
-                return self._port_holder(int(match[1]), eligible or ineligible)
+                return self._port_holder(int(match[1]), eligible or ineligible), ""
         if metric.DimensionExhausted:
-            return f"{' and '.join(metric.DimensionExhausted)} exhausted"
-        if metric.ConstraintFiltered:
-            return self._why_infeasible(
-                job, group, [text for text in metric.ConstraintFiltered if text != CLASS_INELIGIBLE]
-            )
-        return ""
+            return self._shortage(job, group, list(metric.DimensionExhausted))
+        if not metric.ConstraintFiltered:
+            return "", ""
+        filter_reasons = [text for text in metric.ConstraintFiltered if text != CLASS_INELIGIBLE]
+        if summary := self._why_filtered(job, group, filter_reasons):
+            return summary, ""
+        # A recorded constraint may have ruled out only the nodes that the job was never meant for.
+        recorded = _recorded_constraints(filter_reasons)
+        if failing := self._find_unmet(job, recorded) or self._find_unmet(job, constraints_of(job, group)):
+            return self._no_node_meets(job, failing)
+        if summary := self._why_unequipped(job, group):
+            return summary, ""
+        others = [text for text in filter_reasons if not _CONSTRAINT.fullmatch(text)]
+        if recorded and not others:
+            return self._no_node_meets(job, recorded)
+        return f"no feasible node: {(others or ['its constraints'])[0]}", ""
 
-    def _why_infeasible(self, job: Job, group: JobGroup, filter_reasons: Sequence[str]) -> str:
-        """Return why no node is feasible. `filter_reasons` are the scheduler's reasons, and may be empty."""
-        eligible, ineligible = self._nodes_for(job)
-        constraints = constraints_of(job, group)
-        allowed = [node for node in eligible + ineligible if all(each.fits(node) for each in constraints)]
-        # The scheduler skips ineligible nodes. If one of them is feasible, the constraints are not the cause.
-        unavailable = [node for node in allowed if not node.is_eligible and not lacking(group, node)]
+    def _shortage(self, job: Job, group: JobGroup, dimensions: Sequence[str]) -> tuple[str, str]:
+        """Return the summary and the detail for the resources that the scheduler found exhausted."""
+        summary = f"{' and '.join(dimensions)} exhausted"
+        ask = self._resources.ask(group)
+        asked = [_DIMENSIONS[each] for each in dimensions if ask.get(_DIMENSIONS.get(each, ""))]
+        eligible, _ = self._nodes_for(job)
+        if not asked or not eligible:
+            return summary, ""
+        nodes = [node for node in self._allowed_nodes(job, group) if node.is_eligible]
+        if group.volumes:
+            nodes = [node for node in nodes if not lacking(group, node)]
+        needs = " and ".join(f"{ask[resource]:,} {UNITS[resource]}" for resource in asked)
+        sentences = [self._amounts(group, resource, ask[resource], nodes) for resource in asked]
+        return reason(summary, f"needs {needs}"), " ".join([*sentences, "Nomad counts reservations, not use."])
+
+    def _amounts(self, group: JobGroup, resource: str, ask: int, nodes: Sequence[Node]) -> str:
+        """Compare what a task group asks for with what its nodes have. A figure that contradicts Nomad is omitted."""
+        unit = UNITS[resource]
+        asks = f"Group {group.Name} asks for {ask:,} {unit}" + ("" if resource == CORES else f" of {resource}")
+        largest = max((capacity(node, resource) for node in nodes), default=UNLIMITED)
+        if largest < ask:
+            which = "only" if len(nodes) == 1 else "largest"
+            return f"{asks}, and the {which} node that it may use has {largest:,} {unit}."
+        best = max(nodes, key=lambda node: self._resources.free(node, resource), default=None)
+        if best is None or (free := self._resources.free(best, resource)) >= ask:
+            return f"{asks}."
+        return f"{asks}, and at most {max(free, 0):,} {unit} are free on a node that it may use ({best.Name})."
+
+    def _why_filtered(self, job: Job, group: JobGroup, filter_reasons: Sequence[str]) -> str:
+        """Return why no node is feasible, unless constraints or equipment are the cause."""
         for text in filter_reasons:
             if match := _CSI_VOLUME.search(text):
                 return self._volume_holder(job, match[1])
             for pattern, meaning in _FILTER_REASONS:
                 if match := pattern.match(text):
                     return meaning.format(*match.groups())
-        if unavailable:
-            return _why_ineligible(unavailable)
-        # A recorded constraint may have ruled out only the nodes that the job was never meant for.
-        recorded = [Constraint(*match.groups()) for text in filter_reasons if (match := _CONSTRAINT.fullmatch(text))]
-        if failing := self._find_unmet(job, recorded) or self._find_unmet(job, constraints):
-            return _no_node_meets(failing)
+        # The scheduler skips ineligible nodes. If one of them is feasible, the constraints are not the cause.
+        allowed = self._allowed_nodes(job, group)
+        unavailable = [node for node in allowed if not node.is_eligible and not lacking(group, node)]
+        return _why_ineligible(unavailable) if unavailable else ""
+
+    def _why_unequipped(self, job: Job, group: JobGroup) -> str:
+        """Return what a task group needs and its nodes lack, or ""."""
+        eligible, ineligible = self._nodes_for(job)
+        allowed = self._allowed_nodes(job, group)
         for nodes, subject in ((eligible + ineligible, "no node"), (allowed, "no allowed node")):
             if missing := _lacking_everywhere(group, nodes):
                 return f"{subject} has the {missing}"
-        if unknown_volume := self._unknown_volume(job, group, allowed):
-            return unknown_volume
-        others = [text for text in filter_reasons if not _CONSTRAINT.fullmatch(text)]
-        if recorded and not others:
-            return _no_node_meets(recorded)
-        return f"no feasible node: {(others or ['its constraints'])[0]}"
+        return self._unknown_volume(job, group, allowed)
+
+    def _no_node_meets(self, job: Job, constraints: Sequence[Constraint]) -> tuple[str, str]:
+        """Return the summary and the detail for the constraints that together rule out all nodes."""
+        implicit = [each for each in constraints if requirement(each)]
+        written = [each for each in constraints if each not in implicit]
+        eligible, ineligible = self._nodes_for(job)
+        nodes = [node for node in eligible or ineligible if all(each.fits(node) for each in written)]
+        if implicit and nodes and (needed := requirement(implicit[0])):
+            subject = f"no node with {written[0]}" if written else "no node"
+            is_absent = all(resolve(implicit[0].left, node) is None for node in nodes)
+            summary = f"{subject} {needed.ability}" if is_absent else f"{subject} meets constraint {implicit[0]}"
+            return summary, f"Nomad added the constraint {implicit[0]}, because {needed.because}."
+        text = " and ".join(map(str, (written or implicit)[:2]))
+        if text.startswith("driver "):
+            return f"no node has the {text}", ""
+        return f"no node meets constraint {text}", _prerelease_hint(written, eligible)
 
     @cached_property
     def host_volumes(self) -> dict[str, dict[str, HostVolume]]:
@@ -214,9 +292,31 @@ def _why_ineligible(nodes: Sequence[Node]) -> str:
     return f"{names} {'is' if len(nodes) == 1 else 'are'} unavailable for scheduling"
 
 
-def _no_node_meets(constraints: Sequence[Constraint]) -> str:
-    """Describe the constraints that together rule out all nodes."""
-    text = " and ".join(map(str, constraints[:2]))
-    if text.startswith("driver "):
-        return f"no node has the {text}"
-    return f"no node meets constraint {text}"
+def _recorded_constraints(filter_reasons: Iterable[str]) -> list[Constraint]:
+    return [Constraint(*match.groups()) for text in filter_reasons if (match := _CONSTRAINT.fullmatch(text))]
+
+
+def _blockers(metric: Metric) -> tuple[str, ...]:
+    """Return what the scheduler recorded against the nodes, without the values of constraints."""
+    blockers = list(metric.DimensionExhausted or ())
+    for text in metric.ConstraintFiltered or ():
+        if constraints := _recorded_constraints([text]):
+            blockers.append(constraints[0].attribute)
+        elif text != CLASS_INELIGIBLE:
+            blockers.append(text.partition(":")[0])
+    return tuple(dict.fromkeys(blockers))
+
+
+def _prerelease_hint(constraints: Sequence[Constraint], nodes: Sequence[Node]) -> str:
+    """Explain a `version` constraint that a node fails only because its value has a suffix, or return ""."""
+    for constraint in constraints:
+        if constraint.operand != "version":
+            continue
+        as_semver = Constraint(constraint.left, "semver", constraint.right)
+        for node in nodes:
+            if as_semver.fits(node) and not constraint.fits(node):
+                return (
+                    f"On {node.Name}, {constraint.attribute} has a suffix. The operator version treats that as a "
+                    "pre-release, and rejects it; semver accepts it."
+                )
+    return ""

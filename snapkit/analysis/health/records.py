@@ -20,6 +20,7 @@ from snapkit.snapshot import Snapshot
 
 NIL = msgspec.Raw(b"\xc0")  # msgpack's null: the field is missing or empty
 _OTHER_STATES = (pack("pending"), pack("dead"))  # the states of tasks that don't run
+_RESTARTING = pack("Restarting")
 T = TypeVar("T")
 
 
@@ -140,9 +141,22 @@ class TaskRun(msgspec.Struct, gc=False):
     Events: list[TaskEvent] | None = None
 
 
-class AllocatedPorts(msgspec.Struct, gc=False):
-    """The ports of an allocation, or of one of its tasks."""
+class AllocatedCpu(msgspec.Struct, gc=False):
+    CpuShares: int = 0
+    ReservedCores: list[int] | None = None
 
+
+class AllocatedMemory(msgspec.Struct, gc=False):
+    MemoryMB: int = 0
+    MemoryMaxMB: int = 0
+
+
+class Allocated(msgspec.Struct, gc=False):
+    """The resources of one task of an allocation, or those that its tasks share."""
+
+    Cpu: AllocatedCpu = msgspec.field(default_factory=AllocatedCpu)
+    Memory: AllocatedMemory = msgspec.field(default_factory=AllocatedMemory)
+    DiskMB: int = 0
     Networks: list[Network] | None = None
     Ports: list[Port] | None = None
 
@@ -153,9 +167,16 @@ class AllocatedPorts(msgspec.Struct, gc=False):
 
 
 class AllocatedResources(msgspec.Struct, gc=False):
-    Shared: AllocatedPorts | None = None
-    Tasks: dict[str, AllocatedPorts | None] | None = None
+    Shared: Allocated | None = None
+    Tasks: dict[str, Allocated | None] | None = None
     TaskLifecycles: dict[str, Lifecycle | None] | None = None
+
+    @property
+    def tasks(self) -> dict[str, Allocated]:
+        return {name: task for name, task in (self.Tasks or {}).items() if task is not None}
+
+
+_AllocatedResources = AllocatedResources  # in `Alloc`, the name is that of a field
 
 
 class Alloc(msgspec.Struct, gc=False):
@@ -211,6 +232,17 @@ class Alloc(msgspec.Struct, gc=False):
         return not any(state in states for state in _OTHER_STATES)
 
     @property
+    def has_restarts(self) -> bool:
+        """Whether an event shows a restart. It can also be True because of a string in an event."""
+        return _RESTARTING in bytes(self.TaskStates)
+
+    @property
+    def reschedule_count(self) -> int:
+        """How many failed allocations it has replaced in a row, as far as its record still lists them."""
+        tracker = decoded(self.RescheduleTracker, RescheduleTracker) or RescheduleTracker()
+        return len(tracker.Events or ())
+
+    @property
     def was_interrupted(self) -> bool:
         """Whether it was stopped before its tasks had finished."""
         if self.DesiredStatus != "stop":
@@ -224,24 +256,33 @@ class Alloc(msgspec.Struct, gc=False):
         return tracker is not None and tracker.LastReschedule == "no placement"
 
     @property
+    def allocated(self) -> _AllocatedResources:
+        return decoded(self.AllocatedResources, AllocatedResources) or AllocatedResources()
+
+    @property
     def ports(self) -> set[int]:
         """The ports of the node that it uses."""
-        allocated = decoded(self.AllocatedResources, AllocatedResources) or AllocatedResources()
-        parts = (allocated.Shared, *(allocated.Tasks or {}).values())
+        allocated = self.allocated
+        parts = (allocated.Shared, *allocated.tasks.values())
         return {port for part in parts if part is not None for port in part.ports}
 
     @property
-    def poststop_tasks(self) -> set[str]:
-        """The names of the tasks that start only after all others have ended."""
-        allocated = decoded(self.AllocatedResources, AllocatedResources) or AllocatedResources()
-        lifecycles = allocated.TaskLifecycles or {}
-        return {name for name, lifecycle in lifecycles.items() if lifecycle and lifecycle.Hook == "poststop"}
+    def hooks(self) -> dict[str, str]:
+        """The lifecycle hook of each task that is not a main task, such as `prestart`."""
+        lifecycles = self.allocated.TaskLifecycles or {}
+        return {name: lifecycle.Hook for name, lifecycle in lifecycles.items() if lifecycle}
 
     @property
     def was_healthy(self) -> bool:
         """Whether its deployment marked it healthy."""
         status = decoded(self.DeploymentStatus, AllocHealth)
         return status is not None and status.Healthy is True
+
+    @property
+    def was_unhealthy(self) -> bool:
+        """Whether its deployment marked it unhealthy."""
+        status = decoded(self.DeploymentStatus, AllocHealth)
+        return status is not None and status.Healthy is False
 
 
 class JobVersion(msgspec.Struct, gc=False):
@@ -255,6 +296,7 @@ class JobVersion(msgspec.Struct, gc=False):
 class RescheduleTracker(msgspec.Struct, gc=False):
     """The attempts to reschedule an allocation."""
 
+    Events: list[msgspec.Raw] | None = None
     LastReschedule: str = ""
 
 
@@ -390,6 +432,13 @@ class CsiVolume(msgspec.Struct, gc=False):
     WriteAllocs: dict[str, Any] | None = None
 
 
+class Capability(msgspec.Struct, frozen=True, gc=False):
+    """A way in which a dynamic host volume can be mounted."""
+
+    AccessMode: str = ""
+    AttachmentMode: str = ""
+
+
 class HostVolume(msgspec.Struct, gc=False):
     """A host volume as a node reports it, or the servers' record of a dynamic one."""
 
@@ -400,12 +449,14 @@ class HostVolume(msgspec.Struct, gc=False):
     State: str = ""
     Path: str = ""
     ReadOnly: bool = False
+    RequestedCapabilities: list[Capability] | None = None
 
 
 class Plugin(msgspec.Struct, gc=False):
     """A task driver or a CSI plugin on a node, or an instance of a device."""
 
     Healthy: bool = False
+    Detected: bool = False
 
 
 class Device(msgspec.Struct, gc=False):

@@ -8,12 +8,16 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from snapkit.analysis.health.evidence import Evidence
-from snapkit.analysis.health.records import Alloc, Deployment, Job, Rollout, nanoseconds
-from snapkit.analysis.health.slots import Slot, current_deployment
-from snapkit.analysis.health.tasks import failure
-from snapkit.analysis.health.words import JobHealth, clock_time, decisive, reason
+from snapkit.analysis.health.failures import quoted
+from snapkit.analysis.health.faults import Fault, Kind
+from snapkit.analysis.health.records import Alloc, Deployment, Job, JobGroup, Rollout, TaskRun, decoded, nanoseconds
+from snapkit.analysis.health.slots import Slot, current_deployment, live_slot
+from snapkit.analysis.health.tasks import failure_of, last_start, located
+from snapkit.analysis.health.words import JobHealth, clock_time, decisive, reason, waiting_time
+from snapkit.report.text import listed
 
 GRACE = 60 * 10**9  # nanoseconds after a deadline in which Nomad ends the deployment
+FORGOTTEN = 24 * 3_600 * 10**9  # nanoseconds after which a canary that waits for its promotion needs attention
 
 
 def rollout_health(evidence: Evidence, job: Job, allocs: Sequence[Alloc], slots: Sequence[Slot]) -> JobHealth | None:
@@ -37,47 +41,142 @@ def rollout_health(evidence: Evidence, job: Job, allocs: Sequence[Alloc], slots:
     new = [alloc for alloc in live if alloc.version == job.version]
     old = [alloc for alloc in live if alloc.version < job.version]
     proof = (f"deployments/{deployment.ID}",)
-    if old and (why := _fault_of_new_version(evidence, job, deployment, allocs, slots)):
+    if old and (found := _fault_of_new_version(evidence, job, allocs) or _failed_deployment(deployment)):
+        why, fault = found
         _, old_version = old[0].version
-        return JobHealth("degraded", reason(why, f"version {old_version} still runs"), proof)
+        return JobHealth("degraded", reason(why, f"version {old_version} still runs"), proof, faults=(fault,))
     if not old and any(_is_broken(slot) for slot in slots):
         return None
+    has_failed = deployment.Status == "failed"
+    deployed = [alloc for alloc in new if alloc.DeploymentID == deployment.ID]
+    unhealthy = [alloc for alloc in deployed if alloc.was_unhealthy or (has_failed and not alloc.was_healthy)]
+    if unhealthy and (deployment.is_active or (has_failed and all(slot.works for slot in slots))):
+        why = f"{sum(alloc.was_healthy for alloc in new):,} of {len(new):,} became healthy"
+        why = reason(why, "the deployment failed" if has_failed else "healthy_deadline has passed")
+        fault = _unhealthy(unhealthy[0])
+        return JobHealth("degraded", why, proof, faults=(fault,), missing=len(unhealthy) / len(new))
     if deployment.is_active:
-        if stuck := _stuck(evidence, deployment):
-            return JobHealth("degraded", stuck, proof)
-        return JobHealth("deploying", _next_step(deployment, new, bool(old)), proof)
-    unhealthy = [alloc for alloc in new if alloc.DeploymentID == deployment.ID and not alloc.was_healthy]
-    if deployment.Status == "failed" and unhealthy and all(slot.works for slot in slots):
-        why = f"{len(new) - len(unhealthy):,} of {len(new):,} became healthy; the deployment failed"
-        return JobHealth("degraded", why, proof)
+        return _active_health(evidence, job, deployment, _next_step(deployment, new, bool(old)))._replace(proof=proof)
     return None
+
+
+def _active_health(evidence: Evidence, job: Job, deployment: Deployment, next_step: str) -> JobHealth:
+    """Return the health of a job whose deployment is under way, and has no failed allocation."""
+    fault = Fault(Kind.OTHER, next_step, version=job.Version, deployment=deployment.ID)
+    if stuck := _stuck(evidence, deployment):
+        return JobHealth("degraded", stuck, faults=(fault._replace(summary=stuck),))
+    if deployment.Status == "paused":
+        return JobHealth("deploying", next_step, faults=(fault,))
+    canaries = _unpromoted(deployment)
+    if not canaries or not _are_healthy(canaries) or all(group.AutoPromote for group in canaries):
+        return JobHealth("deploying", next_step, works=None)
+    detail = f"Version {job.Version} runs only as a canary until somebody promotes its deployment."
+    fault = fault._replace(kind=Kind.AWAITS_PROMOTION, detail=detail, time=job.SubmitTime)
+    if 0 < job.SubmitTime < evidence.now - FORGOTTEN:
+        why = f"version {job.Version} has waited {waiting_time(evidence.now - job.SubmitTime)} for manual promotion"
+        return JobHealth("waiting", reason(why, "its canary is healthy"), faults=(fault,))
+    return JobHealth("deploying", next_step, faults=(fault,))
+
+
+def outdated_version(evidence: Evidence, job: Job, allocs: Sequence[Alloc]) -> JobHealth | None:
+    """Return the health of a job that runs an earlier version, although no deployment is under way. None for others.
+
+    An update in place gives an allocation the new version, too. The garbage collector deletes a failed deployment.
+    """
+    deployment = current_deployment(evidence, job)
+    if job.is_batch or (deployment is not None and deployment.Status == "successful"):
+        return None
+    live = [alloc for alloc in allocs if alloc.is_live]
+    old = [alloc for alloc in live if (job.CreateIndex, 0) <= alloc.version < job.version]
+    if job.is_system:  # its scheduler does not update an allocation on an ineligible node
+        old = [alloc for alloc in old if alloc.NodeID in evidence.nodes and evidence.nodes[alloc.NodeID].is_eligible]
+    if not old:
+        return None
+    _, old_version = old[0].version
+    proof = (f"allocs/{old[0].ID}",)
+    if found := _fault_of_new_version(evidence, job, allocs):
+        why, fault = found
+        return JobHealth("degraded", reason(why, f"version {old_version} still runs"), proof, faults=(fault,))
+    replaced = f"{len(live) - len(old):,} of {len(live):,} replaced"
+    if any(each.Status == "pending" for each in evidence.evals_of.get(job.key, ())):
+        return JobHealth("deploying", f"version {job.Version} is deploying: {replaced}", proof, works=None)
+    why = f"version {job.Version} is not running" if len(old) == len(live) else f"version {job.Version}: {replaced}"
+    detail = f"Version {old_version} runs in place of version {job.Version}, and no deployment is under way."
+    fault = Fault(Kind.NEVER_RAN, why, detail, version=job.Version, group=old[0].TaskGroup)
+    return JobHealth("degraded", reason(why, f"version {old_version} still runs"), proof, faults=(fault,))
 
 
 def _is_broken(slot: Slot) -> bool:
     return not slot.works and slot.state != "starting"
 
 
-def _fault_of_new_version(
-    evidence: Evidence, job: Job, deployment: Deployment, allocs: Sequence[Alloc], slots: Sequence[Slot]
-) -> str:
-    """Return why the new version fails, or "" if no failure is known."""
+def _fault_of_new_version(evidence: Evidence, job: Job, allocs: Sequence[Alloc]) -> tuple[str, Fault] | None:
+    """Return the reason and the fault of a new version. None if no failure is known."""
     version = f"version {job.Version}"
-    failed = [alloc for alloc in allocs if alloc.ClientStatus == "failed" and not alloc.NextAllocation]
-    crashed = [alloc for alloc in failed if alloc.version == job.version]
-    if crashed:
-        newest = max(crashed, key=lambda alloc: alloc.CreateIndex)
-        return f"{version} failed: {failure(newest.tasks) or 'it did not start'}"
-    for slot in slots:
-        if _is_broken(slot) and slot.alloc is not None and slot.alloc.version == job.version:
-            return f"{version} fails: {decisive(slot.why)}"
+    new = [alloc for alloc in allocs if alloc.version == job.version]
+    if crashed := [alloc for alloc in new if alloc.ClientStatus == "failed" and not alloc.NextAllocation]:
+        fault = failure_of(max(crashed, key=lambda alloc: alloc.CreateIndex))
+        return f"{version} failed: {fault.summary}", fault
+    live = [alloc for alloc in new if alloc.is_live]
+    for alloc in live:  # a canary is none of the job's slots
+        slot = live_slot(evidence, alloc)
+        if _is_broken(slot):
+            return f"{version} fails: {decisive(slot.why)}", slot.faults[0]
+    if unhealthy := [alloc for alloc in live if alloc.was_unhealthy]:
+        return f"{version} did not become healthy", _unhealthy(unhealthy[0])
     evals = evidence.evals_of.get(job.key, ())
     for group in job.TaskGroups or ():
-        if evals and evals[0].failed and (why := evidence.placement.why(job, group, evals[:1])):
-            return f"{version} can't start: {decisive(why)}"
+        if evals and evals[0].failed and (unplaced := evidence.placement.fault(job, group, evals[:1])):
+            return f"{version} can't start: {decisive(unplaced.summary)}", unplaced
+    return None
+
+
+def _failed_deployment(deployment: Deployment) -> tuple[str, Fault] | None:
     if deployment.Status != "failed":
-        return ""
+        return None
     # For example `Failed due to unhealthy allocations - rolling back to job version 3`.
-    return f"{version} {deployment.StatusDescription.partition(' - ')[0].lower() or 'failed'}"
+    message = deployment.StatusDescription
+    why = f"version {deployment.JobVersion} {message.partition(' - ')[0].lower() or 'failed'}"
+    return why, Fault(Kind.NEVER_RAN, why, message=message, version=deployment.JobVersion, deployment=deployment.ID)
+
+
+def _unhealthy(alloc: Alloc) -> Fault:
+    """Return the fault of an allocation that runs, but did not become healthy in time."""
+    events = {}
+    for name, task in alloc.tasks.items():
+        for event in task.Events or ():
+            if event.Type == "Alloc Unhealthy":
+                events[name] = event
+    if not events:
+        fault = Fault(Kind.UNHEALTHY, "it did not become healthy", started=True)
+        return located(fault, alloc)
+    hooks = alloc.hooks
+    name = min(events, key=lambda name: hooks.get(name) != "prestart")  # the others had to wait for that one
+    event = events[name]
+    detail = f"It did not become healthy in time. Nomad reports: {quoted(event.DisplayMessage)}."
+    if hooks.get(name) == "prestart" and any(_started_after(task, event.Time) for task in alloc.tasks.values()):
+        detail = f"This prestart task outlasted healthy_deadline. Nomad reports: {quoted(event.DisplayMessage)}."
+    elif checks := _checks(alloc):
+        detail += f" Its health checks: {listed(checks, 4)}."
+    fault = Fault(Kind.UNHEALTHY, "it did not become healthy", detail, event.DisplayMessage, started=True)
+    return located(fault._replace(task=name, time=event.Time), alloc)
+
+
+def _started_after(task: TaskRun, time: int) -> bool:
+    return not task.Restarts and last_start(task) > time
+
+
+def _checks(alloc: Alloc) -> list[str]:
+    """Return the health checks of an allocation, such as `http check of the service web`."""
+    job: Job = decoded(alloc.Job, Job) or Job()
+    group = job.group(alloc.TaskGroup) or JobGroup()
+    services = group.services
+    for task in group.tasks:
+        services += task.Services or ()
+    checks = []
+    for service in services:
+        checks += [f"{check.Type} check of the service {service.Name}" for check in service.Checks or ()]
+    return checks
 
 
 def _stuck(evidence: Evidence, deployment: Deployment) -> str:
@@ -97,7 +196,7 @@ def _next_step(deployment: Deployment, new: Sequence[Alloc], has_old: bool) -> s
     version = f"version {deployment.JobVersion}"
     if deployment.Status == "paused":
         return reason(f"{version} paused at {deployment.progress}", "resume it to continue")
-    if canaries := [group for group in deployment.groups if group.DesiredCanaries and not group.Promoted]:
+    if canaries := _unpromoted(deployment):
         return _canaries(version, canaries)
     running = sum(alloc.ClientStatus == "running" for alloc in new)
     if has_old and running < deployment.total:
@@ -105,12 +204,20 @@ def _next_step(deployment: Deployment, new: Sequence[Alloc], has_old: bool) -> s
     return f"{version} is deploying: {deployment.progress}"
 
 
+def _unpromoted(deployment: Deployment) -> list[Rollout]:
+    return [group for group in deployment.groups if group.DesiredCanaries and not group.Promoted]
+
+
+def _are_healthy(canaries: Sequence[Rollout]) -> bool:
+    return all(group.HealthyAllocs >= group.DesiredCanaries for group in canaries)
+
+
 def _canaries(version: str, groups: Sequence[Rollout]) -> str:
     count = sum(group.DesiredCanaries for group in groups)
     subject, them = f"{count:,} canary allocations of {version} are", "them"
     if count == 1:
         subject, them = f"the canary of {version} is", "it"
-    if any(group.HealthyAllocs < group.DesiredCanaries for group in groups):
+    if not _are_healthy(groups):
         return f"{subject} not healthy yet"
     if all(group.AutoPromote for group in groups):
         return f"{subject} healthy; Nomad will promote {them}"

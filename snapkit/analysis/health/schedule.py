@@ -14,11 +14,14 @@ from zoneinfo import ZoneInfo
 
 from cronsim import CronSim, CronSimError
 
+from snapkit.analysis.health.evidence import Evidence
+from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.records import NIL, Job, Periodic, decoded
 from snapkit.analysis.health.words import JobHealth, clock_time, decisive, reason, waiting_time
 from snapkit.report.text import counted
 
 GRACE = 60 * 10**9  # nanoseconds in which a new run needs no allocation yet
+ACTIVE = ("healthy", "deploying")  # the states of a run that is in progress
 #: Predefined schedules -> their cron expressions.
 NAMED_SCHEDULES = {
     "@hourly": "0 * * * *",
@@ -46,31 +49,86 @@ def _is_parameterized(job: Job) -> bool:
     return job.ParameterizedJob != NIL and not job.Dispatched
 
 
-def parent_health(job: Job, children: Sequence[tuple[Job, JobHealth]], now: int) -> JobHealth:
+def parent_health(evidence: Evidence, job: Job, children: Sequence[tuple[Job, JobHealth]]) -> JobHealth:
     """Return the health of a parent job. `children` has each child job with its health, oldest first."""
     runs = [health for _, health in children]
-    stuck = _stuck_run(children, now)
     if _is_parameterized(job):  # if it has a schedule, too, the schedule applies to its runs
-        return stuck or _parameterized_health(runs)
+        health = _stuck_run(children, evidence.now) or _parameterized_health(runs)
+    else:
+        health = _periodic_health(evidence, job, children)
+    if health.faults:
+        return health
+    # A run that is starting, or that somebody stopped, does not show whether the job works.
+    telling = [run for run in runs if run.works is not None and run.state != "stopped"]
+    if not telling:
+        return health._replace(works=None)
+    last = telling[-1]
+    if health.state == "scheduled":
+        return health._replace(works=last.works, faults=last.faults)
+    return health._replace(faults=last.faults, missing=last.missing)
+
+
+def _periodic_health(evidence: Evidence, job: Job, children: Sequence[tuple[Job, JobHealth]]) -> JobHealth:
+    now = evidence.now
+    runs = [health for _, health in children]
     schedule = decoded(job.Periodic, Periodic) or Periodic()
     if not schedule.Enabled:
-        return JobHealth("stopped", "its schedule is disabled")
+        why = "its schedule is disabled"
+        return JobHealth("stopped", why, faults=(Fault(Kind.STOPPED, why, job=job.ID, version=job.Version),))
     upcoming = f"schedule: {' and '.join(_specs(schedule))}"
     if due := next_run(schedule, now):
         upcoming = f"next run at {clock_time(due, now)}"
     if not runs:
         return JobHealth("scheduled", reason(upcoming, "no runs recorded"))
-    active = sum(run.state in ("healthy", "deploying") for run in runs)
+    active = sum(run.state in ACTIVE for run in runs)
     if active > 1 and schedule.ProhibitOverlap:
-        return JobHealth("degraded", reason(f"{active:,} runs overlap despite prohibit_overlap", upcoming))
+        why = reason(f"{active:,} runs overlap despite prohibit_overlap", upcoming)
+        return JobHealth("degraded", why, faults=(Fault(Kind.OTHER, why, job=job.ID),))
     last = runs[-1]
     if last.state in ("failed", "degraded"):
         return JobHealth(last.state, reason(f"the last run failed: {decisive(last.why)}", upcoming))
-    if stuck is not None:
+    if stuck := _stuck_run(children, now):
         return stuck._replace(why=reason(stuck.why, "launches are skipped" if schedule.ProhibitOverlap else upcoming))
+    if hung := _hung_run(evidence, schedule, children):
+        return hung
+    ended = [(run, health) for run, health in children if health.state in ("finished", "failed")]
+    if last.state in ACTIVE and ended:
+        run, previous = ended[-1]
+        if previous.state == "failed" and run.SubmitTime >= job.SubmitTime:  # nobody has changed the job since
+            why = reason(f"the previous run failed: {decisive(previous.why)}", LAST_RUNS[last.state])
+            return JobHealth("recovering", why, faults=previous.faults, missing=previous.missing)
     if active > 1:
         return JobHealth("scheduled", reason(upcoming, f"{active:,} runs overlap"))
     return JobHealth("scheduled", reason(upcoming, LAST_RUNS.get(last.state, f"the last run is {last.state}")))
+
+
+def _hung_run(evidence: Evidence, schedule: Periodic, children: Sequence[tuple[Job, JobHealth]]) -> JobHealth | None:
+    """Return the health of a periodic job with a run that does not end. None for other jobs.
+
+    Such a run has outlasted two launch times, and has taken twice as long as any run that finished.
+    """
+    run = next((run for run, health in children if health.state in ACTIVE and run.SubmitTime), None)
+    if run is None:
+        return None
+    first = next_run(schedule, run.SubmitTime)
+    if not first or not 0 < next_run(schedule, first) <= evidence.now:
+        return None
+    age = evidence.now - run.SubmitTime
+    for other, health in children:
+        end = max((alloc.ModifyTime for alloc in evidence.allocs_of.get(other.key, ())), default=0)
+        if health.state == "finished" and age < 2 * (end - other.SubmitTime):
+            return None
+    why = f"a run has not ended after {waiting_time(age)}"
+    detail = f"The run {run.ID} was launched at {clock_time(run.SubmitTime, evidence.now)}, and has not ended."
+    if schedule.ProhibitOverlap:
+        why = reason(why, "launches are skipped")
+        since = clock_time(first, evidence.now)
+        detail += f" Because of prohibit_overlap, Nomad has skipped every launch since {since}."
+    fault = Fault(Kind.HUNG_RUN, why, detail, job=run.ID, time=run.SubmitTime, started=True)
+    for alloc in evidence.allocs_of.get(run.key, ()):
+        if alloc.is_live:
+            fault = fault._replace(group=alloc.TaskGroup, alloc=alloc.ID, node=alloc.NodeID)
+    return JobHealth("degraded", why, (run.path,), faults=(fault,))
 
 
 def _stuck_run(children: Sequence[tuple[Job, JobHealth]], now: int) -> JobHealth | None:
@@ -83,7 +141,7 @@ def _stuck_run(children: Sequence[tuple[Job, JobHealth]], now: int) -> JobHealth
         return None
     run, health = stuck[-1]
     age = f"run launched {waiting_time(max(now - run.SubmitTime, 0))} ago" if run.SubmitTime else ""
-    return JobHealth(health.state, reason(decisive(health.why), age))
+    return JobHealth(health.state, reason(decisive(health.why), age), faults=health.faults, missing=health.missing)
 
 
 def _parameterized_health(runs: Sequence[JobHealth]) -> JobHealth:

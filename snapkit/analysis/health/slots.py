@@ -5,13 +5,24 @@ Source: scheduler/reconciler and scheduler/generic_sched.go in Nomad.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import takewhile
 from typing import NamedTuple
 
 from snapkit.analysis.health.evidence import Evidence
-from snapkit.analysis.health.records import Alloc, Deployment, Eval, Job, JobGroup, TaskRun, nanoseconds
-from snapkit.analysis.health.tasks import failure, restarts, start_delay, task_problem
-from snapkit.analysis.health.words import MAX_WORDS, clock_time, reason
+from snapkit.analysis.health.faults import Fault, Kind
+from snapkit.analysis.health.records import Alloc, Deployment, Eval, Job, JobGroup, Node, TaskRun, nanoseconds
+from snapkit.analysis.health.tasks import (
+    failure,
+    failure_count,
+    failure_of,
+    last_start,
+    located,
+    longest_run,
+    start_delay,
+    task_problem,
+)
+from snapkit.analysis.health.words import MAX_WORDS, clock_time, decisive, reason
 
 #: Nanoseconds. An allocation that has not been modified for this long has no task in a crash loop.
 RECENT = 3_600 * 10**9
@@ -21,18 +32,21 @@ NO_RESCHEDULE = "not rescheduled"
 TOO_LATE = "not rescheduled after the progress deadline"
 #: The DesiredDescription of an allocation that a drain stopped.
 DRAINED = ("alloc is being migrated", "alloc not needed as node is tainted")
+#: The ClientDescription of a batch allocation that Nomad killed. Its status is `complete` all the same.
+TIMED_OUT = "allocation exceeded max_run_duration"
 
 
 class Slot(NamedTuple):
     """One of the desired allocations of a task group."""
 
-    #: `running`, `finished`, or one of `SEVERITY`. `degraded` means that one of its tasks is running, and
-    #: another is not.
+    #: `running`, `finished`, or one of `SEVERITY`. `degraded` means that one of its main tasks is running, and
+    #: another task is not.
     state: str
     why: str = ""  # the reason
     alloc: Alloc | None = None  # None if there is no allocation
     group: str = ""  # the task group
     evals: tuple[str, ...] = ()  # the evaluation that shows why there is no allocation
+    faults: tuple[Fault, ...] = ()  # why it does not work
 
     @property
     def works(self) -> bool:
@@ -53,7 +67,7 @@ class Slot(NamedTuple):
 def slots(evidence: Evidence, job: Job, group: JobGroup, allocs: Sequence[Alloc]) -> list[Slot]:
     """Return a slot for each desired allocation of a task group. `allocs` are the job's allocations."""
     group_allocs = [alloc for alloc in allocs if alloc.TaskGroup == group.Name]
-    result = [_live_slot(evidence, alloc) for alloc in group_allocs if alloc.is_live]
+    result = [live_slot(evidence, alloc) for alloc in group_allocs if alloc.is_live]
     if job.is_batch:
         result += [_completed_slot(alloc) for alloc in group_allocs if _is_done(job, alloc)]
     result.sort(key=lambda slot: slot.rank, reverse=True)
@@ -69,9 +83,9 @@ def slots(evidence: Evidence, job: Job, group: JobGroup, allocs: Sequence[Alloc]
 def _missing(evidence: Evidence, job: Job, group: JobGroup, allocs: Sequence[Alloc], count: int) -> list[Slot]:
     """Return a slot for each missing allocation of a task group, whether it failed or was never placed."""
     evals = _since_last_start(evidence, job, allocs)
-    unplaced_reason = evidence.placement.why(job, group, evals)
-    broken = [_broken_slot(evidence, job, alloc, unplaced_reason) for alloc in _broken(job, allocs)[:count]]
-    return broken + [_unplaced_slot(evidence, job, group, evals, unplaced_reason)] * (count - len(broken))
+    unplaced = evidence.placement.fault(job, group, evals)
+    broken = [_broken_slot(evidence, job, alloc, unplaced) for alloc in _broken(job, allocs)[:count]]
+    return broken + [_unplaced_slot(evidence, job, group, evals, unplaced)] * (count - len(broken))
 
 
 def _missing_on_nodes(
@@ -82,17 +96,23 @@ def _missing_on_nodes(
     It should run on every feasible node. No record has the number of these nodes.
     """
     evals = _since_last_start(evidence, job, allocs)
-    unplaced_reason = evidence.placement.why(job, group, evals)
-    nodes = {slot.alloc.NodeID for slot in existing if slot.alloc is not None}
-    broken = [
-        _broken_slot(evidence, job, alloc, unplaced_reason, names_node=bool(existing))
-        for alloc in _broken(job, allocs)
-        if alloc.NodeID not in nodes
-    ]
-    unplaced = _count_queued(group, evals)
-    if not existing and not broken:
-        unplaced = max(unplaced, 1)  # one slot must report why the job runs nowhere
-    return broken + [_unplaced_slot(evidence, job, group, evals, unplaced_reason)] * unplaced
+    served = {slot.alloc.NodeID for slot in existing if slot.alloc is not None}
+    ended = [alloc for alloc in _broken(job, allocs) if alloc.NodeID not in served]
+    if existing:
+        ended = [alloc for alloc in ended if not _is_retired(evidence.nodes.get(alloc.NodeID))]
+    count = _count_queued(group, evals)
+    if not existing and not ended:
+        count = max(count, 1)  # one slot must report why the job runs nowhere
+    if not ended and not count:
+        return []
+    unplaced = evidence.placement.fault(job, group, evals)
+    broken = [_broken_slot(evidence, job, alloc, unplaced, names_node=bool(existing)) for alloc in ended]
+    return broken + [_unplaced_slot(evidence, job, group, evals, unplaced)] * count
+
+
+def _is_retired(node: Node | None) -> bool:
+    """Whether a node has left the cluster for good: it was removed, or it was closed and then shut down."""
+    return node is None or (node.Status == "down" and node.SchedulingEligibility == "ineligible")
 
 
 def _count_queued(group: JobGroup, evals: Sequence[Eval]) -> int:
@@ -109,17 +129,22 @@ def _since_last_start(evidence: Evidence, job: Job, allocs: Sequence[Alloc]) -> 
     return [each for each in evidence.evals_of.get(job.key, ()) if each.CreateIndex >= oldest]
 
 
-def _unplaced_slot(evidence: Evidence, job: Job, group: JobGroup, evals: Sequence[Eval], unplaced_reason: str) -> Slot:
-    """Return the slot of an unplaced allocation. `unplaced_reason` is the scheduler's reason, if it recorded one."""
+def _unplaced_slot(evidence: Evidence, job: Job, group: JobGroup, evals: Sequence[Eval], fault: Fault | None) -> Slot:
+    """Return the slot of an unplaced allocation. `fault` has the scheduler's reason, if it recorded one."""
     proof = tuple(f"evals/{each.ID}" for each in evals if each.Status in ("blocked", "failed"))[:1]
-    if why := unplaced_reason or _why_not_scheduled(evidence, job):
-        return Slot("waiting", why, evals=proof)
+    fault = fault or _why_absent(evidence, job, group)._replace(group=group.Name)
+    return Slot("failed" if fault.kind == Kind.COLLECTED else "waiting", fault.summary, evals=proof, faults=(fault,))
+
+
+def _why_absent(evidence: Evidence, job: Job, group: JobGroup) -> Fault:
+    if why := _why_not_scheduled(evidence, job):
+        return Fault(Kind.UNPLACED, why)
     if (job.key, group.Name) in evidence.failed_groups:  # the job summary still counts collected allocations
-        return Slot("failed", "its allocation failed, and was garbage-collected", evals=proof)
+        return Fault(Kind.COLLECTED, "its allocation failed, and was garbage-collected")
     earlier = [alloc for alloc in evidence.allocs_of.get(job.key, ()) if alloc.TaskGroup == group.Name]
     if any(alloc.version == job.version and not alloc.is_live for alloc in earlier):
-        return Slot("waiting", "stopped allocations are not replaced yet", evals=proof)
-    return Slot("waiting", "no allocation placed yet", evals=proof)
+        return Fault(Kind.UNPLACED, "stopped allocations are not replaced yet")
+    return Fault(Kind.UNPLACED, "no allocation placed yet")
 
 
 def _why_not_scheduled(evidence: Evidence, job: Job) -> str:
@@ -152,35 +177,71 @@ def current_deployment(evidence: Evidence, job: Job) -> Deployment | None:
 # -- allocations that should run
 
 
-def _live_slot(evidence: Evidence, alloc: Alloc) -> Slot:
+def _slot(state: str, alloc: Alloc, kind: Kind, why: str) -> Slot:
+    """Return the slot of an allocation whose reason says all that is known."""
+    return Slot(state, why, alloc, faults=(located(Fault(kind, why), alloc),))
+
+
+def live_slot(evidence: Evidence, alloc: Alloc) -> Slot:
     """Return the slot of an allocation that should be running."""
     node = evidence.nodes.get(alloc.NodeID)
     if node is None:
-        return Slot("failed", "its node no longer exists", alloc)
+        return _slot("failed", alloc, Kind.NODE_LOST, "its node no longer exists")
     if node.Status == "disconnected" or alloc.ClientStatus == "unknown":
         contact = f"{node.Name} reconnected, but has not reported it yet"
         if node.is_unreachable:
             contact = evidence.describe_outage(node)
-        return Slot("unknown", reason(contact, "it may still run"), alloc)
+        return _slot("unknown", alloc, Kind.NODE_LOST, reason(contact, "it may still run"))
     if node.Status == "down":
-        return Slot("failed", evidence.describe_outage(node), alloc)
+        return _slot("failed", alloc, Kind.NODE_LOST, evidence.describe_outage(node))
     is_running = alloc.ClientStatus == "running"
     if is_running and alloc.ModifyTime < evidence.now - RECENT and alloc.has_only_running_tasks:
         return Slot("running", alloc=alloc)
     tasks = _due_tasks(alloc)
-    judged = {name: task_problem(task, evidence.now, evidence.variable_created) for name, task in tasks.items()}
-    problems = {name: problem for name, problem in judged.items() if problem is not None}
-    if problems:
-        name, worst = min(problems.items(), key=lambda item: SEVERITY.index(item[1].state))
-        why = f"{name}: {worst.why}" if len(tasks) > 1 else worst.why
-        retry = f"next restart at {clock_time(worst.retry, evidence.now)}" if worst.retry else ""
-        others_run = len(tasks) > 1 and any(task.State == "running" for task in tasks.values())
-        return Slot("degraded" if others_run else worst.state, reason(why, retry), alloc)
-    if why := start_delay(tasks, evidence.now):
-        return Slot("waiting", why, alloc)
-    if not is_running or any(task.State == "pending" for task in tasks.values()):
-        return Slot("starting", "it is starting", alloc)
-    return Slot("running", alloc=alloc)
+    if troubled := _troubled_slot(evidence, alloc, tasks):
+        return troubled
+    is_starting = not is_running or any(task.State == "pending" for task in tasks.values())
+    if retry := _retry_slot(evidence, alloc, tasks, is_starting=is_starting):
+        return retry
+    return Slot("starting", "it is starting", alloc) if is_starting else Slot("running", alloc=alloc)
+
+
+def _troubled_slot(evidence: Evidence, alloc: Alloc, tasks: Mapping[str, TaskRun]) -> Slot | None:
+    """Return the slot of a live allocation with a task that crashes or can't start. None for other allocations."""
+    problems = []
+    for name, task in tasks.items():
+        if problem := task_problem(alloc, name, task, evidence.now, evidence.variable_created):
+            problems.append(problem)
+    if not problems:
+        delay = start_delay(tasks, evidence.now)
+        return delay and Slot("waiting", delay.summary, alloc, faults=(located(delay, alloc),))
+    hooks = alloc.hooks
+    problems.sort(key=lambda problem: (SEVERITY.index(problem.state), problem.fault.task in hooks))
+    worst = problems[0]
+    retry = f"next restart at {clock_time(worst.retry, evidence.now)}" if worst.retry else ""
+    sound = tasks.keys() - hooks.keys() - {problem.fault.task for problem in problems}
+    is_serving = any(tasks[name].State == "running" for name in sound)  # a sidecar alone does no work
+    return Slot("degraded" if is_serving else worst.state, reason(worst.why, retry), alloc, faults=(worst.fault,))
+
+
+def _retry_slot(evidence: Evidence, alloc: Alloc, tasks: Mapping[str, TaskRun], *, is_starting: bool) -> Slot | None:
+    """Return the slot of an allocation that replaces failed ones, and has not yet done better. None for others."""
+    predecessors = evidence.failed_predecessors(alloc)
+    if not predecessors:
+        if is_starting and alloc.PreviousAllocation not in evidence.allocs_by_id and alloc.reschedule_count:
+            return _slot("recovering", alloc, Kind.COLLECTED, "it failed, and its replacement is starting")
+        return None
+    if predecessors[0].version != alloc.version:  # the new version may be the fix
+        return None
+    fault = failure_of(predecessors[0])
+    if not is_starting:
+        task, earlier = tasks.get(fault.task), predecessors[0].tasks.get(fault.task)
+        if len(predecessors) < 2 or task is None or earlier is None or task.State != "running":
+            return None
+        if evidence.now - last_start(task) > longest_run(earlier):
+            return None
+    progress = "its replacement is starting" if is_starting else "its replacement just started"
+    return Slot("recovering", reason(f"{fault.summary}{_attempts(predecessors)}", progress), alloc, faults=(fault,))
 
 
 def _due_tasks(alloc: Alloc) -> dict[str, TaskRun]:
@@ -188,8 +249,8 @@ def _due_tasks(alloc: Alloc) -> dict[str, TaskRun]:
     tasks = alloc.tasks
     if len(tasks) == 1 or not any(task.State == "pending" for task in tasks.values()):
         return tasks
-    poststop = alloc.poststop_tasks
-    others = {name: task for name, task in tasks.items() if name not in poststop}
+    hooks = alloc.hooks
+    others = {name: task for name, task in tasks.items() if hooks.get(name) != "poststop"}
     return tasks if all(task.State == "dead" for task in others.values()) else others
 
 
@@ -201,10 +262,12 @@ def _is_done(job: Job, alloc: Alloc) -> bool:
 
 def _completed_slot(alloc: Alloc) -> Slot:
     """Return the slot of a completed batch allocation. The scheduler does not run it again after a drain."""
+    if alloc.ClientDescription == TIMED_OUT:
+        return _slot("failed", alloc, Kind.HUNG_RUN, "killed by Nomad: it exceeded max_run_duration")
     if not alloc.was_interrupted:
         return Slot("finished", alloc=alloc)
     by = "a drain" if alloc.DesiredDescription in DRAINED else "a user"
-    return Slot("failed", reason(f"{by} stopped it before it finished", NO_RESCHEDULE), alloc)
+    return _slot("failed", alloc, Kind.STOPPED, reason(f"{by} stopped it before it finished", NO_RESCHEDULE))
 
 
 # -- failed, lost and preempted allocations
@@ -223,36 +286,48 @@ def _broken(job: Job, allocs: Iterable[Alloc]) -> list[Alloc]:
     return list(newest.values())
 
 
-def _broken_slot(evidence: Evidence, job: Job, alloc: Alloc, unplaced_reason: str, *, names_node: bool = False) -> Slot:
+def _broken_slot(
+    evidence: Evidence, job: Job, alloc: Alloc, unplaced: Fault | None, *, names_node: bool = False
+) -> Slot:
     """Return the slot of a failed, lost or preempted allocation, with the cause and the next step.
 
-    `unplaced_reason`: why no replacement could be placed. `names_node`: whether the reason must name its node.
+    `unplaced`: why no replacement could be placed. `names_node`: whether the reason must name its node.
     """
     node = evidence.nodes.get(alloc.NodeID)
     where = f" on {node.Name}" if names_node and node is not None else ""
+    if alloc.DesiredStatus != "evict" and not alloc.is_lost:
+        return _failed_slot(evidence, job, alloc, unplaced, where)
+    unplaced_reason = "" if unplaced is None else unplaced.summary
     if alloc.DesiredStatus == "evict":
         other = evidence.allocs_by_id.get(alloc.PreemptedByAllocation)
         by = f"{other.Namespace}/{other.JobID}" if other is not None else "a higher-priority job"
-        return Slot("waiting", reason(f"preempted by {by}{where}", unplaced_reason or "not replaced"), alloc)
-    if alloc.is_lost:
-        if node is None or not node.is_unreachable:
-            return _retried(evidence, alloc, f"its node was lost{where}", unplaced_reason)
-        if unplaced_reason == f"{node.Name} is unreachable":
-            unplaced_reason = "no other node is allowed"
-        return _retried(evidence, alloc, evidence.describe_outage(node), unplaced_reason)
-    why = f"{failure(alloc.tasks) or alloc.ClientDescription.lower() or 'it failed'}{_attempts(evidence, alloc)}{where}"
+        fault = Fault(Kind.PREEMPTED, f"preempted by {by}{where}")
+        slot = Slot("waiting", reason(fault.summary, unplaced_reason or "not replaced"), alloc)
+    else:
+        fault = Fault(Kind.NODE_LOST, f"its node was lost{where}")
+        if node is not None and node.is_unreachable:
+            fault = Fault(Kind.NODE_LOST, evidence.describe_outage(node), time=node.since)
+            if unplaced_reason == f"{node.Name} is unreachable":
+                unplaced_reason = "no other node is allowed"
+        slot = _retried(evidence, alloc, fault.summary, unplaced_reason)
+    return slot._replace(faults=tuple(filter(None, (located(fault, alloc), unplaced))))
+
+
+def _failed_slot(evidence: Evidence, job: Job, alloc: Alloc, unplaced: Fault | None, where: str) -> Slot:
+    """Return the slot of an allocation that failed on its node."""
+    fault = failure_of(alloc)
+    why = f"{fault.summary}{_attempts([alloc, *evidence.failed_predecessors(alloc)])}{where}"
     is_blocked = any(each.Status == "blocked" for each in evidence.evals_of.get(job.key, ()))
-    if is_blocked and unplaced_reason and alloc.version < job.version:
-        return Slot("failed", reason(unplaced_reason, f"before: {why}"), alloc)
+    if is_blocked and unplaced is not None and alloc.version < job.version:
+        return Slot("failed", reason(decisive(unplaced.summary), f"before: {why}"), alloc, faults=(unplaced, fault))
     deployment = current_deployment(evidence, job)
     if deployment is not None and deployment.Status == "failed" and alloc.DeploymentID == deployment.ID:
         # A failed deployment blocks rescheduling, whatever the reschedule policy allows.
-        if "progress deadline" in deployment.StatusDescription and len(f"{why} {TOO_LATE}".split()) <= MAX_WORDS:
-            return Slot("failed", reason(why, TOO_LATE), alloc)
-        return Slot("failed", reason(why, NO_RESCHEDULE), alloc)
-    if alloc.reschedule_failed or (is_blocked and unplaced_reason):
-        return _retried(evidence, alloc, why, unplaced_reason)
-    return _retried(evidence, alloc, why, NO_RESCHEDULE)
+        is_late = "progress deadline" in deployment.StatusDescription and len(f"{why} {TOO_LATE}".split()) <= MAX_WORDS
+        return Slot("failed", reason(why, TOO_LATE if is_late else NO_RESCHEDULE), alloc, faults=(fault,))
+    if unplaced is not None and (is_blocked or alloc.reschedule_failed):
+        return _retried(evidence, alloc, why, unplaced.summary)._replace(faults=(fault, unplaced))
+    return _retried(evidence, alloc, why, "" if alloc.reschedule_failed else NO_RESCHEDULE)._replace(faults=(fault,))
 
 
 def _retried(evidence: Evidence, alloc: Alloc, why: str, otherwise: str) -> Slot:
@@ -266,15 +341,9 @@ def _retried(evidence: Evidence, alloc: Alloc, why: str, otherwise: str) -> Slot
     return Slot("recovering", reason(why, retry), alloc)
 
 
-def _attempts(evidence: Evidence, alloc: Alloc) -> str:
-    """Return how often an allocation and its predecessors were started, such as ` (2x)`, or "" if only once."""
-    count = 0
-    seen: set[str] = set()
-    current: Alloc | None = alloc
-    while current is not None and current.ID not in seen:  # a hostile record may name itself
-        count += 1 + max(map(restarts, current.tasks.values()), default=0)
-        seen.add(current.ID)
-        current = evidence.allocs_by_id.get(current.PreviousAllocation)
-    if count > 1:
-        return f" ({count:,}x)"
-    return ""
+def _attempts(failed: Sequence[Alloc]) -> str:
+    """Return how often in a row some allocations, the newest first, failed in the same way: ` (2x)`, or "" for once."""
+    newest = failure(failed[0].tasks)
+    same = takewhile(lambda alloc: failure(alloc.tasks) == newest, failed)
+    count = sum(map(failure_count, same))
+    return f" ({count:,}x)" if count > 1 else ""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from datetime import UTC, datetime, timedelta
 from typing import NamedTuple
 
+from snapkit.analysis.health.faults import Fault
 from snapkit.report.text import counted, duration_text, format_time
 
 MAX_WORDS = 12  # the maximum length of a reason
@@ -16,6 +17,27 @@ class JobHealth(NamedTuple):
     proof: tuple[str, ...] = ()  # the supporting records, such as `allocs/8f3c12ab-…`
     type: str = ""  # service, batch, system or sysbatch
     parent: str = ""  # the ID of its periodic or parameterized parent job, or ""
+    #: Whether its current version does its work. None: the snapshot can't tell, for example during a deployment.
+    works: bool | None = False
+    faults: tuple[Fault, ...] = ()  # why it does not work, the worst first
+    notes: tuple[Fault, ...] = ()  # restarts and rollbacks, which a job that works can have, too
+    missing: float = 0  # the share of its desired allocations that does not work
+    is_down: bool = False  # whether it should run all the time, and no allocation does
+
+    @property
+    def is_critical(self) -> bool:
+        """Whether it is shown in red, and raises an alert."""
+        return self.is_down or self.state == "failed"
+
+    @property
+    def detail(self) -> str:
+        """The reason in full sentences, or "" if `why` says everything."""
+        return " ".join(dict.fromkeys(fault.detail for fault in self.faults if fault.detail))
+
+    @property
+    def note(self) -> str:
+        """The notes in full sentences, or ""."""
+        return " ".join(note.detail for note in self.notes)
 
 
 def reason(*parts: str, lead: str = "") -> str:

@@ -14,8 +14,10 @@ from functools import cached_property
 from typing import TYPE_CHECKING, NamedTuple
 
 from snapkit.analysis.health.evidence import Evidence, JobKey
+from snapkit.analysis.health.faults import Fault, Kind
+from snapkit.analysis.health.notes import restart_note, rollback_note
 from snapkit.analysis.health.records import Alloc, Job, Node, read
-from snapkit.analysis.health.rollout import rollout_health
+from snapkit.analysis.health.rollout import outdated_version, rollout_health
 from snapkit.analysis.health.schedule import is_parent, parent_health
 from snapkit.analysis.health.scheduling import (
     duplicate_indexes,
@@ -34,12 +36,13 @@ from snapkit.snapshot import Snapshot, enter_snapshot
 if TYPE_CHECKING:
     import pandas as pd
 
-#: The states of a job, the worst first.
+#: The states of a job, the worst first. `rank()` has the order of jobs.
 STATES = (
     *("failed", "degraded", "recovering", "unknown", "waiting"),  # these need attention
     *("deploying", "healthy", "scheduled", "finished", "scaled down", "stopped"),
 )
 NOT_FINE = STATES[:5]
+MAX_FAULTS = 5  # of a job
 SHORT_IDENTITY_TTL = 3600 * 10**9  # nanoseconds. The default is 24 hours
 
 
@@ -73,7 +76,19 @@ def health(snapshot: Source | Snapshot) -> pd.DataFrame:
 
 def ranked(jobs: Mapping[JobKey, JobHealth]) -> list[tuple[JobKey, JobHealth]]:
     """Return jobs with their health, the worst first."""
-    return sorted(jobs.items(), key=lambda item: (STATES.index(item[1].state), item[0]))
+    return sorted(jobs.items(), key=lambda item: (rank(item[1]), item[0]))
+
+
+def rank(job: JobHealth) -> tuple[bool, bool, float, int]:
+    """Return the sort key of a job, the worst first.
+
+    Services with nothing running are first, all with the same key. The other jobs that need attention follow, by the
+    share of their allocations that is missing.
+    """
+    if job.is_down:
+        return False, False, 0, 0
+    is_fine = job.state not in NOT_FINE
+    return True, is_fine, 0 if is_fine else -job.missing, STATES.index(job.state)
 
 
 def headline(states: Iterable[str]) -> str:
@@ -130,7 +145,8 @@ class Workload:
             return "draining", "its allocations are migrating to other nodes"
         if node.Status == "ready" and not node.is_eligible:
             return "ineligible", "it accepts no new allocations"
-        return node.Status or "unknown", ""
+        unhealthy = [name for name, driver in node.drivers.items() if driver and driver.Detected and not driver.Healthy]
+        return node.Status or "unknown", f"its driver {min(unhealthy)} is unhealthy" if unhealthy else ""
 
     # -- jobs
 
@@ -155,8 +171,8 @@ class Workload:
                 runs[job.Namespace, job.ParentID].append(job)
         for key, job in sorted(parents.items(), key=lambda item: not item[1].ParentID):  # a run can have runs, too
             children = [(run, health[run.key]) for run in runs[key] if run.key in health]
-            result = parent_health(job, children, self.evidence.now)
-            health[key] = result._replace(proof=tuple(run.path for run in runs[key][-1:]))
+            result = parent_health(self.evidence, job, children)
+            health[key] = result._replace(proof=result.proof or tuple(run.path for run in runs[key][-1:]))
         return {key: result._replace(type=jobs[key].Type, parent=jobs[key].ParentID) for key, result in health.items()}
 
     def _judge(self, job: Job) -> JobHealth:
@@ -168,17 +184,59 @@ class Workload:
             if job.Stop:
                 state, why = "stopped", "it was stopped"
             live = [alloc for alloc in allocs if alloc.ClientStatus == "running"]
-            return JobHealth(state, reason(why, _still_run(live)), (job.path, *_proof(live)))
+            fault = Fault(Kind.STOPPED, why, job=job.ID, version=job.Version)
+            return JobHealth(state, reason(why, _still_run(live)), (job.path, *_proof(live)), faults=(fault,))
         job_slots = [slot for group in groups for slot in slots(self.evidence, job, group, allocs)]
         health = rollout_health(self.evidence, job, allocs, job_slots) or _summary(job, job_slots)
-        if health.state in ("healthy", "finished"):
+        if health.works:
             health = (
                 unscheduled_version(self.evidence, job, allocs)
+                or outdated_version(self.evidence, job, allocs)
                 or duplicate_indexes(job, allocs)
                 or missing_registrations(self.evidence, job, allocs)
                 or health._replace(why=reason(health.why, outside_pool(self.evidence, job, allocs)))
             )
-        return health._replace(why=mask_credentials(health.why, self.snapshot.mask, free_text=True))
+        if health.state in NOT_FINE:
+            health = _with_extent(health, job, job_slots)
+        return self._masked(self._with_notes(health, job, job_slots), job)
+
+    def _with_notes(self, health: JobHealth, job: Job, job_slots: Sequence[Slot]) -> JobHealth:
+        running = [slot.alloc for slot in job_slots if slot.alloc is not None and slot.state == "running"]
+        rollback = rollback_note(self.evidence, job, self.evidence.allocs_of.get(job.key, ()))
+        notes = tuple(filter(None, (rollback, restart_note(self.evidence, running))))
+        if not notes or not health.works:
+            return health._replace(notes=notes)
+        why = reason(health.why, *(note.summary for note in notes))
+        if why == health.why:  # the last reason for the restarts is too long
+            why = reason(why, notes[0].summary.partition(", ")[0])
+        return health._replace(why=why, notes=notes)
+
+    def _masked(self, health: JobHealth, job: Job) -> JobHealth:
+        """Mask the credentials in the texts of a job's health, and add the job's ID to its faults."""
+
+        def mask(text: str) -> str:
+            return text and mask_credentials(text, self.snapshot.mask, free_text=True)
+
+        def shown(fault: Fault) -> Fault:
+            summary, detail, message = map(mask, (fault.summary, fault.detail, fault.message))
+            return fault._replace(job=job.ID, summary=summary, detail=detail, message=message)
+
+        faults, notes = tuple(map(shown, health.faults)), tuple(map(shown, health.notes))
+        return health._replace(why=mask(health.why), faults=faults, notes=notes)
+
+
+def _with_extent(health: JobHealth, job: Job, job_slots: Sequence[Slot]) -> JobHealth:
+    """Add how much of a job that needs attention is affected."""
+    if job.is_batch:  # work that is queued is not missing
+        missing = sum(slot.state in ("failed", "recovering") for slot in job_slots)
+    else:
+        missing = sum(not slot.works for slot in job_slots)
+    may_run = any(slot.works or slot.state in ("degraded", "unknown") for slot in job_slots)
+    return health._replace(
+        missing=max(health.missing, missing / len(job_slots)),
+        is_down=not job.is_batch and not may_run,
+        faults=health.faults or (Fault(Kind.OTHER, health.why, version=job.Version),),
+    )
 
 
 def _summary(job: Job, slots: Sequence[Slot]) -> JobHealth:
@@ -186,7 +244,7 @@ def _summary(job: Job, slots: Sequence[Slot]) -> JobHealth:
     working = [slot for slot in slots if slot.works]
     if len(working) == len(slots):
         is_finished = job.is_batch and all(slot.state == "finished" for slot in slots)
-        return JobHealth("finished" if is_finished else "healthy", _counted(job, slots))
+        return JobHealth("finished" if is_finished else "healthy", _counted(job, slots), works=True)
     worst = min(slots, key=lambda slot: slot.rank)
     state, why, lead = worst.state, worst.why, ""
     if len({slot.group for slot in slots}) > 1:
@@ -197,7 +255,17 @@ def _summary(job: Job, slots: Sequence[Slot]) -> JobHealth:
         state = "degraded"
         if len(slots) > 1:
             lead = _counted(job, slots)
-    return JobHealth(state, reason(why, lead=lead), worst.proof)
+    works = {"healthy": True, "deploying": None, "unknown": None}.get(state, False)
+    return JobHealth(state, reason(why, lead=lead), worst.proof, works=works, faults=_faults(slots))
+
+
+def _faults(slots: Sequence[Slot]) -> tuple[Fault, ...]:
+    """Return the different faults of some slots, the worst first."""
+    faults: dict[tuple[str, str], Fault] = {}
+    for slot in sorted(slots, key=lambda slot: slot.rank):
+        for fault in slot.faults:
+            faults.setdefault((fault.group, fault.summary), fault)
+    return tuple(faults.values())[:MAX_FAULTS]
 
 
 def _counted(job: Job, slots: Sequence[Slot]) -> str:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
 from os.path import commonprefix
 from typing import Any
@@ -150,9 +150,13 @@ def noun(table: str) -> str:
     return ((BY_TABLE[table].event if table in BY_TABLE else "") or table).replace("_", " ").removeprefix("acl ")
 
 
-def describe_changes(table: str, before: bytes, after: bytes, mask: Mask) -> str:
-    """Return the differences between two versions of an object as one line: `image 1.4.2 → 1.5.0, Count 2 → 4`."""
-    parts = dict.fromkeys(describe_change(change, mask) for change in changes_of(table, before, after))
+def describe_changes(table: str, before: bytes, after: bytes, mask: Mask, first: Collection[str] = ()) -> str:
+    """Return the differences between two versions of an object as one line: `image 1.4.2 → 1.5.0, Count 2 → 4`.
+
+    The changes whose path is in `first` are listed first.
+    """
+    changes = sorted(changes_of(table, before, after), key=lambda change: change.path not in first)
+    parts = dict.fromkeys(describe_change(change, mask) for change in changes)
     return listed(list(parts), MAX_CHANGES)
 
 

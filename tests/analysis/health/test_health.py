@@ -305,7 +305,7 @@ def test_a_crash_loop_is_told_from_a_crash(found: Any, state: str, why: str) -> 
     ("missing", "why"),
     [
         ("nomad.var.block(nomad/jobs/web@default.global)", "its variable nomad/jobs/web is missing"),
-        ("vault.read(kv/data/db)", "its Vault secret kv/data/db is missing"),
+        ("vault.read(kv/data/db)", "its Vault secret kv/data/db is missing or forbidden"),
         ("kv.block(config/db)", "its Consul key config/db is missing"),
         ("health.service(redis|passing)", "its service redis is missing"),
     ],

@@ -1,0 +1,163 @@
+"""Derives from its events why a task failed. If Nomad ended the task, its reason counts, and not the exit code.
+
+Nomad keeps the last ten events of each task, the oldest first, such as Started, Terminated and Restarting.
+Source: client/allocrunner/taskrunner in Nomad.
+"""
+
+from __future__ import annotations
+
+import re
+
+from snapkit.analysis.health.faults import Fault, Kind
+from snapkit.analysis.health.records import TaskEvent, TaskRun
+from snapkit.analysis.health.words import first_words
+
+MAX_EVENTS = 10  # that Nomad keeps of a task
+MAX_WORDS = 8  # of an error message in a summary
+MAX_QUOTED_WORDS = 60  # of an error message in a detail
+#: The error fields of a task event, most specific first.
+ERRORS = ("DriverError", "SetupError", "DownloadError", "ValidationError", "VaultError", "Message", "DisplayMessage")
+#: The events after which Nomad ends a task that has not failed by itself.
+_KILLS = ("Killing", "Not Restarting", "Sibling Task Failed", "Leader Task Dead", "Main Tasks Dead")
+_RPC = re.compile(r"rpc error: code = \w+ desc = |Error response from daemon: ")
+_PULL = re.compile(r"failed to pull|error (?:in )?pulling|failed to create image|failed to find docker auth", re.I)
+_PULL_ERRORS = {
+    Kind.REGISTRY_DOWN: re.compile(
+        r"dial tcp|connection re|no such host|timeout|deadline|x509|tls:|toomanyrequests|\bEOF\b|status:? 5\d\d", re.I
+    ),
+    Kind.REGISTRY_AUTH: re.compile(r"unauthorized|denied|forbidden|authenticat|authoriz|basic auth|docker auth", re.I),
+}
+_IMAGE_NAME = re.compile(r'`[^`]*+`|"[^"]*+"|(?<!\S)[^\s/]*+/\S*+')  # or a URL
+_VAULT = re.compile(r"^Vault\b|\bvault\.(?:read|write|list|pki)\(")
+_CHECK = re.compile(r'healthcheck: check "(?:service: \\"(?P<service>[^"\\]*+)\\" check|(?P<name>.*))" unhealthy')
+
+
+def is_check_restart(event: TaskEvent) -> bool:
+    """Whether Nomad restarts a task because of its `check_restart` block."""
+    return event.Type == "Restart Signaled" and event.RestartReason.startswith("healthcheck")
+
+
+def unplanned_events(task: TaskRun) -> list[TaskEvent]:
+    """Return the events of a task after its last planned restart, such as one by a template or a user.
+
+    Nomad ends the task with a signal then, so its exit code says nothing. A restart by a health check is not planned.
+    """
+    events = task.Events or []
+    start, is_planned = 0, False
+    for position, event in enumerate(events):
+        if event.Type == "Restart Signaled":
+            is_planned = not is_check_restart(event)
+        elif event.Type == "Restarting":
+            # The signal can be older than the ten events. Nomad's restart policy gives a reason and a delay.
+            is_immediate = position < 2 and len(events) >= MAX_EVENTS and not (event.RestartReason or event.StartDelay)
+            if is_planned or is_immediate:
+                start = position + 1
+            is_planned = False
+    if is_planned and task.State != "dead":  # the restart is in progress
+        return []
+    return events[start:]
+
+
+def restarts(task: TaskRun) -> int:
+    """Return how often a task was restarted after a failure."""
+    events = unplanned_events(task)
+    if len(events) == len(task.Events or ()):
+        return task.Restarts
+    return sum(event.Type == "Restarting" for event in events)
+
+
+def last_failure(task: TaskRun) -> Fault | None:
+    """Return why a task last exited, was killed or failed to start. None if it did not."""
+    found = None
+    has_started = False
+    is_ending = False  # whether Nomad has decided to end the process
+    for event in unplanned_events(task):
+        is_fatal = event.Type == "Killing" and (event.Details or {}).get("fails_task") == "true"
+        if event.Type in ("Started", "Restarting"):
+            has_started, is_ending = event.Type == "Started", False
+        elif is_fatal or is_check_restart(event):
+            found, is_ending = (event, has_started), True
+        elif event.Type in _KILLS:
+            is_ending = True
+        elif not is_ending and (event.Type == "Terminated" or "fail" in event.Type.lower()):
+            found = event, has_started
+    if found is None:
+        return None
+    event, has_started = found
+    fault = _fault_of(event)
+    return fault._replace(time=event.Time, started=fault.started or has_started)
+
+
+def _fault_of(event: TaskEvent) -> Fault:
+    if event.Type == "Terminated":
+        return _exit(event)
+    if event.Type == "Restart Signaled":
+        return _failed_check(event)
+    message = next((text for name in ERRORS if (text := getattr(event, name))), "")
+    kind, step = _step(event, message)
+    summary = ": ".join(filter(None, (step, root_cause(message)))) or event.Type.lower()
+    return Fault(kind, summary, f"Nomad reports: {quoted(message) or event.Type}", message)
+
+
+def _step(event: TaskEvent, message: str) -> tuple[Kind, str]:
+    """Return the kind of an error, and the step that failed, unless the error's cause speaks for itself."""
+    heading, separator, _ = message.partition(": ")
+    if event.Type == "Failed Artifact Download":
+        return Kind.ARTIFACT, "artifact download failed"
+    if event.Type == "Driver Failure" and _PULL.search(message):
+        error = _IMAGE_NAME.sub("", message)
+        kind = next((kind for kind, pattern in _PULL_ERRORS.items() if pattern.search(error)), Kind.IMAGE)
+        return kind, "image pull failed"
+    if event.Type == "Driver Failure":
+        return Kind.DRIVER, ""
+    step = ""
+    if separator and event.Type in ("Killing", "Task hook failed"):
+        step = first_words(heading.lower(), MAX_WORDS)
+    if _VAULT.search(message):
+        return Kind.VAULT, step
+    return Kind.TEMPLATE if message.lower().startswith("template") else Kind.SETUP, step
+
+
+def _failed_check(event: TaskEvent) -> Fault:
+    name, check = "", "its health check"
+    if match := _CHECK.fullmatch(event.RestartReason):
+        name = first_words(match["service"] or match["name"] or "", 2)
+        check = f"the health check of its service {name}" if match["service"] else f"its health check {name}"
+    summary = " ".join(filter(None, ("killed by Nomad: health check", name, "failed")))
+    detail = f"Nomad restarts the task because {check} fails (check_restart)."
+    return Fault(Kind.CHECK_FAILED, summary, detail, event.RestartReason, started=True)
+
+
+def _exit(event: TaskEvent) -> Fault:
+    details = event.Details or {}
+    code = str(event.ExitCode or details.get("exit_code") or 0)
+    signal = str(event.Signal or details.get("signal") or 0)
+    if details.get("oom_killed") == "true":
+        kind, summary = Kind.OUT_OF_MEMORY, f"out of memory, exit code {code}".removesuffix(", exit code 0")
+        detail = "The kernel killed the process, because it ran out of memory."
+    elif code != "0":
+        kind, summary, detail = Kind.EXITED, f"exit code {code}", f"The process exited with code {code}."
+    elif signal != "0":
+        kind, summary, detail = Kind.EXITED, f"signal {signal}", f"The process was ended by signal {signal}."
+    else:
+        kind, summary = Kind.EXITED_ZERO, "ended with exit code 0"
+        detail = (
+            "The process exited with code 0, but the task of a service must keep running. Run it in the foreground. "
+            "If it is meant to end, give it a lifecycle block, or use a batch job."
+        )
+    return Fault(kind, summary, detail, event.DisplayMessage, started=True)
+
+
+def root_cause(message: str) -> str:
+    """Return the end of an error message, where Go's errors have their cause."""
+    parts = [part.strip().removeprefix("* ") for part in re.split(r": |\n", _RPC.sub("", message.strip()))]
+    cause = parts.pop()
+    is_pull = bool(_PULL.search(message))
+    while parts and len(cause.split()) < 2 and not (is_pull and cause):  # a single word is too little context
+        cause = f"{parts.pop()}: {cause}"
+    return first_words(cause, MAX_WORDS)
+
+
+def quoted(message: str) -> str:
+    """Return a message of Nomad on one line, and shortened if it is very long."""
+    return first_words(_RPC.sub("", message), MAX_QUOTED_WORDS)

@@ -1,0 +1,61 @@
+"""What can be wrong with a job, as values that other code can decide by."""
+
+from __future__ import annotations
+
+from enum import StrEnum, auto
+from typing import NamedTuple
+
+
+class Kind(StrEnum):
+    """A way in which a job fails."""
+
+    # It has no node.
+    UNPLACED = auto()
+    NODE_LOST = auto()
+    PREEMPTED = auto()
+    # Its process ran.
+    EXITED = auto()
+    EXITED_ZERO = auto()  # Nomad restarts the task of a service even then
+    OUT_OF_MEMORY = auto()
+    CHECK_FAILED = auto()  # check_restart killed it
+    UNHEALTHY = auto()  # it runs, but its deployment marked it unhealthy
+    # The client could not start or keep the task.
+    IMAGE = auto()  # the registry does not have it, or its name is invalid
+    REGISTRY_AUTH = auto()
+    REGISTRY_DOWN = auto()  # it is unreachable, or limits the rate of pulls
+    VAULT = auto()
+    TEMPLATE = auto()
+    ARTIFACT = auto()
+    DRIVER = auto()
+    SETUP = auto()
+    SLOW_START = auto()
+    # The job as a whole.
+    COLLECTED = auto()  # it failed, and the garbage collector has deleted the evidence
+    NEVER_RAN = auto()  # an earlier version runs in place of the current one
+    AWAITS_PROMOTION = auto()
+    HUNG_RUN = auto()
+    STOPPED = auto()
+    OTHER = auto()
+    # Notes, which a job that works can have, too.
+    RESTARTED = auto()
+    ROLLED_BACK = auto()
+
+
+class Fault(NamedTuple):
+    """One thing that is wrong with a job, with Nomad's evidence."""
+
+    kind: Kind
+    summary: str  # a few words, for a table
+    detail: str = ""  # sentences that name the task, the check and the amounts
+    message: str = ""  # Nomad's own text
+    job: str = ""  # the ID of the job. In the health of a parent job, that of its run
+    version: int | None = None  # of that job
+    group: str = ""
+    task: str = ""
+    alloc: str = ""  # an ID, like the next two
+    node: str = ""
+    deployment: str = ""
+    time: int = 0  # Unix nanoseconds. 0: unknown
+    started: bool = False  # whether a process ran, so that it can have logs
+    #: What the scheduler recorded against the nodes, such as `meta.rack`, `distinct_hosts` or `memory`.
+    blockers: tuple[str, ...] = ()

@@ -1,0 +1,156 @@
+"""Counts what task groups ask for, what allocations hold, and what nodes offer.
+
+Source: the BinPackIterator in scheduler/feasible/rank.go, and AllocsFit in nomad/structs/funcs.go, in Nomad.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from functools import cached_property
+from typing import Any
+
+import msgspec
+
+from snapkit.analysis.health.records import Alloc, Job, JobGroup, Node, decoded
+from snapkit.analysis.health.specs import Lifecycle
+from snapkit.schema.codec import Buffer
+from snapkit.snapshot.reservations import ENDED, PHASES, phases_of
+
+#: The resources, as messages name them. The others are `port 80`, `device nvidia/gpu` and `volume data`.
+MEMORY, CPU, CORES, DISK, ALLOCATIONS = "memory", "CPU", "CPU cores", "disk space", "allocation slots"
+UNITS = {MEMORY: "MB", CPU: "MHz", CORES: "cores", DISK: "MB"}
+UNLIMITED = 2**63
+_PATHS = {MEMORY: ("Memory", "MemoryMB"), CPU: ("Cpu", "CpuShares"), DISK: ("Disk", "DiskMB")}
+
+
+class Resources:
+    """The resources of the nodes in a snapshot."""
+
+    def __init__(self, allocs: Sequence[Alloc], *, counts_poststart: bool) -> None:
+        self._allocs = allocs
+        self._counts_poststart = counts_poststart
+        self._free: dict[tuple[str, str], int] = {}
+
+    def ask(self, group: JobGroup, node: Node | None = None) -> Counter[str]:
+        """Return what one allocation of a task group takes. On a node, reserved cores also take their share of CPU."""
+        tasks = group.tasks
+        ask = Counter({ALLOCATIONS: 1, DISK: _number(group.EphemeralDisk, "SizeMB")})
+        ask[MEMORY] = self._peak((task.Lifecycle, task.resources.MemoryMB) for task in tasks)
+        ask[CPU] = self._peak((task.Lifecycle, task.resources.CPU) for task in tasks if not task.resources.Cores)
+        ask[CORES] = sum(task.resources.Cores for task in tasks)
+        if node is not None and ask[CORES] and (cores := _cores(node)):
+            ask[CPU] += ask[CORES] * _number(node.NodeResources, *_PATHS[CPU]) // len(cores)
+        for task in tasks:
+            for device in task.resources.Devices or ():
+                ask[f"device {device.Name}"] += device.Count
+        ask.update(f"port {port}" for port in set(group.static_ports))
+        for volume in group.volumes:
+            if volume.Type == "host" and not volume.ReadOnly:
+                # A single writer needs the whole volume, and any other writer takes it.
+                ask[f"volume {volume.first_source}"] = UNLIMITED if volume.AccessMode.endswith("single-writer") else 1
+        return +ask
+
+    def held(self, alloc: Alloc) -> Counter[str]:
+        """Return what an allocation holds while it is among `holders()`."""
+        job: Job = decoded(alloc.Job, Job) or Job()
+        held = self.ask(job.group(alloc.TaskGroup) or JobGroup())
+        for resource in UNITS:
+            held[resource] = self._allocated(alloc, resource)
+        return held | Counter(f"port {port}" for port in alloc.ports)
+
+    def holders(self, node: Node) -> Sequence[Alloc]:
+        """Return the allocations that hold resources of a node. A stopped one does until its tasks have ended."""
+        return self._holders.get(node.ID, ())
+
+    def free(self, node: Node, resource: str) -> int:
+        """Return how much of one of the resources in `UNITS` is left on a node."""
+        if (node.ID, resource) not in self._free:
+            used = sum(self._allocated(alloc, resource) for alloc in self.holders(node))
+            self._free[node.ID, resource] = capacity(node, resource) - used
+        return self._free[node.ID, resource]
+
+    @cached_property
+    def _holders(self) -> Mapping[str, list[Alloc]]:
+        holders = defaultdict(list)
+        for alloc in self._allocs:
+            if alloc.ClientStatus not in ENDED:
+                holders[alloc.NodeID].append(alloc)
+        return holders
+
+    def _allocated(self, alloc: Alloc, resource: str) -> int:
+        allocated = alloc.allocated
+        if resource == DISK:
+            return allocated.Shared.DiskMB if allocated.Shared else 0
+        lifecycles = allocated.TaskLifecycles or {}
+        exclusive = 0  # reserved cores are never shared between phases
+        shared = []
+        for name, task in allocated.tasks.items():
+            if resource == MEMORY:
+                shared.append((lifecycles.get(name), task.Memory.MemoryMB))
+            elif task.Cpu.ReservedCores:
+                exclusive += len(task.Cpu.ReservedCores) if resource == CORES else task.Cpu.CpuShares
+            elif resource == CPU:
+                shared.append((lifecycles.get(name), task.Cpu.CpuShares))
+        return exclusive + self._peak(shared)
+
+    def _peak(self, amounts: Iterable[tuple[Lifecycle | None, int]]) -> int:
+        """Return the total of the largest phase, from the lifecycle and the amount of each task."""
+        totals = dict.fromkeys(PHASES, 0)
+        for lifecycle, amount in amounts:
+            hook, is_sidecar = (lifecycle.Hook, lifecycle.Sidecar) if lifecycle else ("", False)
+            for phase in phases_of(hook, is_sidecar=is_sidecar, counts_poststart=self._counts_poststart):
+                totals[phase] += amount
+        return max(totals.values())
+
+
+def capacity(node: Node, resource: str) -> int:
+    """Return how much of a resource a node offers to allocations. An unknown amount is unlimited."""
+    kind, _, name = resource.partition(" ")
+    if kind == "port":
+        return 0 if _is_reserved(node, int(name)) else 1
+    if kind == "device":
+        return node.resources.count(name) or UNLIMITED  # a node without any lacks equipment
+    if resource == ALLOCATIONS:
+        return node.NodeMaxAllocs or UNLIMITED
+    if resource == CORES:
+        reserved = _list(node.ReservedResources, "Cpu", "ReservedCpuCores")
+        return len(_cores(node).difference(reserved)) or UNLIMITED
+    path = _PATHS.get(resource)
+    if path is None or not (total := _number(node.NodeResources, *path)):
+        return UNLIMITED
+    return total - _number(node.ReservedResources, *path)
+
+
+def _cores(node: Node) -> set[int]:
+    return set(_list(node.NodeResources, "Cpu", "ReservableCpuCores"))
+
+
+def _is_reserved(node: Node, port: int) -> bool:
+    """Whether the configuration of a node keeps a port from allocations, as in `22,8000-8100`."""
+    texts = [str(_field(node.ReservedResources, "Networks", "ReservedHostPorts"))]
+    for network in node.resources.NodeNetworks or ():
+        texts += [address.ReservedPorts for address in network.Addresses or ()]
+    for first, last in re.findall(r"(\d{1,5})(?:-(\d{1,5}))?", ",".join(texts)):
+        if int(first) <= port <= int(last or first):
+            return True
+    return False
+
+
+def _field(packed: Buffer, *path: str) -> Any:
+    value = decoded(packed, dict[str, msgspec.Raw]) or {}
+    name, *rest = path
+    if name not in value:
+        return None
+    return _field(value[name], *rest) if rest else decoded(value[name], int | str | list[int])
+
+
+def _number(packed: Buffer, *path: str) -> int:
+    value = _field(packed, *path)
+    return value if isinstance(value, int) else 0
+
+
+def _list(packed: Buffer, *path: str) -> list[int]:
+    value = _field(packed, *path)
+    return value if isinstance(value, list) else []

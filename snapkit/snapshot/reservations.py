@@ -1,0 +1,23 @@
+"""The rule by which Nomad's scheduler adds up the CPU and memory of an allocation's tasks.
+
+An allocation passes through three phases: prestart, main and poststop. It reserves what its largest phase needs.
+Source: AllocatedResources.Comparable in Nomad's nomad/structs.
+"""
+
+from __future__ import annotations
+
+ENDED = ("complete", "failed", "lost")  # the scheduler counts the resources of allocations in all other client statuses
+PHASES = ("prestart", "main", "poststop")
+#: Nomad 1.9.2 began to count poststart tasks. It is also the first release whose snapshots lack this table.
+BEFORE_POSTSTART = "time_table"
+
+
+def phases_of(hook: str, *, is_sidecar: bool, counts_poststart: bool) -> tuple[str, ...]:
+    """Return the phases in which a task counts. `hook` is that of its lifecycle block, or ""."""
+    if hook == "prestart" and is_sidecar:
+        return ("prestart", "main") if counts_poststart else PHASES
+    if hook in ("prestart", "poststop"):
+        return (hook,)
+    if hook == "poststart" and not counts_poststart:
+        return ()
+    return ("main",)
