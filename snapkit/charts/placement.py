@@ -10,7 +10,7 @@ from itertools import accumulate, groupby
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from snapkit.analysis.health.evidence import JobKey
-from snapkit.analysis.health.workload import NOT_FINE, STATES, Workload
+from snapkit.analysis.health.workload import NOT_FINE, Workload, rank
 from snapkit.archive import Source
 from snapkit.charts.chart import (
     BAD,
@@ -45,7 +45,6 @@ COLUMNS = {**dict.fromkeys(("Job", "State", "Why", "Nodes", "NodeState"), "str")
 COLOURS = {
     **dict.fromkeys((*NOT_FINE, "unhealthy"), WARN),
     **dict.fromkeys(("healthy", "deploying", "scheduled", "fine"), GOOD),
-    "failed": BAD,
 }
 Cells = Counter[tuple[int, int]]  # allocations by row and column
 
@@ -56,6 +55,12 @@ class Label(NamedTuple):
     name: str
     state: str = ""
     why: str = ""  # of a job: its reason. Of a group of nodes: how many there are, and in which states
+    is_critical: bool = False  # of a job, as in `JobHealth`
+
+    @property
+    def colour(self) -> str:
+        """The colour of a job."""
+        return BAD if self.is_critical else COLOURS.get(self.state, QUIET)
 
 
 def placement_chart(snapshot: Source | Snapshot, *, most: int = 25) -> Chart:
@@ -107,7 +112,7 @@ def chart_of_workload(workload: Workload, limit: int) -> Chart:
 
     def draw(axes: Axes) -> None:
         _draw_cells(axes, rows, positions, cells, crosses)
-        texts = [("\n".join(lines), COLOURS.get(row.state, QUIET)) for lines, row in zip(reasons, rows, strict=True)]
+        texts = [("\n".join(lines), row.colour) for lines, row in zip(reasons, rows, strict=True)]
         label_rows(axes, [short(row.name, 30) for row in rows], texts, positions)
         axes.set_ylim(sum(heights), 0)
         _label_columns(axes, columns, is_upright)
@@ -132,7 +137,7 @@ def _data(rows: list[Label], columns: list[Label], cells: Cells, crosses: Cells)
     for row, job in enumerate(rows):
         counts = [(nodes, cells[row, column], crosses[row, column]) for column, nodes in enumerate(columns)]
         filled = [(nodes.name, nodes.why or nodes.state, *numbers) for nodes, *numbers in counts if any(numbers)]
-        data += [(*job, *cell) for cell in filled or [(None, None, 0, 0)]]
+        data += [(job.name, job.state, job.why, *cell) for cell in filled or [(None, None, 0, 0)]]
     return typed_frame(COLUMNS, data)
 
 
@@ -144,15 +149,23 @@ def _rows(
     for (job, _), count in running.items():
         sizes[job] += count
     health = workload.jobs
-    jobs = sorted(unhealthy | set(sizes), key=lambda job: (STATES.index(health[job].state), -sizes[job], job))
-    labels = [Label("/".join(job), health[job].state, health[job].why * (job in unhealthy)) for job in jobs]
+    # Nothing needs attention among the healthy jobs, so their size decides.
+    jobs = sorted(
+        unhealthy | set(sizes), key=lambda job: (rank(health[job]), 0 if job in unhealthy else -sizes[job], job)
+    )
+    labels = []
+    for job in jobs:
+        why = health[job].why if job in unhealthy else ""
+        labels.append(Label("/".join(job), health[job].state, why, health[job].is_critical))
     if len(jobs) <= limit + 2:
         return {job: row for row, job in enumerate(jobs)}, labels
     row_of, labels = {job: row for row, job in enumerate(jobs[:limit])}, labels[:limit]
     for state, group in groupby(jobs[limit:], key=lambda job: "unhealthy" if job in unhealthy else "fine"):
         others = dict.fromkeys(group, len(labels))
         row_of |= others
-        labels.append(Label(counted(len(others), "other job"), state))
+        critical = sum(health[job].is_critical for job in others)
+        why = f"{critical:,} down or failed" if critical else ""
+        labels.append(Label(counted(len(others), "other job"), state, why, critical > 0))
     return row_of, labels
 
 
@@ -201,7 +214,7 @@ def _draw_cells(axes: Axes, rows: list[Label], positions: list[float], cells: Ce
     from matplotlib.patches import Rectangle
 
     for (row, column), count in cells.items():
-        fill = FILLS[COLOURS.get(rows[row].state, QUIET)]
+        fill = FILLS[rows[row].colour]
         axes.add_artist(Rectangle((column - 0.46, positions[row] - 0.43), 0.92, 0.86, facecolor=fill))
         text = str(count) if count < 10_000 else f"{count // 1000}k"
         axes.text(column, positions[row], text, color=STRONG, ha="center", va="center_baseline", fontsize=7.5)

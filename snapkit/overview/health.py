@@ -13,10 +13,11 @@ from typing import Any, Literal, TypeAlias
 import msgspec
 import pandas as pd
 
+from snapkit.analysis.health.evidence import JobKey
 from snapkit.analysis.health.records import Alloc, TaskRun
 from snapkit.analysis.health.tasks import failure
 from snapkit.analysis.health.words import JobHealth
-from snapkit.analysis.health.workload import STATES, NodeHealth, Workload
+from snapkit.analysis.health.workload import NodeHealth, Workload, ranked
 from snapkit.errors import SnapshotError
 from snapkit.report.dataframe import STR
 from snapkit.report.frames import TIME, own_frame, typed_frame
@@ -68,16 +69,24 @@ def add_health(table: pd.DataFrame, health: Mapping[Any, JobHealth | NodeHealth]
     return table
 
 
+def worst_first(table: pd.DataFrame, health: Mapping[JobKey, JobHealth]) -> pd.DataFrame:
+    """Return the table `jobs` in the order of `snapkit.health()`. A damaged job can have no health, and is last."""
+    places = {key: place for place, (key, _) in enumerate(ranked(health))}
+    order = pd.Series([places.get(key, len(places)) for key in table.index], dtype="int64")
+    return table.iloc[order.argsort(kind="stable").to_numpy()]
+
+
+def tone_of(job: JobHealth) -> Tone:
+    """Return the color category of a job. A service with nothing running is red, whatever its state."""
+    return "bad" if job.is_critical else TONES[job.state]
+
+
 def with_health(snapshot: Snapshot, name: str, table: pd.DataFrame) -> pd.DataFrame:
     """Return a table with added columns: health for jobs and nodes, and claims for CSI volumes."""
     with suppress(SnapshotError):  # a damaged record of another table does not hide this one
         if name == "jobs":
-            jobs = add_health(table.copy(), Workload(snapshot).jobs)
-            return jobs.sort_values(
-                "Health",
-                key=lambda states: states.map(STATES.index, na_action="ignore"),  # a damaged job can have no health
-                kind="stable",
-            )
+            jobs = Workload(snapshot).jobs
+            return worst_first(add_health(table.copy(), jobs), jobs)
         if name == "nodes":
             return add_health(table.copy(), Workload(snapshot).nodes)
         if name == "csi_volumes":

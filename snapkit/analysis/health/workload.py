@@ -79,16 +79,17 @@ def ranked(jobs: Mapping[JobKey, JobHealth]) -> list[tuple[JobKey, JobHealth]]:
     return sorted(jobs.items(), key=lambda item: (rank(item[1]), item[0]))
 
 
-def rank(job: JobHealth) -> tuple[bool, bool, float, int]:
+def rank(job: JobHealth) -> tuple[int, float, int]:
     """Return the sort key of a job, the worst first.
 
-    Services with nothing running are first, all with the same key. The other jobs that need attention follow, by the
-    share of their allocations that is missing.
+    The services with nothing running come first, then failed jobs. The others that need attention follow by the share
+    of their allocations that is missing.
     """
     if job.is_down:
-        return False, False, 0, 0
-    is_fine = job.state not in NOT_FINE
-    return True, is_fine, 0 if is_fine else -job.missing, STATES.index(job.state)
+        return 0, 0, 0
+    if job.state in NOT_FINE:
+        return 1 if job.is_critical else 2, -job.missing, STATES.index(job.state)
+    return 3, 0, STATES.index(job.state)
 
 
 def headline(states: Iterable[str]) -> str:
