@@ -7,7 +7,7 @@ A file that the user names, or that a pattern matches, is a backup. In a directo
 | a Nomad snapshot, also compressed or in an archive | always |
 | recognisably another product's | never |
 | encrypted, or unreadable | if its name suggests it, or if the directory has no other backup |
-| nothing, or text, as after a failed save | if its name ends like `.snap`, `.snapshot` or `.snap.gz` |
+| nothing, zeros or text, as after a failed save | if its name ends like `.snap`, `.snapshot` or `.snap.gz` |
 | anything else | if its name ends in `.snap` or `.snap.age` |
 """
 
@@ -17,16 +17,20 @@ import re
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
 from pathlib import Path
 
+from snapkit.archive import age
+from snapkit.archive.copies import safety_snapshots
 from snapkit.archive.data_directory import find_data_directory
 from snapkit.archive.locations import BackupAccess, Location, list_files
-from snapkit.archive.model import BLOCK
+from snapkit.archive.model import BLOCK, created_time
 from snapkit.archive.other_files import foreign_encryption
 from snapkit.archive.raft import find_raft_snapshot
 from snapkit.archive.sniffing import HEAD, Header, bytes_needed, sniff
-from snapkit.errors import SnapshotError, SourceError
+from snapkit.errors import SnapshotError, SourceError, as_sentence
+from snapkit.remedies import remedy
 
 PARALLEL_REQUESTS = 16
 MAX_LISTED = 3  # files in a message
@@ -57,12 +61,40 @@ class Found:
         text = f"Passed over {count:,} other file{'s' if count > 1 else ''}: {_names(self.others)}."
         if unknown:
             text += f" Encrypted or unreadable: {_names(unknown)}."
+        if dumps := [file for file in self.others if self.headers[file.path].kind == "dump"]:
+            text += (
+                f" Nomad can't restore the JSON dump of `nomad operator snapshot state` in {_names(dumps)}. "
+                "Back up the snapshot itself."
+            )
         return text
+
+    def with_all_headers(self) -> Found:
+        """Return the result with the headers of the files that the user named too."""
+        missing = [file for file in self.backups if file.path not in self.headers]
+        return replace(self, headers=self.headers | read_headers(missing))
+
+    def safety_snapshots(self) -> frozenset[str]:
+        """Return the paths of the backups that a journal names as a safety snapshot."""
+        journals = [file for file in self.others if self.headers[file.path].kind == "journal"]
+        return safety_snapshots(self.backups, journals)
+
+    def time_of(self, file: Location) -> datetime:
+        """Return when a backup was taken. If its header is damaged, when the file was modified."""
+        taken = created_time(str(self.headers[file.path].meta.get("ID", "")))
+        return taken or datetime.fromtimestamp((file.modified or 0) / 10**9, UTC)
 
 
 def why_not_checked(file: Location) -> str:
     """Return why snapkit can't check a backup, such as its encryption with GnuPG. Otherwise ""."""
     return foreign_encryption(file.head(BLOCK))
+
+
+def why_not_decrypted(file: Location) -> str:
+    """Return the same as `why_not_checked()`, but also for a file of age if there is no identity."""
+    head = file.head(BLOCK)
+    if age.is_encrypted(head) and file.access.identity is None:
+        return f"Not checked, because it is encrypted with age. {as_sentence(remedy('give_identity'))}"
+    return foreign_encryption(head)
 
 
 def _names(files: Sequence[Location]) -> str:
@@ -118,7 +150,7 @@ def _is_backup(file: Location, header: Header) -> bool:
         return True
     if header.kind == "opaque":
         return "nomad" in name or ("snap" in name and not re.search("consul|vault", name))
-    return header.kind == "text" and _SNAPSHOT_SUFFIX.search(name) is not None
+    return header.kind in ("text", "dump") and _SNAPSHOT_SUFFIX.search(name) is not None
 
 
 def read_headers(files: Sequence[Location]) -> dict[str, Header]:

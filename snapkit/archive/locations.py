@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import glob
 import os
 import re
@@ -22,6 +23,7 @@ from snapkit.archive.storage import (
     open_remote,
     storage_errors,
 )
+from snapkit.archive.walking import matching_paths
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.files import open_regular
 from snapkit.schema.codec import parse_time
@@ -217,21 +219,9 @@ def _list_local(source: str, access: BackupAccess, pattern: str) -> Iterable[Loc
         return _matching_files(source, access)
     except (OSError, ValueError) as error:
         place = shown(getattr(error, "filename", None) or source)
+        if getattr(error, "errno", None) == errno.ENAMETOOLONG:
+            place, advice = f"{place:.100}…", "Move the directories that are nested too deeply"
         raise SourceError(f"It can't be read ({getattr(error, 'strerror', error)})", place, advice) from error
-
-
-def matching_paths(pattern: str) -> list[str]:
-    """Return the paths that match a pattern. Raise OSError for an unlistable directory, which glob would skip."""
-    folder, slash, name = pattern.removesuffix("/").rpartition("/")
-    folders = [folder + slash or "."]
-    if glob.has_magic(folder):
-        folders = matching_paths(folder + slash)  # with a trailing slash, a pattern only matches directories
-    if name == "**" and not pattern.endswith("/"):
-        folders += matching_paths(f"{pattern}/")
-    for each in folders:
-        if Path(each).name != "lost+found":  # belongs to the file system, and only root can read it
-            os.scandir(each).close()
-    return sorted(glob.glob(pattern, recursive=True))  # noqa: PTH207 - Path.glob takes no absolute pattern
 
 
 def _matching_files(pattern: str, access: BackupAccess) -> list[Location]:

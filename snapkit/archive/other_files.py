@@ -15,6 +15,7 @@ from snapkit.raftlog.other_directories import CLIENT_STATE, DEBUG_BUNDLE, SOURCE
 from snapkit.schema.credentials import mask_credentials
 
 ADVICE = "A snapshot is a gzipped tar archive, as `nomad operator snapshot save` writes it."
+STATE_DUMP = rb'(?:\xef\xbb\xbf)?\s*\{\s*"ACLPolicies"\s*:'
 _BUNDLE_MEMBER = re.compile(rb"(?:\./)?nomad-debug-\d{4}-[\w-]+/")
 _BOLT_MAGIC = slice(16, 20)
 _AS_BYTES = "Save it again with `nomad operator snapshot save FILE` or `curl -o FILE`, which preserve all bytes."
@@ -45,9 +46,9 @@ _FORMATS: tuple[tuple[bytes, str, str], ...] = (
     (rb"[0-9a-f]{8}: 1f8b 08", "a hex dump of an archive", "Convert it back: `xxd -r FILE > backup.snap`."),
     (rb"version https://git-lfs", "a Git LFS pointer, not the file itself", "Get the file: `git lfs pull`."),
     (
-        rb'\s*\{\s*"ACLPolicies"\s*:',
+        STATE_DUMP,
         "the JSON that `nomad operator snapshot state` prints, which lacks variables and other tables",
-        "Use the snapshot that the command read.",
+        "Nomad can't restore it. Back up the snapshot that the command read.",
     ),
     (rb"%PDF", "a PDF", ADVICE),
     (rb"SQLite format 3", "an SQLite database", ADVICE),

@@ -15,8 +15,9 @@ from dataclasses import dataclass, field, replace
 from typing import IO, Any, Literal, TypeAlias
 
 from snapkit.archive import age
+from snapkit.archive.copies import is_journal
 from snapkit.archive.model import BLOCK, DEFAULT_LIMITS, GZIP_MAGIC, GZIP_WBITS, META, STATE, parse_meta
-from snapkit.archive.other_files import foreign_encryption, one_line
+from snapkit.archive.other_files import STATE_DUMP, foreign_encryption, one_line
 from snapkit.archive.records import other_product
 from snapkit.archive.targz import TarReader
 from snapkit.archive.wrapping import ARCHIVE_BEGIN, MAX_LAYERS
@@ -30,8 +31,9 @@ _ZSTD, _BZIP2 = b"\x28\xb5\x2f\xfd", b"BZh"
 _OTHER_SNAP_FILES = re.compile(rb"hsqs|// (Jest|Vitest) Snapshot|---\r?\nsource: ")
 
 #: `foreign`: a snapshot of Consul or Vault. `unrelated`: another product's file with the suffix `.snap`.
-#: `opaque`: encrypted or unreadable. `text`: also an empty file.
-Kind: TypeAlias = Literal["nomad", "foreign", "unrelated", "opaque", "text", "other"]
+#: `opaque`: encrypted or unreadable. `text`: also an empty or zero-filled file. `journal`: that of a restore.
+#: `dump`: the output of `nomad operator snapshot state`.
+Kind: TypeAlias = Literal["nomad", "foreign", "unrelated", "opaque", "journal", "dump", "text", "other"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,7 +80,11 @@ class _Sniffer:
             return self._archive(_zip_members(data), layers)
         if (content := _unwrapped(data)) is not None:
             return self.sniff(content, layers - 1)
-        is_text = not data.strip() or one_line(data[:BLOCK])
+        if is_journal(data):
+            return Header("journal")
+        if re.match(STATE_DUMP, data):
+            return Header("dump")
+        is_text = not data.strip(b"\0").strip() or one_line(data[:BLOCK])
         return Header("text" if is_text else "other")
 
     def _decrypted(self, data: bytes, layers: int) -> Header:

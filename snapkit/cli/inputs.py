@@ -177,11 +177,12 @@ def require_free(overwrite: bool, *outputs: Path | None, inputs: Iterable[str | 
 
 def _local_files(name: str) -> list[Path]:
     """Return the files that an input refers to. It is a path, a glob pattern, or a directory of snapshots."""
-    import glob
-
     from snapkit.archive.finding import backups_in
+    from snapkit.archive.walking import matching_paths
 
-    paths = [Path(path) for path in (name, *glob.glob(name, recursive=True))]  # noqa: PTH207 - it may be absolute
+    paths = [Path(name)]
+    with suppress(OSError):  # reading the input reports it
+        paths += map(Path, matching_paths(name))
     paths += [backup for path in paths if path.is_dir() for backup in backups_in(path)]
     return [path for path in paths if path.exists()]
 
@@ -190,7 +191,7 @@ def expanded(patterns: list[str]) -> tuple[list[str], list[UnreadableSource]]:
     """Expand glob patterns and directories. Return the unique files, and the patterns that match nothing."""
     import glob
 
-    from snapkit.archive.locations import matching_paths
+    from snapkit.archive.walking import matching_paths
     from snapkit.report.findings import UnreadableSource
 
     sources: list[str] = []
@@ -201,8 +202,7 @@ def expanded(patterns: list[str]) -> tuple[list[str], list[UnreadableSource]]:
         if is_name or "://" in pattern:
             paths = _snapshots_in(pattern) or [pattern]
         else:
-            with suppress(FileNotFoundError):
-                paths = matching_paths(pattern)
+            paths = matching_paths(pattern)
         sources += paths
         if not paths:
             unread.append(UnreadableSource(pattern, f"{pattern}: matches no file; check the pattern"))

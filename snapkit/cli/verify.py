@@ -28,6 +28,7 @@ from snapkit.cli.output import (
 )
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.progress import phase
+from snapkit.report.text import counted
 
 if TYPE_CHECKING:
     from snapkit.report.findings import Report, UnreadableSource
@@ -111,8 +112,8 @@ def verify(
         )
     if address and peers is None:
         raise SnapshotError("--address requires --peers", advice="Add --peers peers.json")
-    sources, backups, unread = _sources(files, identity)
-    if len(sources) + len(unread) > 1 and (digest is not None or salvage is not None):
+    sources, backups, unread, encrypted = _sources(files, identity)
+    if len(sources) + len(unread) + len(encrypted) > 1 and (digest is not None or salvage is not None):
         name = "--salvage" if digest is None else "--digest"
         raise SnapshotError(f"{name} works with one file only.", advice="Verify that file separately.")
     if "-" in sources and (salvage is not None or rehearse):
@@ -128,6 +129,10 @@ def verify(
     rehearsal = {"keystore": keystore, "identity": identity, "allow_plaintext": allow_plaintext} if rehearse else None
     reports, failed, rehearsals = _verify_each(sources, backups, options, rehearsal)
     unread += failed
+    if encrypted and any(report.ok for report in reports):
+        note(f"{counted(len(encrypted), 'encrypted file')} could not be checked. The first: {encrypted[0].message}")
+    else:
+        unread += encrypted
     extras: list[Extra] = []
     try:
         servers = {report.source: report.server for report in reports if report.server is not None}
@@ -150,16 +155,25 @@ def verify(
     _exit_verified(reports, unread, fail_on)
 
 
-def _sources(files: list[str], identity: str | None) -> tuple[list[str], set[str], list[UnreadableSource]]:
-    """Return the sources to verify, those of them that were found in directories, and those that can't be checked."""
+class _Sources(NamedTuple):
+    """What the arguments refer to."""
+
+    to_verify: list[str]
+    backups: set[str]  # those of them that were found in directories
+    unread: list[UnreadableSource]
+    encrypted: list[UnreadableSource]  # files in directories that can't be decrypted. Beside a good backup, a note
+
+
+def _sources(files: list[str], identity: str | None) -> _Sources:
     from snapkit.archive import describe
-    from snapkit.archive.finding import why_not_checked
+    from snapkit.archive.finding import why_not_decrypted
     from snapkit.archive.locations import has_backup_suffix
     from snapkit.report.findings import UnreadableSource
 
     sources: list[str] = []
     backups: set[str] = set()
     unread: list[UnreadableSource] = []
+    encrypted: list[UnreadableSource] = []
     for name in files:
         # The URL of a file needs no permission to list the bucket.
         is_remote_file = "://" in name and (name.startswith("http") or has_backup_suffix(name.partition("?")[0]))
@@ -176,11 +190,11 @@ def _sources(files: list[str], identity: str | None) -> tuple[list[str], set[str
             if file.found_by != "name":
                 backups.add(file.address)
                 with suppress(SourceError):  # verifying it reports the error
-                    if reason := why_not_checked(file):
-                        unread.append(UnreadableSource(file.file, f"{file.file}: {reason}"))
+                    if reason := why_not_decrypted(file):
+                        encrypted.append(UnreadableSource(file.file, f"{file.file}: {reason}"))
                         continue
             sources.append(file.address)
-    return list(dict.fromkeys(sources)), backups, unread
+    return _Sources(list(dict.fromkeys(sources)), backups, unread, encrypted)
 
 
 def _find_nomad() -> tuple[str, str]:
@@ -265,8 +279,8 @@ def _comparison(servers: dict[str, ServerStatus]) -> Extra:
 
 def _peers(reports: list[Report], target: Path, addresses: list[str], overwrite: bool) -> Extra:
     """Write a peers.json for the servers of some data directories."""
-    from snapkit.restore.peers import write_peers
-    from snapkit.restore.remaining_peers import remaining_peers
+    from snapkit.restore.servers.peers import write_peers
+    from snapkit.restore.servers.remaining_peers import remaining_peers
 
     if not all("=" in each for each in addresses):
         raise SnapshotError(

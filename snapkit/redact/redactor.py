@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, get_args
 
 from snapkit import archive
 from snapkit.archive import Progress, Source
+from snapkit.archive.copies import marked
 from snapkit.compat import with_old_attributes
 from snapkit.errors import RecordError, SnapshotError
 from snapkit.files import refuse_existing
@@ -268,7 +269,7 @@ class Redactor:
     # -- meta.json
 
     def meta(self) -> dict[str, Any]:
-        """Return the fields of meta.json that a server needs. Host names are replaced unless the profile is `share`."""
+        """Return the fields of meta.json that a server needs, and a mark. Only `share` keeps the host names."""
         original = self._snapshot.archive.meta or archive.BARE_META
         names = ("Version", "ID", "Index", "Term", "Peers", "Configuration", "ConfigurationIndex")
         meta = {name: original[name] for name in names if name in original}
@@ -279,7 +280,7 @@ class Redactor:
         if "Peers" in meta and (self._profile != "share" or self._known.find(decode_peers(meta["Peers"]))):
             meta["Peers"] = "kA=="  # an empty list, in Raft's legacy format
         redacted: dict[str, Any] = json.loads(self.records.replace_copies(json.dumps(meta).encode()))
-        return redacted
+        return marked(redacted, "redacted")
 
     def _server(self, server: Mapping[str, Any]) -> dict[str, Any]:
         """Return a server in meta.json."""

@@ -16,7 +16,7 @@ from snapkit.archive.locations import BackupAccess, Location
 from snapkit.archive.sniffing import Header
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.parameters import expand_home
-from snapkit.restore.plan import CONFIRMATION_LENGTH
+from snapkit.restore.planning.plan import CONFIRMATION_LENGTH
 from snapkit.snapshot import open_snapshot
 from snapkit.snapshot.cluster_identity import ClusterIdentity, compare, lineages, server_ids
 

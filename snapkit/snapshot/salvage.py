@@ -6,6 +6,7 @@ import os
 from typing import Any
 
 from snapkit import archive
+from snapkit.archive.copies import marked
 from snapkit.parameters import normalize_arguments
 from snapkit.schema.codec import pick
 from snapkit.schema.types import TIME_TABLE
@@ -17,7 +18,7 @@ def write_salvaged(snapshot: Snapshot, target: str | os.PathLike[str], *, overwr
     """Write the records of a salvaged snapshot as a new archive with correct checksums.
 
     The archive gets the old meta.json. If that was lost, Index is the highest one in the records, Term is 1, and there
-    is no time. The archive does not show that it was salvaged, because servers reject additional files.
+    is no time. It is marked as a copy, unless it is the complete state of a server's directory, which has no original.
 
     Args:
         snapshot: The open snapshot. It may also be undamaged.
@@ -32,6 +33,8 @@ def write_salvaged(snapshot: Snapshot, target: str | os.PathLike[str], *, overwr
     is_complete = meta.get("Version") == 1 and all(meta.get(name) for name in ("ID", "Index", "Term"))
     if not is_complete:
         meta = _default_meta(snapshot) | {name: value for name, value in meta.items() if value}
+    if snapshot.salvage is not None or snapshot.archive.kind == "archive":
+        meta = marked(meta, "salvaged")
     archive.write(target, {**meta, "Version": 1}, snapshot.chunks(), snapshot.meta.size, overwrite=overwrite)
 
 

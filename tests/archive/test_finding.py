@@ -115,7 +115,7 @@ def test_failed_saves_are_damaged_and_gnupg_is_not_checked(tmp_path):
     verdicts = snapkit.Catalog(str(tmp_path)).backups["Verdict"].sort_index()
     assert list(verdicts) == ["ok", "damaged", "damaged", "unread"]
     verified = run("verify", tmp_path)
-    assert verified.status == 2
+    assert verified.status == 1
     assert "gpg -d FILE | snapkit verify -" in verified.err
     drill = snapkit.RestoreDrill(backup=tmp_path / "4.snap.gpg", practice=True)
     drill.chosen = drill.list_backups()[0]

@@ -2,11 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import os
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from typing import Protocol
 
-from snapkit.errors import SnapshotError
-from snapkit.snapshot import Snapshot
+from snapkit.archive import describe
+from snapkit.archive.finding import find_backups
+from snapkit.archive.locations import BackupAccess, Location
+from snapkit.errors import SnapshotError, SourceError
+from snapkit.snapshot import Snapshot, open_snapshot
+from snapkit.snapshot.cluster_identity import server_ids
+
+_CHECK_PARAMETER = "Check the parameter `backups`."
+_CHOOSE_CLUSTER = (
+    'Set `backups` to the directory of one cluster, or to a pattern, as in `backups = "/backups/prod-*"`. '
+    "`snapkit.Catalog(backups).backups` lists the cluster of each file."
+)
 
 
 class ClusterSource(Protocol):
@@ -24,7 +37,44 @@ def require_one_cluster(snapshots: Iterable[Snapshot], log: ClusterSource | None
     clusters = {s.meta.cluster_id: s.meta.source for s in snapshots if s.meta.cluster_id is not None}
     if log is not None and log.cluster_id is not None:
         clusters.setdefault(log.cluster_id, log.source)
-    if len(clusters) > 1:
-        (id_a, source_a), (id_b, source_b), *_ = clusters.items()
+    _require_one(clusters, "Use snapshots from the same cluster. A pattern such as 'backups/prod-*' selects them.")
+
+
+def _require_one(sources: Mapping[str, str], advice: str) -> None:
+    """Raise if there are several cluster IDs. `sources` has a file of each."""
+    if len(sources) > 1:
+        (id_a, source_a), (id_b, source_b), *_ = sources.items()
         message = f"{source_a} and {source_b} are from different clusters ({id_a} and {id_b})."
-        raise SnapshotError(message, "", "Use snapshots from the same cluster.")
+        raise SnapshotError(message, "", advice)
+
+
+def backups_of_one_cluster(source: str) -> list[Location]:
+    """Return the backups in a directory, pattern or URL, the newest first. Raise if they are from several clusters.
+
+    A header has the servers, but no cluster ID. So if the servers differ, one backup of each set is opened.
+    """
+    if not source:
+        raise SourceError("No backups are specified.", "", _CHECK_PARAMETER)
+    found = find_backups([source], BackupAccess(os.urandom(32))).with_all_headers()
+    if not found.backups:
+        raise SourceError(f"There is no backup. {found.note}".strip(), describe(source), _CHECK_PARAMETER)
+    backups = sorted(found.backups, key=found.time_of, reverse=True)
+    by_servers: dict[frozenset[str], list[Location]] = defaultdict(list)
+    for file in backups:
+        if meta := found.headers[file.path].meta:
+            by_servers[server_ids(meta.get("Configuration", {}).get("Servers"))].append(file)
+    clusters: dict[str, str] = {}
+    if len(by_servers) > 1:
+        for files in by_servers.values():
+            clusters = _first_cluster_id(files) | clusters
+            _require_one(clusters, _CHOOSE_CLUSTER)
+    return backups
+
+
+def _first_cluster_id(files: Iterable[Location]) -> dict[str, str]:
+    """Return the cluster ID of the first file that opens, with the name of this file."""
+    for file in files:
+        with suppress(SnapshotError), open_snapshot(file.address) as snapshot:
+            if snapshot.meta.cluster_id is not None:
+                return {snapshot.meta.cluster_id: file.file}
+    return {}

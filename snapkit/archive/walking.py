@@ -1,0 +1,85 @@
+"""Walks local directories and expands glob patterns. Unlike `glob`, it ends on symlink loops and in deep trees."""
+
+from __future__ import annotations
+
+import fnmatch
+import glob
+import os
+from collections import deque
+from collections.abc import Iterator
+from pathlib import Path
+
+
+def matching_paths(pattern: str) -> list[str]:
+    """Return the paths that match a pattern, sorted. `**` is any number of directories. Wildcards skip hidden files.
+
+    Raises:
+        OSError: A directory can't be listed. `glob` would skip it silently.
+    """
+    *parents, last = pattern.split("/")
+    folders = [""]  # each is empty, or ends with a slash
+    for part in parents:
+        folders = [path for folder in folders for path in _subfolders(folder, part)]
+        if glob.has_magic(part):
+            folders = [folder for folder in folders if not folder.endswith("lost+found/")]
+    if last == "**":
+        folders = [path for folder in folders for path in _tree(folder)]
+        last = "*"
+    paths = [path for folder in folders for path in _children(folder, last)]
+    return sorted(set(paths))
+
+
+def _subfolders(folder: str, part: str) -> list[str]:
+    """Return the directories that one part of a pattern matches in a directory."""
+    if part == "**":
+        return list(_tree(folder))
+    if not glob.has_magic(part):
+        return [f"{folder}{part}/"]
+    return [f"{path}/" for path in _children(folder, part) if Path(path).is_dir()]
+
+
+def _children(folder: str, part: str) -> list[str]:
+    """Return the paths that one part of a pattern matches in a directory."""
+    if not glob.has_magic(part):
+        return [folder + part] if os.path.lexists(folder + part) else []
+    names = [entry.name for entry in _entries(folder, with_hidden=part.startswith("."))]
+    return [folder + name for name in fnmatch.filter(names, part)]
+
+
+def _entries(folder: str, *, with_hidden: bool = False) -> list[os.DirEntry[str]]:
+    """Return the entries of a directory by name. One that does not exist has none."""
+    try:
+        with os.scandir(folder or ".") as entries:
+            visible = [entry for entry in entries if with_hidden or not entry.name.startswith(".")]
+    except (FileNotFoundError, NotADirectoryError):
+        return []
+    return sorted(visible, key=lambda entry: entry.name)
+
+
+def _tree(root: str) -> Iterator[str]:
+    """Yield a directory and all directories below it, each once, and by its own name if it also has a symlink."""
+    top = Path(root or ".")
+    if not top.is_dir():
+        return
+    seen = {_inode(parent) for parent in top.resolve().parents}  # a link to a parent is a loop too
+    folders = deque([root])
+    links: deque[str] = deque()
+    while folders or links:
+        folder = (folders or links).popleft()
+        inode = _inode(Path(folder or "."))
+        if inode in seen:
+            continue
+        seen.add(inode)
+        yield folder
+        for entry in _entries(folder):
+            if entry.name == "lost+found":  # belongs to the file system, and only root can read it
+                continue
+            if entry.is_dir(follow_symlinks=False):
+                folders.append(f"{folder}{entry.name}/")
+            elif entry.is_symlink() and Path(entry.path).is_dir():
+                links.append(f"{folder}{entry.name}/")
+
+
+def _inode(folder: Path) -> tuple[int, int]:
+    stat = folder.stat()
+    return stat.st_dev, stat.st_ino
