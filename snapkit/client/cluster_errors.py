@@ -82,6 +82,10 @@ _NOMAD_ERRORS: dict[str, tuple[type[ServerError], str]] = {
     "failed to get conn": (NoLeaderError, "The leader may have stopped. Wait for an election."),
     "Not ready to serve consistent reads": (NoLeaderError, "The cluster has a new leader. Try again in a minute."),
     "cannot take snapshot now": (ServerError, "Run `nomad system reconcile summaries`, and try again."),
+    "open is not supported": (  # Raft's store that discards snapshots
+        ServerError,
+        "An agent with -dev keeps its state in memory, and can't save snapshots. Use a server with a data_dir.",
+    ),
     "No path to region": (ServerError, "Check NOMAD_REGION."),
     "disabled by the scheduler configuration": (
         ServerError,
