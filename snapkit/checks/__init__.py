@@ -234,7 +234,7 @@ def _run(subject: CheckInput, levels: tuple[str, ...], limit: int) -> list[Findi
         if check.run is None or not _can_run(check, subject, levels):
             continue
         results = iter(check.run(subject))
-        findings += [check.finding(place, message) for place, message in islice(results, limit)]
+        findings += [check.finding(*result) for result in islice(results, limit)]
         if more := sum(1 for _ in islice(results, MAX_COUNTED)):
             times = f"{limit + more:,}"
             if more == MAX_COUNTED:

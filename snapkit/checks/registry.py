@@ -16,8 +16,8 @@ from snapkit.report.findings import PlaceAndMessage as PlaceAndMessage
 if TYPE_CHECKING:
     from snapkit.checks.subject import CheckInput
 
-#: A function that yields the location and the message of each finding.
-Run: TypeAlias = "Callable[[CheckInput], Iterator[PlaceAndMessage]]"
+#: A function that yields the location and the message of each finding, and optionally its own advice.
+Run: TypeAlias = "Callable[[CheckInput], Iterator[PlaceAndMessage | tuple[str, str, str]]]"
 #: The names of columns, by table.
 Columns: TypeAlias = Mapping[str, Sequence[str]]
 

@@ -9,10 +9,15 @@ from snapkit.checks.job_settings import retired_settings
 from snapkit.checks.registry import PlaceAndMessage, check
 from snapkit.checks.state_bin import name_of
 from snapkit.checks.subject import CheckInput
+from snapkit.report.text import counted
 from snapkit.schema.types import BY_BYTE, table_type
 from snapkit.snapshot.release import parse
 
 ENTERPRISE = 65  # the first type byte of Nomad Enterprise
+_ENTERPRISE_ADVICE = (
+    "No Community release can restore this file. Restore it into Nomad Enterprise (a target with `+ent`), "
+    "or copy its objects with `snapkit recover FILE '*/*/*'`."
+)
 #: Tables that came with patch releases of two minor releases -> the second. The first is in `TYPES`: Nomad has job
 #: submissions since 1.6.6 and since 1.7.3, so 1.7.2 lacks them.
 ALSO_SINCE = {"job_submissions": "1.7.3"}
@@ -20,16 +25,19 @@ DROPPED = {"vault_accessors": (1, 10), "si_token_accessors": (1, 10)}  # table -
 
 
 @check("target.unknown-type")
-def unknown_type(subject: CheckInput) -> Iterator[PlaceAndMessage]:
+def unknown_type(subject: CheckInput) -> Iterator[PlaceAndMessage | tuple[str, str, str]]:
     if subject.target is None:
         return
     target = ".".join(map(str, subject.target))
     for table, (name, count) in subject.tables.items():
         kind = table_type(table)
         assert kind is not None
-        if kind.byte not in BY_BYTE:
-            if not (subject.enterprise and kind.byte >= ENTERPRISE):
-                yield f"table {table}", f"{count:,} records of type {name}, which Nomad {target} does not know"
+        if kind.byte >= ENTERPRISE:
+            if not subject.enterprise:
+                message = f"{counted(count, 'record')} of type {name}, which only Nomad Enterprise has"
+                yield f"table {table}", message, _ENTERPRISE_ADVICE
+        elif kind.byte not in BY_BYTE:
+            yield f"table {table}", f"{counted(count, 'record')} of type {name}, which Nomad {target} does not know"
         elif not _knows(subject.target, kind.table, kind.since):
             since = " and ".join(filter(None, (kind.since, ALSO_SINCE.get(kind.table))))
             yield f"table {table}", f"{name} records exist since Nomad {since}, and the target is {target}"

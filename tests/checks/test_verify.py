@@ -183,6 +183,8 @@ def test_enterprise_types_are_errors_only_for_a_community_target() -> None:
     assert ("state.unknown-type", "table unknown_69") in findings_of(verify(data), "warning")
     newer = with_records(forge.record(40, {"ID": "x"}))
     assert not verify(newer, "2.0.5+ent").ok, "no Enterprise type either"
+    advice = [verify(each, "2.0.5").findings.set_index("Check").Advice["target.unknown-type"] for each in (data, newer)]
+    assert [("+ent" in text, "newer release" in text) for text in advice] == [(True, False), (False, True)]
 
 
 def with_records(*records: bytes) -> bytes:
