@@ -340,7 +340,8 @@ def _omitted_lines(omitted: Sequence[Omitted]) -> list[str]:
     """Return a line for each reason to omit objects."""
     names: dict[str, list[str]] = {}
     for each in omitted:
-        names.setdefault(each.reason, []).append(f"{each.key[0]} {'/'.join(each.key[1:])}")
+        table, *key = each.key
+        names.setdefault(each.reason, []).append(f"{table} {'/'.join(key)}" if key else table)
     return [f"{listed(objects, MAX_LISTED)}: skipped ({reason})" for reason, objects in names.items()]
 
 

@@ -8,7 +8,6 @@ actions and results.
 from __future__ import annotations
 
 import re
-from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import replace
@@ -34,6 +33,7 @@ from snapkit.remedies import remedy
 from snapkit.report.text import listed
 from snapkit.restore.objects.api_objects import ApiObject, api_objects, job_to_send, parse_source
 from snapkit.restore.objects.comparison import differences, hidden_secrets
+from snapkit.restore.objects.job_notes import note_lost_tags, note_variables, note_versions
 from snapkit.restore.objects.live_objects import find_live, is_live, write
 from snapkit.restore.objects.recovery_result import RecoverError, Recovery, Step, joined
 from snapkit.restore.objects.selection import Omitted, TableAndKey, matching, omitted_by, reasons_to_omit
@@ -92,10 +92,12 @@ def recover(
             omitted = omitted_by(snapshot, objects)
         steps = _compare_all(client, converted, snapshot, overwrite, options)
         _block_incomplete(client, steps)
-        _note_lost_tags(snapshot, steps)
+        note_lost_tags(snapshot, steps)
+        note_variables(client, steps)
         steps += map(_omitted_step, omitted)
         recovery = Recovery(steps, client.address, snapshot.meta.source, snapshot.mask, dry_run)
         if dry_run:
+            note_versions(steps)
             _plan_jobs(client, steps)
             return recovery
         recovery.require_writable()
@@ -200,20 +202,6 @@ def _omitted_step(omitted: Omitted) -> Step:
     table = omitted.key[0]
     key = omitted.key[1:]
     return Step(ApiObject(table, key, key, {}, by_pattern=True), "omit", note=omitted.reason)
-
-
-def _note_lost_tags(snapshot: Snapshot, steps: Sequence[Step]) -> None:
-    """Name the tags of the jobs that are created. Nomad's API can't write earlier versions."""
-    created = {step.obj.key: step for step in steps if (step.obj.table, step.action) == ("jobs", "create")}
-    if not created:
-        return
-    tags = defaultdict(list)
-    for version in snapshot.objects("job_versions", {"Namespace": None, "ID": None, "VersionTag": ["Name"]}):
-        if version.get("VersionTag"):
-            tags[str(version.get("Namespace")), str(version.get("ID"))].append(str(version["VersionTag"].get("Name")))
-    for key in tags.keys() & created.keys():
-        lost = f"its earlier versions are not recovered, and these tags are lost: {listed(tags[key], most=5)}"
-        created[key].note = joined(created[key].note, lost)
 
 
 def _tokens_with(snapshot: Snapshot, role: str) -> list[str]:

@@ -135,7 +135,8 @@ def test_a_dry_run_shows_the_changes_and_writes_nothing(friday: ServedCluster) -
     assert shown.dry_run
     assert shown.steps["Result"].tolist() == ["", ""]
     warning = "the server warns: this is a backup, where nothing is scheduled"
-    assert shown.steps["Note"].tolist() == ["", f"no client can currently run api, ledger; {warning}"]
+    version = "as in the snapshot: version 1, without later changes"
+    assert shown.steps["Note"].tolist() == ["", f"{version}; no client can currently run api, ledger; {warning}"]
     assert shown.summary == "Would create 1 variable and 1 job. Nothing was written."
     assert set(shown.fields["Path"][shown.fields["Table"] == "variables"]) == {'Items["key"]', 'Items["pem"]'}
     told = "".join(map(str, (shown, shown.steps.to_json(), shown.fields.to_json(), shown._repr_html_())))

@@ -7,8 +7,9 @@ import pytest
 import snapkit
 from snapkit import Client
 from snapkit.restore.objects.api_objects import api_objects
+from snapkit.restore.objects.selection import omitted_by
 from snapkit.restore.recover import RecoverError, matching, recover
-from tests import samples
+from tests import forge, samples
 from tests.cli import failed, fine, run
 from tests.conftest import path_of
 from tests.restore.test_recover import changed
@@ -78,3 +79,24 @@ def test_the_command_takes_patterns(monkeypatch: pytest.MonkeyPatch) -> None:
         assert "+ jobs shop/payments: will be created" in moved
         assert "stopped" in moved
         assert "No recoverable object matches" in failed(run("recover", THURSDAY, "jobs/nosuch/*", "--dry-run"))
+
+
+def test_the_pattern_for_all_namespaces_names_what_it_leaves_behind() -> None:
+    tables = {
+        "jobs": JOBS[:1],
+        "node_pools": [{"Name": "default"}, {"Name": "gpu"}],
+        "acl_policies": [{"Name": "deploy"}],
+        "acl_roles": [{"ID": "1", "Name": "ops"}],
+        "acl_tokens": [{"AccessorID": "2"}],
+        "scheduler_config": [{"SchedulerAlgorithm": "spread"}],
+    }
+    records = [samples.records(table, *values) for table, values in tables.items()]
+    with snapkit.open(forge.archive(forge.state(*records, forge.record(68, {"ID": "quota"})))) as snap:
+
+        def left(*objects: str) -> set[str]:
+            return {"/".join(each.key) for each in omitted_by(snap, objects)}
+
+        never = {"scheduler_config", "unknown_68"}
+        assert left("*/*/*") == never | {"node_pools/gpu", "acl_policies/deploy", "acl_roles/1", "acl_tokens/2"}
+        assert left("acl_roles/ops", "node_pools/gpu", "*/*/*", "acl_policies/*", "acl_tokens/*") == never
+        assert left("*/a/*") == set()

@@ -57,6 +57,7 @@ class ApiObject:
     submission: Object | None = field(default=None, repr=False)  # the job file, with its format and variables
     problem: str = ""  # the reason why it can't be recovered; empty if it can
     by_pattern: bool = False  # selected by a pattern, and not by name
+    version: int = 0  # the version that a job has in the snapshot
 
     @property
     def live_key(self) -> tuple[str, ...]:
@@ -273,9 +274,11 @@ def _job(snapshot: Snapshot, key: tuple[str, ...], options: ObjectOptions) -> Ap
     target = _target(key, options)
     notes = []
     submission = submission_of(snapshot, key, record)
+    version = int(record.get("Version") or 0)
     if origin.startswith(_ONLY_JOB_FILE):
         notes = ["only its job file is left, so it gets the counts in that file"]
-        return ApiObject("jobs", key, target, {}, origin, (("namespaces", target[0]),), tuple(notes), submission)
+        namespace = ("namespaces", target[0])
+        return ApiObject("jobs", key, target, {}, origin, (namespace,), tuple(notes), submission, version=version)
     body = _renamed(job_body(record), key, target, options.get("stopped"))
     if submission is None:
         notes.append("the snapshot does not have its job file")
@@ -289,7 +292,7 @@ def _job(snapshot: Snapshot, key: tuple[str, ...], options: ObjectOptions) -> Ap
     needs = [("namespaces", target[0])]
     if (pool := record.get("NodePool")) and pool not in ("all", "default"):  # those exist, or the release has no pools
         needs.append(("node_pools", str(pool)))
-    return ApiObject("jobs", key, target, body, origin, tuple(needs), tuple(notes), submission)
+    return ApiObject("jobs", key, target, body, origin, tuple(needs), tuple(notes), submission, version=version)
 
 
 def _renamed(body: Object, key: tuple[str, ...], target: tuple[str, ...], stopped: bool | None) -> Object:

@@ -55,6 +55,14 @@ def is_live(client: Client, table: str, name: str) -> bool:
         return True
 
 
+def lacks_variable(client: Client, namespace: str, path: str) -> bool:
+    """Whether the cluster responds that a variable does not exist. False if the token may not read it."""
+    try:
+        return client.find(_path("variables", path), namespace=namespace) is None
+    except ServerError:
+        return False
+
+
 def _path(table: str, name: str) -> str:
     return BY_TABLE[table].api_path.format(quote(name, safe=""))
 

@@ -62,6 +62,10 @@ class Step:
     answer: Object | None = field(default=None, repr=False)  #: The server's response
     differs: bool = False  #: Whether it was written, but the live object has lost a value
 
+    def __repr__(self) -> str:
+        result = f": {self.result}" if self.result else ""
+        return plain(f"<Step {self.action} {_name(self)}{result}>")
+
 
 class Recovery:
     """The result of `recover()`."""

@@ -23,6 +23,8 @@ TABLES = (
 )  # fmt: skip
 #: The other tables of a namespace with objects that users create. They can't be recovered.
 _VOLUMES = ("csi_volumes", "host_volumes")
+#: The pattern for all namespaces with their jobs and variables. It names what else the snapshot has.
+_ALL_NAMESPACES = ("*", "*", "*")
 _BUILT_IN = (("node_pools", "all"), ("node_pools", "default"))
 
 
@@ -79,18 +81,44 @@ def matching(snapshot: Snapshot, pattern: TableAndKey) -> list[tuple[str, ...]]:
 
 
 def omitted_by(snapshot: Snapshot, objects: Iterable[TableAndKey | Omitted]) -> list[Omitted]:
-    """Return the objects that the patterns among some selectors match, but don't recover, unless they are named too."""
-    omitted: dict[tuple[str, ...], Omitted] = {}
-    named = set()
+    """Return the objects that the patterns among some selectors match, but don't recover, unless they are named too.
+
+    For `*/*/*`, these include all objects outside of namespaces that no other selector has.
+    """
+    reasons: dict[tuple[str, ...], str] = {}
+    selected = set()
     for each in objects:
         if isinstance(each, Omitted):
-            omitted[each.key] = each
-        elif is_pattern(snapshot, parse(each)):
-            reasons = reasons_to_omit(snapshot, _all_matches(snapshot, each))
-            omitted |= {key: Omitted(key, reason) for key, reason in reasons.items()}
+            reasons[each.key] = each.reason
+            continue
+        selector = parse(each)
+        if is_pattern(snapshot, selector):
+            matches = _all_matches(snapshot, selector)
+            omitted = reasons_to_omit(snapshot, matches)
+            reasons |= omitted
+            selected |= set(matches) - omitted.keys()
+        elif selector[0] == "acl_roles":  # it may be a name
+            selected |= set(_all_matches(snapshot, selector))
         else:
-            named.add(parse(each))
-    return [each for key, each in omitted.items() if key not in named]
+            selected.add(selector)
+        if selector == _ALL_NAMESPACES:
+            reasons |= _outside_of_namespaces(snapshot)
+    return [Omitted(key, reason) for key, reason in reasons.items() if key not in selected]
+
+
+def _outside_of_namespaces(snapshot: Snapshot) -> dict[tuple[str, ...], str]:
+    """Return what users have configured for the whole cluster, with the way to recover each."""
+    reasons: dict[tuple[str, ...], str] = {}
+    for table in TABLES:
+        if table not in ("namespaces", "variables", "jobs"):
+            keys = [(table, *key) for key in _keys(snapshot, table, ["*"]) if (table, *key) not in _BUILT_IN]
+            reasons |= dict.fromkeys(keys, f"not in a namespace: add '{table}/*'")
+    for table in snapshot.tables.index:
+        if table == "scheduler_config":
+            reasons[table,] = "`snapkit show FILE scheduler_config` shows it, for `nomad operator scheduler set-config`"
+        elif table not in BY_TABLE:
+            reasons[table,] = "records of Nomad Enterprise or of a newer release can't be recovered"
+    return reasons
 
 
 def reasons_to_omit(snapshot: Snapshot, keys: Sequence[tuple[str, ...]]) -> dict[tuple[str, ...], str]:

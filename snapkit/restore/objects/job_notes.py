@@ -1,0 +1,77 @@
+"""Notes on what a recovered job will lack: its other versions, and the variables that its tasks need."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Sequence
+from functools import cache, partial
+
+from snapkit.analysis.health.records import Job, decoded
+from snapkit.analysis.why.reads import variables_read
+from snapkit.client.client import Client
+from snapkit.report.text import key_text, listed
+from snapkit.restore.objects.api_objects import ApiObject, as_record
+from snapkit.restore.objects.live_objects import lacks_variable
+from snapkit.restore.objects.recovery_result import Step, joined
+from snapkit.schema.codec import pack
+from snapkit.schema.types import BY_TABLE
+from snapkit.snapshot import Snapshot
+
+MAX_LISTED = 5
+
+
+def note_versions(steps: Sequence[Step]) -> None:
+    """Name the version of each job that is created. The cluster has no trace of the releases after it."""
+    for step in _created_jobs(steps):
+        step.note = joined(f"as in the snapshot: version {step.obj.version}, without later changes", step.note)
+
+
+def note_lost_tags(snapshot: Snapshot, steps: Sequence[Step]) -> None:
+    """Name the tags of the jobs that are created. Nomad's API can't write earlier versions."""
+    created = _created_jobs(steps)
+    if not created:
+        return
+    tags: dict[tuple[str, ...], list[str]] = defaultdict(list)
+    for version in snapshot.objects("job_versions", {"Namespace": None, "ID": None, "VersionTag": ["Name"]}):
+        if version.get("VersionTag"):
+            tags[str(version.get("Namespace")), str(version.get("ID"))].append(str(version["VersionTag"].get("Name")))
+    for step in created:
+        if lost := tags[step.obj.key]:
+            note = f"its earlier versions are not recovered, and these tags are lost: {listed(lost, MAX_LISTED)}"
+            step.note = joined(step.note, note)
+
+
+def _created_jobs(steps: Sequence[Step]) -> list[Step]:
+    return [step for step in steps if (step.obj.table, step.action) == ("jobs", "create")]
+
+
+def note_variables(client: Client, steps: Sequence[Step]) -> None:
+    """Name the variables that the tasks of a job would wait for. Nomad accepts such a job without a warning."""
+    writes = [step for step in steps if step.action in ("create", "update")]
+    recovered = {step.obj.target for step in writes if step.obj.table == "variables"}
+    is_missing = cache(partial(lacks_variable, client))
+    for step in writes:
+        if step.obj.table != "jobs":
+            continue
+        required = _required_variables(step.obj)
+        missing = [key for key in required if key not in recovered and is_missing(*key)]
+        if missing:
+            step.note = joined(step.note, f"its tasks will wait for {_names(missing)}, which the cluster lacks")
+        old_name = step.obj.key[1]
+        of_old_name = [key for key in required if f"{key[1]}/".startswith(f"nomad/jobs/{old_name}/")]
+        if of_old_name and step.obj.target[1] != old_name:
+            note = f"with ACLs, a job with another name needs a policy to read {_names(of_old_name)}"
+            step.note = joined(step.note, note)
+
+
+def _required_variables(obj: ApiObject) -> list[tuple[str, str]]:
+    """Return the namespace and the path of each variable without which a task of a job does not start."""
+    job = decoded(pack(as_record(obj.body, BY_TABLE["jobs"].type)), Job)
+    if job is None:
+        return []
+    required = [read for read in variables_read(job) if read.kind == "required"]
+    return sorted({(read.namespace, read.path.strip("/")) for read in required})
+
+
+def _names(variables: Sequence[tuple[str, str]]) -> str:
+    return listed([key_text(("variables", *key)) for key in variables], MAX_LISTED)
