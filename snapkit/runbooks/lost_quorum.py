@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -21,14 +21,25 @@ from snapkit.restore.peers import write_peers
 from snapkit.restore.preflight_inputs import region_servers
 from snapkit.restore.remaining_peers import remaining_peers
 from snapkit.runbooks.runbook import Runbook, step
-from snapkit.runbooks.verdict import Code, Detail, StepFailedError, Table, Verdict
+from snapkit.runbooks.summary import Goal
+from snapkit.runbooks.timeline import CONFIRMED
+from snapkit.runbooks.verdict import UNKNOWN_SERVER_DIRECTORY, Code, Detail, StepFailedError, Table, Verdict
 from snapkit.snapshot import open_snapshot
 
 GOSSIP_TIMEOUT = 90.0  # seconds in which the servers notice that others have failed
+MIN_VOTERS = 3  # the fewest that survive the failure of one
+_CHECK = "Check the result"
+_STEPS = ("Find the surviving servers", "Save the state", "Generate peers.json", _CHECK)
+_NOTHING_REPAIRED = (
+    "The quorum was not lost, so this runbook has repaired nothing. If a server exits at startup, use the runbook "
+    "server-will-not-start. If the servers are new and empty, use restore-cluster. If objects are missing, use "
+    "recover-objects."
+)
 _UNKNOWN_TOKEN = (
     "A server that restarted without a leader may recognize no token. In that case, set `data_dirs` to the data "
     "directory of each survivor, or to copies, and run all cells again."
 )
+_NO_SURVIVOR = "If no server has its disk, use the runbook restore-cluster."
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,14 +51,17 @@ class Survivor:
     id: str  # in Raft's configuration
     rpc: str  # its RPC address
     position: tuple[int, int]  # the term and the index of its last log entry
-    data_dir: str  # its `server` directory, on its own machine
+    data_dir: str  # its `server` directory, on its own machine; empty if it is unknown
 
 
 class LostQuorum(Runbook):
     """Let the remaining servers form a cluster again, with `peers.json`. See `Runbook` for the parameters."""
 
+    _goal = Goal((*_STEPS, "Add servers"))
     survivors: Sequence[Survivor] = ()  #: The servers that respond, the most recent log first
     _lost: Sequence[str] = ()
+    _empty: Sequence[str] = ()  # the names of new servers, which have no Raft log and wait for a leader
+    _wanted_voters = MIN_VOTERS
     _has_leader = False
     _saved: Path | None = None  # the state of the first survivor, if it could be saved
 
@@ -67,6 +81,7 @@ class LostQuorum(Runbook):
             data_dirs: The data directories of all survivors, or copies. They are read instead of querying the servers.
         """
         self.cluster_id = ""
+        self._empty = []
         if self.practice:
             from snapkit.server.cluster import Faults  # needs the extra `serve`
 
@@ -83,10 +98,15 @@ class LostQuorum(Runbook):
         self._lost = [f"{peer['Node']} ({peer['Address']})" for peer in peers if peer["ID"] not in by_id]
         rows: list[Sequence[object]] = [(f"{s.name} ({s.rpc})", "survived", s.position[1]) for s in self.survivors]
         rows += [(name, "lost", "") for name in self._lost]
+        rows += [(name, "new, joins after the recovery", "") for name in self._empty]
         table = Table("Servers", ("Server", "State", "Last Raft index"), rows)
-        if self._has_leader:
-            return self.ok("The cluster has a leader, so it needs no peers.json. The next steps only check it.")
         voters = {peer["ID"] for peer in peers if peer["Voter"]}
+        self._wanted_voters = max(MIN_VOTERS, len(voters))
+        if self._has_leader:
+            text = "The cluster has a leader, so it needs no peers.json. The next steps only check it."
+            if any(entry.runbook == self._name and entry.status == CONFIRMED for entry in self._timeline.entries()):
+                return self.ok(text)
+            return self.ok(text, warn=True, todo=_NOTHING_REPAIRED)
         surviving_voters = len(voters & by_id.keys())
         text = f"There is no leader. {surviving_voters} of {counted(len(voters), 'voter')} survived"
         if surviving_voters > len(voters) // 2 and not self.practice:
@@ -106,13 +126,15 @@ class LostQuorum(Runbook):
         except StepFailedError as error:
             if self._has_leader:
                 raise
-            self.fail(error.message, f"Check NOMAD_TOKEN. {_UNKNOWN_TOKEN}")
+            self.fail(error.message, f"Check NOMAD_TOKEN. {_UNKNOWN_TOKEN} {_NO_SURVIVOR}")
         peers = self.client.get("/v1/operator/raft/configuration", stale=True).value["Servers"]
-        survivors = [self._query_server(self.client, peers)]
+        survivors = self._query_server(self.client, peers or [])
+        if not survivors:
+            self.fail(f"{self.client.address} is a new server.", f"Set `address` to a survivor. {_NO_SURVIVOR}")
         for address in addresses:
             client = self.client.at(address)
             try:
-                survivors.append(self._query_server(client, peers))
+                survivors += self._query_server(client, peers)
             except PermissionDeniedError:
                 self.fail(f"{client.address} does not accept your token.", _UNKNOWN_TOKEN)
             except (ServerError, TLSError):  # a server is listening there
@@ -131,7 +153,7 @@ class LostQuorum(Runbook):
             name = f"the server of {directory}"
             position = (status.term, status.index)
             rpc = addresses[status.node_id]
-            survivors.append(Survivor(None, name, status.node_id, rpc, position, "DATA_DIR/server"))
+            survivors.append(Survivor(None, name, status.node_id, rpc, position, ""))
             self.cluster_id = self.cluster_id or status.cluster_id
         configuration = [
             {"ID": peer.id, "Node": peer.id[:8], "Address": peer.address, "Voter": peer.voter}
@@ -139,31 +161,30 @@ class LostQuorum(Runbook):
         ]
         return configuration, survivors
 
-    def _query_server(self, client: Client, peers: Sequence[dict[str, Any]]) -> Survivor:
+    def _query_server(self, client: Client, peers: Sequence[dict[str, Any]]) -> list[Survivor]:
+        """Return the server at an address, unless it is a new one without a Raft log."""
         agent = client.get("/v1/agent/self").value
         raft = agent["stats"].get("raft")
         tags = agent["member"].get("Tags") or {}
         rpc = f"{tags.get('rpc_addr')}:{tags.get('port')}"
         peer = next((peer for peer in peers if peer["ID"] in (tags.get("id"), rpc)), None)
+        if raft is not None and peer is None and int(raft["last_log_index"]) == 0:
+            self._empty = (*self._empty, agent["member"]["Name"])
+            return []
         if raft is None or peer is None:
             advice = "List only servers that were in the cluster, by their direct addresses. Keep new servers stopped."
             self.fail(f"{client.address} is not a server in the Raft configuration.", advice)
         position = int(raft["last_log_term"]), int(raft["last_log_index"])
         config = agent["config"]
-        data_dir = (config.get("Server") or {}).get("DataDir") or f"{config.get('DataDir') or 'DATA_DIR'}/server"
-        return Survivor(client, agent["member"]["Name"], peer["ID"], peer["Address"], position, data_dir)
+        data_dir = (config.get("Server") or {}).get("DataDir") or ""
+        if not data_dir and config.get("DataDir"):
+            data_dir = f"{config['DataDir']}/server"
+        return [Survivor(client, agent["member"]["Name"], peer["ID"], peer["Address"], position, data_dir)]
 
     def _unlisted_servers(self) -> list[str]:
         """Return the servers that gossip lists as alive, and that have not responded."""
-        known = {survivor.name for survivor in self.survivors}
+        known = {survivor.name for survivor in self.survivors} | set(self._empty)
         return [s.name for s in region_servers(self.client)[1] if s.status == "alive" and s.name not in known]
-
-    def _leader(self) -> str:
-        """Return the leader's RPC address, or "". The stale read comes first, because the other waits for seconds."""
-        with suppress(ClusterError):
-            if self.client.get("/v1/status/leader", stale=True).value:
-                return self.client.leader()
-        return ""
 
     @step("Save the state", after="Find the surviving servers")
     def save_state(self) -> Verdict:
@@ -206,7 +227,7 @@ class LostQuorum(Runbook):
     def _not_saved(self, text: str) -> Verdict:
         """Return the warning for a state that could not be saved. The cluster ID is then only on the server's disk."""
         newest = self.survivors[0]
-        if not self.cluster_id:
+        if not self.cluster_id and newest.data_dir:
             with suppress(SnapshotError):  # The runbook may run on another machine.
                 status = verify(newest.data_dir).server
                 if status is not None and status.node_id == newest.id:
@@ -221,6 +242,7 @@ class LostQuorum(Runbook):
             return self.ok("No peers.json was written, because the cluster has a leader.")
         names = ", ".join(survivor.name for survivor in self.survivors)
         change = f"This peers.json keeps {names}, and removes {', '.join(self._lost) or 'none'}."
+        change += " Nomad then commits all entries in the Raft log, also those that no quorum had accepted."
         details: list[Detail] = []
         is_unchecked = not self.cluster_id and self._confirm != "" and not self.practice
         if is_unchecked:  # The file changes nothing until the operator installs it.
@@ -231,22 +253,22 @@ class LostQuorum(Runbook):
         content = write_peers(path, {survivor.id: survivor.rpc for survivor in self.survivors}, overwrite=True)
         details += [Code(content), f"1. Stop Nomad on all of these: {names}. Keep the lost servers off."]
         for survivor in self.survivors:
-            directory = survivor.data_dir
-            backup = shlex.quote(f"{directory}.before-peers")
-            raft = shlex.quote(f"{directory}/raft")
-            commands = [
-                f"cp -a {shlex.quote(directory)} {backup}",
-                f"cp peers.json {raft}/",
-                f"chown --reference={raft} {raft}/peers.json",
-            ]
-            details += [f"2. Copy the file to {survivor.name}, and run there:", Code("\n".join(commands))]
+            directory = shlex.quote(survivor.data_dir) if survivor.data_dir else UNKNOWN_SERVER_DIRECTORY
+            commands = Code.chain(
+                f'cp -a {directory} {directory}.before-peers-"$(date +%s)"',
+                f"cp peers.json {directory}/raft/",
+                f"chown --reference={directory}/raft {directory}/raft/peers.json",
+            )
+            details += [f"2. Copy the file to {survivor.name}, and run there:", commands]
         details.append("3. Start Nomad on all of them. The next cell waits for that.")
         text = f"Wrote `{path}` for {counted(len(self.survivors), 'server')}. Now install it:"
-        return self.ok(text, *details, warn=is_unchecked)
+        outcome = f"A peers.json was generated that keeps {names}, and removes {', '.join(self._lost) or 'none'}."
+        return self.ok(text, *details, warn=is_unchecked, outcome=outcome)
 
-    @step("Check the result", after="Generate peers.json")
+    @step(_CHECK, after="Generate peers.json")
     def check(self) -> Verdict:
         """Wait for a leader, and check that each survivor is a voter, and that the cluster has the saved state."""
+        self._goal = Goal(_STEPS)  # This step names missing servers too, and older notebooks end with it.
         if self.practice:
             return self.not_tried("A served snapshot can't be restarted with a peers.json.")
         if self.wait_until_empty(lambda: [] if self._leader() else ["no leader"]):
@@ -269,8 +291,37 @@ class LostQuorum(Runbook):
                     advice = f"Restore {self._saved} with the runbook restore-cluster."
                     self.fail(f"{text} But it has lost the saved state.", advice, table)
             text += " It has the saved state."
-        growth_advice = "Add servers with empty data directories, one at a time, until there are three or five."
-        return self.ok(text, table, growth_advice if len(peers) < 3 else "", warn=len(peers) < 3)
+        outcome = "The cluster has a leader, and the saved state." if self._saved else "The cluster has a leader."
+        missing_servers = self._missing_servers(sum(peer["Voter"] for peer in peers))
+        return self.ok(text, table, warn=missing_servers, outcome=outcome, todo=missing_servers)
+
+    @step("Add servers", after=_CHECK)
+    def add_servers(self) -> Verdict:
+        """Check that the cluster has as many voters as before, and at least three. Wait for servers that join."""
+        if self.practice:
+            return self.not_tried("A served snapshot is a single server.")
+        self.wait_until_empty(self._joining, GOSSIP_TIMEOUT)
+        voters = sorted(peer["Node"] for peer in self._peers() if peer["Voter"])
+        text = f"{counted(len(voters), 'server')} can vote: {', '.join(voters)}."
+        missing_servers = self._missing_servers(len(voters))
+        self.verdicts[_CHECK] = replace(self.verdicts[_CHECK], status="ok", todo=())  # This count is newer.
+        return self.ok(text, warn=missing_servers, outcome=text, todo=missing_servers)
+
+    def _missing_servers(self, voters: int) -> str:
+        """Return the task of adding servers, or "" if there are enough."""
+        if voters >= self._wanted_voters:
+            return ""
+        return (
+            f"Start {counted(self._wanted_voters - voters, 'more server')} with empty data directories, one at a time. "
+            "Never start a removed server on its old directory. Then run the last step and the summary again."
+        )
+
+    def _joining(self) -> list[str]:
+        """Return the servers that run, and are not voters yet, unless there are enough voters."""
+        voters = {peer["Node"] for peer in self._peers() if peer["Voter"]}
+        if len(voters) >= self._wanted_voters:
+            return []
+        return [s.name for s in region_servers(self.client)[1] if s.status == "alive" and s.name not in voters]
 
     def _peers(self) -> list[dict[str, Any]]:
         return list(self.client.get("/v1/operator/raft/configuration").value["Servers"])

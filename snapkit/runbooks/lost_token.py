@@ -8,19 +8,20 @@ from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from snapkit.analysis.access.rotation import secrets_to_rotate
+from snapkit.analysis.triage.rotation_list import rotation_list
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import PermissionDeniedError, ServerError
 from snapkit.errors import NotInSnapshotError, SnapshotError
 from snapkit.files import atomic, read_errors
 from snapkit.parameters import as_text, is_number_of
-from snapkit.report.text import counted
+from snapkit.report.text import counted, format_time
 from snapkit.restore.preflight_inputs import oldest_release, region_servers, release
 from snapkit.restore.wording import nomad_command
 from snapkit.runbooks.inputs import ask_secret
-from snapkit.runbooks.runbook import Runbook, step
+from snapkit.runbooks.runbook import NO_LEADER, Runbook, step
+from snapkit.runbooks.summary import Goal
 from snapkit.runbooks.tokens import Token, has_management_rights, management_tokens
-from snapkit.runbooks.verdict import Code, Detail, Table, Verdict
+from snapkit.runbooks.verdict import UNKNOWN_SERVER_DIRECTORY, Code, Detail, Table, Verdict
 from snapkit.snapshot import Snapshot
 from snapkit.text_files import decode
 
@@ -30,19 +31,24 @@ if TYPE_CHECKING:
 ANY_MANAGEMENT = "management"  # the value of `leaked` for an unknown management token, or for a stolen backup
 MAX_BACKUPS = 5  # tokens are tried from this many of the newest backups
 SHORT_ID = 8  # characters, as the nomad command prints them
-_RESET_FILE = "DATA_DIR/server/acl-bootstrap-reset"
-_REMOVE_RESET_FILE = f"rm {_RESET_FILE}   # on the leader; otherwise a later restore lets anybody bootstrap"
+_RESET_FILE = f"{UNKNOWN_SERVER_DIRECTORY}/acl-bootstrap-reset"
+_REMOVE_RESET_FILE = f"rm {_RESET_FILE}"
 _LIST = "List what to rotate"
+_REVOKE = "Revoke the leaked token"
+_SAY_IF_LEAKED = (
+    "Decide whether somebody else may have the token. If so, set `leaked` to its name or accessor ID: until then, it "
+    "keeps working. If not, set `leaked = False`. Then run all cells again."
+)
 
 
 class LostToken(Runbook):
     """Regain management access, and revoke a leaked token. See `Runbook` for the parameters."""
 
+    _goal = Goal(("Regain access", _LIST, "Create your own token", _REVOKE, "Check the result"))
     _borrowed = ""  # the description of the backup's token that gave access
     _leaked: Token | None = None  # the token that `list_secrets()` found, if one was named
     _leak = ""  # the parameter `leaked`
     _leak_is_number = False
-    _to_rotate = ""  # the counts of the secrets that the operator must rotate
 
     @property
     def _token_file(self) -> Path:
@@ -75,14 +81,14 @@ class LostToken(Runbook):
 
     def _reset_steps(self) -> list[Detail]:
         bootstrap = self._command("acl bootstrap")
-        commands = [
-            f"{bootstrap}   # fails, and prints a reset index",
-            f"echo INDEX > {_RESET_FILE}   # on the leader",
-            f"{bootstrap}   # prints the new token",
-            _REMOVE_RESET_FILE,
+        write_index = f'echo "${{INDEX:?}}" > {_RESET_FILE}'
+        return [
+            "Without a token from a backup, reset the ACL bootstrap. This command fails, and prints a reset index:",
+            Code(bootstrap),
+            "On the leader, set `INDEX` to it, and `DATA_DIR` to the data directory. Then this prints a new token. "
+            "If it fails, remove the file yourself: after a later restore, it would let anybody create a token.",
+            Code.chain(write_index, bootstrap, _REMOVE_RESET_FILE),
         ]
-        text = "Without a token from a backup, reset the ACL bootstrap. This needs shell access to the leader:"
-        return [text, Code("\n".join(commands))]
 
     @step("Regain access")
     def regain_access(self) -> Verdict:
@@ -103,7 +109,12 @@ class LostToken(Runbook):
             secret = ask_secret(question, self.address)
             client = self.management_client([secret] if secret else [])
             if client is None:
-                advice = "Set `backup`, or reset the ACL bootstrap. Then run this cell again."
+                if not self._leader():  # A server that has restarted without a leader may know no token.
+                    self.fail(f"{message} It has no leader.", NO_LEADER)
+                advice = (
+                    "Set `backup`, or reset the ACL bootstrap. Then run this cell again. "
+                    "If the servers are new and empty, use the runbook restore-cluster."
+                )
                 self.fail(message, advice, *self._reset_steps())
         self.client = client
         with client.snapshot() as live:
@@ -127,40 +138,66 @@ class LostToken(Runbook):
 
     @step(_LIST, after="Regain access")
     def list_secrets(self, leaked: str = "") -> Verdict:
-        """List everything that a leaked token could read.
+        """List the tokens and other ACL objects that are newer than the backup, and what a leaked token could read.
 
         Args:
             leaked: The token's accessor ID or name, or `management` for any management token or a stolen backup.
+                False if nothing has leaked.
         """
         self._leaked = None
-        self._to_rotate = ""
+        self._leak = ""
+        if as_text(leaked).lower() == "false":
+            return self.ok("Nothing was listed, because nothing has leaked.", outcome="You said that nothing leaked.")
         self._leak = as_text(leaked) or (ANY_MANAGEMENT if self.practice else "")
-        if not self._leak:
-            advice = "If someone else may have the token, set it."
-            return self.ok("Nothing was listed, because `leaked` is empty.", advice)
         details: list[Detail] = []
         with ExitStack() as stack:
-            live = stack.enter_context(self.client.snapshot())
-            if self._leak == ANY_MANAGEMENT:
-                secrets = secrets_to_rotate(live, now=self.now)
-            else:
+            live = state = stack.enter_context(self.client.snapshot())
+            if self._leak not in ("", ANY_MANAGEMENT):
                 token, state = self._find_leaked(leaked, stack, live)
                 self._leaked = token
                 self._leak_is_number = is_number_of(leaked, token.accessor[:SHORT_ID])
-                secrets = secrets_to_rotate(live, token.accessor, rights_from=state, now=self.now)
-                secrets = secrets[~secrets["Name"].str.endswith(f"({token.accessor})")]
                 if state is live:
                     details.append(f"The leaked token {token} still exists. Delete it before you rotate anything:")
                     details.append(Code(self._command("acl token delete", token.accessor)))
-        if (secrets["Kind"] == "token").any():
+            rows, newer_than = self._rotation_list(stack, state, live)
+        if not self._leak:
+            newer = _rotation_steps(rows[rows["Step"] == "review"], newer_than) if newer_than else ()
+            return self.ok("Nobody has said whether the token has leaked.", *newer, warn=True, todo=_SAY_IF_LEAKED)
+        todo = []
+        if to_review := _counts(rows, "review"):
+            todo.append(f'Review {to_review}{newer_than}, because an intruder may have written them. See "{_LIST}".')
+        if to_rotate := _counts(rows, "rotate"):
+            todo.append(f'Rotate {to_rotate}, in the order of "{_LIST}".')
+        if (rows["Kind"] == "token").any():
             details.append(
                 "A leaked management token can read new tokens too. Delete it first, and replace yours last."
             )
-        sizes = secrets.groupby("Kind", sort=False).size()
-        self._to_rotate = ", ".join(counted(count, str(kind)) for kind, count in sizes.items())
-        if not self._to_rotate:
-            return self.ok("The leaked token could read no other secret.", *details, warn=details)
-        return self.ok(f"Rotate {self._to_rotate}, in this order.", *details, *_rotation_steps(secrets), warn=True)
+        steps = list(_rotation_steps(rows, newer_than))
+        if not todo:
+            return self.ok("The leaked token could read no other secret.", *details, *steps, warn=details)
+        return self.ok("Deleting the leaked token is not enough.", *details, *steps, warn=True, todo=todo)
+
+    def _rotation_list(self, stack: ExitStack, state: Snapshot, live: Snapshot) -> tuple[pd.DataFrame, str]:
+        """Return what to review and to rotate, without the leaked token, and words about the baseline or "".
+
+        The baseline is the oldest of the recent backups, because the newest may already have an intruder's token.
+        `state` has the leaked token.
+        """
+        states = [live] if state is live else [state, live]
+        backups = []
+        with suppress(SnapshotError):  # The list needs no backup.
+            backups = self.list_backups()[:MAX_BACKUPS]
+        accessor = self._leaked.accessor if self._leaked else None
+        for backup in reversed(backups):
+            with suppress(SnapshotError):  # It is damaged, or from another cluster.
+                baseline = stack.enter_context(self.open_backup(backup))
+                rows = rotation_list(baseline, *states, token=accessor, now=self.now)
+                newer_than = f" from after the backup of {format_time(backup.time)} UTC"
+                break
+        else:
+            rows = rotation_list(*states, token=accessor, now=self.now)
+            newer_than = ""
+        return rows[~rows["Name"].str.endswith(f"({accessor})")], newer_than
 
     def _find_leaked(self, leaked: object, stack: ExitStack, live: Snapshot) -> tuple[Token, Snapshot]:
         """Return the leaked token, and the newest state that has it."""
@@ -196,28 +233,31 @@ class LostToken(Runbook):
         self._borrowed = ""
         if self.practice:
             self._replacements[token["AccessorID"]] = "NEW-ACCESSOR"
+        created = f'Created the token "{token["Name"]}" ({token["AccessorID"]})'
+        self._wrote(f"{created}.")
         # A follower may not have the new token yet.
         if self.wait_until_empty(lambda: [] if has_management_rights(self.client) else ["rejected"]):
             self.fail("The cluster does not accept the new token.", "Run all cells again.")
         return self.ok(
-            f'Created the token "{token["Name"]}" ({token["AccessorID"]}), and logged in with it.',
+            f"{created}, and logged in with it.",
             "To use it in a shell:",
             export_command,
-            "Move the secret to your password manager, and delete the file.",
+            outcome=f"{created}.",
+            todo=f"Move the secret in `{self._token_file}` to your password manager, and delete the file.",
         )
 
     def _uses_leaked(self) -> bool:
         return self._leaked is not None and self.client.self_token()["AccessorID"] == self._leaked.accessor
 
-    @step("Revoke the leaked token", after=_LIST)
+    @step(_REVOKE, after=_LIST)
     def revoke_token(self) -> Verdict:
         """Delete the token that `list_secrets()` found."""
         token = self._leaked
         if token is None and self._leak:
-            advice = "Delete each token in the list, after you have replaced it."
-            return self.ok("Nothing was revoked, because `leaked` names no single token.", advice, warn=True)
+            todo = "Delete each token in the list, after you have replaced it."
+            return self.ok("Nothing was revoked, because `leaked` names no single token.", warn=True, todo=todo)
         if token is None:
-            return self.ok("Nothing was revoked, because `leaked` is empty.")
+            return self.ok("Nothing was revoked, because `leaked` names no token.")
         path = f"/v1/acl/token/{token.accessor}"
         if self.client.find(path) is None:
             return self.ok(f"The token {token} has already been deleted.")
@@ -225,37 +265,39 @@ class LostToken(Runbook):
             self.fail("This run uses the leaked token.", "Run the previous cell, which creates another one.")
         if self._leak != token.name and len(self._leak) < SHORT_ID and not self._leak_is_number:
             self.fail(f"`leaked` is too short to be sure that it means {token}.", "Set it to the accessor ID.")
-        deleted = f'Deleted the token "{token.name}" '
         # After a first run, the same name may belong to the replacement.
-        is_name_reused = any(entry.text.startswith(deleted) for entry in self._timeline.entries())
+        is_name_reused = any(entry.deleted_token == token.name for entry in self._timeline.entries())
         if self._leak == token.name and is_name_reused:
-            advice = "To delete this one too, set `leaked` to its accessor ID."
-            return self.ok(f"An earlier run deleted another token with the name of {token}.", advice, warn=True)
+            todo = f"If {token} is not the replacement, set `leaked` to its accessor ID, and run all cells again."
+            return self.ok(f"An earlier run deleted another token with the name of {token}.", warn=True, todo=todo)
         self.require_confirmation(f"This deletes the token {token}. Programs that use it lose their access.")
-        self.client._request("DELETE", path, {})
-        return self.ok(f"Deleted the token {token}.", "If its owner still needs access, create a new token for them.")
+        self.client.delete(path)
+        text = f"Deleted the token {token}."
+        self._wrote(text, deleted_token=token.name)
+        return self.ok(text, "If its owner still needs access, create a new token for them.", outcome=text)
 
-    @step("Check the result", after="Revoke the leaked token")
+    @step("Check the result", after=_REVOKE)
     def check(self) -> Verdict:
         """Check that the leaked token is rejected, and that no reset file lets anybody bootstrap the ACLs again."""
         if not has_management_rights(self.client):
             self.fail("The cluster no longer accepts your token.", "Run all cells again.")
         sentences = ["Your management token works."]
-        details: list[Detail] = []
+        todo = []
         is_accepted = False
         if self._leaked is not None:
-            is_accepted = self.verdicts["Revoke the leaked token"].status == "warning"
+            is_accepted = self.verdicts[_REVOKE].status == "warning"
             if not is_accepted and self.wait_until_empty(self._accepted_leaks):
                 self.fail(f"The cluster still accepts the leaked token {self._leaked}.", "Run all cells again.")
             sentences.append(f"The token {self._leaked} {'still works' if is_accepted else 'is rejected'}.")
-            details.append("A restore of an older backup brings the leaked token back, so save a new backup now.")
+            todo.append("Save a new backup, because a restore of an older one brings the leaked token back.")
         has_reset_file = self._has_reset_file()
         if has_reset_file:
-            sentences.append("The leader still has the file that resets the ACL bootstrap. Remove it.")
-            details.append(Code(_REMOVE_RESET_FILE))
-        if self._to_rotate:
-            sentences.append(f"It is left to you to rotate {self._to_rotate}.")
-        return self.ok(" ".join(sentences), *details, warn=is_accepted or has_reset_file or self._to_rotate)
+            sentences.append("The leader still has the file that resets the ACL bootstrap.")
+            todo.append(f"On the leader, run `{_REMOVE_RESET_FILE}`. Otherwise a restore lets anybody bootstrap.")
+        outcome = " ".join(sentences)
+        is_leak_open = bool(self._leak and self.verdicts[_LIST].todo)
+        text = f"{outcome} The rotation is left to you." if is_leak_open else outcome
+        return self.ok(text, warn=is_accepted or has_reset_file or is_leak_open, outcome=outcome, todo=todo)
 
     def _accepted_leaks(self) -> list[Token]:
         """Return the leaked token, unless the cluster rejects its secret."""
@@ -282,7 +324,7 @@ class LostToken(Runbook):
             if "invalid acl token" not in error.body:
                 return "Invalid bootstrap reset index" in error.body
         message = "Anybody can create a management token, because the ACL bootstrap has been reset."
-        self.fail(message, "Remove the reset file, and run this cell again.", Code(_REMOVE_RESET_FILE))
+        self.fail(message, "Remove the reset file on the leader, and run this cell again.", Code(_REMOVE_RESET_FILE))
 
 
 def _find_token(snapshot: Snapshot, leaked: object) -> Token:
@@ -296,9 +338,26 @@ def _find_token(snapshot: Snapshot, leaked: object) -> Token:
     return next(token for token in tokens if token.accessor == accessor)
 
 
-def _rotation_steps(secrets: pd.DataFrame) -> Iterator[Detail]:
-    """Yield a numbered instruction and a table for each kind of secret."""
-    for number, (kind, group) in enumerate(secrets.groupby("Kind", sort=False), 1):
-        rows = list(group[["Name", "What", "Why"]].itertuples(index=False, name=None))
+def _counts(rows: pd.DataFrame, rotation_step: str) -> str:
+    """Return the number of objects of each kind in a step of the rotation, such as `2 tokens, 1 root key`."""
+    sizes = rows[rows["Step"] == rotation_step].groupby("Kind", sort=False).size()
+    return ", ".join(counted(count, str(kind)) for kind, count in sizes.items())
+
+
+def _rotation_steps(rows: pd.DataFrame, newer_than: str) -> Iterator[Detail]:
+    """Yield a numbered instruction and a table for each kind of object. New tokens come first, the newest on top."""
+    groups = dict(iter(rows.groupby(["Step", "Kind"], sort=False)))
+    order = sorted(groups, key=lambda key: key != ("review", "token"))
+    for number, key in enumerate(order, 1):
+        rotation_step, kind = key
+        group = groups[key].sort_values("When", ascending=False, kind="stable")
+        title = counted(2, str(kind)).removeprefix("2 ")  # the plural
+        columns = {"Name": "Name", "What": "Description", "Why": "Reason"}
+        if rotation_step == "review":
+            title += newer_than
+            columns = {"Name": "Name", "What": "Description", "Why": "Change", "When": "Time (UTC)"}
+        elif kind == "token":
+            columns = {"Name": "Name", "What": "Description", "When": "Created (UTC)"}
+        cells = list(group[list(columns)].itertuples(index=False, name=None))
         yield f"{number}. {group['How'].iloc[0]}"
-        yield Table(f"{kind}s".capitalize(), ("Name", "Description", "Reason"), rows)
+        yield Table(title[0].upper() + title[1:], tuple(columns.values()), cells)

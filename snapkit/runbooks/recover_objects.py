@@ -13,7 +13,7 @@ from snapkit.errors import NotInSnapshotError, SnapshotError
 from snapkit.parameters import as_flag, as_list
 from snapkit.report.findings import Finding
 from snapkit.report.html import brief
-from snapkit.report.text import counted, key_text, listed
+from snapkit.report.text import counted, format_time, key_text, listed
 from snapkit.restore.impact import effects
 from snapkit.restore.job_goals import Goals, JobKey
 from snapkit.restore.recover import RecoverError, Recovery, recover
@@ -21,6 +21,7 @@ from snapkit.restore.selection import TABLES, TableAndKey, finished_jobs, is_pat
 from snapkit.restore.workloads import JobWatch, Workloads
 from snapkit.runbooks.practice import delete, objects_to_delete
 from snapkit.runbooks.runbook import Runbook, step
+from snapkit.runbooks.summary import Goal
 from snapkit.runbooks.verdict import Table, Verdict
 from snapkit.snapshot import Snapshot
 
@@ -43,6 +44,7 @@ _ACTIONS = {
 class RecoverObjects(Runbook):
     """Recover individual objects from a backup, and change nothing else. See `Runbook` for the parameters."""
 
+    _goal = Goal(("Connect", "Choose the backup", "What is missing?", "Plan", "Recover", "Check", "Wait for the jobs"))
     recovery: Recovery  #: The dry run of the plan
     _objects: Sequence[str] = ()
     _overwrite = False
@@ -89,7 +91,11 @@ class RecoverObjects(Runbook):
         rows.sort(key=lambda row: row[0] != "deleted")
         counts = Counter(row[0] for row in rows)
         text = f"Since the backup: {counted(counts['deleted'], 'object')} deleted and {counts['changed']:,} changed."
-        notes = ["The backup is from another cluster."] if is_other_cluster else []
+        notes = []
+        if is_other_cluster:
+            notes.append(
+                "The backup is from another cluster. If these are new servers, use the runbook restore-cluster."
+            )
         is_too_new = not changes.keys() & set(selected) if as_list(objects) else not counts["deleted"]
         if is_too_new and (older := self._older_backup(as_list(objects))):
             notes.append(older)
@@ -157,12 +163,12 @@ class RecoverObjects(Runbook):
         planned = self._writes(self.recovery)
         writes = self._writes(self._recover(self._objects, dry_run=True))
         if not writes:
-            return self.ok("Nothing was written, because the cluster has all selected objects.")
+            text = "Nothing was written, because the cluster has all selected objects."
+            return self.ok(text, outcome="The cluster already had all selected objects.")
         if not set(writes) <= set(planned):
             self.fail("The cluster has changed since the plan. Nothing was written.", "Run the previous cell again.")
-        self.require_confirmation(
-            f"This writes {counted(len(writes), 'object')}: {listed(list(map(key_text, writes)), 10)}."
-        )
+        names = listed(list(map(key_text, writes)), 10)
+        self.require_confirmation(f"This writes {counted(len(writes), 'object')}: {names}.")
         try:
             result = self._recover(writes, dry_run=False)
         except RecoverError as error:
@@ -173,11 +179,19 @@ class RecoverObjects(Runbook):
         new_tokens = Table("New tokens. `nomad acl token info ACCESSOR` shows a secret", ("Name", "Accessor"), rows)
         if self.practice:  # the IDs are random
             new_tokens = Table(new_tokens.title, ("Name",), [row[:1] for row in rows])
-        return self.ok(f"{result.summary}.", self._record_writes(result), new_tokens)
+        todo = []
+        if jobs := [key_text(key[1:]) for key in writes if key[0] == "jobs"]:
+            todo.append(f"If these jobs had releases after the backup, deploy them again: {listed(jobs, 10)}.")
+        if rows:
+            todo.append(f"Give the new secrets of {counted(len(rows), 'token')} to their owners.")
+        outcome = f"Recovered from the backup of {format_time(self.chosen.time)} UTC: {names}."
+        return self.ok(f"{result.summary}.", self._record_writes(result), new_tokens, outcome=outcome, todo=todo)
 
     def _record_writes(self, result: Recovery) -> Table:
         """Remember the objects that must not be created again, and return the table of results."""
         steps = result.steps
+        if written := _keys(steps[steps["Result"] == "written"]):
+            self._wrote(f"Wrote {listed(list(map(key_text, written)), 10)}.")
         renamed = steps[steps["Table"].isin(_NEW_IDS) & (steps["Result"] == "written") & (steps["Action"] == "create")]
         self._renamed = {*self._renamed, *_keys(renamed)}
         return _steps_table(result)
@@ -207,8 +221,9 @@ class RecoverObjects(Runbook):
                 f" Nomad hides their secrets, so these can't be compared: {listed(list(map(key_text, hidden)), 10)}."
             )
         if changed:
-            return self.ok(f"{text} {changed:,} changed since, and were skipped.", _OVERWRITE, warn=True)
-        return self.ok(text, warn=hidden)
+            text += f" {changed:,} changed since, and were skipped."
+        todo = f"Decide whether the changed objects should stay as they are. {_OVERWRITE}" if changed else ""
+        return self.ok(text, warn=changed or hidden, outcome=text, todo=todo)
 
     @step("Wait for the jobs", after="Check")
     def wait_for_jobs(self) -> Verdict:
@@ -238,7 +253,8 @@ class RecoverObjects(Runbook):
             self.fail(f"These jobs don't run at their counts: {names}.", advice)
         is_degraded = any(count.running < count.desired for count in workloads.counts.values())
         note = "A job that is below its count ran no better at the time of the backup." if is_degraded else ""
-        return self.ok(f"Running: {listed(list(described.values()), 20)}.", note, warn=is_degraded)
+        text = f"Running: {listed(list(described.values()), 20)}."
+        return self.ok(text, note, warn=is_degraded, outcome=text)
 
 
 def _not_recovered(workloads: Workloads, jobs: Sequence[JobKey]) -> list[JobKey]:

@@ -11,11 +11,12 @@ from snapkit.checks import verify
 from snapkit.checks.as_backup import as_backup
 from snapkit.client.isolated_server import find_nomad, read_version
 from snapkit.parameters import as_flag, as_number, as_text, expand_home
-from snapkit.report.text import counted, duration_text
+from snapkit.report.text import counted, duration_text, listed
 from snapkit.restore.preflight_inputs import RegionServer, live_server_ids, oldest_release
 from snapkit.restore.rehearse import Rehearsal, run_rehearsal
 from snapkit.runbooks.backups import filter_by_cluster
 from snapkit.runbooks.runbook import Runbook, step
+from snapkit.runbooks.summary import Goal
 from snapkit.runbooks.verdict import Table, Verdict
 from snapkit.snapshot.cluster_identity import ClusterIdentity, compare
 
@@ -30,6 +31,11 @@ class RestoreDrill(Runbook):
 
     target_parameter = "backup"
     keeps_files = False
+    _goal = Goal(
+        ("Fetch the backup", "Verify", "Restore and compare", "Read the variables"),
+        reached="The drill has passed",
+        missed="The drill is not finished",
+    )
     rehearsal: Rehearsal  #: The result of the restore, after `restore()`
     _binary = ""
 
@@ -56,7 +62,10 @@ class RestoreDrill(Runbook):
         text = self.about(self.chosen)
         if max_age_hours is not None and age / timedelta(hours=1) > as_number("max_age_hours", max_age_hours):
             self.fail(f"{text} The limit is {max_age_hours} hours.", "Check the job that saves the backups.")
-        return self.ok(text, self.other_files, warn=max_age_hours is None and age > DAILY)
+        todo = ""
+        if max_age_hours is None and age > DAILY:
+            todo = "Check the job that saves the backups: the newest one is not last night's."
+        return self.ok(text, self.other_files, warn=todo, outcome=text, todo=todo)
 
     @step("Verify", after="Fetch the backup")
     def verify(self, nomad: str = "") -> Verdict:
@@ -87,7 +96,9 @@ class RestoreDrill(Runbook):
                 self.fail(f"The backup is not from the cluster at {self.client.address}.", "Check `backup`.")
             origin = "It is from" if sameness == "same" else "It was taken on other servers, but has the ID of"
             notes.append(f"{origin} the cluster at {self.client.address}, which runs Nomad {self.release}.")
-        return self.ok(f"{text} for Nomad {target}." if target else f"{text}.", *notes, table, warn=table.rows)
+        text += f" for Nomad {target}." if target else "."
+        text += _about_warnings(table)
+        return self.ok(text, *notes, table, warn=table.rows)
 
     @step("Restore and compare", after="Verify")
     def restore(self, allow_plaintext: bool = False) -> Verdict:
@@ -113,7 +124,8 @@ class RestoreDrill(Runbook):
             f"{counted(result.records, 'record')} were compared. "
             f"The backup is {duration_text(self.now - self.chosen.time)} old."
         )
-        return self.ok(text, table, warn=table.rows)
+        outcome = f"Nomad {result.release} restored it, and {counted(result.records, 'record')} were compared."
+        return self.ok(text + _about_warnings(table), table, warn=table.rows, outcome=outcome)
 
     @step("Read the variables", after="Restore and compare")
     def read_variables(self) -> Verdict:
@@ -130,4 +142,10 @@ class RestoreDrill(Runbook):
             return self.not_tried(
                 f"{text} A temporary server can't reach your KMS: remove this cell from your copy.", table
             )
-        return self.ok(text, table)
+        return self.ok(text, table, outcome=text)
+
+
+def _about_warnings(findings: Table) -> str:
+    """Return a sentence with the checks in a table of findings, after a space. Empty if there are none."""
+    checks = list(dict.fromkeys(str(row[1]) for row in findings.rows))
+    return f" It has warnings: {listed(checks, 5)}." if checks else ""

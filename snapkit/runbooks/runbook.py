@@ -11,7 +11,6 @@ import os
 import re
 import textwrap
 import threading
-import time
 import uuid
 import weakref
 from collections.abc import Callable, Iterable, Mapping
@@ -24,11 +23,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Concatenate, NoReturn, ParamSpec, Self, TypeVar
 
 from snapkit.archive import describe
-from snapkit.archive.age import IdentityMissingError
+from snapkit.archive.age import IdentityError, IdentityMissingError
 from snapkit.archive.finding import why_not_checked
 from snapkit.checks import verify
 from snapkit.client.client import Client
+from snapkit.client.cluster_errors import ClusterError, ClusterTimeoutError, NoLeaderError, NoRouteError, TLSError
 from snapkit.client.connection import parse_address
+from snapkit.client.polling import poll
 from snapkit.errors import SnapshotError, SourceError, as_sentence, suggest
 from snapkit.files import temporary_folder
 from snapkit.parameters import as_flag, as_number, as_path, as_text, expand_home, normalize_arguments
@@ -41,10 +42,12 @@ from snapkit.restore.confirmation import confirms
 from snapkit.restore.plan import CONFIRMATION_LENGTH, ConfirmationError
 from snapkit.restore.preflight_inputs import live_server_ids, oldest_release, region_servers
 from snapkit.runbooks.backups import ListedBackup, filter_by_cluster, newest_first
-from snapkit.runbooks.inputs import ask, ask_secret, in_notebook, remembered
+from snapkit.runbooks.inputs import ask, ask_secret, remembered
 from snapkit.runbooks.mode import REAL_PARAMETERS, papermill_parameters, refuse_practice, signs_of_real_run
 from snapkit.runbooks.practice import sample
-from snapkit.runbooks.timeline import FILE_NAME, Entry, Timeline
+from snapkit.runbooks.screen import clear_cell, scroll_here, show
+from snapkit.runbooks.summary import Goal, summarize
+from snapkit.runbooks.timeline import CONFIRMED, FILE_NAME, WRITTEN, Entry, Timeline
 from snapkit.runbooks.tokens import has_management_rights
 from snapkit.runbooks.verdict import Detail, StepFailedError, Table, Verdict, findings_table
 from snapkit.snapshot import Snapshot, open_snapshot
@@ -60,6 +63,14 @@ TLS_VARIABLES = {
     "client_key": "NOMAD_CLIENT_KEY",
     "server_name": "NOMAD_TLS_SERVER_NAME",
 }
+NO_LEADER = (
+    "An election takes less than a minute. If half of the servers or more are permanently lost, use the runbook "
+    "lost-quorum. If the servers are new, start all of them."
+)
+NO_SERVER = (
+    "Check `address`, or try another server. If Nomad exits at startup, use the runbook server-will-not-start. "
+    "If all servers have lost their disks, start new ones as the runbook restore-cluster describes."
+)
 
 R = TypeVar("R", bound="Runbook")
 T = TypeVar("T")
@@ -67,24 +78,28 @@ P = ParamSpec("P")
 
 
 def step(
-    title: str, *, after: str = ""
+    title: str, *, after: str = "", writes: bool = False
 ) -> Callable[[Callable[Concatenate[R, P], Verdict]], Callable[Concatenate[R, P], Verdict]]:
     """Mark a method as a step. Its verdict is recorded, and any SnapshotError becomes a StepFailedError.
 
     Args:
         title: The name of the step in the summary.
         after: The title of a step that must have passed before.
+        writes: Whether the step may write to the cluster without a confirmation of its own.
     """
 
     def decorate(method: Callable[Concatenate[R, P], Verdict]) -> Callable[Concatenate[R, P], Verdict]:
         @wraps(method)
         def run(self: R, /, *args: P.args, **kwargs: P.kwargs) -> Verdict:
             def perform() -> Verdict:
+                self._may_have_written = False
                 if self._practice_by_default:
                     arguments = inspect.signature(method).bind(self, *args, **kwargs).arguments
                     refuse_practice(self.target_parameter, filter(arguments.get, REAL_PARAMETERS))
                 if after and (after not in self.verdicts or self.verdicts[after].status == "failed"):
                     self.fail(f'The step "{after}" has not passed.', "Run the cells in order.")
+                if writes:
+                    self._begin_writing()
                 return method(self, *args, **kwargs)
 
             return self.run_step(title, perform)
@@ -95,14 +110,20 @@ def step(
 
 
 def _failure(title: str, verdict: Verdict) -> StepFailedError:
-    """Return the error for a failed step. A notebook also shows the verdict, because an error has no tables."""
-    if verdict.details and in_notebook():
-        from IPython.display import display
-
-        display(verdict)  # type: ignore[no-untyped-call]
     error = StepFailedError(verdict.text, title)
     error.verdict = verdict
     return error
+
+
+def _with_next_runbook(error: SnapshotError) -> str:
+    """Return the text of an error. If it points to another kind of incident, the advice names that runbook."""
+    if isinstance(error, NoLeaderError):
+        return str(SnapshotError(error.message, error.place, NO_LEADER))
+    if isinstance(error, NoRouteError):
+        return str(SnapshotError(error.message, error.place, NO_SERVER))
+    if isinstance(error, ClusterTimeoutError):
+        return f"{error} If the server is down, use the runbook lost-quorum, or restore-cluster if all disks are lost."
+    return str(error)
 
 
 class Runbook:
@@ -115,6 +136,7 @@ class Runbook:
 
     #: The parameter that makes a run real, unless `practice` is set
     target_parameter = "address"
+    _goal = Goal()
     keeps_files = True  #: Whether the runbook uses the work directory
     chosen: ListedBackup  #: The backup that `choose_backup()` chose
     other_files = ""  #: A sentence about the files that `list_backups()` passed over
@@ -162,6 +184,8 @@ class Runbook:
         self._stack = ExitStack()
         self._step = ""  # the title of the current step
         self._confirmations: list[str] = []  # the records of the operator's confirmations in it
+        self._may_have_written = False  # whether it has begun to write, or is a team's own step
+        self._has_written = False  # whether any step has begun to write
         weakref.finalize(self, _close, self._stack)
         has_target = bool(getattr(self, self.target_parameter))
         self._practice_by_default = practice is None and not has_target
@@ -201,16 +225,23 @@ class Runbook:
         """
         constructors = [base.__init__ for base in cls.__mro__ if issubclass(base, Runbook)]
         names = {name for each in constructors for name in inspect.getfullargspec(inspect.unwrap(each)).kwonlyargs}
-        run = cls(**{name: parameters[name] for name in names & parameters.keys()})
-        if run._practice_by_default:
-            signs = set(filter(parameters.get, REAL_PARAMETERS))
-            if parameters.get(cls.target_parameter) is not None:
-                signs.add(cls.target_parameter)
-            refuse_practice(cls.target_parameter, signs)
-        if run.practice and not run.backup and parameters.get("backup") is not None:
-            raise SnapshotError("The parameter backup is empty.", "", "Set it to a backup, or to None for the sample.")
-        run.check_parameters(parameters)
+        try:
+            run = cls(**{name: parameters[name] for name in names & parameters.keys()})
+            run._check_mode(parameters)
+            run.check_parameters(parameters)
+        except SnapshotError:
+            scroll_here()
+            raise
         return run
+
+    def _check_mode(self, parameters: Mapping[str, Any]) -> None:
+        if self._practice_by_default:
+            signs = set(filter(parameters.get, REAL_PARAMETERS))
+            if parameters.get(self.target_parameter) is not None:
+                signs.add(self.target_parameter)
+            refuse_practice(self.target_parameter, signs)
+        if self.practice and not self.backup and parameters.get("backup") is not None:
+            raise SnapshotError("The parameter backup is empty.", "", "Set it to a backup, or to None for the sample.")
 
     def check_parameters(self, parameters: Mapping[str, Any]) -> None:
         """Raise SnapshotError if a parameter would fail a later step. A subclass adds the parameters of its steps."""
@@ -234,29 +265,71 @@ class Runbook:
                 raises any exception.
         """
         record = partial(self._record, uuid.uuid4().hex, self._clock(), title)
+        outer_step = self._step  # A step may call another.
+        outer_may_have_written = bool(outer_step) and self._may_have_written
         self._step = title
         self._confirmations = []
-        record(Verdict("failed", "The step was interrupted."))
+        self._may_have_written = True  # `@step` knows better
+        record(Verdict("failed", "The step was interrupted."), has_ended=False)
         try:
             with phase(title), advice_for("runbook"):
                 result = function()
         except SnapshotError as error:
             failed = error.verdict if isinstance(error, StepFailedError) else None
-            raise _failure(title, record(failed or Verdict("failed", str(error)))) from error
-        except Exception as error:  # Its message may have a secret, such as the arguments of a command.
-            record(Verdict("failed", f"The step raised {type(error).__name__}."))
+            verdict = record(failed or Verdict("failed", _with_next_runbook(error)))
+            self._show_stop(verdict)
+            raise _failure(title, verdict) from error
+        except KeyboardInterrupt as interrupt:
+            written = "It has written nothing."
+            if self._may_have_written:
+                written = "It may have written some or all of its changes."
+            self._show_stop(record(Verdict("failed", f"The step was interrupted. {written}")))
+            vars(interrupt)["_render_traceback_"] = lambda: ["KeyboardInterrupt"]  # IPython shows this instead
             raise
+        except Exception as error:  # Its message may have a secret, such as the arguments of a command.
+            self._show_stop(record(Verdict("failed", f"The step raised {type(error).__name__}.")))
+            raise
+        finally:
+            self._step = outer_step
+            self._may_have_written |= outer_may_have_written
         return record(result if isinstance(result, Verdict) else self.ok(as_text(result) or "Done."))
 
-    def _record(self, attempt: str, started: str, title: str, verdict: Verdict) -> Verdict:
+    def _record(self, attempt: str, started: str, title: str, verdict: Verdict, *, has_ended: bool = True) -> Verdict:
         """Keep the verdict of an attempt, and return it as it is displayed."""
         shown = self._for_display(verdict)
         self.verdicts[title] = shown
         if self.keeps_files and not self.practice and self._timeline.file is None:
             with suppress(SnapshotError):  # The step that needs the work directory reports it.
                 self._timeline.file = self.work / FILE_NAME
-        self._timeline.add(Entry(attempt, started, self._name, title, shown.status, shown.text))
+        ended = self._clock() if has_ended else ""
+        self._timeline.add(Entry(attempt, started, self._name, title, shown.status, shown.text, ended))
         return shown
+
+    def _show_stop(self, verdict: Verdict) -> None:
+        """Display a failed step with the state of the run, because Run All does not reach the summary."""
+        others = {title: each for title, each in self.verdicts.items() if title != self._step}
+        sentences = ["The run has stopped here.", *(each.outcome for each in others.values())]
+        if not self._may_have_written:
+            sentences.append(self._about_writes() or "This step has written nothing.")
+        sentences.append("To continue, run this cell and those below it. If you change a parameter, run all cells.")
+        show(replace(verdict, details=(" ".join(filter(None, sentences)), *verdict.details)))
+
+    def _begin_writing(self) -> None:
+        self._may_have_written = self._has_written = True
+
+    def _wrote(self, text: str, *, at: datetime | None = None, deleted_token: str = "") -> None:
+        """Add a write to the timeline, with its own time. By default, that is now."""
+        clock = format_time(at) if at and not self.practice else self._clock()
+        entry = Entry(uuid.uuid4().hex, clock, self._name, self._step, WRITTEN, self._reword(text), "", deleted_token)
+        self._timeline.add(entry)
+
+    def _about_writes(self) -> str:
+        """Return a sentence if this run has written nothing. Otherwise, the outcomes of the steps describe that."""
+        if self._has_written:
+            return ""
+        if any(entry.status in (CONFIRMED, WRITTEN) for entry in self._timeline.entries()):
+            return "snapkit has changed nothing in this run. The timeline has the writes of earlier runs."
+        return "snapkit has changed nothing."
 
     def _clock(self) -> str:
         return "" if self.practice else format_time(self.now)
@@ -268,9 +341,20 @@ class Runbook:
 
     # -- verdicts
 
-    def ok(self, text: str, *details: Detail, warn: object = False) -> Verdict:
-        """Return the verdict of a step that passed. It is a warning if `warn` is true."""
-        return Verdict("warning" if warn else "ok", text, details)
+    def ok(
+        self, text: str, *details: Detail, warn: object = False, outcome: str = "", todo: str | Iterable[str] = ()
+    ) -> Verdict:
+        """Return the verdict of a step that passed.
+
+        Args:
+            text: The result.
+            details: Paragraphs, tables and commands.
+            warn: If it is true, the verdict is a warning.
+            outcome: What the step has achieved, for the summary.
+            todo: The tasks that are left to the operator. Those of a warning keep the incident open.
+        """
+        tasks = [todo] if isinstance(todo, str) else todo
+        return Verdict("warning" if warn else "ok", text, details, outcome=outcome, todo=tuple(filter(None, tasks)))
 
     def not_tried(self, text: str, *details: Detail) -> Verdict:
         """Return the verdict of a step that a practice run can't simulate. In a real run, this is a failure."""
@@ -290,13 +374,13 @@ class Runbook:
         return findings_table(title, kept, collapsed=collapsed)
 
     def _for_display(self, verdict: Verdict) -> Verdict:
-        def reword(text: str) -> str:
-            for old, new in self._replacements.items():
-                text = text.replace(old, new)
-            return text
-
         details = (*verdict.details, *self._confirmations)
-        return replace(verdict, details=details, practice=self.practice).reworded(reword)
+        return replace(verdict, details=details, practice=self.practice).reworded(self._reword)
+
+    def _reword(self, text: str) -> str:
+        for old, new in self._replacements.items():
+            text = text.replace(old, new)
+        return text
 
     @normalize_arguments
     def require_confirmation(self, change: str, *cluster_ids: str, prompt: bool = False) -> None:
@@ -308,6 +392,7 @@ class Runbook:
             prompt: Accept only the prompt, for a change that the parameter `confirm` does not cover.
         """
         if self.practice:
+            self._begin_writing()
             return
         cluster_ids = cluster_ids or (self.cluster_id,)
         expected = cluster_ids[0][:CONFIRMATION_LENGTH]
@@ -323,13 +408,15 @@ class Runbook:
                 raise ConfirmationError(f"{question} This was not confirmed, so nothing was written.", "", advice)
             given = entered
         if not any(confirms(given, cluster_id) for cluster_id in cluster_ids):
+            clear_cell()  # The input may be a secret that was meant for another prompt.
             message = f"{question} The confirmation does not match, so nothing was written."
             raise ConfirmationError(message, "", f"If this is the right cluster, confirm with {expected}.")
         confirmed = f"{whoami()} confirmed {method}"
         clock = self._clock()
-        self._confirmations.append(f"{confirmed} at {clock} UTC: {question}")
-        entry = Entry(uuid.uuid4().hex, clock, self._name, self._step, "confirmed", f"{confirmed}: {question}")
+        self._confirmations.append(f"{confirmed} at {clock} UTC.")
+        entry = Entry(uuid.uuid4().hex, clock, self._name, self._step, CONFIRMED, f"{confirmed}: {question}")
         self._timeline.add(entry)
+        self._begin_writing()
 
     # -- the work directory, the backups and the cluster
 
@@ -371,7 +458,13 @@ class Runbook:
             return newest_first(source, self.identity, self._note_other_files)
         except IdentityMissingError:
             identity = ask("The backups are encrypted. Path of the age identity, or its key: ", secret=True) or None
-        backups = newest_first(source, identity, self._note_other_files)
+        try:
+            backups = newest_first(source, identity, self._note_other_files)
+        except IdentityError as error:
+            if identity is None or identity not in str(error) or os.path.lexists(expand_home(identity)):
+                raise
+            # The input may be another secret, so it is not repeated.
+            raise IdentityError("The input is neither an age identity nor the path of a file.") from None
         self.identity = identity  # only now, so that the next attempt prompts again after a typo
         return backups
 
@@ -455,12 +548,24 @@ class Runbook:
         if client is None and (secret := ask_secret("Secret ID of a management token: ", self.address)):
             client = self.management_client([secret])
         if client is None:
+            if not self._leader():  # A server that has restarted without a leader may know no token.
+                self.fail("The cluster has no leader, and does not accept your token.", NO_LEADER)
             advice = (
                 "Set NOMAD_TOKEN, or run this cell again and paste one. On new servers, `nomad acl bootstrap` creates "
                 "the first token. If you have lost it, use the runbook lost-token."
             )
             self.fail("The cluster does not accept your token as a management token.", advice)
         return client
+
+    def _leader(self) -> str:
+        """Return the leader's RPC address, or "". The stale read comes first, because the other waits for seconds."""
+        client = self.client_with("")
+        try:
+            return client.leader() if client.get("/v1/status/leader", stale=True).value else ""
+        except TLSError:  # a server is listening there
+            raise
+        except ClusterError:
+            return ""
 
     # -- the steps that most runbooks share
 
@@ -522,10 +627,7 @@ class Runbook:
 
     def wait_until_empty(self, pending: Callable[[], list[T]], seconds: float = inf) -> list[T]:
         """Call a function until it returns an empty list or `timeout` expires, and return its last result."""
-        deadline = time.monotonic() + min(seconds, self.timeout)
-        while (remaining := pending()) and time.monotonic() < deadline:
-            time.sleep(1)
-        return remaining
+        return poll(pending, min(seconds, self.timeout), pause=1)
 
     def new_file(self, name: str) -> Path:
         """Return an unused path in the work directory. A number goes before all suffixes: `after-2.snap.age`."""
@@ -535,16 +637,21 @@ class Runbook:
         return next(path for path in paths if not os.path.lexists(path))
 
     def finish(self) -> Verdict:
-        """Show the timeline of all attempts, and raise StepFailedError if the last attempt of a step failed."""
+        """Say whether the incident is over and what is still to do, and show the timeline of all attempts.
+
+        Raises:
+            StepFailedError: The last attempt of a step failed, or no step has run.
+        """
         if "served" in vars(self) and self.served_backup.encrypted:  # The work directory has decrypted states.
             self._stack.close()
-        table = self._timeline.table(self._name)
-        statuses = [verdict.status for verdict in self.verdicts.values()]
-        counts = ", ".join(f"{statuses.count(status)} {status}" for status in dict.fromkeys(statuses))
-        text = f"{counted(len(statuses), 'step')}: {counts or 'none has run'}."
-        if "failed" in statuses or not statuses:
-            raise _failure("Summary", Verdict("failed", text, (table,), self.practice))
-        return Verdict("warning" if "warning" in statuses else "ok", text, (table,), self.practice)
+        summary = summarize(self._goal, self.verdicts, self._about_writes(), practice=self.practice)
+        summary = replace(summary, details=(self._timeline.table(self._name),))
+        if summary.status == "failed":
+            show(summary)
+            raise _failure("Summary", summary)
+        if not self.practice:  # The last prompt may be on the screen.
+            scroll_here()
+        return summary
 
 
 def _close(stack: ExitStack) -> None:

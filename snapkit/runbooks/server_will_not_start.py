@@ -17,7 +17,7 @@ from typing import Any
 from snapkit.archive.data_directory import DataDirectory, find_data_directory
 from snapkit.bundled import shared
 from snapkit.checks import verify
-from snapkit.client.cluster_errors import ClusterError, TLSError
+from snapkit.client.cluster_errors import ClusterError
 from snapkit.client.isolated_server import find_nomad, read_version
 from snapkit.client.result import grew_from
 from snapkit.errors import SnapshotError
@@ -30,7 +30,9 @@ from snapkit.restore.preflight_inputs import live_server_ids
 from snapkit.restore.rebuild import rebuild
 from snapkit.restore.server_files import write_server_directory
 from snapkit.runbooks.runbook import Runbook, step
-from snapkit.runbooks.verdict import Code, Table, Verdict
+from snapkit.runbooks.screen import clear_cell, show
+from snapkit.runbooks.summary import Goal
+from snapkit.runbooks.verdict import UNKNOWN_SERVER_DIRECTORY, Code, Detail, Table, Verdict
 from snapkit.snapshot import open_snapshot
 from snapkit.snapshot.keyring import keyring_of
 from snapkit.snapshot.release import KNOWN, parse
@@ -59,8 +61,15 @@ class ServerWillNotStart(Runbook):
     """Recover a server that fails to start on its data directory. See `Runbook` for the other parameters."""
 
     target_parameter = "data_dir"
+    _goal = Goal(
+        (
+            *("Read the error", "Check the directory", "Check the other servers"),
+            *("Rescue the state", "Prepare a new directory", "Check the result"),
+        )
+    )
     status: ServerStatus  #: The verdict on the directory, after `check_directory()`
     _skipped = ""  # why the directory needs no rescue
+    _instructions: Sequence[Detail] = ()  # what the operator must do on the server before the last step can pass
     _addresses: frozenset[str] = frozenset()  # this server's RPC addresses, as far as they are known
 
     def __init__(self, *, data_dir: str | os.PathLike[str] = "", **parameters: Any) -> None:
@@ -95,9 +104,12 @@ class ServerWillNotStart(Runbook):
         path = self._practice_directory() if self.practice else self._path
         directory = find_data_directory(path)
         if directory is None:
-            self.fail(
-                f"{path} is not the data directory of a server.", "Set `data_dir` to the directory with server/raft."
+            advice = (
+                "Set `data_dir` to the directory with server/raft. If this server's disk is lost, start it with an "
+                "empty directory. If the cluster then has no leader, use the runbook lost-quorum. If all disks are "
+                "lost, use restore-cluster."
             )
+            self.fail(f"{path} is not the data directory of a server.", advice)
         return directory
 
     def _practice_directory(self) -> Path:
@@ -117,7 +129,7 @@ class ServerWillNotStart(Runbook):
     def _server_directory(self) -> str:
         """The directory to replace, for a shell. A copy of only the raft directory does not show where it is."""
         server = self._directory.server
-        return shlex.quote(str(server)) if server.name == "server" else "DATA_DIR/server"
+        return shlex.quote(str(server)) if server.name == "server" else UNKNOWN_SERVER_DIRECTORY
 
     @property
     def _rescued(self) -> Path:
@@ -140,6 +152,7 @@ class ServerWillNotStart(Runbook):
         assert report.server is not None
         self.status = report.server
         self._skipped = ""
+        self._instructions = ()
         own = [peer for peer in self.status.peers if peer.id == self.status.node_id]
         self._addresses = frozenset(address for peer in own for address in (peer.address, peer.new_address))
         self.cluster_id = self.status.cluster_id
@@ -152,8 +165,11 @@ class ServerWillNotStart(Runbook):
         if self.status.starts == "yes" and not self.status.loss:
             self._skipped = "Nomad can start on this directory"
             advice = "If it does not, check its configuration, the owner of the files, free space and its ports."
-            return self.ok(text, table, self.status.next_step or advice, warn=table.rows)
-        return self.ok(text, table, warn=self.status.loss)
+            outcome = "The directory is intact, so nothing was rescued."
+            return self.ok(text, table, self.status.next_step or advice, warn=table.rows, outcome=outcome)
+        note = "This is only about this server's disk. Other servers may have everything, and the next step asks them."
+        is_alone = len(self.status.peers) == 1
+        return self.ok(text, "" if is_alone or not self.status.loss else note, table, warn=self.status.loss)
 
     def _installed_release(self) -> str | None:
         """Return the release of the Nomad binary, if there is one that snapkit knows."""
@@ -174,7 +190,8 @@ class ServerWillNotStart(Runbook):
         if len(self.status.peers) == 1:
             return self.ok("This is the only server in its Raft configuration.")
         if self.status.starts == "yes" and not self.status.loss:
-            return self.ok(f"The other servers are {', '.join(peers) or 'unknown'}.")
+            advice = "If this server runs, but half of the servers or more are lost, use the runbook lost-quorum."
+            return self.ok(f"The other servers are {', '.join(peers) or 'unknown'}.", advice)
         if not self.practice and self.address and (leader := self._leader()):
             return self._rejoin(leader)
         rows = []
@@ -209,28 +226,21 @@ class ServerWillNotStart(Runbook):
             return self.ok("This server is the leader, so it is running again.")
         self._skipped = "the other servers have a leader"
         server = self._server_directory
-        commands = [
+        commands = Code.chain(
             f"mv -T {server} {server}.damaged",
             f"mkdir -m 700 {server}",
             f"chown --reference={server}.damaged {server}",
             f"cp -a {server}.damaged/serf* {server}/",
-        ]
+        )
+        instruction = "Move this directory aside, and start Nomad."
+        self._instructions = (instruction, commands)
         return self.ok(
-            "The other servers have a leader, so nothing is lost. Move this directory aside, and start Nomad.",
-            Code(" &&\n".join(commands)),
+            f"The other servers have a leader, so nothing is lost. {instruction}",
+            commands,
             "The last line keeps the gossip keys and the addresses of the other servers. "
             "The server then joins them, and gets their state. It becomes a voter after about a minute.",
+            outcome="The other servers have the state, so nothing is lost.",
         )
-
-    def _leader(self) -> str:
-        """Return the leader's RPC address, or "". The stale read comes first, because the other waits for seconds."""
-        client = self.client_with("")
-        try:
-            return client.leader() if client.get("/v1/status/leader", stale=True).value else ""
-        except ClusterError as error:
-            if isinstance(error, TLSError):  # a server is listening there
-                raise
-            return ""
 
     @step("Rescue the state", after="Check the other servers")
     def rescue(self, release: str = "") -> Verdict:
@@ -259,7 +269,10 @@ class ServerWillNotStart(Runbook):
         if result.lost and not base:
             details.append("If a backup is newer than this entry, set `backup` to it and run all cells again.")
         text = f"`{self._rescued}` has the state at entry {result.index:,}, with {content}. {result.loss}"
-        return self.ok(text.strip(), *filter(None, details), table, warn=result.loss or locked)
+        outcome = f"The state was rescued up to entry {result.index:,}. {result.loss}".strip()
+        todo = f"Write {counted(locked, 'variable')} again: the root key is lost." if locked else ""
+        warn = result.loss or locked
+        return self.ok(text.strip(), *filter(None, details), table, warn=warn, outcome=outcome, todo=todo)
 
     @property
     def _keystore(self) -> Path | None:
@@ -284,13 +297,14 @@ class ServerWillNotStart(Runbook):
         commands = [f"mv -T {old} {old}.damaged", f"cp -aT {new} {old}", f"chown -R --reference={old}.damaged {old}"]
         details: list[str | Code] = [
             "1. While Nomad is stopped, run this on the server (with its paths, if you specified a copy):",
-            Code(" &&\n".join(commands)),
+            Code.chain(*commands),
         ]
         details.append("2. Start Nomad. The next cell waits for that.")
         if removed:
             details.append("3. Start the other servers with empty data directories. Never start them on the old ones.")
         if self.status.loss:
             details.append("Then restart the clients, which may have seen writes that are lost.")
+        self._instructions = details
         return self.ok(f"Wrote `{new_directory}`. Now install it:", *details)
 
     def _own_peer(self) -> RaftPeer:
@@ -310,20 +324,38 @@ class ServerWillNotStart(Runbook):
             return self.not_tried("A practice run starts no server.")
         if not self.address:
             self.fail("The result can't be checked without `address`.", "Set it to this server's HTTP address.")
+        if self._instructions:
+            show(Verdict("warning", "This step waits for you to repair the server.", tuple(self._instructions)))
         if self.wait_until_empty(lambda: [] if self._leader() else ["no leader"]):
-            advice = "Follow the previous steps, and start Nomad. Then run this cell again."
+            advice = (
+                "Follow the previous steps, and start Nomad. Then run this cell again. "
+                "If this server runs, and the others are lost, use the runbook lost-quorum."
+            )
             self.fail(f"There is no leader after {self.timeout:g} seconds.", advice)
         self.client = self.log_in()
         name = self._wait_for_vote()
+        clear_cell()
         text = f"The cluster has a leader and {counted(len(self.client.jobs()), 'job')}."
         if self._rescued.exists():
             self._require_rescued_state(text)
             text += " It has the rescued state."
-        if not name:
-            advice = "`nomad operator raft list-peers` must list it as a voter."
-            return self.ok(f"{text} This server was not checked, because its ID is unknown.", advice, warn=True)
-        advice = "Save a backup now, and keep the damaged directory." if self._rescued.exists() else ""
-        return self.ok(f"{text} {name} is running, and is a voter.", advice)
+        open_tasks = self._tasks_after_rescue() if self._rescued.exists() else []
+        if name:
+            text += f" {name} is running, and is a voter."
+        else:
+            text += " This server was not checked, because its ID is unknown."
+            open_tasks.append("Check that `nomad operator raft list-peers` lists this server as a voter.")
+        follow_up = "Save a backup now, and keep the damaged directory." if self._rescued.exists() else ""
+        return self.ok(text, warn=open_tasks, outcome=text, todo=[*open_tasks, follow_up])
+
+    def _tasks_after_rescue(self) -> list[str]:
+        tasks = []
+        missing = len(self.status.peers) - len(live_server_ids(self.client))
+        if missing > 0:
+            tasks.append(f"Start {counted(missing, 'more server')} with empty data directories, never on the old ones.")
+        if self.status.loss:
+            tasks.append("Restart the clients, which may have seen writes that are lost.")
+        return tasks
 
     def _require_rescued_state(self, text: str) -> None:
         with self.client.snapshot() as live, open_snapshot(self._rescued) as rescued:

@@ -1,11 +1,13 @@
-"""The timeline of an incident: every attempt of a step, and every confirmation."""
+"""The timeline of an incident: every attempt of a step, every confirmation and every write."""
 
 from __future__ import annotations
 
 import json
+import re
 from contextlib import suppress
-from dataclasses import asdict, dataclass, fields
+from dataclasses import asdict, dataclass
 from pathlib import Path
+from typing import Any
 
 from snapkit.errors import SourceError
 from snapkit.files import open_regular
@@ -13,18 +15,41 @@ from snapkit.formats import TIMELINE
 from snapkit.runbooks.verdict import Table
 
 FILE_NAME = "timeline.jsonl"
+CONFIRMED = "confirmed"
+WRITTEN = "written"
 
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """An attempt of a step, or a confirmation in it."""
+    """An attempt of a step, or a confirmation or a write in it."""
 
     id: str  # An attempt is recorded when it starts, and again with the same ID when it ends.
     time: str  # when it started, in UTC; empty in a practice run
     runbook: str
     step: str
-    status: str  # that of a verdict, or `confirmed`
+    status: str  # that of a verdict, `confirmed` or `written`
     text: str
+    ended: str = ""  # when it ended; empty if it never did, or if the release did not record that
+    deleted_token: str = ""  # the name of the token that this write deleted
+
+    @property
+    def shown_time(self) -> str:
+        """The time of the result, or else that of the start."""
+        if not self.time:
+            return "practice"
+        if self.ended or self.status in (CONFIRMED, WRITTEN):
+            return self.ended or self.time
+        return f"{self.time} (start)"
+
+
+def _read_entry(stored: dict[str, Any]) -> Entry:
+    """Return the entry in a line of any release. Early releases name a deleted token only in the step's text."""
+    values = {name: str(stored[name]) for name in ("id", "time", "runbook", "step", "status", "text")}
+    deleted_token = stored.get("deleted_token")
+    if deleted_token is None:
+        match = re.fullmatch(r'Deleted the token "(.*)" \(\w+\)\.', str(stored["text"]), re.DOTALL)
+        deleted_token = match[1] if match else ""
+    return Entry(**values, ended=str(stored.get("ended", "")), deleted_token=str(deleted_token))
 
 
 class Timeline:
@@ -32,11 +57,11 @@ class Timeline:
 
     def __init__(self) -> None:
         self.file: Path | None = None
-        self._entries: dict[str, Entry] = {}
+        self._entries: list[Entry] = []
 
     def add(self, entry: Entry) -> None:
         """Record an entry. A full or read-only disk must not stop a recovery, so a failed write is ignored."""
-        self._entries[entry.id] = entry
+        self._entries.append(entry)
         if self.file is None:
             return
         line = json.dumps({"schema": TIMELINE.schema, **asdict(entry)})
@@ -46,9 +71,14 @@ class Timeline:
                 file.write(f"\n{line}")  # The line break ends a line that an earlier crash has cut off.
 
     def entries(self) -> list[Entry]:
-        """Return all entries, the oldest first."""
-        entries = {entry.id: entry for entry in self._stored()}
-        return list((entries | self._entries).values())
+        """Return all entries in the order in which they ended, so a confirmation precedes the result of its step."""
+        stored = self._stored()
+        known = set(stored)
+        entries: dict[str, Entry] = {}
+        for entry in [*stored, *(each for each in self._entries if each not in known)]:
+            entries.pop(entry.id, None)
+            entries[entry.id] = entry
+        return list(entries.values())
 
     def _stored(self) -> list[Entry]:
         lines: list[bytes] = []
@@ -58,9 +88,7 @@ class Timeline:
         entries = []
         for line in lines:
             with suppress(ValueError, KeyError, TypeError, RecursionError):  # a line that was cut off
-                stored = json.loads(line)
-                values = [str(stored[field.name]) for field in fields(Entry)]
-                entries.append(Entry(*values))
+                entries.append(_read_entry(json.loads(line)))
         return entries
 
     def table(self, runbook: str) -> Table:
@@ -68,5 +96,5 @@ class Timeline:
         rows = []
         for entry in self.entries():
             step = entry.step if entry.runbook == runbook else f"{entry.runbook}: {entry.step}"
-            rows.append((entry.time or "practice", step, entry.status, entry.text))
+            rows.append((entry.shown_time, step, entry.status, entry.text))
         return Table("Timeline", ("Time (UTC)", "Step", "Verdict", "Result"), rows, always_open=True)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Literal, TypeAlias
 
 from snapkit.errors import SnapshotError, as_sentence
@@ -14,6 +14,7 @@ Status: TypeAlias = Literal["ok", "warning", "not tried", "failed"]
 _COLORS = {"ok": GREEN, "warning": AMBER, "not tried": BLUE, "failed": RED}
 OPEN_ROWS = 25  # A longer table starts collapsed.
 MAX_FINDINGS = 5  # rows for one check
+UNKNOWN_SERVER_DIRECTORY = '"${DATA_DIR:?}"/server'  # for commands; the shell stops if the variable is not set
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,9 +34,21 @@ class Code:
 
     text: str
 
+    @classmethod
+    def chain(cls, *commands: str) -> Code:
+        """Return shell commands that stop at the first error."""
+        return cls(" &&\n".join(commands))
+
+
+@dataclass(frozen=True, slots=True)
+class Links:
+    """A list of links to files."""
+
+    links: Sequence[tuple[str, str, str]]  #: The label, the relative URL and a description of each
+
 
 #: The details below a verdict's text. A string is a paragraph, in which backticks mark code.
-Detail: TypeAlias = str | Table | Code
+Detail: TypeAlias = str | Table | Code | Links
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +59,8 @@ class Verdict:
     text: str  #: The result in a few sentences
     details: tuple[Detail, ...] = ()  #: Paragraphs, tables and commands
     practice: bool = False  #: Whether the step ran in practice mode
+    outcome: str = field(default="", kw_only=True)  #: What the step has achieved, for the summary
+    todo: tuple[str, ...] = field(default=(), kw_only=True)  #: The tasks that are left to the operator
 
     def reworded(self, reword: Callable[[str], str]) -> Verdict:
         """Return a copy with the function applied to every string."""
@@ -56,9 +71,12 @@ class Verdict:
                 details.append(replace(detail, rows=rows))
             elif isinstance(detail, Code):
                 details.append(Code(reword(detail.text)))
+            elif isinstance(detail, Links):
+                details.append(detail)
             else:
                 details.append(reword(detail))
-        return replace(self, text=reword(self.text), details=tuple(details))
+        todo = tuple(map(reword, self.todo))
+        return replace(self, text=reword(self.text), details=tuple(details), outcome=reword(self.outcome), todo=todo)
 
     @property
     def label(self) -> str:
@@ -70,6 +88,9 @@ class Verdict:
 
     def _lines(self) -> Iterator[str]:
         yield f"{self.label}: {self.text}"
+        if self.todo:
+            yield "Still to do:"
+        yield from (f"  - {task}" for task in self.todo)
         for detail in self.details:
             if isinstance(detail, Code):
                 yield from (f"    {line}" for line in detail.text.splitlines())
@@ -77,6 +98,8 @@ class Verdict:
                 if detail.rows:
                     yield f"{detail.title}:"
                 yield from (f"  {' | '.join(map(str, row))}" for row in detail.rows)
+            elif isinstance(detail, Links):
+                yield from (f"  {url}: {description}" for _, url, description in detail.links)
             elif detail:
                 yield detail
 

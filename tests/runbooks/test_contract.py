@@ -100,7 +100,7 @@ def test_nothing_is_written_without_a_confirmation(cluster: ServedCluster, confi
         run.restore()
     with pytest.raises(StepFailedError, match='"Replace the state" has not passed'):
         run.restart_jobs()
-    with pytest.raises(StepFailedError, match="2 failed"):
+    with pytest.raises(StepFailedError, match='"Replace the state", "Restart jobs" failed'):
         run.finish()
     with pytest.raises(StepFailedError, match=r"writes 1 object: jobs/payments/payments\. .*nothing was written"):
         run_cells(

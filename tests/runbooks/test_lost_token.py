@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import uuid
 from pathlib import Path
@@ -13,7 +14,7 @@ from snapkit import Client
 from snapkit.client.cluster_errors import PermissionDeniedError, ServerError
 from snapkit.runbooks.lost_token import _find_token
 from snapkit.runbooks.tokens import has_management_rights
-from snapkit.runbooks.verdict import StepFailedError
+from snapkit.runbooks.verdict import Code, StepFailedError, Table
 from tests import samples
 from tests.agents import bootstrap, installed, servers, until, wait_for_key
 from tests.restore.restoring import CONFIRM, THURSDAY
@@ -71,22 +72,23 @@ def test_access_returns_and_the_cluster_stays_closed(release: str, tmp_path: Pat
         monkeypatch.delenv("NOMAD_TOKEN")
         with pytest.raises(StepFailedError) as failure:
             run_cells("lost-token", **given, work="reset")
-        ask, write, repeat, remove = failure.value.verdict.details[-1].text.splitlines()
+        ask, reset = (each.text for each in failure.value.verdict.details if isinstance(each, Code))
+        write, repeat, remove = reset.split(" &&\n")
         index = re.search(r"reset index: (\d+)", shell(ask, tmp_path, nomad, check=False))[1]
-        shell(write.replace("INDEX", index).replace("DATA_DIR", str(server.data)), tmp_path, nomad)
+        shell(write, tmp_path, nomad, INDEX=index, DATA_DIR=server.data)
         monkeypatch.setenv("NOMAD_TOKEN", own)
         with pytest.raises(StepFailedError, match="Anybody can create"):
             run_cells("lost-token", **given, work="reset")
         monkeypatch.setenv("NOMAD_TOKEN", re.search(r"Secret ID += (\S+)", shell(repeat, tmp_path, nomad))[1])
-        assert run_cells("lost-token", **given, work="reset").verdicts["Check the result"].status == "warning"
-        shell(remove.replace("DATA_DIR", str(server.data)), tmp_path, nomad)
-        assert run_cells("lost-token", **given, work="reset").verdicts["Check the result"].status == "ok"
+        assert remove in repr(run_cells("lost-token", **given, work="reset", leaked=False).finish())
+        shell(remove, tmp_path, nomad, DATA_DIR=server.data)
+        assert run_cells("lost-token", **given, work="reset", leaked=False).finish().status == "ok"
         admin.restore(backup)
         assert_bootstrap_is_refused(server.address)
 
         # The same with the commands in the notebook.
         variables = {"ADDRESS": server.address, "DATA_DIR": server.data, "INDEX": index}
-        output = shell(plain_commands("lost-token")["Regain access"][0], tmp_path, nomad, check=False, **variables)
+        output = shell(plain_commands("lost-token")["Regain access"][1], tmp_path, nomad, **variables)
         admin.with_token(re.search(r"Secret ID += (\S+)", output)[1]).restore(backup)
         assert_bootstrap_is_refused(server.address)
 
@@ -126,3 +128,36 @@ def test_nothing_is_written_for_an_unclear_token_and_released_copies_delete_noth
         assert run.verdicts["List what to rotate"].status == "warning"
         tokens = Client(cluster.address, token=cluster.token).get("/v1/acl/tokens").value
         assert {"intern", "shop deployer"} <= {token["Name"] for token in tokens}
+
+
+@pytest.mark.parametrize("leaked", ["management", ""])
+def test_tokens_that_are_newer_than_the_backup_come_first(leaked: str) -> None:
+    with snapkit.serve(THURSDAY) as cluster:
+        thiefs = new_token(Client(cluster.address, token=cluster.token), "ci-deploy")
+        run = run_cells("lost-token", address=cluster.address, backup=THURSDAY, confirm=CONFIRM, leaked=leaked)
+    first = next(each for each in run.verdicts["List what to rotate"].details if isinstance(each, Table))
+    (row,) = (row for row in first.rows if thiefs["AccessorID"] in row[0])
+    assert thiefs["CreateTime"][:19].replace("T", " ") in row[-1]
+    assert "Bootstrap Token" not in str(first.rows)
+    assert run.finish().status == "warning"
+
+
+def test_the_run_is_ok_only_if_somebody_says_that_nothing_has_leaked(monkeypatch: pytest.MonkeyPatch) -> None:
+    with snapkit.serve(THURSDAY) as cluster:
+        monkeypatch.setenv("NOMAD_TOKEN", cluster.token)
+        unanswered = run_cells("lost-token", address=cluster.address).finish()
+        assert (unanswered.status, "`leaked = False`" in unanswered.todo[0]) == ("warning", True)
+        for answer in (False, "false"):
+            assert run_cells("lost-token", address=cluster.address, leaked=answer).finish().status == "ok"
+
+
+def test_a_name_that_an_earlier_release_has_revoked_is_not_revoked_again(tmp_path: Path) -> None:
+    entry = {"id": "1", "time": "2026-12-26 11:06:27", "runbook": "lost-token", "step": "Revoke the leaked token"}
+    entry |= {"schema": "snapkit.timeline/1", "status": "ok", "text": 'Deleted the token "intern" (902c49bc).'}
+    (tmp_path / "timeline.jsonl").write_text(json.dumps(entry))
+    with snapkit.serve(THURSDAY) as cluster:
+        given = {"address": cluster.address, "backup": THURSDAY, "confirm": CONFIRM, "work": tmp_path}
+        run = run_cells("lost-token", **given, leaked="intern")
+        tokens = Client(cluster.address, token=cluster.token).get("/v1/acl/tokens").value
+    assert run.verdicts["Revoke the leaked token"].status == "warning"
+    assert "intern" in {token["Name"] for token in tokens}

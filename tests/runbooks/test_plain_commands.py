@@ -24,8 +24,8 @@ LOCAL = (
 )
 
 
-def script_of(name: str) -> str:
-    return "".join(block for blocks in plain_commands(name).values() for block in blocks)
+def blocks_of(name: str) -> list[str]:
+    return [block for blocks in plain_commands(name).values() for block in blocks]
 
 
 @pytest.mark.parametrize("name", NAMES)
@@ -38,8 +38,8 @@ def test_each_step_has_commands_or_says_that_nomad_has_none(name: str) -> None:
 
 @pytest.mark.parametrize("name", NAMES)
 def test_no_command_falls_back_to_nomad_addr(name: str) -> None:
-    lines = [line.partition("   #")[0] for line in script_of(name).splitlines()]
-    commands = [command for line in lines for command in re.findall(r"(?<!-u )\bnomad [a-z][^|]*", line)]
+    lines = [line.partition("   #")[0] for line in "".join(blocks_of(name)).splitlines()]
+    commands = [command for line in lines for command in re.findall(r"(?<!-u )\bnomad [a-z][^|&]*", line)]
     assert commands
     address = r'-address=("\$\{\w+:\?\}"|http://127\.0\.0\.1:14646)'
     assert [each for each in commands if not re.search(address, each) and not each.startswith(LOCAL)] == []
@@ -58,23 +58,24 @@ def test_the_drill_and_the_recovery_of_objects(tmp_path: Path) -> None:
         job = {"ID": "tides", "Namespace": "marina", "TaskGroups": [{"Name": "g", "Tasks": [task]}]}
         client.put("/v1/jobs", {"Job": job})
         client.save(tmp_path / "night.snap")
-        client._request("DELETE", "/v1/job/tides", {"namespace": "marina", "purge": "true"})
-        client._request("DELETE", "/v1/var/anchor", {"namespace": "marina"})
-        client._request("DELETE", "/v1/namespace/marina", {})
+        client.delete("/v1/job/tides", namespace="marina", purge="true")
+        client.delete("/v1/var/anchor", namespace="marina")
+        client.delete("/v1/namespace/marina")
 
-        drill = script_of("restore-drill")
         ports = {printed: str(free_port()) for printed in ("14646", "14647", "14648")}
+        inspect, start, restore, read, stop = blocks_of("restore-drill")
+        wait = "for _ in $(seq 100); do nomad job status -address=http://127.0.0.1:14646 && break; sleep 0.5; done"
+        blocks = [inspect, start, wait, restore, read, *blocks_of("recover-objects"), stop]
+        # The runbook says why `nomad job plan` and `diff` fail.
+        checks = [": " if re.search(r"job plan|\| diff", block) else "[ $? = 0 ]" for block in blocks]
+        script = "".join(f"{block}\n{check} || exit 1\n" for block, check in zip(blocks, checks, strict=True))
         for printed, port in ports.items():
-            drill = drill.replace(printed, port)
-        *start, stop = drill.splitlines()
-        recovery = script_of("recover-objects")
-        # The comments of these two commands say why they fail.
-        recovery = re.sub(r"   # (fails if|indexes and).*", " || true", recovery)
+            script = script.replace(printed, port)
         variables = {"ADDRESS": server.address, "NOMAD_TOKEN": token, "TEMPORARY": f"http://127.0.0.1:{ports['14646']}"}
         variables |= {"BACKUP": "night.snap", "NAMESPACE": "marina", "VARIABLE": "anchor", "JOB": "tides"}
         variables["KEYSTORE"] = str(server.data / "server" / "keystore")
         variables["CONSUL_HTTP_ADDR"] = closed_address()  # An agent asks Consul for its version.
-        script = "\n".join([f"trap {shlex.quote('kill $! 2>/dev/null || true')} EXIT", *start, recovery, stop])
+        script = f"set +e; trap {shlex.quote('kill $! 2>/dev/null || true')} EXIT\n{script}"
         shell(script, tmp_path, nomad, **variables)
 
         assert client.get("/v1/var/anchor", namespace="marina").value["Items"] == {"depth": "7"}

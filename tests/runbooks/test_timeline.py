@@ -33,7 +33,8 @@ def test_the_timeline_has_the_failures_and_confirmations_of_earlier_runs(monkeyp
         other = snapkit.LostToken(address=cluster.address, work="work")
         other.regain_access()
     rows = rows_of(run)
-    assert [status for _, step, status, _ in rows if step == "Recover"] == ["failed", "ok", "confirmed", "ok"]
+    statuses = [status for _, step, status, _ in rows if step == "Recover"]
+    assert statuses == ["failed", "confirmed", "written", "ok", "ok"]
     assert rows[-1][1] == "lost-token: Regain access"
     times = [row[0] for row in rows]
     assert times == sorted(times)
@@ -42,13 +43,14 @@ def test_the_timeline_has_the_failures_and_confirmations_of_earlier_runs(monkeyp
 
 def test_a_step_that_never_ended_is_in_the_next_run() -> None:
     def interrupt() -> None:
-        raise KeyboardInterrupt
+        raise SystemExit
 
     first, second = (snapkit.LostToken(address="http://127.0.0.1:1", work="work") for _ in range(2))
-    with pytest.raises(KeyboardInterrupt):
+    with pytest.raises(SystemExit):
         first.run_step("Page the team", interrupt)
     second.run_step("Page the team", lambda: "Paged.")
     assert [tuple(row[2:]) for row in rows_of(second)] == [("failed", "The step was interrupted."), ("ok", "Paged.")]
+    assert [row[0].endswith("(start)") for row in rows_of(second)] == [True, False]
 
 
 def test_an_own_step_fails_the_summary_until_it_passes() -> None:
@@ -60,7 +62,7 @@ def test_an_own_step_fails_the_summary_until_it_passes() -> None:
         run.run_step("Stop the autoscaler", leak)
     with pytest.raises(StepFailedError, match="still runs"):
         run.run_step("Stop the autoscaler", lambda: run.fail("It still runs."))
-    with pytest.raises(StepFailedError, match="1 failed"):
+    with pytest.raises(StepFailedError, match='"Stop the autoscaler" failed'):
         run.finish()
     run.run_step("Stop the autoscaler", lambda: None)
     assert [row[2] for row in rows_of(run)] == ["failed", "failed", "ok"]

@@ -133,7 +133,7 @@ class World:
             while not waiting and not self.is_settled() and time.monotonic() < deadline:
                 time.sleep(0.25)
         finally:
-            self._api._request("DELETE", f"/v1/job/{name}", {"purge": "true"})
+            self._api.delete(f"/v1/job/{name}", purge="true")
         return [f"{client} did not start it within {NEW_JOB_TIMEOUT:g} seconds." for client in sorted(waiting)]
 
     def is_settled(self) -> bool:

@@ -1,0 +1,138 @@
+"""Read alone, the summary tells what happened and what is still to do. So does the output of a failed step."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+import snapkit
+from snapkit.runbooks.verdict import StepFailedError, Verdict
+from snapkit.server.cluster import Faults
+from snapkit.server.server import ServedCluster
+from tests.ports import closed_address
+from tests.restore.restoring import CONFIRM, FRIDAY, THURSDAY
+from tests.runbooks.running import run_cells
+
+VARIABLE = "variables/payments/psp/credentials"
+
+
+@pytest.fixture
+def cluster(operator: None, monkeypatch: pytest.MonkeyPatch) -> Iterator[ServedCluster]:
+    with snapkit.serve(FRIDAY) as cluster:
+        monkeypatch.setenv("NOMAD_TOKEN", cluster.token)
+        yield cluster
+
+
+@pytest.fixture
+def shown(monkeypatch: pytest.MonkeyPatch) -> list[Verdict]:
+    """What a notebook would display before a cell ends."""
+    verdicts = []
+    monkeypatch.setattr("snapkit.runbooks.runbook.show", verdicts.append)
+    return verdicts
+
+
+def planned(cluster: ServedCluster, **parameters: object) -> snapkit.RecoverObjects:
+    run = snapkit.RecoverObjects(address=cluster.address, backup=THURSDAY, **parameters)
+    run.connect(), run.choose_backup(), run.list_missing(), run.plan(VARIABLE)
+    return run
+
+
+def test_a_success_names_what_came_back_and_from_when(cluster: ServedCluster) -> None:
+    run = run_cells("recover-objects", address=cluster.address, backup=THURSDAY, objects=VARIABLE, confirm=CONFIRM)
+    summary = run.finish()
+    assert (summary.status, summary.todo) == ("ok", ())
+    assert summary.text.startswith("The incident is over.")
+    assert VARIABLE in summary.text
+    assert f"{run.chosen.time:%Y-%m-%d %H:%M}" in summary.text
+
+
+def test_a_run_that_stopped_halfway_is_not_ok(cluster: ServedCluster) -> None:
+    summary = planned(cluster).finish()
+    assert summary.status == "warning"
+    assert summary.text == "The incident is not over: 3 steps did not run. snapkit has changed nothing."
+    assert summary.todo == ('Run the steps that did not run: "Recover", "Check", "Wait for the jobs".',)
+
+
+def test_a_failure_names_the_cause_and_the_way_on(cluster: ServedCluster, shown: list[Verdict]) -> None:
+    run = planned(cluster, confirm="01234567")
+    with pytest.raises(StepFailedError):
+        run.recover()
+    assert "snapkit has changed nothing." in repr(shown[0])
+    with pytest.raises(StepFailedError) as failure:
+        run.finish()
+    summary = failure.value.verdict
+    assert summary is shown[1]
+    assert summary.text == 'The incident is not over: "Recover" failed. snapkit has changed nothing.'
+    repeat, not_run = summary.todo
+    assert f"confirm with {CONFIRM}" in repeat
+    assert '"Check", "Wait for the jobs"' in not_run
+
+
+@pytest.mark.parametrize(("confirm", "written"), [("", "has written nothing"), (CONFIRM, "may have written")])
+def test_an_interrupt_says_whether_anything_was_written(
+    cluster: ServedCluster, shown: list[Verdict], confirm: str, written: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def interrupt(*_: object, **__: object) -> None:
+        raise KeyboardInterrupt
+
+    run = snapkit.LostToken(address=cluster.address, backup=FRIDAY, confirm=confirm)
+    monkeypatch.delenv("NOMAD_TOKEN")
+    run.regain_access()
+    monkeypatch.setattr("snapkit.runbooks.runbook.ask", interrupt)
+    monkeypatch.setattr(run.client, "put", interrupt)
+    with pytest.raises(KeyboardInterrupt) as raised:
+        run.create_token()
+    assert written in shown[0].text
+    assert ("changed nothing" in repr(shown[0])) == (not confirm)
+    assert raised.value._render_traceback_() == ["KeyboardInterrupt"]
+
+
+def test_tasks_of_a_warning_keep_the_incident_open() -> None:
+    run = snapkit.Runbook(address=closed_address(), work="/dev/null/work")
+    run.run_step("Page", lambda: run.ok("Paged.", outcome="The team knows.", todo="Write the postmortem."))
+    assert (run.finish().status, run.finish().todo) == ("ok", ("Write the postmortem.",))
+    assert run.finish().text.startswith("The incident is over. The team knows.")
+    run.run_step("Proxies", lambda: run.ok("One is down.", warn=True))
+    assert run.finish().text.startswith("The incident is not over")
+    assert run.finish().todo == ("Proxies: One is down.", "Write the postmortem.")
+
+
+def test_a_secret_at_the_wrong_prompt_is_not_kept(cluster: ServedCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    pyrage = pytest.importorskip("pyrage")
+    cleared = []
+    monkeypatch.setattr("snapkit.runbooks.runbook.ask", lambda *_, **__: cluster.token)
+    monkeypatch.setattr("snapkit.runbooks.runbook.clear_cell", lambda: cleared.append(True))
+    with pytest.raises(StepFailedError) as at_confirmation:
+        planned(cluster, work="work").recover()
+    assert cleared
+
+    recipient = pyrage.x25519.Identity.generate().to_public()
+    Path("night.snap.age").write_bytes(pyrage.encrypt(THURSDAY.read_bytes(), [recipient]))
+    with pytest.raises(StepFailedError) as at_identity:
+        run_cells("recover-objects", address=cluster.address, backup="night.snap.age", work="work")
+    assert cluster.token not in f"{at_confirmation.value} {at_identity.value} {Path('work/timeline.jsonl').read_text()}"
+
+
+@pytest.mark.parametrize("name", ["restore-cluster", "recover-objects", "undo-restore", "lost-token"])
+def test_an_error_without_a_leader_names_lost_quorum(cluster: ServedCluster, name: str, monkeypatch) -> None:
+    monkeypatch.setattr("snapkit.client.connection.RETRY_DELAYS", ())
+    cluster.faults = Faults(no_leader=True)
+    with pytest.raises(StepFailedError, match="runbook lost-quorum"):
+        run_cells(name, address=cluster.address, backup=THURSDAY)
+
+
+@pytest.mark.usefixtures("operator")
+def test_an_error_without_a_server_names_restore_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("snapkit.client.connection.RETRY_DELAYS", ())
+    with pytest.raises(StepFailedError, match="runbook restore-cluster"):
+        run_cells("lost-quorum", address=closed_address())
+    with pytest.raises(StepFailedError, match="restore-cluster"):
+        run_cells("server-will-not-start", data_dir="lost")
+
+
+def test_lost_quorum_does_not_close_another_incident(cluster: ServedCluster) -> None:
+    summary = run_cells("lost-quorum", address=cluster.address).finish()
+    assert summary.text.startswith("The incident is not over")
+    assert "server-will-not-start" in summary.todo[0]
