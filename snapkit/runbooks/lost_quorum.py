@@ -17,9 +17,9 @@ from snapkit.errors import SnapshotError
 from snapkit.parameters import as_list, as_path
 from snapkit.report.server_status import current_peers
 from snapkit.report.text import counted
-from snapkit.restore.peers import write_peers
-from snapkit.restore.preflight_inputs import region_servers
-from snapkit.restore.remaining_peers import remaining_peers
+from snapkit.restore.planning.preflight_inputs import region_servers
+from snapkit.restore.servers.peers import write_peers
+from snapkit.restore.servers.remaining_peers import remaining_peers
 from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.summary import Goal
 from snapkit.runbooks.timeline import CONFIRMED

@@ -15,7 +15,7 @@ from snapkit.errors import NotInSnapshotError, SnapshotError
 from snapkit.files import atomic, read_errors
 from snapkit.parameters import as_text, is_number_of
 from snapkit.report.text import counted, format_time
-from snapkit.restore.preflight_inputs import oldest_release, region_servers, release
+from snapkit.restore.planning.preflight_inputs import oldest_release, region_servers, release
 from snapkit.restore.wording import nomad_command
 from snapkit.runbooks.inputs import ask_secret
 from snapkit.runbooks.runbook import NO_LEADER, Runbook, step

@@ -14,11 +14,11 @@ from snapkit.parameters import as_flag, as_list
 from snapkit.report.findings import Finding
 from snapkit.report.html import brief
 from snapkit.report.text import counted, format_time, key_text, listed
-from snapkit.restore.impact import effects
-from snapkit.restore.job_goals import Goals, JobKey
+from snapkit.restore.clients.job_goals import Goals, JobKey
+from snapkit.restore.clients.workloads import JobWatch, Workloads
+from snapkit.restore.objects.selection import TABLES, TableAndKey, finished_jobs, is_pattern, matching, parse
+from snapkit.restore.planning.impact import effects
 from snapkit.restore.recover import RecoverError, Recovery, recover
-from snapkit.restore.selection import TABLES, TableAndKey, finished_jobs, is_pattern, matching, parse
-from snapkit.restore.workloads import JobWatch, Workloads
 from snapkit.runbooks.practice import delete, objects_to_delete
 from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.summary import Goal

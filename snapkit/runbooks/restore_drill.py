@@ -12,7 +12,7 @@ from snapkit.checks.as_backup import as_backup
 from snapkit.client.isolated_server import find_nomad, read_version
 from snapkit.parameters import as_flag, as_number, as_text, expand_home
 from snapkit.report.text import counted, duration_text, listed
-from snapkit.restore.preflight_inputs import RegionServer, live_server_ids, oldest_release
+from snapkit.restore.planning.preflight_inputs import RegionServer, live_server_ids, oldest_release
 from snapkit.restore.rehearse import Rehearsal, run_rehearsal
 from snapkit.runbooks.backups import filter_by_cluster
 from snapkit.runbooks.runbook import Runbook, step

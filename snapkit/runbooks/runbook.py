@@ -39,8 +39,8 @@ from snapkit.report.findings import Finding, Report
 from snapkit.report.hash_chain import whoami
 from snapkit.report.text import counted, duration_text, format_time
 from snapkit.restore.confirmation import confirms
-from snapkit.restore.plan import CONFIRMATION_LENGTH, ConfirmationError
-from snapkit.restore.preflight_inputs import live_server_ids, oldest_release, region_servers
+from snapkit.restore.planning.plan import CONFIRMATION_LENGTH, ConfirmationError
+from snapkit.restore.planning.preflight_inputs import live_server_ids, oldest_release, region_servers
 from snapkit.runbooks.backups import ListedBackup, filter_by_cluster, newest_first
 from snapkit.runbooks.inputs import ask, ask_secret, remembered
 from snapkit.runbooks.mode import REAL_PARAMETERS, papermill_parameters, refuse_practice, signs_of_real_run

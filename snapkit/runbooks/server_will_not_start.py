@@ -26,9 +26,9 @@ from snapkit.parameters import as_list, as_path, as_text
 from snapkit.raftlog.boltdb import BoltFile
 from snapkit.report.server_status import RaftPeer, ServerStatus
 from snapkit.report.text import counted
-from snapkit.restore.preflight_inputs import live_server_ids
+from snapkit.restore.planning.preflight_inputs import live_server_ids
 from snapkit.restore.rebuild import rebuild
-from snapkit.restore.server_files import write_server_directory
+from snapkit.restore.servers.server_files import write_server_directory
 from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.screen import clear_cell, show
 from snapkit.runbooks.summary import Goal
