@@ -1,8 +1,13 @@
-# Each target makes .venv first; a second run finds it ready.
+# Each target first installs what it needs into .venv; a second run finds it there.
 PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
+# The extras that every target installs: all but the tools in test, docs and dev.
+FEATURES := lab,serve,s3,gcs,abfs,fleet,export,age
+# This file says that everything is installed.
 READY := $(VENV)/.ready
+# The file that says that FEATURES and one more extra are installed.
+with = $(or $(wildcard $(READY)),$(VENV)/.with-$(1))
 PIP = PIP_CONSTRAINT=$(CURDIR)/constraints.txt PIP_BUILD_CONSTRAINT=$(CURDIR)/constraints.txt \
   $(BIN)/python -m pip install --quiet --disable-pip-version-check
 
@@ -20,17 +25,18 @@ endef
 .DEFAULT_GOAL := help
 .PHONY: help demo lab test test-all nomad check docs wheel clean
 .DELETE_ON_ERROR:
+.NOTPARALLEL:
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-8s %s\n", $$1, $$2 }' Makefile
 
-demo: $(READY) ## a snapshot from archive to answers, in the terminal
+demo: $(call with,lab) ## a snapshot from archive to answers, in the terminal
 	@$(BIN)/snapkit demo
 
-lab: $(READY) ## the notebooks, in JupyterLab
+lab: $(call with,lab) ## the notebooks, in JupyterLab
 	@$(BIN)/snapkit lab
 
-test: $(READY) ## the notebooks and the quick tests: about three minutes on two cores
+test: $(call with,test) ## the notebooks and the quick tests: about three minutes on two cores
 	@$(PYTEST) -m "not slow and not browser and not nomad"; status=$$?; \
 	  echo "Left out: the slow tests, and those that need a browser or real Nomad. 'make test-all' runs them."; exit $$status
 
@@ -45,30 +51,39 @@ nomad: $(NOMAD_RELEASES:%=.nomad/%/bin/nomad) .nomad/minio/bin/minio ## real Nom
 .nomad/minio/bin/minio:
 	$(call conda_forge,.nomad/minio,minio-server)
 
-check: $(READY) ## lint, format, types, layers
+check: $(call with,dev) ## lint, format, types, layers
 	$(BIN)/ruff check
 	$(BIN)/ruff format --check
 	$(BIN)/mypy
 	$(BIN)/lint-imports
 
-docs: $(READY) ## the documentation as pages, in build/docs
+docs: $(call with,docs) ## the documentation as pages, in build/docs
 	$(BIN)/python -m sphinx -W -q docs build/docs
 	@echo "build/docs/index.html"
 
-wheel: $(READY) ## the package as one file, to install elsewhere, in dist
+wheel: $(call with,dev) ## the package as one file, to install elsewhere, in dist
 	$(BIN)/python -m build --wheel --no-isolation --outdir dist .
 
 clean: ## remove .venv and all that was built
 	rm -rf $(VENV) .nomad build dist .mypy_cache .pytest_cache .ruff_cache .import_linter_cache .hypothesis
 	find . -name .git -prune -o \( -name __pycache__ -o -name .ipynb_checkpoints \) -type d -prune -exec rm -rf {} +
 
+define install
+@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null || \
+  { echo "snapkit needs Python 3.11 or newer, and '$(PYTHON)' is not: name one, as in 'make PYTHON=python3.12 ...'." >&2; exit 1; }
+@echo "Installing the dependencies of this target into $(VENV): a minute or two, once." >&2
+@rm -f $@
+$(PYTHON) -m venv $(VENV)
+$(PIP) --upgrade pip  # The pip that Python brings can need twice as long.
+$(PIP) --no-compile -e '.[$(EXTRAS)]'
+@$(BIN)/python -m compileall -qq -j 0 $(VENV)/lib || true  # pip would use one processor, and some files are templates
+@touch $@
+endef
+
+$(READY): EXTRAS = all
 $(READY): pyproject.toml constraints.txt
-	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null || \
-	  { echo "snapkit needs Python 3.11 or newer, and '$(PYTHON)' is not: name one, as in 'make PYTHON=python3.12 ...'." >&2; exit 1; }
-	@echo "Setting up $(VENV): about a minute or two, once." >&2
-	@rm -f $@
-	$(PYTHON) -m venv $(VENV)
-	$(PIP) --upgrade pip  # The pip that Python brings can need twice as long.
-	$(PIP) --no-compile -e '.[all]'
-	@$(BIN)/python -m compileall -qq -j 0 $(VENV)/lib || true  # pip would use one processor, and some files are templates
-	@touch $@
+	$(install)
+
+$(VENV)/.with-%: EXTRAS = $(FEATURES),$*
+$(VENV)/.with-%: pyproject.toml constraints.txt
+	$(install)

@@ -205,11 +205,25 @@ def test_the_extra_all_includes_every_other_extra() -> None:
     assert Requirement(everything).extras == extras().keys() - {"all"}
 
 
+@pytest.mark.skipif(shutil.which("make") is None, reason="make is not installed")
+@pytest.mark.parametrize(
+    ("target", "tools"),
+    [("lab", set()), ("demo", set()), ("test", {"test"}), ("check", {"dev"}), ("wheel", {"dev"}), ("docs", {"docs"})],
+)
+def test_a_make_target_installs_every_feature_and_only_its_own_tools(target, tools, tmp_path) -> None:
+    words = ["make", "--dry-run", target, f"VENV={tmp_path}"]
+    planned = subprocess.run(words, cwd=ROOT, capture_output=True, text=True, check=True).stdout
+    [installed] = re.findall(r"-e '\.\[(.*)\]'", planned)
+    features = {name for name, packages in extras().items() if packages} - {"all", "dev", "docs", "test"}
+    assert set(installed.split(",")) == features | tools
+
+
 #: Modules that come with another dependency and are part of its API. Its version limits apply to them.
 WITH_ANOTHER = {
     "IPython": "ipykernel",
     "PIL": "matplotlib",
     "h11": "uvicorn",
+    "nbformat": "jupyter-server",
     "numpy": "pandas",
     "tornado": "jupyter-server",
     "traitlets": "ipywidgets",
