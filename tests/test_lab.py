@@ -156,6 +156,7 @@ def test_snapkit_lab_starts_jupyterlab(folder: str | None, tmp_path: Path, monke
     pytest.importorskip("jupyterlab")
     started: list[tuple[str, list[str], dict[str, str]]] = []
     monkeypatch.setattr(os, "execve", lambda *arguments: started.append(arguments))
+    monkeypatch.setenv("JUPYTER_DATA_DIR", str(tmp_path / "jupyter"))
     monkeypatch.chdir(tmp_path)
     ran = run("lab", *(["--folder", folder] if folder else []), "--allow-root", "--ServerApp.port=9999")
     folder = folder or "snapkit-lab"
@@ -167,6 +168,21 @@ def test_snapkit_lab_starts_jupyterlab(folder: str | None, tmp_path: Path, monke
     assert f"--ServerApp.root_dir={tmp_path / folder}" in command
     assert command[-2:] == ["--allow-root", "--ServerApp.port=9999"]
     assert environment["JUPYTER_CONFIG_PATH"]
+
+
+def test_snapkit_lab_trusts_only_the_notebooks_that_it_has_copied(tmp_path, monkeypatch) -> None:
+    sign = pytest.importorskip("nbformat.sign")
+    monkeypatch.setattr(os, "execve", lambda *_: None)
+    monkeypatch.setenv("JUPYTER_DATA_DIR", str(tmp_path / "jupyter"))
+    notebooks = tmp_path / "lab/notebooks"
+    notebooks.mkdir(parents=True)
+    foreign = (ROOT / "notebooks/00-start-here.ipynb").read_text(encoding="utf-8").replace("snapkit", "other")
+    (notebooks / "00-start-here.ipynb").write_text(foreign, encoding="utf-8")
+    assert run("lab", "--folder", tmp_path / "lab", "--allow-root").status == 0
+    notary = sign.NotebookNotary()
+    untrusted = [path.name for path in notebooks.rglob("*.ipynb") if not notary.check_signature(sign.read(path, 4))]
+    notary.store.close()
+    assert untrusted == ["00-start-here.ipynb"]
 
 
 def test_a_folder_that_can_not_be_created_is_explained_in_one_line(tmp_path: Path) -> None:

@@ -87,7 +87,7 @@ def lab(
     Other options are passed to JupyterLab, such as --no-browser or --port 8889.
     """
     from snapkit.jupyter import lab_command, lab_environment, prepare_lab
-    from snapkit.jupyter.lab import require_lab
+    from snapkit.jupyter.lab import notebooks_in, require_lab, trust
 
     if reset is not None and not training:
         raise SnapshotError("--reset requires --training.", advice="Example: snapkit lab --training --reset 2")
@@ -102,10 +102,13 @@ def lab(
         if reset is not None:
             _reset(folder, reset)
             return
-        first, message = prepare_training(folder), f"Your course is in {folder}"
+        prepare, message = prepare_training, f"Your course is in {folder}"
     else:
         folder = folder or Path("snapkit-lab")
-        first, message = prepare_lab(folder), f"Your notebooks are in {folder}/notebooks"
+        prepare, message = prepare_lab, f"Your notebooks are in {folder}/notebooks"
+    existing = notebooks_in(folder)
+    first = prepare(folder)
+    trust(notebooks_in(folder) - existing)  # Anybody may have written the others.
     command = lab_command(first, context.args)
     echo(f"{message}. Press Ctrl-C twice to stop JupyterLab.", err=True)
     with paused():

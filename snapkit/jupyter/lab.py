@@ -4,8 +4,12 @@ from __future__ import annotations
 
 import importlib.util
 import os
+import sqlite3
 import sys
+from collections.abc import Iterable
+from contextlib import closing, suppress
 from pathlib import Path
+from typing import Any
 
 from snapkit.bundled import IN_LAB, copy_shared
 from snapkit.compat import with_moved_names
@@ -25,6 +29,23 @@ def prepare_lab(folder: str | os.PathLike[str]) -> Path:
     prepare_training(folder / IN_LAB)  # first, because the next line replaces no files
     copy_shared(folder)
     return folder / "notebooks"
+
+
+def notebooks_in(folder: Path) -> set[Path]:
+    """Return the notebooks in the directory of a lab or a course. Other subdirectories may be large."""
+    return {*folder.glob("*.ipynb"), *folder.glob("notebooks/**/*.ipynb"), *folder.glob("reference/**/*.ipynb")}
+
+
+def trust(notebooks: Iterable[Path]) -> None:
+    """Sign notebooks as `jupyter trust` does, so that JupyterLab shows their stored HTML and SVG at once."""
+    import nbformat
+    from nbformat.sign import NotebookNotary
+
+    with suppress(OSError, sqlite3.Error):  # They also work unsigned.
+        notary: Any = NotebookNotary()  # type: ignore[no-untyped-call]
+        with closing(notary.store):
+            for path in notebooks:
+                notary.sign(nbformat.read(path, as_version=4))  # type: ignore[no-untyped-call]
 
 
 def require_lab(arguments: list[str]) -> None:

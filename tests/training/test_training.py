@@ -532,6 +532,7 @@ def test_snapkit_lab_opens_the_course(folder: str | None, tmp_path: Path, monkey
     pytest.importorskip("jupyterlab")
     started: list[list[str]] = []
     monkeypatch.setattr(os, "execve", lambda program, command, environment: started.append(command))
+    monkeypatch.setenv("JUPYTER_DATA_DIR", str(tmp_path / "jupyter"))
     monkeypatch.chdir(tmp_path)
     ran = run("lab", "--training", *(["--folder", folder] if folder else []), "--allow-root")
     folder = folder or "snapkit-training"
