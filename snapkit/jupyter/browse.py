@@ -34,6 +34,13 @@ ACCEPTED = (
 )
 
 
+class _DefaultPath(str):
+    """A default that differs from the same path as an argument."""
+
+
+_NO_CASE = _DefaultPath(CASE_FILE)
+
+
 @with_old_arguments
 @normalize_arguments
 def browse(
@@ -42,7 +49,7 @@ def browse(
     log: Log | None = None,
     at: str = "",
     keep: str = "",
-    case: str | os.PathLike[str] = CASE_FILE,
+    case: str | os.PathLike[str] = _NO_CASE,
     reveal: bool = False,
 ) -> SnapshotBrowser | Browser:
     """Browse a snapshot, changes, a timeline, backups or a report in Jupyter.
@@ -62,14 +69,16 @@ def browse(
         at: The table or object of a snapshot to begin with, such as `jobs` or `jobs/shop/web`.
         keep: The retention rule of the backups in a calendar, such as `daily=14,monthly=12`. Pruned backups are
             not shown as missing.
-        case: The file that "Add to case" writes to. It can't be in the directory of a snapshot.
+        case: The file that "Add to case" writes to. It can't be in the directory of a snapshot. The case bar is shown
+            if you pass a file, or if the default one exists.
         reveal: Show secrets. The result of `compare()` has them only after `compare(…, reveal=True)`.
 
     Raises:
         SnapshotError: `x` is none of these or can't be opened, or ipywidgets or anywidget is not installed.
     """
     browser = _browser(x, others, log, at, keep, reveal)
-    browser.case, browser.browse = Case(case), browse
+    browser.browse = browse
+    browser.use_case(Case(case), is_open=not isinstance(case, _DefaultPath))
     return browser
 
 

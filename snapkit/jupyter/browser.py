@@ -29,6 +29,7 @@ from snapkit.jupyter.widgets import (
     hide_static,
     ipywidgets,
     prose,
+    set_visible,
     stack,
     status,
     strip,
@@ -55,6 +56,8 @@ class Browser:
     object_buttons: Sequence[Any] = ()  # actions for the selected row
     object: Any  # the view that a button opened last
     case = Case()  # the file that "Add to case" writes to
+    has_case = False  # whether the case bar is shown
+    _case_bar: Any = None
     #: `snapkit.browse()`, which sets this. Browsers open each other through it, so their modules form no cycle.
     browse: Callable[..., Browser]
     _displayed: Displayed | None = None
@@ -81,7 +84,9 @@ class Browser:
         self.object_buttons = [button(name, partial(self.answer, do), disabled=True) for name, do in steps.items()]
         self.detail = prose()
         self.detail.add_class("snapkit-detail")
-        record = [strip([*self.object_buttons, button("Close", self.close)]), self.detail]
+        close = button("Close", self.close)
+        close.add_class("snapkit-leave")
+        record = [strip([*self.object_buttons, close]), self.detail]
         self._show_panes(above, rows=ipywidgets().VBox(list(rows)), record=ipywidgets().VBox(record))
 
     def _show_panes(self, above: Iterable[Any], **panes: Any) -> None:
@@ -91,7 +96,9 @@ class Browser:
             pane.add_class(f"snapkit-{name}")
         beside = ipywidgets().HBox(list(panes.values()))
         beside.add_class("snapkit-panes")
-        self.widget = stack([*above, beside, self._case_bar()])
+        self._case_bar = self._create_case_bar()
+        set_visible(self._case_bar, self.has_case)
+        self.widget = stack([*above, beside, self._case_bar])
 
     def tell(self, html: str, *, leads_on: bool = True) -> None:
         """Show details of the selected row. `leads_on` enables the object buttons."""
@@ -117,7 +124,7 @@ class Browser:
         with errors_in(message):
             shown = create()
             if isinstance(shown, Browser):
-                shown.case = self.case
+                shown.use_case(self.case, is_open=self.has_case)
                 shown = shown.widget
             self.object.children = [shown]
 
@@ -143,7 +150,14 @@ class Browser:
 
     # -- the case file
 
-    def _case_bar(self) -> Any:
+    def use_case(self, case: Case, *, is_open: bool) -> None:
+        """Set the case file. The case bar is shown if the user has opened a case, or if the file exists."""
+        self.case = case
+        self.has_case = is_open or os.path.lexists(case.path)
+        if self._case_bar is not None:
+            set_visible(self._case_bar, self.has_case)
+
+    def _create_case_bar(self) -> Any:
         """Return a field for a note, and buttons that add the selected item to the case and export the case."""
         self.note = field("Case", "a note on the selection")
         self.add_button = button("Add to case", lambda: self._do_with_case(self._add_to_case), icon="bookmark")

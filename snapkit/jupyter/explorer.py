@@ -21,6 +21,7 @@ import pandas as pd
 from snapkit.analysis.health.workload import Workload
 from snapkit.analysis.why import why
 from snapkit.archive.finding import backups_in
+from snapkit.charts.capacity import capacity_chart
 from snapkit.charts.chart import Chart
 from snapkit.checks import verify
 from snapkit.client.client import Client
@@ -34,7 +35,6 @@ from snapkit.jupyter.grid_columns import filter_for, terms, text_of
 from snapkit.jupyter.tree import Record, RecordReader, key_parts
 from snapkit.overview.case import Mark, examined, mark_object
 from snapkit.overview.overview import Overview, overview
-from snapkit.overview.pictures import overview_charts
 from snapkit.report.html import AMBER, RED, brief, escaped, plain, time_element
 from snapkit.report.text import counted, listed, size_text
 from snapkit.schema.types import TYPES, format_version_range, table_type
@@ -50,6 +50,7 @@ MAX_HISTORY = 200  # steps that the Back button remembers
 LARGE = 20_000_000  # bytes of a state whose overview is loaded in the background
 MAX_FILES = 200  # other snapshots to compare with
 MAX_TRIAGED = 30  # other snapshots in "What happened"
+CHART_NODES = 12  # rows of the overview's chart
 MAX_TRAIL = 3  # breadcrumbs of the open record
 
 
@@ -66,7 +67,7 @@ class SnapshotBrowser(Browser):
         self._counts = self._records.counts
         self._positions: dict[str, dict[tuple[str, ...], int]] = {}  # the row of each key, in tables that a link led to
         self._overview: Overview | None = None  # None: not read yet
-        self._charts: Sequence[Chart] = ()  # those of the overview that are not drawn yet
+        self._capacity: Chart | None = None  # the overview's chart, until it is drawn
         self._is_visible = False  # whether a web browser shows the widget
         self.place = Place()
         self._earlier: Sequence[Place] = ()  # the Back history, the most recent first
@@ -92,7 +93,10 @@ class SnapshotBrowser(Browser):
         self.everything = ipywidgets.ToggleButton(description="All columns", layout={"width": "max-content"})
         self.everything.observe(self._toggle_columns, "value")
         # The overview, in place of the rows.
-        self.alerts, self.pictures, self.page = widgets.prose(), widgets.prose(), widgets.prose()
+        self.page, self.chart = widgets.prose(), widgets.prose()
+        self.chart.add_class("snapkit-chart")
+        self._overview_pane = ipywidgets.VBox([self.page, self.chart])
+        self._overview_pane.add_class("snapkit-overview")
         self.grid = Grid(pd.DataFrame(), on_select=self._choose_row, on_filter=self.filter, code=self._code)
         self.tree = widgets.create_widget("tree")
         self.tree.on_msg(self._receive)
@@ -101,7 +105,7 @@ class SnapshotBrowser(Browser):
         self._show_panes(
             [self.head, widgets.strip([*controls, self.message])],
             tables=ipywidgets.VBox([widgets.strip([count]), self.tables.widget]),
-            rows=ipywidgets.VBox([title, self.alerts, self.pictures, self.page, self.grid.widget]),
+            rows=ipywidgets.VBox([title, self._overview_pane, self.grid.widget]),
             record=self.tree,
         )
         self.widget.add_class("snapkit-explorer")
@@ -218,8 +222,7 @@ class SnapshotBrowser(Browser):
         is_overview = place.unfiltered == Place()
         if is_overview and not self.page.value:
             self._show_overview()
-        for part in (self.alerts, self.pictures, self.page):
-            widgets.set_visible(part, is_overview)
+        widgets.set_visible(self._overview_pane, is_overview)
         widgets.set_visible(self.grid.widget, not is_overview)
         widgets.set_visible(self.everything, place.table in self._counts)
         self.grid.show(rows.frame, place.table or f"Matches for {plain(place.query)}", filter=place.filter)
@@ -243,20 +246,22 @@ class SnapshotBrowser(Browser):
         self._update_static()
 
     def _fill_overview(self, summary: Overview) -> None:
-        self.alerts.value = summary.alerts_html()
-        self.page.value = summary.tables_html(datetime.now(UTC), links=True)
-        self._draw_charts()
+        self.page.value = summary.to_html(datetime.now(UTC), links=True)
+        self._draw_chart()
 
-    def _draw_charts(self) -> None:
-        """Draw the overview's charts once they are visible. It takes a second, which papermill need not spend."""
-        if self._is_visible and self._charts:
-            self.pictures.value = "".join(chart.to_html() for chart in self._charts)
-            self._charts = ()
+    def _draw_chart(self) -> None:
+        """Draw the overview's chart once it is visible. It takes a second, which papermill need not spend."""
+        if self._is_visible and self._capacity is not None:
+            with suppress(SnapshotError):  # without matplotlib
+                self.chart.value = self._capacity.to_html()
+            self._capacity = None
 
     def _read_overview(self) -> Overview:
         if self._overview is None:
             self._overview = overview(self._snapshot, workload=self._workload)
-            self._charts = overview_charts(self._workload)
+            with suppress(SnapshotError):  # the overview's tables report the damaged record
+                if "nodes" in self._counts:
+                    self._capacity = capacity_chart(self._snapshot, most=CHART_NODES)
             self._workload.forget_records()  # the other views need only the health that it found
         return self._overview
 
@@ -346,7 +351,7 @@ class SnapshotBrowser(Browser):
             case {"ask": "view"}:
                 self.tree.send(self._read_record(self.place))
                 self._is_visible = True
-                self._draw_charts()
+                self._draw_chart()
             case {"ask": "related", "table": str(table), "values": dict(values)}:
                 here = self.place
                 self.go(
@@ -382,7 +387,8 @@ class SnapshotBrowser(Browser):
         snapshots = [snapshot, *filter(None, opened.values())]
         skipped = [path.name for path in nearest if opened.get(path) is None]
         browser = browser_of_changes(by_index(snapshots))
-        browser.case, browser.browse = self.case, self.browse
+        browser.browse = self.browse
+        browser.use_case(self.case, is_open=True)
         browser.view.value = "first"
         note = f"<p>{counted(len(snapshots), 'snapshot')} in this directory."
         if skipped:

@@ -337,6 +337,11 @@ function render({ model, el }) {
         if (place < 0) send(model, { ask: "sort", column });
         else if (place <= last) choose(place);
         return;
+      case "Escape": {
+        const close = root.closest(".snapkit-panes")?.querySelector(".snapkit-leave");
+        if (close?.offsetParent) close.click();
+        return;
+      }
       default:
         return;
     }

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
 from typing import Any, TypeAlias
 
 import pandas as pd
 
+from snapkit.errors import NotInSnapshotError
 from snapkit.overview.health import TONES
 from snapkit.report.html import brief, plain
 from snapkit.snapshot import Snapshot
@@ -14,14 +17,40 @@ from snapkit.snapshot import Snapshot
 MAX_ROWS = 30  # of one section
 MAX_EVENTS = 10
 MAX_LENGTH = 300  # characters of a cell
+SHORT_ID = 8  # characters, as the nomad command prints them
+TIME_FORMAT = "%m-%d %H:%M:%S"
+#: The columns that are read from stored tables.
+_STORED = {
+    "allocs": [
+        *("Namespace", "JobID", "TaskGroup", "NodeID", "NodeName"),
+        *("Job.Version", "DesiredStatus", "ClientStatus", "ModifyIndex"),
+    ],
+    "deployments": ["Namespace", "JobID", "CreateIndex"],
+}
+#: The columns of a deployment's progress, and their fields.
+_PROGRESS = {
+    "Desired": "DesiredTotal",
+    "Canaries": "DesiredCanaries",
+    "Placed": "PlacedAllocs",
+    "Healthy": "HealthyAllocs",
+    "Unhealthy": "UnhealthyAllocs",
+}
 
 #: A table for tree.js: its `title`, its `columns`, and its `rows` of cells. A cell has a `text`, and perhaps a `tone`,
 #: a `link` as in the tree, or `is_number`.
 Section: TypeAlias = dict[str, Any]
 
 
+@dataclass(frozen=True, slots=True)
+class Link:
+    """A cell that opens a record."""
+
+    text: str
+    target: tuple[str, ...]  # the table and the key
+
+
 class Summaries:
-    """Reads the summaries of the records of one snapshot from its flat tables."""
+    """Reads the summaries of the records of one snapshot."""
 
     def __init__(self, snapshot: Snapshot, reveal: bool) -> None:
         self._snapshot = snapshot
@@ -38,42 +67,125 @@ class Summaries:
     def _rows(self, table: str, **values: str) -> pd.DataFrame:
         if table not in self._tables:
             self._tables[table] = self._snapshot.table(table, reveal=self._reveal)
-        rows = self._tables[table]
-        for name, value in values.items():
-            rows = rows[rows[name] == value]
-        return rows
+        return _matching(self._tables[table], **values)
+
+    def _stored(self, table: str) -> pd.DataFrame:
+        """Return the columns of a stored table that summaries need, with its key as columns."""
+        if table not in self._tables:
+            self._tables[table] = self._snapshot.table(table, _STORED[table], reveal=self._reveal).reset_index()
+        return self._tables[table]
+
+    def _get(self, table: str, *key: str) -> dict[str, Any]:
+        """Return a record, or an empty one if it is missing."""
+        with suppress(NotInSnapshotError):
+            return _map(self._snapshot.get(table, *key, reveal=self._reveal))
+        return {}
+
+    def _link(self, table: str, text: Any, *key: Any) -> Any:
+        """Return a link to a record, or only the text if the snapshot lacks the record."""
+        if isinstance(text, str) and key in self._snapshot.records(table):
+            return Link(text, (table, *key))
+        return text
+
+    def _alloc_link(self, id_: Any) -> Any:
+        return self._link("allocs", id_[:SHORT_ID], id_) if isinstance(id_, str) else None
+
+    def _node_link(self, alloc: Any) -> Any:
+        name = alloc.NodeName if isinstance(alloc.NodeName, str) and alloc.NodeName else alloc.NodeID
+        return self._link("nodes", name, alloc.NodeID)
+
+    def _job_link(self, alloc: Any) -> Any:
+        return self._link("jobs", f"{alloc.Namespace}/{alloc.JobID}", alloc.Namespace, alloc.JobID)
+
+    # -- a job
 
     def _job(self, namespace: str, job: str) -> list[Section]:
-        counts = self._rows("job_counts", Namespace=namespace, JobID=job).rename(columns={"TaskGroup": "Group"})
+        counts = self._counts(namespace, job)
+        has_groups = len(counts) > 1
         tasks = self._rows("tasks", Namespace=namespace, JobID=job)
-        names = tasks["Task"]
-        if len(counts) > 1:
-            names = tasks["TaskGroup"] + "/" + names
+        names = tasks["TaskGroup"] + "/" + tasks["Task"] if has_groups else tasks["Task"]
         cores = tasks["Cores"].fillna(0)
         cpu = [f"{count} cores" if count else mhz for count, mhz in zip(cores, tasks["CPU"], strict=True)]
         runs = tasks["Image"].fillna(tasks["Command"]).fillna(tasks["Driver"])
         columns = {"Task": names, "Image or command": runs, "MHz": cpu, "MB": tasks["MemoryMB"]}
         return [
-            _section("Allocations", counts[["Group", "Desired", "Running", "Starting", "Failed", "Queued"]]),
+            _section("Summary", counts),
+            *self._deployment(namespace, job),
+            self._allocs_of_job(namespace, job, has_groups),
             _section("Tasks", pd.DataFrame(columns)),
         ]
 
+    def _counts(self, namespace: str, job: str) -> pd.DataFrame:
+        """Return the numbers of allocations by group. The rarer states have a column only if they occur."""
+        counts = self._rows("job_counts", Namespace=namespace, JobID=job).rename(columns={"TaskGroup": "Group"})
+        counts = counts[["Group", "Desired", "Running", "Starting", "Failed", "Queued"]]
+        groups = _map(self._get("job_summaries", namespace, job).get("Summary"))
+        for state in ("Complete", "Lost", "Unknown"):
+            numbers = [_map(groups.get(group)).get(state) for group in counts["Group"]]
+            if any(numbers):
+                counts = counts.assign(**{state: numbers})
+        return counts
+
+    def _deployment(self, namespace: str, job: str) -> list[Section]:
+        """Return the status of a job's latest deployment, and its progress by group."""
+        own = _matching(self._stored("deployments"), Namespace=namespace, JobID=job)
+        if own.empty:
+            return []
+        id_ = own.sort_values("CreateIndex", na_position="first")["ID"].iloc[-1]
+        deployment = self._get("deployments", id_)
+        status = {
+            "ID": self._link("deployments", str(id_)[:SHORT_ID], id_),
+            "Version": deployment.get("JobVersion"),
+            "Status": deployment.get("Status"),
+            "Description": deployment.get("StatusDescription"),
+        }
+        groups = []
+        for name, state in _map(deployment.get("TaskGroups")).items():
+            groups.append({"Group": name} | {column: _map(state).get(field) for column, field in _PROGRESS.items()})
+        return [_section("Latest deployment", _frame([status])), _section("Deployed", _frame(groups))]
+
+    def _allocs_of_job(self, namespace: str, job: str, has_groups: bool) -> Section:
+        """Return the allocations of a job, the most recently changed first."""
+        allocs = _matching(self._stored("allocs"), Namespace=namespace, JobID=job)
+        allocs = allocs.sort_values("ModifyIndex", ascending=False, kind="stable")
+        allocs = allocs.rename(columns={"Job.Version": "Version"})
+        rows = []
+        for alloc in allocs.head(MAX_ROWS).itertuples():
+            row = {"ID": self._alloc_link(alloc.ID), "Node": self._node_link(alloc)}
+            if has_groups:
+                row["Group"] = alloc.TaskGroup
+            rows.append(row | {"Version": alloc.Version, "Desired": alloc.DesiredStatus, "Status": alloc.ClientStatus})
+        return _section("Allocations", _frame(rows), count=len(allocs))
+
+    # -- an allocation
+
     def _alloc(self, id_: str) -> list[Section]:
-        alloc = self._rows("alloc_resources", AllocID=id_)
-        names = {"JobID": "Job", "JobVersion": "Version", "NodeName": "Node", "ClientStatus": "Status"}
-        names |= {"CPU": "MHz", "MemoryMB": "MB"}
-        jobs = [("jobs", *key) for key in zip(alloc["Namespace"], alloc["JobID"], strict=True)]
+        record = self._get("allocs", id_)
+        placement, status = [], []
+        for alloc in self._rows("alloc_resources", AllocID=id_).tail(1).itertuples():
+            links = {"Job": self._job_link(alloc), "Node": self._node_link(alloc)}
+            placement.append(links | {"Version": alloc.JobVersion, "MHz": alloc.CPU, "MB": alloc.MemoryMB})
+            row = {"Status": alloc.ClientStatus, "Desired": record.get("DesiredStatus")}
+            for column, field in (("Replaces", "PreviousAllocation"), ("Replaced by", "NextAllocation")):
+                if record.get(field):
+                    row[column] = self._alloc_link(record[field])
+            if record.get("DesiredDescription"):
+                row["Reason"] = record["DesiredDescription"]
+            status.append(row)
         states = self._rows("task_states", AllocID=id_)
         runs = states["AllocImage"].fillna(states["AllocCommand"])
         tasks = states[["Task", "State", "Restarts"]].assign(**{"Image or command": runs})
         events = self._rows("task_events", AllocID=id_).sort_values("Time", kind="stable")[::-1]
-        events = events.assign(UTC=events["Time"].dt.strftime("%m-%d %H:%M:%S"))
+        events = events.assign(UTC=events["Time"].dt.strftime(TIME_FORMAT))
         event_columns = ["UTC", "Task", "Type", "Message"] if len(states) > 1 else ["UTC", "Type", "Message"]
         return [
-            _section("Placement", alloc[list(names)].rename(columns=names), jobs),
+            _section("Placement", _frame(placement)),
+            _section("Status", _frame(status)),
             _section("Tasks", tasks),
             _section("Recent events", events[event_columns], limit=MAX_EVENTS),
         ]
+
+    # -- a node
 
     def _node(self, id_: str) -> list[Section]:
         nodes = self._rows("node_resources", NodeID=id_).tail(1)
@@ -86,27 +198,54 @@ class Summaries:
         title = "Capacity" if nodes["Schedulable"].all() else "Capacity (not schedulable)"
         allocs = self._rows("alloc_resources", NodeID=id_)
         allocs = allocs[allocs["HoldsResources"]].sort_values("MemoryMB", ascending=False, kind="stable")
-        columns = {"Job": allocs["Namespace"] + "/" + allocs["JobID"], "Group": allocs["TaskGroup"]}
-        columns |= {"Status": allocs["ClientStatus"], "MHz": allocs["CPU"], "MB": allocs["MemoryMB"]}
+        rows = []
+        for alloc in allocs.head(MAX_ROWS).itertuples():
+            links = {"ID": self._alloc_link(alloc.AllocID), "Job": self._job_link(alloc)}
+            rows.append(links | {"Status": alloc.ClientStatus, "MHz": alloc.CPU, "MB": alloc.MemoryMB})
         return [
             _section(title, pd.DataFrame(amounts, columns=["Resource", *kinds])),
-            _section("Allocations", pd.DataFrame(columns), [("allocs", each) for each in allocs["AllocID"]]),
+            _section("Allocations", _frame(rows), count=len(allocs)),
+            _section("Recent events", self._node_events(id_), limit=MAX_EVENTS),
         ]
 
+    def _node_events(self, id_: str) -> pd.DataFrame:
+        events = self._get("nodes", id_).get("Events")
+        rows = []
+        for event in map(_map, reversed(events) if isinstance(events, list) else ()):
+            time = pd.to_datetime(str(event.get("Timestamp")), utc=True, errors="coerce", format="ISO8601")
+            utc = None if pd.isna(time) else time.strftime(TIME_FORMAT)
+            rows.append({"UTC": utc, "Subsystem": event.get("Subsystem"), "Message": event.get("Message")})
+        return _frame(rows)
 
-def _section(title: str, frame: pd.DataFrame, links: Sequence[tuple[Any, ...]] = (), limit: int = MAX_ROWS) -> Section:
-    """Return the first rows of a frame. `links` has the record that the first cell of each row opens."""
-    if len(frame) > limit:
-        title = f"{title}: {limit} of {len(frame):,}"
+
+def _map(value: Any) -> dict[str, Any]:
+    """Return a map of a record. In a damaged record, it can be anything else."""
+    return value if isinstance(value, dict) else {}
+
+
+def _matching(rows: pd.DataFrame, **values: str) -> pd.DataFrame:
+    for name, value in values.items():
+        rows = rows[rows[name] == value]
+    return rows
+
+
+def _frame(rows: Sequence[Mapping[str, Any]]) -> pd.DataFrame:
+    return pd.DataFrame(rows, dtype=object)
+
+
+def _section(title: str, frame: pd.DataFrame, limit: int = MAX_ROWS, count: int = 0) -> Section:
+    """Return the first rows of a frame. `count` is the number of all rows, if the frame has only the first."""
+    count = max(count, len(frame))
+    if count > limit:
+        title = f"{title}: {limit} of {count:,}"
     rows = [[_cell(*item) for item in row.items()] for row in frame.head(limit).to_dict("records")]
-    for row, link in zip(rows, links, strict=False):
-        if all(isinstance(part, str) for part in link):  # a damaged record may lack one
-            row[0]["link"] = link
     return {"title": title, "columns": list(frame), "rows": rows}
 
 
 def _cell(column: object, value: Any) -> dict[str, Any]:
-    if pd.isna(value):
+    if isinstance(value, Link):
+        return {"text": plain(brief(value.text, MAX_LENGTH)), "link": value.target}
+    if not pd.api.types.is_scalar(value) or pd.isna(value):
         return {"text": "-"}
     if not isinstance(value, str):
         return {"text": f"{value:,.0f}", "is_number": True}

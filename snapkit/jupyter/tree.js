@@ -28,6 +28,7 @@ function render({ model, el }) {
   let open = new Set();
   let shown = { table: "", title: "", path: "" };
   let followed = false;
+  let opener = null; // the name in the overview that was clicked last
   let hit = null; // the entry at the path that the kernel names
 
   function follow(message) {
@@ -91,7 +92,7 @@ function render({ model, el }) {
       const line = element("tr", "", table);
       row.forEach(({ text, tone, link }, i) => {
         const cell = element("td", tone ? `snapkit-${tone}` : classes[i], line);
-        if (text.length > LONG) cell.classList.add("snapkit-long");
+        if (text.length > LONG && !link) cell.classList.add("snapkit-long");
         if (link) button(text, cell, () => follow({ ask: "open", target: link }), {}, "snapkit-open");
         else cell.textContent = text;
       });
@@ -127,6 +128,7 @@ function render({ model, el }) {
     }
     element("span", "snapkit-of", title).textContent = message.table;
     element("span", "snapkit-which", title, { title: message.title }).textContent = message.title;
+    const focused = [...related.children].indexOf(document.activeElement);
     related.replaceChildren();
     if (message.related.length) element("span", "", related).textContent = "Related:";
     message.related.forEach(([name, table, values]) => {
@@ -136,6 +138,7 @@ function render({ model, el }) {
         if (rows && !rows.clientWidth) send(model, { ask: "close" }); // a narrow page shows either rows or a record
       });
     });
+    related.children[focused]?.focus({ preventScroll: true });
     body.replaceChildren();
     hit = null;
     message.summary.forEach(drawSection);
@@ -150,14 +153,15 @@ function render({ model, el }) {
     announcement.textContent = `${message.table} ${message.title} is open`;
     if (followed) {
       title.focus({ preventScroll: true });
-      head.scrollIntoView({ block: "nearest" }); // the link can be far below, in a long overview
+      head.scrollIntoView({ block: "nearest" });
     }
     followed = false;
   }
 
   function leave() {
     send(model, { ask: "close" });
-    root.closest(".snapkit-explorer")?.querySelector(".snapkit-rows .snapkit-scroll")?.focus();
+    const rows = root.closest(".snapkit-explorer")?.querySelector(".snapkit-rows .snapkit-scroll");
+    (opener?.offsetParent ? opener : rows)?.focus({ preventScroll: true });
   }
   root.addEventListener("keydown", (event) => {
     if (event.key === "Escape") {
@@ -170,6 +174,7 @@ function render({ model, el }) {
   function openNamed(event) {
     const named = event.target.closest?.("[data-open]");
     if (named?.closest(".snapkit-explorer")?.contains(root)) {
+      opener = named;
       follow({ ask: "open", target: JSON.parse(named.dataset.open) });
     }
   }

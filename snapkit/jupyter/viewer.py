@@ -69,7 +69,7 @@ def show(*names: str, view: str = "") -> Browser:
         browser = _changes(names, view) if view else _open(names[0])
     except KeyboardInterrupt as error:  # the button "Stop reading"
         raise SnapshotError("Reading was interrupted.", ", ".join(names), "Click “Read again” above.") from error
-    browser.case = Case(_own_folder(names) / CASE_FILE)
+    browser.use_case(Case(_own_folder(names) / CASE_FILE), is_open=view == "first")  # "What happened"
     _page = browser, names
     return browser
 

@@ -132,9 +132,12 @@ class Overview:
 
     def tables_html(self, now: datetime | None = None, *, links: bool = False) -> str:
         """Return everything except the alerts."""
-        return render(
-            "overview.html", facts=self._facts(now), parts=self.parts, longest=MAX_CELL_LENGTH, target=links and _target
-        )
+        facts = dict(self._facts(now))
+        if links and now is not None and self.created is not None:  # the viewer's heading has the time and the release
+            facts["Taken"] = _age(self.created, now)
+            facts.pop("Nomad", None)
+        target = links and _target
+        return render("overview.html", facts=facts.items(), parts=self.parts, longest=MAX_CELL_LENGTH, target=target)
 
     def _repr_html_(self) -> str:
         return self.to_html()

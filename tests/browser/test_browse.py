@@ -14,8 +14,8 @@ import snapkit
 days = ["monday", "tuesday", "wednesday", "thursday", "friday"]
 week = {day: snapkit.open(f"data/v2.0.5/{day}.snap", key="notebook") for day in days}
 """
-CHANGES = "snapkit.browse(week['tuesday'], week['wednesday'])"
-TIMELINE = "snapkit.browse(list(week.values()))"
+CHANGES = "snapkit.browse(week['tuesday'], week['wednesday'], case='case.jsonl')"
+TIMELINE = "snapkit.browse(list(week.values()), case='case.jsonl')"
 CLUSTER = """
 import os
 
@@ -23,7 +23,7 @@ cluster = snapkit.serve("data/v2.0.5/friday.snap")
 os.environ |= {"NOMAD_ADDR": cluster.address, "NOMAD_TOKEN": cluster.token}
 snapkit.browse("data/v2.0.5/thursday.snap")
 """
-REPORT = "snapkit.browse(snapkit.verify('data/v2.0.5/thursday.snap'))"
+REPORT = "snapkit.browse(snapkit.verify('data/v2.0.5/thursday.snap'), case='case.jsonl')"
 
 
 @pytest.mark.slow
@@ -59,7 +59,7 @@ def test_after_a_kernel_restart_the_layout_remains_with_a_message(lab: Lab, brow
         expect(explorer.get_by_text("ANYONE can change the cluster")).to_be_visible()
         picture(page, "overview")
         explorer.get_by_role("button", name="batch/encode").click()  # This is in the overview.
-        panes = explorer.locator(".snapkit-panes > *")
+        panes = explorer.locator(".snapkit-panes > :visible")
         expect(explorer.locator(".snapkit-title")).to_contain_text("encode")
         before = [pane.bounding_box() for pane in panes.all()]
         restart_kernel(page)

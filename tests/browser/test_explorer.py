@@ -11,7 +11,7 @@ from playwright.sync_api import expect
 
 from tests import forge
 from tests.browser.contrast import faint
-from tests.browser.driving import PANEL, THEMES, WAIT, Lab, picture, run_all, use_theme
+from tests.browser.driving import PANEL, SCREEN, THEMES, WAIT, Lab, picture, run_all, use_theme
 
 OPEN = """
 import snapkit
@@ -60,6 +60,42 @@ def test_a_person_explores_a_snapshot(lab: Lab, browser) -> None:
     reopened_without_its_kernel(lab, browser, name)
 
 
+#: The texts of the links that take more than one line.
+BROKEN = "links => links.filter(link => link.offsetHeight > 30).map(link => link.textContent)"
+
+
+@pytest.mark.slow
+def test_the_overview_stays_readable_beside_an_object_on_a_laptop(lab: Lab, browser) -> None:
+    with lab.page(browser, "data/larger") as page:
+        page.set_viewport_size({"width": 1440, "height": 900})
+        page.locator(".jp-DirListing-item").filter(has_text="larger.snap").dblclick()
+        viewer = page.locator(".snapkit-Viewer:visible")
+        overview, record = viewer.locator(".snapkit-overview"), viewer.locator(".snapkit-tree")
+        job = overview.get_by_role("button", name="platform/redis", exact=True)
+        chart = overview.get_by_role("img")
+        expect(chart).to_be_visible()
+        assert chart.bounding_box()["width"] >= 700
+        expect(job).to_be_in_viewport()
+        expect(viewer.get_by_role("button", name="Add to case")).to_be_hidden()
+        picture(page, "laptop-overview")
+        job.click()
+        expect(record.get_by_role("table", name="Latest deployment")).to_be_in_viewport()
+        expect(job).to_be_in_viewport()
+        assert viewer.locator("td > .snapkit-open").evaluate_all(BROKEN) == []
+        expect(chart).to_be_hidden()
+        for theme in THEMES:
+            use_theme(page, theme)
+            assert faint(viewer) == []
+            picture(page, f"viewer-{theme.split()[1].lower()}")
+        record.get_by_role("table", name="Allocations").get_by_role("button").first.click()
+        expect(record.get_by_role("table", name="Placement")).to_be_visible()
+        picture(page, "laptop-allocation")
+        record.get_by_role("table", name="Placement").get_by_role("button").last.click()
+        expect(record.get_by_role("table", name="Capacity")).to_be_visible()
+        picture(page, "laptop-node")
+        page.set_viewport_size(SCREEN)
+
+
 def from_the_overview(page, cell) -> None:
     """Start at the overview, which shows the health of each job, and follow a link."""
     expect(cell.locator(".snapkit-rows").get_by_text("Jobs: all OK: 1 deploying, 1 healthy")).to_be_visible()
@@ -67,6 +103,8 @@ def from_the_overview(page, cell) -> None:
     expect(cell.locator(".snapkit-tree").get_by_role("heading")).to_have_text("jobsshop/web")
     expect(cell.locator(".snapkit-note")).to_contain_text("deploying the canary of version 3 is healthy")
     expect(cell.get_by_role("table", name="Tasks").get_by_role("row")).to_have_count(3)  # with the heading
+    page.keyboard.press("Escape")
+    expect(cell.get_by_role("button", name="shop/web")).to_be_focused()
 
 
 def keep_the_keys(page, cell) -> None:
@@ -128,6 +166,10 @@ def by_keyboard(page, cell) -> None:
     page.keyboard.press("Escape")
     expect(record).to_be_hidden()
     expect(cell.get_by_role("grid", name="allocs")).to_be_focused()
+    page.keyboard.press("Enter")
+    expect(record).to_be_visible()
+    page.keyboard.press("Escape")  # The table has the focus.
+    expect(record).to_be_hidden()
     for key in ("Home", "ArrowUp", "ArrowRight", "Enter"):  # Sort by the second column.
         page.keyboard.press(key)
     expect(rows.get_by_role("columnheader", name="ClientStatus")).to_have_attribute("aria-sort", "ascending")
@@ -144,11 +186,13 @@ def by_mouse(page, cell) -> None:
     expect(record.get_by_role("heading")).to_contain_text("acl_tokens")
     record.get_by_role("button", name="ops-read").click()  # The hit is open already.
     expect(record.get_by_role("heading")).to_contain_text("acl_policiesops-read")
+    record.get_by_role("button", name="Close and show all tables").click()
     cell.locator(".snapkit-tables").get_by_role("row").filter(has_text=re.compile("^jobs")).first.click()
     expect(rows.get_by_role("status")).to_have_text("10 rows")
     rows.get_by_role("row").filter(has_text="service").click()
     record.get_by_role("button", name="evals (").click()
     expect(rows.get_by_role("searchbox")).to_have_value("Namespace=shop JobID=web")
+    expect(record.get_by_role("button", name="evals (")).to_be_focused()
     cell.get_by_role("button", name="All columns").click()
     expect(rows.get_by_role("columnheader", name="PreviousEval")).to_have_count(1)
     cell.get_by_role("button", name=re.compile("Back$")).click()

@@ -49,7 +49,6 @@ def test_a_double_click_shows_which_job_fails_and_why(lab: Lab, browser, week: P
         for theme in THEMES:
             use_theme(page, theme)
             assert faint(viewer) == []
-            picture(page, f"viewer-{theme.split()[1].lower()}")
         page.keyboard.press("Control+s")  # This must never write.
         viewer.get_by_role("button", name="payments/payments").first.click()
         viewer.get_by_role("button", name="allocs (").click()

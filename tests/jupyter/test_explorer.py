@@ -82,7 +82,7 @@ def test_a_job_an_allocation_and_a_node_begin_with_a_summary(opened: Callable[[s
     snap = opened("larger/larger")
     job = summary(snap, "jobs/platform/redis")
     [group] = snap.get("jobs", "platform/redis")["TaskGroups"]
-    assert [(row["Desired"], row["Running"], row["Queued"]) for row in job["Allocations"]] == [("2", "1", "1")]
+    assert [(row["Desired"], row["Running"], row["Queued"]) for row in job["Summary"]] == [("2", "1", "1")]
     assert [row["Image or command"] for row in job["Tasks"]] == [task["Config"]["image"] for task in group["Tasks"]]
 
     alloc = snap.get("allocs", snap.allocs.query("JobID == 'recommender' and ClientStatus == 'failed'").index[0])
@@ -96,6 +96,39 @@ def test_a_job_an_allocation_and_a_node_begin_with_a_summary(opened: Callable[[s
     assert memory["Free"] == "8,640"
     assert f"{sum(int(row['MB'].replace(',', '')) for row in node['Allocations']):,}" == memory["Allocated"]
     assert summary(snap, "namespaces/shop") == {}
+
+
+def test_summaries_link_each_allocation_node_and_deployment(opened: Callable[[str], snapkit.Snapshot]) -> None:
+    snap = opened("larger/larger")
+
+    def links(at: str, title: str) -> list[tuple[str, ...]]:
+        [section] = [each for each in shown(SnapshotBrowser(snap, at=at))["summary"] if each["title"] == title]
+        return [tuple(cell["link"]) for row in section["rows"] for cell in row if "link" in cell]
+
+    allocs = snap.table("allocs", ["JobID", "NodeID", "NextAllocation"])
+    own = allocs.query("JobID == 'redis'")
+    expected = [("allocs", id_) for id_ in own.index] + [("nodes", id_) for id_ in own["NodeID"]]
+    assert sorted(links("jobs/platform/redis", "Allocations")) == sorted(expected)
+    [deployment] = snap.deployments.query("JobID == 'redis'").index
+    assert links("jobs/platform/redis", "Latest deployment") == [("deployments", deployment)]
+    assert summary(snap, "jobs/platform/redis")["Summary"][0]["Lost"] == "1"
+    replaced = next(allocs.dropna(subset="NextAllocation").itertuples())
+    assert ("allocs", replaced.NextAllocation) in links(f"allocs/{replaced.Index}", "Status")
+    assert ("nodes", replaced.NodeID) in links(f"allocs/{replaced.Index}", "Placement")
+    events = [event["Message"] for event in snap.get("nodes", *snap.find("nodes", "app-3"))["Events"]]
+    assert [row["Message"] for row in summary(snap, "nodes/app-3")["Recent events"]] == events[::-1]
+
+
+def test_the_case_bar_is_shown_only_where_there_is_a_case(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+
+    def has_bar(**options: Any) -> bool:
+        return snapkit.browse(path_of("v2.0.5/monday"), at="nodes", **options)._case_bar.layout.display != "none"
+
+    assert not has_bar()
+    assert has_bar(case="case.jsonl")
+    Path("case.jsonl").touch()
+    assert has_bar()
 
 
 def test_a_job_leads_to_its_explanation() -> None:
@@ -157,9 +190,9 @@ def test_it_starts_with_the_overview(opened: Callable[[str], snapkit.Snapshot]) 
     assert (shown(browser)["state"], shown(browser)["tone"]) == ("degraded", "warn")
     browser._receive(None, {"ask": "open", "target": ["nodes"]}, None)
     assert browser.place.table == "nodes"
-    assert browser.page.layout.display == "none"
+    assert browser._overview_pane.layout.display == "none"
     browser.tables.on_select(0)  # type: ignore[misc]
-    assert browser.page.layout.display is None
+    assert browser._overview_pane.layout.display is None
 
 
 def test_tables_are_grouped_under_headings(friday: SnapshotBrowser) -> None:
