@@ -36,7 +36,7 @@ from snapkit.overview.case import Examined, Mark
 from snapkit.report.html import COLOURS, brief, escaped, label, plain, time_element
 from snapkit.report.text import counted
 from snapkit.restore.confirmation import confirms
-from snapkit.restore.plan import CONFIRMATION_LENGTH
+from snapkit.restore.planning.plan import CONFIRMATION_LENGTH
 from snapkit.restore.recover import recover
 from snapkit.snapshot import Snapshot, open_snapshot
 

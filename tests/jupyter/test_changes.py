@@ -17,7 +17,7 @@ from snapkit.jupyter.browser import is_recoverable
 from snapkit.jupyter.change_rows import object_html
 from snapkit.jupyter.changes import ChangesBrowser, Comparison
 from snapkit.restore.object_files import write_files
-from snapkit.restore.selection import TABLES
+from snapkit.restore.objects.selection import TABLES
 from snapkit.schema.types import BY_TABLE
 
 from .. import forge
