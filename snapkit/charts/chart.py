@@ -145,9 +145,12 @@ def _for_both_themes(paint: re.Match[str]) -> str:
 
 def date_axis(axes: Axes) -> None:
     """Label the x axis with UTC times."""
-    from matplotlib.dates import AutoDateLocator, ConciseDateFormatter
+    from matplotlib.dates import DAILY, HOURLY, MINUTELY, MONTHLY, SECONDLY, AutoDateLocator, ConciseDateFormatter
 
     locator = AutoDateLocator(minticks=3, maxticks=6)  # type: ignore[no-untyped-call]
+    # For 2.5 to 3 minutes, hours and so on, matplotlib has no interval that gives so few ticks, and would warn.
+    for unit, interval in {SECONDLY: 60, MINUTELY: 60, HOURLY: 24, DAILY: 31, MONTHLY: 12}.items():
+        locator.intervald[unit] = [*locator.intervald[unit], interval]
     axes.xaxis.set_major_locator(locator)
     axes.xaxis.set_major_formatter(
         ConciseDateFormatter(  # type: ignore[no-untyped-call]

@@ -160,7 +160,11 @@ def _alloc_resources(allocs: pd.DataFrame, tasks: pd.DataFrame, lifecycles: pd.D
 
     allocs.insert(allocs.columns.get_loc("DiskMB"), "CPU", total("CPU", [each | has_cores for each in phases]))  # type: ignore[arg-type]
     allocs.insert(len(allocs.columns) - 1, "MemoryMB", total("MemoryMB", phases))
-    return allocs.assign(HoldsResources=_holds_resources(allocs))
+    memory_max = tasks["MemoryMaxMB"].fillna(0)
+    tasks["MemoryMaxMB"] = memory_max.where(memory_max > 0, tasks["MemoryMB"])
+    has_no_limit = allocs.index.isin(tasks["_alloc"][memory_max < 0])  # `memory_max = -1`
+    limits = total("MemoryMaxMB", phases).mask(has_no_limit)
+    return allocs.assign(HoldsResources=_holds_resources(allocs), MemoryMaxMB=limits)
 
 
 def _node_resources(nodes: pd.DataFrame, *of_allocs: pd.DataFrame) -> pd.DataFrame:
@@ -262,6 +266,7 @@ _AMOUNTS = (
         CPU="Cpu.CpuShares",
         FirstCore="Cpu.ReservedCores[0]",
         MemoryMB="Memory.MemoryMB",
+        MemoryMaxMB="Memory.MemoryMaxMB",
     ),
     _ALLOC_NUMBERS.each("AllocatedResources.TaskLifecycles", Task=KEY, Hook="Hook", Sidecar="Sidecar"),
 )

@@ -145,6 +145,16 @@ def test_tasks_that_never_run_together_share_resources_but_not_cores(open_):
     assert values(snap.alloc_resources, "CPU", "MemoryMB", "HoldsResources") == [[2110, 920, True], [None, None, False]]
 
 
+def test_the_memory_limit_of_an_allocation_counts_memory_where_there_is_no_memory_max(open_):
+    def alloc(id_, **limits):
+        tasks = {name: {"Memory": {"MemoryMB": 100, "MemoryMaxMB": limit}} for name, limit in limits.items()}
+        return {"ID": id_, "AllocatedResources": {"Tasks": tasks, "TaskLifecycles": {"init": {"Hook": "prestart"}}}}
+
+    allocs = [alloc("a", main=500, logs=0, init=300), alloc("b", main=0, init=300), alloc("c", main=-1, logs=200)]
+    resources = open_(samples.archive({"allocs": allocs})).alloc_resources
+    assert values(resources, "MemoryMB", "MemoryMaxMB") == [[200, 600], [100, 300], [200, None]]
+
+
 def test_a_blocked_evaluation_without_reasons_gets_those_of_the_one_before(open_):
     metric = {"NodesEvaluated": 0, "NodesAvailable": {"east": 0, "west": 1}, "QuotaExhausted": ["memory"]}
     evals = [
