@@ -9,7 +9,7 @@ SECOND = 10**9
 SERVE = """
 cd $NOMAD_TASK_DIR
 echo $NOMAD_JOB_ID $RELEASE $NOMAD_ALLOC_ID > index.html
-[ $HEALTHY = yes ] && echo ok > health
+if [ $HEALTHY = yes ]; then echo ok > health; else /bin/busybox ln -sf /run/healthy-$NOMAD_JOB_ID health; fi
 exec /bin/busybox httpd -f -p $NOMAD_PORT_http -h .
 """
 
@@ -23,6 +23,7 @@ class Job:
     type: str = "service"
     count: int = 1  #: A system job runs on every node instead
     node: str = ""  #: The only node that it may run on
+    pool: str = "default"
     port: int = 0  #: A static port. Default: a dynamic one
     bridge: bool = False  #: Whether the group has a network namespace, which takes a second container
     sticky: bool = False
@@ -33,7 +34,7 @@ class Job:
     update: dict = field(default_factory=dict)  #: Settings of the block `update`
 
     def spec(self, release=1, *, healthy=True):
-        """Return the job for Nomad's API."""
+        """Return the job for Nomad's API. With raw_exec, the file /run/healthy-NAME cures an unhealthy release."""
         server = self._task("server", SERVE)
         server["Env"] = {"RELEASE": str(release), "HEALTHY": "yes" if healthy else "no"}
         if self.driver == "docker" and not self.bridge:
@@ -67,8 +68,8 @@ class Job:
             constraints.append({"LTarget": "${node.unique.name}", "Operand": "=", "RTarget": self.node})
         if self.distinct_hosts:
             constraints.append({"Operand": "distinct_hosts"})
-        job = {"ID": self.name, "Type": self.type, "Constraints": constraints, "TaskGroups": [group]}
-        return {"Job": job}
+        job = {"ID": self.name, "Type": self.type, "NodePool": self.pool}
+        return {"Job": job | {"Constraints": constraints, "TaskGroups": [group]}}
 
     def _task(self, name, script):
         config = {"command": "/bin/busybox", "args": ["sh", "-c", script]}

@@ -1,0 +1,201 @@
+"""A busy day on four nodes: the jobs at the time of the backup, and what happens to them afterwards."""
+
+import time
+from dataclasses import dataclass
+from pathlib import Path
+
+from tests.containers.cluster import DATA_DIR, until
+from tests.containers.jobs import SECOND, Job
+from tests.containers.world import ROWS, World, observe
+
+WORKERS = ("node-a", "node-b", "node-c")
+#: The only node of the pool `quiet`. It has no job to repair, so nothing wakes its client by chance.
+QUIET = "node-d"
+NODES = (*WORKERS, QUIET)
+DEADLINE = 30  # seconds in which the deployment of `rolling-finished` has to make progress
+#: Writes after the backup. They keep the index of new servers below the one that the clients have seen.
+WRITES = 1000
+
+ONE_BY_ONE = {"MaxParallel": 1}
+REVERTING = ONE_BY_ONE | {"AutoRevert": True}
+HURRIED = REVERTING | {"HealthyDeadline": (DEADLINE - 1) * SECOND, "ProgressDeadline": DEADLINE * SECOND}
+CANARY = {"Canary": 1, "AutoRevert": True}
+
+# The jobs in the backup, by what happens to them afterwards.
+KEPT = (
+    Job("kept-docker", count=2, bridge=True, sidecar=True, check=True),
+    Job("kept-exec", "exec", check=True),
+    Job("kept-raw", "raw_exec", reschedule=False),
+    Job("kept-quiet", "exec", pool="quiet"),
+    Job("kept-system", "raw_exec", "system", port=9100),
+    Job("kept-sticky-db", sticky=True, port=3300, node="node-a"),
+    Job("rolling-kept", "raw_exec", count=2, check=True, update=REVERTING),
+    Job("failed-kept", "raw_exec", count=2, check=True, update=ONE_BY_ONE),
+    Job("canary-kept", "raw_exec", check=True, update=CANARY),
+)
+STOPPED = (
+    Job("stopped-docker", bridge=True, sidecar=True, check=True),
+    Job("stopped-no-reschedule", "raw_exec", reschedule=False),
+    Job("stopped-system", "raw_exec", "system"),
+    Job("stopped-sticky", "exec", sticky=True),
+    Job("stopped-sticky-db", sticky=True, port=3301, node="node-b"),
+    Job("canary-stopped", "raw_exec", check=True, update=CANARY),
+)
+#: A purge deletes the allocations, so that the clients forget them too.
+PURGED = (
+    Job("purged-docker"),
+    Job("purged-exec", "exec", check=True),
+    Job("purged-port", "raw_exec", port=8000, node="node-c"),
+    Job("purged-sticky", "raw_exec", sticky=True, reschedule=False),
+    Job("purged-system", "raw_exec", "system", port=8125),
+)
+RELEASED = (
+    Job("released-docker", count=3, check=True),
+    Job("released-ingress", type="system", port=8080, bridge=True, check=True),
+    Job("released-db", "exec", port=5432, node="node-a"),
+    Job("released-distinct", "raw_exec", count=3, distinct_hosts=True),
+    Job("released-sidecar", "raw_exec", sidecar=True, reschedule=False),
+    Job("released-collected", "raw_exec", count=2),
+    Job("released-sticky", sticky=True, node="node-c"),
+    Job("released-sticky-db", "raw_exec", sticky=True, port=3302, node="node-b", check=True),
+    Job("failed-released", "raw_exec", count=3, check=True, update=ONE_BY_ONE),
+)
+#: Their deployments succeed after the backup. At the restore, the deadline in the backup has passed for the first.
+FINISHED = (
+    Job("rolling-finished", "raw_exec", count=2, check=True, update=HURRIED),
+    Job("canary-promoted", count=2, check=True, update=CANARY),
+)
+JOBS = {job.name: job for job in (*KEPT, *STOPPED, *PURGED, *RELEASED, *FINISHED)}
+
+#: The jobs whose second release is in such a deployment at the time of the backup.
+ROLLING = ("rolling-kept", "rolling-finished")
+FAILED = ("failed-kept", "failed-released")
+CANARIES = ("canary-kept", "canary-stopped", "canary-promoted")
+DEPLOYING = (*ROLLING, *FAILED, *CANARIES)
+
+#: The jobs that the backup lacks.
+ADDED = (
+    Job("added-docker", bridge=True),
+    Job("added-sticky", "exec", sticky=True),
+    Job("added-on-old-port", "raw_exec", port=8000, node="node-c"),
+    Job("added-quiet", pool="quiet"),
+    Job("added-system", "raw_exec", "system"),
+)
+
+
+@dataclass(frozen=True)
+class Day:
+    backup: Path
+    token: str  #: The management token in the backup
+    at_backup: World
+    at_end: World
+
+
+def desired(job):
+    return len(WORKERS) if job.type == "system" else job.count
+
+
+def stage(cluster):
+    """Start the nodes and the jobs, save the backup, and go on with the day."""
+    cluster.add_nodes({name: {} for name in WORKERS} | {QUIET: {"node_pool": "quiet"}})
+    _release(cluster, JOBS.values(), 1)
+    _write_row(cluster, "before")
+    _begin_deployments(cluster)
+    backup = cluster.save(cluster.folder / "backup.snap")
+    overdue = time.monotonic() + DEADLINE
+    at_backup = observe(cluster)
+
+    _finish_deployments(cluster)
+    for number in range(WRITES):
+        cluster.put("var/counter", {"Items": {"value": str(number)}})
+    _stop(cluster, (*STOPPED, *PURGED))  # A client can miss the purge of a job that runs.
+    for job in PURGED:
+        cluster.delete(f"job/{job.name}?purge=true")
+    _release(cluster, (*RELEASED, *ADDED), 3)
+    _write_row(cluster, "after")
+    for task in at_backup.servers("released-collected"):  # as a client does when its disk fills up
+        until(lambda task=task: cluster.request("PUT", f"client/allocation/{task.alloc}/gc").ok, "the collection")
+    time.sleep(max(overdue - time.monotonic(), 0))
+    return Day(backup, cluster.token, at_backup, observe(cluster))
+
+
+def _deployment(cluster, name):
+    return cluster.get(f"job/{name}/deployment") or {}
+
+
+def _listed(cluster, name):
+    """Return the allocations of a job that Nomad does not list as ended."""
+    allocs = cluster.get(f"job/{name}/allocations?all=true")
+    return [alloc for alloc in allocs if alloc["ClientStatus"] in ("pending", "running")]
+
+
+def _wait_for_success(cluster, job):
+    def is_done():
+        version = cluster.get(f"job/{job.name}")["Version"]
+        deployment = _deployment(cluster, job.name)
+        is_deployed = (deployment.get("JobVersion"), deployment.get("Status")) == (version, "successful")
+        states = [(alloc["JobVersion"], alloc["ClientStatus"]) for alloc in _listed(cluster, job.name)]
+        return states == [(version, "running")] * desired(job) and (is_deployed or job.type == "system")
+
+    until(is_done, f"the release of {job.name}")
+
+
+def _release(cluster, jobs, release):
+    for job in jobs:
+        cluster.put("jobs", job.spec(release))
+    for job in jobs:
+        _wait_for_success(cluster, job)
+
+    def all_answer():
+        world = observe(cluster)
+        return all(len(world.answers(job.name)) == desired(job) for job in jobs)
+
+    until(all_answer, f"the answers of release {release}")
+
+
+def _begin_deployments(cluster):
+    """Leave each job of `DEPLOYING` with one allocation of release 2. Only those of canaries are healthy."""
+
+    def begin(name):
+        cluster.put("jobs", JOBS[name].spec(2, healthy=name in CANARIES))
+
+    def has_begun(name):
+        allocs = _listed(cluster, name)
+        has_new = any(alloc["JobVersion"] == 1 for alloc in allocs)
+        is_quiet = all((alloc["DesiredStatus"], alloc["ClientStatus"]) == ("run", "running") for alloc in allocs)
+        is_healthy = _deployment(cluster, name)["TaskGroups"]["app"]["HealthyAllocs"] == 1
+        return has_new and is_quiet and (is_healthy or name not in CANARIES)
+
+    hurried = "rolling-finished"
+    patient = [name for name in DEPLOYING if name != hurried]
+    for name in patient:
+        begin(name)
+    for name in patient:
+        until(lambda name=name: has_begun(name), f"the deployment of {name}")
+    for name in FAILED:
+        cluster.put(f"deployment/fail/{_deployment(cluster, name)['ID']}", {})
+    begin(hurried)
+    until(lambda: has_begun(hurried), f"the deployment of {hurried}")
+
+
+def _finish_deployments(cluster):
+    for node in cluster.nodes.values():
+        node.sh("echo ok > /run/healthy-rolling-finished")
+    canary = _deployment(cluster, "canary-promoted")["ID"]
+    cluster.put(f"deployment/promote/{canary}", {"DeploymentID": canary, "All": True})
+    for job in FINISHED:
+        _wait_for_success(cluster, job)
+
+
+def _stop(cluster, jobs):
+    for job in jobs:
+        cluster.delete(f"job/{job.name}")
+    for job in jobs:
+        until(lambda job=job: not _listed(cluster, job.name), f"the end of {job.name}")
+
+
+def _write_row(cluster, row):
+    """Append a line to the sticky disk of each job that runs."""
+    for job in (*JOBS.values(), *ADDED):
+        for alloc in _listed(cluster, job.name) if job.sticky else ():
+            cluster.nodes[alloc["NodeName"]].sh(f"echo {row} >> {DATA_DIR}/alloc/{alloc['ID']}/{ROWS}")
