@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.periods import Deletion, Period
+from snapkit.analysis.actions.probes import PROBE_ACTIONS, has_probe_name, is_probe
 from snapkit.analysis.actions.releases import is_from_garbage_collection, kept_submit_time
 from snapkit.analysis.health.records import Periodic, decoded
 from snapkit.analysis.health.schedule import next_run
@@ -77,6 +78,7 @@ class JobActions:
         """Yield the actions, each with the number of evaluations and allocations that followed until the next one."""
         purges = [*self._purges(), *self._deletions_without_evaluation(), *self._registrations_of_purged.values()]
         actions = [*self._new_versions(), *purges, *self._scalings(), *self._tags()]
+        actions = [replace(each, is_probe=True) if self._is_on_probe(each) else each for each in actions]
         consequences = self._consequences(actions)
         for action in actions:
             count = consequences[action]
@@ -95,15 +97,27 @@ class JobActions:
     def _changed_versions(self) -> Sequence[tuple[Key, bytes | None, bytes | None]]:
         return self._differing("job_versions")
 
+    def _is_on_probe(self, action: Action) -> bool:
+        """Whether an action is on snapkit's probe of the clients: a job that was registered once, and does nothing."""
+        job = action.key
+        if not has_probe_name(job) or action.action not in PROBE_ACTIONS:
+            return False
+        registrations = sum(each.job == job and each.trigger == "job-register" for each in self._evaluations)
+        copies = [*self._versions.get(job, {}).values(), *self._copies_of(job)]
+        return registrations <= 1 and bool(copies) and all(map(is_probe, copies))
+
+    def _copies_of(self, job: Key) -> list[bytes]:
+        """Return the versions of a job that its new allocations hold."""
+        copies = {bytes(split_map(record).get("Job", NIL)) for record in self._allocations_of.get(job, ())}
+        return sorted(copies - {NIL})
+
     # -- versions: registered, stopped, rolled back, or the start of a run
 
     def _new_versions(self) -> Iterator[Action]:
         """Yield the action that created each new job version. Of a run, only its start counts."""
         names = dict.fromkeys(("SubmitTime", "Stop", "ParentID", "CreateIndex"))
-        for (namespace, name, _), old, record in self._changed_versions:
-            job, index = (namespace, name), index_of(record, "JobModifyIndex")
-            if record is None or index <= self._period.since or index == index_of(old, "JobModifyIndex"):
-                continue  # it was deleted or restored, or a server only marked it as stable
+        for job, index, record in self._written_versions():
+            namespace, name = job
             fields, before = pick(record, names), self._version_before(job, index)
             time, parent = time_of(fields, "SubmitTime"), text_field(fields.get(b"ParentID"))
             run = str(name).removeprefix(parent)  # `/periodic-1766536800` of `backup/periodic-1766536800`
@@ -114,11 +128,48 @@ class JobActions:
                 if index == number(fields, "CreateIndex") or is_launched_again:
                     yield self._start_of_run((namespace, parent), run, record, index, time)
             elif rollback := self._rollback(job, index, record, before):
-                yield rollback
+                yield _with_lost_versions(rollback)
             elif fields.get(b"Stop") and (stop := self._stop(job, index, record, before)):
-                yield stop
+                yield _with_lost_versions(stop)
             else:
-                yield self._registration(job, index, record, before)
+                yield _with_lost_versions(self._registration(job, index, record, before))
+
+    def _written_versions(self) -> Iterator[tuple[Key, int, bytes]]:
+        """Yield the job, the index and the record of each version that was written in the period."""
+        for job, versions in self._recovered.items():
+            for index, record in versions.items():
+                yield job, index, record
+        yield from self._retained_versions
+
+    @cached_property
+    def _retained_versions(self) -> Sequence[tuple[Key, int, bytes]]:
+        retained = []
+        for key, old, record in self._changed_versions:
+            index = index_of(record, "JobModifyIndex")
+            # Otherwise it was deleted or restored, or a server only marked it as stable.
+            if record is not None and index > self._period.since and index != index_of(old, "JobModifyIndex"):
+                retained.append((key[:2], index, record))
+        return retained
+
+    @cached_property
+    def _recovered(self) -> Mapping[Key, Mapping[int, bytes]]:
+        """The versions of the period that Nomad has deleted, while an allocation still has a copy. By job and index."""
+        recovered: dict[Key, dict[int, bytes]] = {}
+        if self._period.before is None:
+            return recovered
+        counts = Counter(job for job, _, _ in self._retained_versions)
+        for job, count in counts.items():
+            was, now = (state("jobs").get(job) for state in (self._period.state_before, self._period.state))
+            is_same_job = index_of(was, "CreateIndex") == index_of(now, "CreateIndex")
+            written = index_of(now, "Version") - (index_of(was, "Version") if is_same_job else -1)
+            if written <= count or RUN.search(str(job[1])):
+                continue
+            oldest = max(self._period.since + 1, index_of(now, "CreateIndex"))
+            for copy in self._copies_of(job):
+                index = index_of(copy, "JobModifyIndex")
+                if index >= oldest and index not in self._versions[job]:
+                    recovered.setdefault(job, {})[index] = copy
+        return recovered
 
     def _stop(self, job: Key, index: int, record: bytes, before: bytes | None) -> Action | None:
         """Return the stop that created a stopped version. None if a scaling or a revert created it."""
@@ -192,8 +243,17 @@ class JobActions:
 
     def _version_before(self, job: Key, index: int) -> bytes | None:
         """Return the last version of a job before an index; None if no snapshot has it."""
-        versions = self._versions.get(job, {})
-        return versions.get(max((each for each in versions if each < index), default=-1))
+        versions = {**self._versions.get(job, {}), **self._recovered.get(job, {})}
+        last = max((each for each in versions if each < index), default=-1)
+        if 0 < last <= self._period.since:
+            # After a restore, the versions continue from the restored one, and not from the last that was written.
+            before = self._period.state_before("jobs").get(job)
+            kept = [each for each in self._period.versions_after(job) if each < index]
+            if kept and index in versions and _lost_between(versions[max(kept)], versions[index]) == 0:
+                last = max(kept)
+            elif index_of(before, "JobModifyIndex") in versions:
+                last = index_of(before, "JobModifyIndex")
+        return versions.get(last)
 
     @cached_property
     def _tokens(self) -> dict[tuple[Key, int | None], str]:
@@ -220,7 +280,9 @@ class JobActions:
             return self._action("launched", job, "by its schedule, or somebody forced it", index=index, time=time)
         if not launch_time or _next_due(version, launch_time - 10**9) in (0, launch_time):
             return self._action("launched", job, "by its schedule", index=index, time=time)
-        if _next_due(version, self._last_launch(job, launch_time, version)) >= launch_time:
+        # A restore also sets back the time of the last launch.
+        was_due = _next_due(version, self._last_launch(job, launch_time, version)) < launch_time
+        if not was_due and not self._period.restored:
             return self._action("forced a run of", job, index=index, time=time)
         detail = "late by a new leader, or somebody forced it"
         return self._action("launched", job, detail, index=index, time=time, is_unclear=True)
@@ -264,7 +326,7 @@ class JobActions:
         failure, original = self._failures.get((job, index)), self._original(job, index, record)
         if failure is None and original is None:
             return None
-        deployment = f"the deployment of version {index_of(before, 'Version')}"
+        deployment = f"the deployment of version {index_of(record, 'Version') - 1}"
         if failure is not None:
             # Deployments have a time since Nomad 1.10.
             time = time_of(failure, "ModifyTime") or self._times.get((job, "deployment-watcher", index))
@@ -436,6 +498,13 @@ class JobActions:
         ]
 
     @cached_property
+    def _allocations_of(self) -> Mapping[Key, Sequence[Buffer]]:
+        by_job = defaultdict(list)
+        for job, _, record in self._allocations:
+            by_job[job].append(record)
+        return by_job
+
+    @cached_property
     def _evaluations(self) -> Sequence[_Evaluation]:
         """The new evaluations, in order."""
         evaluations = []
@@ -477,6 +546,20 @@ class JobActions:
             if earlier := bisect_right(indexes.get(job, ()), created):
                 counts[known[job][indexes[job][earlier - 1]]] += 1
         return counts
+
+
+def _lost_between(earlier: bytes, later: bytes) -> int | None:
+    """Return how many versions of a job came between two. None if it was purged or restored in between."""
+    count = index_of(later, "Version") - index_of(earlier, "Version") - 1
+    is_same_job = index_of(earlier, "CreateIndex") == index_of(later, "CreateIndex")
+    return count if is_same_job and count >= 0 else None
+
+
+def _with_lost_versions(action: Action) -> Action:
+    if action.before is None or action.after is None:
+        return action
+    count = _lost_between(action.before, action.after)
+    return replace(action, lost_versions=count) if count else action
 
 
 def run_as_job(run: bytes, job: bytes | None) -> bytes:

@@ -17,6 +17,7 @@ from snapkit.analysis.actions.jobs import OR_PURGED, JobActions, run_as_job
 from snapkit.analysis.actions.nodes import node_actions, with_registrations
 from snapkit.analysis.actions.objects import BY_NOMAD, Action, object_actions
 from snapkit.analysis.actions.periods import Period, indexes_around, log_covers, periods
+from snapkit.analysis.actions.probes import PROBE_ACTIONS, has_probe_name, is_probe
 from snapkit.analysis.actions.selection import ALL, Selection
 from snapkit.analysis.records.changed_fields import content_of
 from snapkit.analysis.records.packed import Key, index_of
@@ -60,7 +61,7 @@ def ledger(
     recent = (period for period in periods(states, selection) if period.until > since)
     actions = [action for period in recent for action in actions_in(period)]
     if log is not None:
-        actions = _with_log(actions, log, states)
+        actions = _with_probes(_with_log(actions, log, states), actions)
         if selection.has_table("nodes"):
             actions = with_registrations(actions, log, states)
         if routine:
@@ -69,7 +70,7 @@ def ledger(
     actions = [each for each in actions if selection.has(each.table, each.key)]
     actions = [each for each in actions if each.latest_index > since and (routine or not each.is_routine)]
     actions.sort(key=lambda action: action.latest_index)
-    return _merge_scalings(_mark_reverts(actions))
+    return [_with_range_of_versions(action) for action in _merge_scalings(_mark_reverts(actions))]
 
 
 def actions_in(period: Period) -> Sequence[Action]:
@@ -152,6 +153,24 @@ def _with_log(actions: Sequence[Action], log: Log, snapshots: Sequence[Snapshot]
     return combined
 
 
+def _with_probes(actions: Sequence[Action], of_snapshots: Sequence[Action]) -> list[Action]:
+    """Mark the actions on snapkit's probes of the clients. Neither the log nor a snapshot may contradict that."""
+    named = [action for action in actions if _has_probe_name(action)]
+    probes = {action.key for action in (*named, *of_snapshots) if action.is_probe}
+    others = {action.key for action in of_snapshots if action.after is not None and not action.is_probe}
+    for action in named:
+        if action.action not in PROBE_ACTIONS:
+            others.add(action.key)
+        elif action.after is not None:
+            (probes if is_probe(action.after) else others).add(action.key)
+    probes -= others
+    return [replace(action, is_probe=action.key in probes) if _has_probe_name(action) else action for action in actions]
+
+
+def _has_probe_name(action: Action) -> bool:
+    return action.table == "jobs" and has_probe_name(action.key)
+
+
 def _collections_only_in_log(actions: Sequence[Action], log: Log) -> list[Action]:
     """Return the garbage collections of jobs that no snapshot shows. Runs are omitted."""
     known = {action.key for action in actions if action.action == "collected"}
@@ -209,6 +228,7 @@ def _with_details(action: Action, same: Action) -> Action:
         after=action.after or same.after,
         consequences=same.consequences,
         counts=same.counts,
+        lost_versions=same.lost_versions if action.before is None else 0,
     )
 
 
@@ -283,6 +303,29 @@ def _mark_reverts(actions: Sequence[Action]) -> list[Action]:
     return marked
 
 
+def _with_range_of_versions(action: Action) -> Action:
+    """Return an action on a job that does not claim the changes of the lost versions before it.
+
+    Nomad keeps six versions. If it has 7 and an earlier snapshot has 3, any of 4 to 7 can have made each change.
+    """
+    if not action.lost_versions:
+        return action
+    last = index_of(action.after, "Version")
+    versions = f"versions {last - action.lost_versions} to {last}"
+    if action.action != "registered":
+        note = f"the changes are those of {versions}"
+        return replace(action, detail=f"{action.detail}; {note}".removeprefix("; "))
+    since = max(action.between[0], index_of(action.before, "JobModifyIndex"))
+    return replace(
+        action,
+        detail=f"one of {versions}",
+        between=(since, action.between[1]),
+        is_upper_bound=True,
+        time=None,
+        accessor="",
+    )
+
+
 def _hash(content: Mapping[bytes, Any]) -> int:
     """Return a hash that does not depend on the order of map keys, which Nomad does not preserve."""
     return hash(bytes(sorted(pack(content))))
@@ -308,6 +351,7 @@ def _merge_scalings(actions: Sequence[Action]) -> list[Action]:
                     accessor=action.accessor or version.accessor,
                     before=version.before,
                     after=version.after,
+                    lost_versions=version.lost_versions,
                     is_revert=version.is_revert,
                     consequences=action.consequences + version.consequences,
                 )

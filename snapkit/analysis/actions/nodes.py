@@ -214,7 +214,21 @@ def with_registrations(actions: Sequence[Action], log: Log, snapshots: Sequence[
         since, until = action.limits
         return any(index == until or since < index < until for index in by_node[action.key, action.action])
 
-    return [*(action for action in actions if not is_replaced(action)), *in_log]
+    kept = [_with_record(action, versions, snapshots) for action in actions if not is_replaced(action)]
+    return [*kept, *in_log]
+
+
+def _with_record(action: Action, versions: Mapping[Key, Sequence[_Version]], snapshots: Sequence[Snapshot]) -> Action:
+    """Add the node to a user's request in a log, which has only the node's ID."""
+    if action.table != "nodes" or action.before or action.after:
+        return action
+    records = [each.record for each in versions.get(action.key, ()) if each.record and each.at < action.latest_index]
+    if not records:
+        found = (snapshot.records("nodes").get(action.key) for snapshot in snapshots)
+        records = [bytes(record) for record in found if record is not None][:1]
+    if not records:
+        return action
+    return replace(action, before=records[-1]) if action.action == "removed" else replace(action, after=records[-1])
 
 
 def _registrations(key: Key, versions: Sequence[_Version], log: Log, indexes: Sequence[int]) -> Iterator[Action]:

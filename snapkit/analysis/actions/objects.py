@@ -69,6 +69,8 @@ class Action:
     message: Excerpt | None = None  # the author's message. `find_actions()` adds it to `detail`
     counts: tuple[int, int] | None = None  # of the group before and after a scaling event
     version: int | None = None  # the number of the job version that a registration created; None if unknown
+    lost_versions: int = 0  # how many versions of a job came between `before` and `after`, and left no record
+    is_probe: bool = False  # whether it is on a job with which snapkit tested the clients after a restore
 
     @property
     def changes(self) -> Sequence[FieldChange]:
@@ -99,6 +101,8 @@ class Action:
     @property
     def is_routine(self) -> bool:
         """Whether only the history of an object lists the action."""
+        if self.is_probe:
+            return True
         if self.action == "added":
             return self.between[0] == 0  # the nodes of the first snapshot
         may_be_forced = self.action == "launched" and self.is_unclear

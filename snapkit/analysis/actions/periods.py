@@ -143,6 +143,16 @@ class Period:
         ]
         return [now for was, now in indexes if was_restored(was, now, self.since)]
 
+    def versions_after(self, job: Key) -> Mapping[int, bytes]:
+        """Return the versions of a job that the snapshot at its end has, by JobModifyIndex."""
+        versions = self.series.job_versions.get(job, {})
+        kept = {}
+        for index, record in versions.items():
+            same_number = self.state("job_versions").get((*job, index_of(record, "Version")))
+            if same_number is not None and index_of(same_number, "JobModifyIndex") == index:
+                kept[index] = record
+        return kept
+
     # -- deletions
 
     def deletions(self, table: str) -> list[Deletion]:

@@ -15,6 +15,7 @@ import pandas as pd
 from snapkit.analysis.actions import ActionTimes, describe_actions, find_actions, frame_of, mask_of, names_of_tokens
 from snapkit.analysis.actions.ledger import all_snapshots, ledger
 from snapkit.analysis.actions.objects import Action
+from snapkit.analysis.actions.restores import restorations
 from snapkit.analysis.actions.selection import ALL, Selection
 from snapkit.analysis.diff.changed_object import ChangedObject
 from snapkit.analysis.diff.result import Changes, field_html, field_lines, object_json, text_diff
@@ -204,7 +205,9 @@ def _without_run(key: Key) -> Key:
 def _actions_by_key(table: str, key: Key, snapshots: Sequence[Snapshot], log: Log | None) -> list[Action]:
     """Return the actions on the object with a key of strings."""
     selection = Selection(table, cache(lambda candidate: tuple(map(str, candidate)) == key))
-    return find_actions(snapshots, log, routine=True, selection=selection)
+    actions = find_actions(snapshots, log, routine=True, selection=selection)
+    actions += restorations(all_snapshots(snapshots, log), table, selection)
+    return sorted(actions, key=lambda action: action.latest_index)
 
 
 def _names_with_actions(snapshots: Sequence[Snapshot], log: Log | None, selection: Selection) -> list[str]:

@@ -73,6 +73,8 @@ def _object_of(event: Event) -> tuple[str, tuple[Any, ...]]:
 
 def _shows(event: Event, action: Action) -> bool:
     """Whether an event of the object of an action is the same write."""
+    if action.lost_versions and action.is_upper_bound:
+        return False  # The event of the last version keeps its exact time.
     if event.between is not None:
         since, until = action.limits
         return min(since, until - 1) < event.between[1] and event.between[0] < until

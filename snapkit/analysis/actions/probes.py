@@ -1,0 +1,54 @@
+"""Recognises the job with which a restore tests the clients, so that it is not reported as a user's action.
+
+Anybody can use its name. So a job is a probe only if it can do nothing: each task has a configuration that its driver
+rejects, and the job has no setting that takes effect before that, such as a template, an artifact or a volume.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Any
+
+from snapkit.analysis.records.packed import Key, number
+from snapkit.schema.codec import maps, unpack
+
+PREFIX = "snapkit-probe-"
+PROBE_ACTIONS = ("registered", "purged", "collected")  # all that happens to a probe
+#: The drivers that are known to reject an unknown setting, in the order of preference.
+DRIVERS = ("raw_exec", "exec", "docker", "java", "qemu", "podman", "exec2")
+#: The fields that a probe sets, or for which Nomad fills in a default.
+_GROUP_FIELDS = {b"Name", b"Count", b"Constraints", b"RestartPolicy", b"ReschedulePolicy", b"EphemeralDisk", b"Tasks"}
+_TASK_FIELDS = {b"Name", b"Driver", b"Config", b"Resources", b"RestartPolicy", b"LogConfig", b"KillTimeout"}
+_DEFAULTS = {b"Consul", b"Identity", b"Update", b"Disconnect"}  # these matter only to a task that runs
+MAX_MEMORY = 10  # MB
+
+
+def has_probe_name(job: Key) -> bool:
+    return len(job) == 2 and job[0] == "default" and re.fullmatch(f"{PREFIX}[0-9a-f]{{8}}", str(job[1])) is not None
+
+
+def is_probe(packed: bytes) -> bool:
+    """Whether a packed job is a probe."""
+    job = unpack(packed)
+    if not isinstance(job, dict) or job.get(b"Type") != b"sysbatch" or job.get(b"Priority") != 1:
+        return False
+    if any(job.get(name) for name in (b"Periodic", b"ParameterizedJob", b"Meta", b"Payload", b"Version")):
+        return False
+    groups = list(maps(job, b"TaskGroups"))
+    return bool(groups) and all(map(_is_inert, groups))
+
+
+def _is_inert(group: Mapping[bytes, Any]) -> bool:
+    tasks = list(maps(group, b"Tasks"))
+    if len(tasks) != 1 or not _has_only(group, _GROUP_FIELDS) or not _has_only(tasks[0], _TASK_FIELDS):
+        return False
+    task = tasks[0]
+    resources = task.get(b"Resources")
+    is_small = isinstance(resources, dict) and number(resources, "MemoryMB") <= MAX_MEMORY
+    is_rejected = task.get(b"Driver") in [driver.encode() for driver in DRIVERS]
+    return is_small and is_rejected and task.get(b"Config") == {b"snapkit_probe": True}
+
+
+def _has_only(record: Mapping[bytes, Any], fields: set[bytes]) -> bool:
+    return all(name in fields or name in _DEFAULTS for name, value in record.items() if value)

@@ -1,0 +1,39 @@
+"""Finds the objects that a restore set back to an earlier content. Only the history of an object lists these."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from snapkit.analysis.actions.objects import Action
+from snapkit.analysis.actions.periods import Period, periods
+from snapkit.analysis.actions.selection import Selection
+from snapkit.analysis.records.changed_fields import changes_of
+from snapkit.analysis.records.packed import Key, index_of, was_restored
+from snapkit.snapshot import Snapshot
+
+
+def restorations(snapshots: Sequence[Snapshot], table: str, selection: Selection) -> Iterator[Action]:
+    """Yield an action for each restore that changed a selected object, or brought it back. `snapshots` are in order."""
+    for period in periods(snapshots, selection):
+        if period.before is None or period.before.salvage is not None:
+            continue
+        for key, old, new in period.differing(table):
+            if new is None or not selection.has(table, key):
+                continue
+            restored, until = _restored_job(period, key, new) if table == "jobs" else (new, period.until)
+            field = "JobModifyIndex" if table == "jobs" else "ModifyIndex"
+            if not was_restored(index_of(old, field), index_of(restored, field), period.since):
+                continue
+            if old is None or changes_of(table, old, restored):
+                detail = "by a restore of the cluster"
+                yield Action("restored", table, key, (period.since, until), detail, before=old, after=restored)
+
+
+def _restored_job(period: Period, key: Key, job: bytes) -> tuple[bytes, int]:
+    """Return the version that a job had before the writes of a period, and an index before the first of them."""
+    versions = sorted(period.versions_after(key).items())
+    earlier = [record for index, record in versions if index <= period.since]
+    later = [index for index, _ in versions if index > period.since]
+    if not earlier or not later or index_of(earlier[-1], "Version") + len(later) != index_of(job, "Version"):
+        return job, period.until
+    return earlier[-1], later[0] - 1
