@@ -97,6 +97,10 @@ class ApiResponse:
     known_leader: bool | None  # X-Nomad-KnownLeader; None if it was not sent
     status: int = 200  # the HTTP status
 
+    def __repr__(self) -> str:
+        """Omit the value, which can have secrets."""
+        return f"<ApiResponse {self.status}: index {self.index}, value of type {type(self.value).__name__}>"
+
 
 @with_old_attributes
 class Client:

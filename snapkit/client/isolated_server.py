@@ -94,6 +94,9 @@ class IsolatedServer:
         self._key_files = key_files
         self._stack = ExitStack()
 
+    def __repr__(self) -> str:
+        return f"<IsolatedServer of {self.binary}>"
+
     def __enter__(self) -> Self:
         with ExitStack() as stack:
             self.folder = folder = stack.enter_context(temporary_folder(self._parent))

@@ -46,6 +46,9 @@ class Saved:
     meta: Mapping[str, Any]  # the archive's meta.json
     encrypted: bool = False  # whether the file is encrypted
 
+    def __repr__(self) -> str:
+        return f"<Saved {self.path!r}: {self.size:,} bytes, index {self.meta.get('Index')}, SHA-256 {self.sha256}>"
+
 
 def receive(
     response: requests.Response,

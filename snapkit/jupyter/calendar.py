@@ -119,7 +119,8 @@ class BackupCalendar(Browser):
         counts = Counter(each.verdict for each in backups) + Counter(missing=self._missing_total)
         parts = [f"{counts[state]:,} {state}" for state in STATES if counts[state]]
         undated = [f"<br>{escaped(f'{each.file}: {each.verdict}, its time is unknown')}" for each in self._undated]
-        return f"<p><b>Backups: {', '.join(parts) or 'none'}</b>{''.join(undated[:MAX_LISTED])}</p>"
+        more = omitted_rows_note(len(undated), MAX_LISTED, " whose time is unknown")
+        return f"<p><b>Backups: {', '.join(parts) or 'none'}</b>{''.join(undated[:MAX_LISTED])}</p>{more}"
 
     def __repr__(self) -> str:
         return plain(f"<BackupCalendar of {len(self._calendar):,} weeks>")
@@ -129,7 +130,8 @@ class BackupCalendar(Browser):
         for index, *states in self._calendar.head(MAX_STATIC).itertuples():
             labels = [label(state, COLOURS.get(state.partition(" ")[0], RED)) if state else "" for state in states]
             rows.append([*map(escaped, index), *labels])
-        return self._header() + table(rows, ("Cluster", "Week of", *DAYS))
+        more = omitted_rows_note(len(self._calendar), MAX_STATIC, " weeks")
+        return self._header() + table(rows, ("Cluster", "Week of", *DAYS)) + more
 
 
 def _by_night(catalog: Catalog) -> tuple[dict[Night, list[Backup]], list[Backup]]:

@@ -204,6 +204,8 @@ function render({ model, el }) {
   function say() {
     const count = waiting ? "\u2026" : number(view.count);
     status.textContent = `${count} of ${number(view.total)} events in view: ${span(to - from)} from ${utc(from)}`;
+    const hidden = view.symbols.reduce((rest, symbol) => rest - symbol.count, view.count);
+    if (!waiting && hidden > 0) status.textContent += `. ${number(hidden)} are not drawn: zoom in`;
     status.title = `${both(from)}\nto ${both(to)}`;
   }
 

@@ -376,9 +376,13 @@ def _facts(event: pd.Series[Any], names: Iterable[str]) -> dict[str, str]:
 
 def _dropdown(name: str, values: pd.Series[Any], names: dict[Any, str]) -> Any:
     """Return a dropdown of the most frequent values, with the number of events of each. Kinds stay in their order."""
-    counts = values[values.fillna("") != ""].value_counts(sort=name != "kind").head(MAX_OPTIONS)
+    counts = values[values.fillna("") != ""].value_counts(sort=name != "kind")
+    title = name.title()
+    if len(counts) > MAX_OPTIONS:
+        title += f" (top {MAX_OPTIONS} of {len(counts):,})"
+        counts = counts.head(MAX_OPTIONS)
     options = [(f"{names.get(value, value)} ({count:,})", value) for value, count in counts.items()]
-    return choice(name.title(), [(f"all ({len(values):,})", ""), *options])
+    return choice(title, [(f"all ({len(values):,})", ""), *options])
 
 
 def _tokens(events: pd.DataFrame) -> pd.Series[Any]:

@@ -113,11 +113,14 @@ class SnapshotBrowser(Browser):
     def _controls_of_file(self) -> list[Any]:
         """Return a dropdown of snapshots to compare with, and the buttons that need a local file."""
         source = Path(self._snapshot.meta.source)
-        files = [path for path in backups_in(source.parent)[:MAX_FILES] if path != source]
-        others: list[tuple[str, Path | None]] = [(path.name, path) for path in files]
+        files = [path for path in backups_in(source.parent) if path != source]
+        title = "Compare with"
+        if len(files) > MAX_FILES:
+            title += f" (last {MAX_FILES} of {len(files):,} files)"
+        others: list[tuple[str, Path | None]] = [(path.name, path) for path in files[-MAX_FILES:]]
         if "NOMAD_ADDR" in os.environ:
             others.append(("the running cluster", None))
-        self.compare_list = widgets.choice("Compare with", [("", ""), *others])
+        self.compare_list = widgets.choice(title, [("", ""), *others])
         self.compare_list.observe(self._compare_with, "value")
         widgets.set_visible(self.compare_list, bool(others))
         return [
@@ -404,7 +407,10 @@ class SnapshotBrowser(Browser):
         with ExitStack() as stack:
             opened = filter(None, (open_neighbour(path, snapshot) for path in earlier[-MAX_TRIAGED:]))
             snapshots = [*map(stack.enter_context, opened), snapshot]
-            return widgets.prose(why((namespace, job), *snapshots, reveal=self._reveal)._repr_html_())
+            html = why((namespace, job), *snapshots, reveal=self._reveal)._repr_html_()
+        if skipped := len(earlier) + 1 - len(snapshots):
+            html += f"<p>Skipped {counted(skipped, 'earlier file')} (damaged, from another cluster, or too many).</p>"
+        return widgets.prose(html)
 
     # -- the current view, for a notebook or a case file
 

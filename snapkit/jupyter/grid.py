@@ -245,11 +245,13 @@ def position_of(value: Any, values: Any) -> int | None:
 
 def first_rows(frame: pd.DataFrame) -> str:
     """Return the first rows and columns as static HTML."""
-    shown = columns(frame.head(STATIC_ROWS))[:STATIC_COLUMNS]
+    all_columns = columns(frame.head(STATIC_ROWS))
+    shown = all_columns[:STATIC_COLUMNS]
     cells = zip(*(column.cells(np.arange(len(column.series))) for column in shown), strict=True)
     rows = [[escaped(cell if isinstance(cell, str) else cell[0]) for cell in row] for row in cells]
     numbers = [position for position, column in enumerate(shown) if column.right]
-    return table(rows, [escaped(column.name) for column in shown], numbers) + omitted_rows_note(len(frame), STATIC_ROWS)
+    more = omitted_rows_note(len(frame), STATIC_ROWS) + omitted_rows_note(len(all_columns), STATIC_COLUMNS, " columns")
+    return table(rows, [escaped(column.name) for column in shown], numbers) + more
 
 
 def omitted_rows_note(count: int, shown: int, ending: str = "") -> str:

@@ -83,6 +83,9 @@ class OverviewPart:
     count: int = 0  # the total number of objects
     link: str = ""  # the table that has all rows
 
+    def __repr__(self) -> str:
+        return plain(f"<OverviewPart {self.heading}: {self.headline}>")
+
     @property
     def heading(self) -> str:
         """The title for display."""
@@ -107,7 +110,8 @@ class Overview:
     alerts: tuple[str, ...] = ()  # the critical facts, as sentences
 
     def __repr__(self) -> str:
-        return plain(f"<Overview {self.source}: {' '.join(part.headline for part in self.parts)}>")
+        headlines = "; ".join(f"{part.heading}: {part.headline}" for part in self.parts)
+        return plain(f"<Overview {self.source}. {headlines}>")
 
     def to_text(self, now: datetime | None = None) -> str:
         """Return the overview as text. `now` adds the age of the snapshot."""

@@ -13,6 +13,7 @@ from snapkit.analysis.records.field_diff import FieldChange, differences
 from snapkit.analysis.records.packed import index_of
 from snapkit.compat import with_old_attributes
 from snapkit.errors import RecordError
+from snapkit.report.html import plain
 from snapkit.report.text import key_text
 from snapkit.schema.codec import NIL, is_list, is_map, pick, split_map, text_field, unpack
 from snapkit.schema.types import RecordType, names_set_by_server, set_by_server
@@ -42,6 +43,10 @@ class ChangedObject:
     before: bytes | None  # the earlier record, packed; None if it was added
     after: bytes | None  # the later record, packed; None if it was removed
     is_system_write: bool = False  # such as garbage collection of a dead job, or re-encryption of a variable
+
+    def __repr__(self) -> str:
+        """Omit the records, whose secrets are not masked."""
+        return plain(f"<ChangedObject {self.kind.table}/{key_text(self.key)}: {self.change}>")
 
     @cached_property
     def fields(self) -> tuple[FieldChange, ...]:

@@ -29,7 +29,8 @@ from snapkit.raftlog.requests import RequestType, command_type, field_of, fields
 from snapkit.remedies import remedy
 from snapkit.report.dataframe import STR
 from snapkit.report.frames import TIME, typed_frame
-from snapkit.report.text import key_text
+from snapkit.report.html import plain
+from snapkit.report.text import counted, key_text
 from snapkit.schema.codec import EMPTY_MAP, Mask, pick, text_field, to_json, unpack
 from snapkit.schema.credentials import mask_credentials
 from snapkit.schema.types import ANY, BY_TABLE, TYPES, Type
@@ -107,6 +108,9 @@ class LogWrite(NamedTuple):
     before: bytes | None = None  # the previous version of the object, packed; None if unknown or if there was none
     summary: str = ""  # a sentence without its subject, such as `registered shop/web, version 4`
 
+    def __repr__(self) -> str:
+        return plain(f"<LogWrite {self.entry.index}: {self.summary or self.type}>")
+
     @property
     def was_refused(self) -> bool:
         """Whether the servers rejected the request."""
@@ -141,6 +145,9 @@ class Log:
         self.notes = tuple(notes)
         self.snapshots = sorted(snapshots, key=lambda snapshot: snapshot.meta.index or 0)
         self._mask = masker(key)
+
+    def __repr__(self) -> str:
+        return plain(f"<Log {self.source}: entries {self.first:,} to {self.last:,}, {counted(len(self.gaps), 'gap')}>")
 
     def __enter__(self) -> Self:
         return self

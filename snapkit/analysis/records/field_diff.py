@@ -49,6 +49,10 @@ class FieldChange(NamedTuple):
     secret: bool  # whether the value is masked by default
     time_unit: str = ""  # "ns" or "s" if the value is a time as an integer, else ""
 
+    def __repr__(self) -> str:
+        """Omit the values, which are not masked."""
+        return f"<FieldChange {self.path!r}: {self.change}>"
+
     def is_hidden(self, mask: Mask) -> bool:
         """Whether the values are fully masked."""
         return self.secret and not is_shown(self.kind, mask)

@@ -35,15 +35,18 @@ class TriageFinding(Finding):
     when: str  # the time of each action
     what: str  # the actions with what they changed, one line each
     #: The indexes of the last snapshot before the action, and of the first one after it.
-    between: tuple[int, int] = field(repr=False)
+    between: tuple[int, int]
     #: The IDs of all rules that match, `check` first. Which rule gives the title can change between releases.
-    checks: tuple[str, ...] = field(default=(), repr=False)
-    subject: str = field(default="", repr=False)  # the display name of the object: `job shop/web and 2 more`
-    code: str = field(default="", repr=False)  # `advice` as Python. Empty: there is none
-    actions: tuple[Action, ...] = field(default=(), repr=False, compare=False)  # those that the finding describes
-    trail: str = field(default="", repr=False)  # a suspect token's actions and grants, one line each
+    checks: tuple[str, ...] = ()
+    subject: str = ""  # the display name of the object: `job shop/web and 2 more`
+    code: str = ""  # `advice` as Python. Empty: there is none
+    actions: tuple[Action, ...] = field(default=(), compare=False)  # those that the finding describes
+    trail: str = ""  # a suspect token's actions and grants, one line each
     #: Whether the actions that give its severity happened up to the first of several snapshots.
-    in_baseline: bool = field(default=False, repr=False)
+    in_baseline: bool = False
+
+    def __repr__(self) -> str:
+        return plain(f"<TriageFinding {self.check}, {self.severity}: {self.title} ({self.place})>")
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,6 +54,9 @@ class Triage(Report):
     """The result of triage: the findings, the most urgent first."""
 
     finding_list: tuple[TriageFinding, ...]
+
+    def __repr__(self) -> str:
+        return plain(f"<Triage {self.source}: {self.summary}>")
 
     @property
     def ok(self) -> bool:
