@@ -1,4 +1,4 @@
-"""Reads parameters in the forms in which papermill, environment variables and people pass them."""
+"""Reads parameters in the forms in which papermill, environment variables and people pass them, and rejects others."""
 
 from __future__ import annotations
 
@@ -7,17 +7,20 @@ import os
 import re
 from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
-from functools import partial, wraps
+from functools import cache, partial, wraps
 from itertools import chain, repeat
 from pathlib import Path
-from typing import Any, TypeVar, cast
+from types import NoneType, SimpleNamespace, UnionType
+from typing import Any, Literal, TypeVar, Union, cast, get_args, get_origin, get_type_hints, is_typeddict
 
-from snapkit.errors import SnapshotError
+from snapkit.compat import with_old_arguments
+from snapkit.errors import SnapshotError, suggest
 
 F = TypeVar("F", bound=Callable[..., Any])
 
 _FLAGS = {"": False, "0": False, "false": False, "no": False, "1": True, "true": True, "yes": True}
-_PATH_TYPES = re.compile(r"\b(PathLike|Path|Source)\b")
+#: These take a key or the path of its file. Only `archive/age.py` can tell which.
+_KEY_PARAMETERS = ("identity", "encrypt_to")
 
 
 def as_flag(name: str, value: object) -> bool:
@@ -97,22 +100,32 @@ def as_path(path: str | os.PathLike[str] | int) -> Path:
     return Path(expand_home(path))
 
 
-def normalize_arguments(function: F, options: Mapping[str, str] | None = None) -> F:
+# -- decorators for public functions
+
+
+def normalize_arguments(function: F, options: Mapping[str, object] | None = None) -> F:
     """Decorate a public function, so that it receives flags as booleans, and paths with `~` expanded.
 
-    The annotations say which arguments these are. `options` has the annotations of those in `**options`.
+    The types of the parameters say which these are. `options` has the annotations of those in `**options`.
     """
     parameters = inspect.signature(function).parameters.values()
-    annotations = {one.name: str(one.annotation) for one in parameters} | dict(options or {})
-    readers = {name: read for name, annotation in annotations.items() if (read := _reader(name, annotation))}
+    annotations = {one.name: one.annotation for one in parameters} | dict(options or {})
     positional = [one.name for one in parameters if one.kind in (one.POSITIONAL_ONLY, one.POSITIONAL_OR_KEYWORD)]
     rest = next((one.name for one in parameters if one.kind is one.VAR_POSITIONAL), "")
 
-    def normalized(name: str, value: object) -> object:
-        return readers[name](value) if name in readers else value
+    @cache  # on the first call, when the function's module is complete
+    def readers() -> dict[str, Callable[[object], object]]:
+        namespace = inspect.unwrap(function).__globals__
+        types = {name: _evaluated(annotation, namespace) for name, annotation in annotations.items()}
+        return {name: read for name, type_ in types.items() if (read := _reader(name, type_))}
 
     @wraps(function)
     def call(*args: Any, **kwargs: Any) -> Any:
+        by_name = readers()
+
+        def normalized(name: str, value: object) -> object:
+            return by_name[name](value) if name in by_name else value
+
         names = chain(positional, repeat(rest))
         keywords = {name: normalized(name, value) for name, value in kwargs.items()}
         return function(*map(normalized, names, args), **keywords)
@@ -120,26 +133,65 @@ def normalize_arguments(function: F, options: Mapping[str, str] | None = None) -
     return cast("F", call)
 
 
-def _reader(name: str, annotation: str) -> Callable[[object], object] | None:
-    if annotation == "bool":
-        return partial(as_flag, name)
-    if annotation.startswith("bool | "):
-        return partial(_flag_or_other, name, annotation)
-    if _PATH_TYPES.search(annotation):
+def check_arguments(options: Callable[..., Any]) -> Callable[[F], F]:
+    """Decorate a function that takes `**options`, so that it raises TypeError for an unknown keyword.
+
+    A misspelled `dry_run` must not write to a cluster. This includes `normalize_arguments`.
+
+    Args:
+        options: The function or class that these options are forwarded to, or a TypedDict of them.
+    """
+
+    def decorate(function: F) -> F:
+        own = [one.name for one in inspect.signature(function).parameters.values() if one.kind is not one.VAR_KEYWORD]
+        forwarded = options.__annotations__ if is_typeddict(options) else inspect.signature(options).parameters
+        known = list(dict.fromkeys([*own, *forwarded]))
+        normalized = normalize_arguments(function, options.__annotations__ if is_typeddict(options) else None)
+
+        @wraps(function)
+        def call(*args: Any, **kwargs: Any) -> Any:
+            for name in kwargs:
+                if name not in known:
+                    raise TypeError(f"{function.__name__}() has no argument {name!r}. {suggest(name, known)}")
+            return normalized(*args, **kwargs)
+
+        return with_old_arguments(cast("F", call))
+
+    return decorate
+
+
+def _evaluated(annotation: object, namespace: dict[str, Any]) -> object:
+    """Return the type of an annotation. None if it has a name that is imported only for type checkers."""
+    with suppress(NameError):
+        return get_type_hints(SimpleNamespace(__annotations__={"value": annotation}), namespace)["value"]
+    return None
+
+
+def _reader(name: str, type_: object) -> Callable[[object], object] | None:
+    alternatives = get_args(type_) if get_origin(type_) in (Union, UnionType) else (type_,)
+    if bool in alternatives:
+        return partial(_flag_or_other, name, alternatives)
+    if _has_path(type_) and name not in _KEY_PARAMETERS:
         return _with_home
     return None
 
 
-def _flag_or_other(name: str, annotation: str, value: object) -> object:
-    """Read an argument that is a flag or something else, such as `bool | None` or `bool | Literal['suspect']`."""
-    if value is None:
-        return None if "None" in annotation else False
-    if isinstance(value, str):
-        is_literal = repr(value) in annotation
-        if is_literal or (annotation == "bool | str" and as_text(value).lower() not in _FLAGS):
+def _has_path(type_: object) -> bool:
+    """Whether a type is a path, or a union or collection with one."""
+    return (get_origin(type_) or type_) in (os.PathLike, Path) or any(map(_has_path, get_args(type_)))
+
+
+def _flag_or_other(name: str, alternatives: tuple[object, ...], value: object) -> object:
+    """Read an argument that is a flag, or another of its alternatives, as in `bool | Literal['suspect']`."""
+    for type_ in alternatives:
+        if type_ is NoneType and value is None:
+            return None
+        if isinstance(value, str):
+            is_literal = get_origin(type_) is Literal and value in get_args(type_)
+            if is_literal or (type_ is str and as_text(value).lower() not in _FLAGS):
+                return value
+        elif get_origin(type_) is Collection and isinstance(value, Collection):
             return value
-    elif isinstance(value, Collection) and "Collection" in annotation:
-        return value
     return as_flag(name, value)
 
 

@@ -13,7 +13,7 @@ import pytest
 
 import snapkit
 from snapkit.errors import TargetExistsError
-from snapkit.parameters import as_flag, as_list, as_path, expand_home, normalize_arguments
+from snapkit.parameters import _evaluated, as_flag, as_list, as_path, expand_home, normalize_arguments
 
 from .conftest import DATA, ROOT
 
@@ -46,6 +46,19 @@ def test_the_annotations_say_what_is_normalized(monkeypatch, tmp_path):
     assert function("no", flag=None, maybe="no", mode="YES") == ("no", False, (), False, True)
     with pytest.raises(snapkit.SnapshotError, match="mode"):
         function("", True, mode="soem")
+
+
+Maybe = None | bool
+Folders = list[Path]
+
+
+def test_types_count_and_not_their_spelling(monkeypatch, tmp_path):
+    @normalize_arguments
+    def aliased(flag: Maybe, folders: Folders, word: Literal["Path"] | str):
+        return flag, folders, word
+
+    monkeypatch.setenv("HOME", str(tmp_path))
+    assert aliased("no", ["~"], "~") == (False, [str(tmp_path)], "~")
 
 
 @pytest.mark.parametrize(
@@ -90,6 +103,7 @@ def is_normalized(function):
 INTERNAL = {
     "Recovery.__init__",
     "Browser.tell",
+    "Browser.use_case",
     "Changes.__init__",
     "Log.__init__",
     "Runbook.findings",
@@ -109,6 +123,8 @@ def test_each_public_flag_and_path_is_normalized():
             is_path = "PathLike" in annotation and "runbooks" not in Path(file).parts  # those have their own test
             if name != "return" and (is_flag or is_path):
                 flags += is_flag
+                if is_normalized(function):  # Its names must exist at runtime.
+                    assert _evaluated(annotation, original.__globals__), f"{original.__qualname__}({name})"
                 is_read = re.search(rf'(as_flag\("|as_path\(|expand_home\(){name}\b', inspect.getsource(original))
                 if not (is_normalized(function) or is_read or original.__qualname__ in INTERNAL):
                     lacking.add(f"{original.__qualname__}({name})")

@@ -15,13 +15,12 @@ from typing import Any
 from snapkit.analysis.log import Log
 from snapkit.archive import DEFAULT_LIMITS, Limits, Progress, RereadableSource, Source
 from snapkit.archive.age import Identity
-from snapkit.arguments import check_arguments
 from snapkit.checks import verify
 from snapkit.compat import with_old_arguments
 from snapkit.errors import SnapshotError
 from snapkit.files import atomic
 from snapkit.overview.sections import ROWS, CheckedSource, Section, SectionWriter
-from snapkit.parameters import normalize_arguments
+from snapkit.parameters import check_arguments, normalize_arguments
 from snapkit.report.findings import Report
 from snapkit.report.html import brief, escaped, page, plain
 from snapkit.snapshot import Snapshot, open_snapshot

@@ -22,11 +22,10 @@ from pathlib import Path
 from typing import Any, Self
 
 from snapkit.archive import Source, age
-from snapkit.arguments import check_arguments
 from snapkit.compat import with_old_attributes
 from snapkit.errors import SnapshotError, requires
 from snapkit.files import closed_on_error
-from snapkit.parameters import normalize_arguments
+from snapkit.parameters import check_arguments, normalize_arguments
 from snapkit.progress import paused
 from snapkit.remedies import remedy
 from snapkit.report.text import format_time

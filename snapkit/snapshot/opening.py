@@ -15,10 +15,9 @@ from snapkit.archive.records import Framer, TypeCount
 from snapkit.archive.salvage import Salvage
 from snapkit.archive.salvage import salvage as salvage_from
 from snapkit.archive.spool import Spool
-from snapkit.arguments import check_arguments
 from snapkit.errors import ArchiveError, LimitError, RecordError, SnapshotError, SourceError
 from snapkit.files import closed_on_error
-from snapkit.parameters import normalize_arguments
+from snapkit.parameters import check_arguments, normalize_arguments
 from snapkit.progress import with_progress
 from snapkit.schema.codec import Mask
 from snapkit.snapshot.secrets import masker

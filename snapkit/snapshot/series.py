@@ -7,7 +7,7 @@ from contextlib import ExitStack
 from typing import Any
 
 from snapkit.archive import Source
-from snapkit.arguments import check_arguments
+from snapkit.parameters import check_arguments
 from snapkit.snapshot.compressed import RecentTables
 from snapkit.snapshot.opening import open_snapshot
 from snapkit.snapshot.snapshot import Snapshot
