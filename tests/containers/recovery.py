@@ -1,18 +1,22 @@
 """Plays the operator: restores the backup of the scenario, follows the printed steps, and collects the faults."""
 
 import json
+import re
 import subprocess
 import time
 
 import snapkit
-from tests.containers.cluster import container_cluster, until
+from tests.containers.cluster import DATA_DIR, container_cluster, until
 from tests.containers.jobs import Job
-from tests.containers.judge import DATA_LOST, Judge
+from tests.containers.judge import DATA_LOST, Judge, is_named
 from tests.containers.scenario import NODES, stage
 from tests.containers.world import observe, tasks_on
 
 #: `in-place` keeps the server. The others lose it, and differ in what makes the clients obey the new one.
 WAYS = ("in-place", "raise-index", "restart-clients")
+#: The operator copies the data of these jobs as the plan advises, and accepts the loss of the others.
+COPIED = frozenset({"released-sticky", "released-sticky-db"})
+ON_NODES = f"export DATA_DIR={DATA_DIR} SAVE_DIR=/var/lib/saved; mkdir -p $SAVE_DIR"
 PATIENCE = 120  # seconds in which a fault may still go away by itself
 TIMEOUT = 30  # seconds for snapkit to wait for the cluster
 
@@ -81,10 +85,11 @@ class Recovery:
         plan = snapkit.plan_restore(client, day.backup, token_after=day.token)
         self.say("The plan", plan.to_text())
         (self.cluster.folder / "plan.txt").write_text(plan.to_text(details=True))
-        judge = Judge(day, plan.report.finding_list, new_servers=self.way != "in-place")
+        judge = Judge(day, plan.report.finding_list, new_servers=self.way != "in-place", copied=COPIED)
         self.complain("the plan", judge.plan())
         if self.tasks() != day.at_end.tasks:
             self.complain("the plan", ["processes have changed before the restore"])
+        self.copy_data(judge)
 
         outcome = snapkit.apply_restore(
             client,
@@ -103,6 +108,14 @@ class Recovery:
         self.show("The restore", outcome)
         return judge, outcome
 
+    def copy_data(self, judge):
+        for job in sorted(COPIED):
+            (task,) = judge.day.at_end.servers(job)
+            advice = " ".join(each.advice for each in judge.findings(DATA_LOST) if is_named(job, [each]))
+            for node, command in re.findall(r"On (\S+): `(.*?)`", advice):
+                self.say(f"{node}$ {command}")
+                self.cluster.nodes[node].sh(f"{ON_NODES}; NEWER_ID={task.alloc}; {command}")
+
     def resume(self):
         client = snapkit.Client(self.cluster.address, token=self.cluster.token)
         outcome = snapkit.resume_restore(client, self.journal, restart_lost=True, timeout=TIMEOUT, tell=self.say)
@@ -118,7 +131,10 @@ class Recovery:
     def follow(self, outcome):
         for number, step in enumerate(steps_of(outcome), 1):
             self.say(f"Step {number}: {step.text}")
-            if step.command:
+            if step.node:
+                self.say(f"{step.node}$ {step.command}")
+                self.cluster.nodes[step.node].sh(f"{ON_NODES}; {step.command}")
+            elif step.command:
                 done = subprocess.run(
                     ["bash", "-ec", step.command],
                     stdin=subprocess.DEVNULL,

@@ -57,6 +57,7 @@ RELEASED = (
     Job("released-sidecar", "raw_exec", sidecar=True, reschedule=False),
     Job("released-collected", "raw_exec", count=2),
     Job("released-sticky", sticky=True, node="node-c"),
+    Job("released-sticky-cache", "raw_exec", sticky=True),
     Job("released-sticky-db", "raw_exec", sticky=True, port=3302, node="node-b", check=True),
     Job("failed-released", "raw_exec", count=3, check=True, update=ONE_BY_ONE),
 )
