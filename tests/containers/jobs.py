@@ -58,8 +58,9 @@ class Job:
             "EphemeralDisk": {"Sticky": self.sticky, "Migrate": self.sticky, "SizeMB": 50},
             "RestartPolicy": {"Attempts": 2, "Delay": 5 * SECOND, "Mode": "fail"},
         }
-        if self.type == "service":
-            group["Update"] = {"MaxParallel": self.count, "MinHealthyTime": SECOND // 2} | self.update
+        quick = {"MaxParallel": 10, "MinHealthyTime": SECOND // 2, "Stagger": SECOND}
+        if self.type in ("service", "system"):
+            group["Update"] = quick | self.update
         if not self.reschedule:
             group["ReschedulePolicy"] = {"Attempts": 0, "Unlimited": False}
 

@@ -127,10 +127,12 @@ class Judge:
     def _data(self, world):
         """Yield the sticky disks that lack rows. Only data that has left the backup's allocations may be lost."""
         end = self.day.at_end
-        for alloc, rows in end.rows.items():
-            if alloc not in end.allocs:  # It was purged, and its client is deleting it.
-                continue
-            job = end.allocs[alloc]["JobID"]
+        newest = {}  # A move to another node leaves an older copy behind. A purge has deleted the data already.
+        for each in sorted(end.allocs.values(), key=lambda each: each["CreateIndex"]):
+            if each["ID"] in end.rows:
+                newest[each["JobID"]] = each["ID"]
+        for job, alloc in newest.items():
+            rows = end.rows[alloc]
             if tasks := world.servers(job):
                 is_kept = all(world.rows.get(task.alloc) == rows for task in tasks)
             else:

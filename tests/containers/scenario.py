@@ -135,8 +135,9 @@ def _wait_for_success(cluster, job):
         version = cluster.get(f"job/{job.name}")["Version"]
         deployment = _deployment(cluster, job.name)
         is_deployed = (deployment.get("JobVersion"), deployment.get("Status")) == (version, "successful")
+        needs_none = job.type == "system" and not deployment  # before Nomad 1.11
         states = [(alloc["JobVersion"], alloc["ClientStatus"]) for alloc in _listed(cluster, job.name)]
-        return states == [(version, "running")] * desired(job) and (is_deployed or job.type == "system")
+        return states == [(version, "running")] * desired(job) and (is_deployed or needs_none)
 
     until(is_done, f"the release of {job.name}")
 
