@@ -64,6 +64,7 @@ class OverviewRow:
     cells: tuple[str, ...]  # the other cells. Programs rely on their positions, so a new one goes at the end
     link: tuple[str, ...] = ()  # the table and key of the object that the first cell names. Empty: none
     health: str = ""  # the state of a job as in `snapkit.health()`. Empty: it is not a job
+    is_critical: bool = False  # whether a job has failed, or is a service with nothing running
 
     @property
     def word(self) -> str:
@@ -71,7 +72,7 @@ class OverviewRow:
 
     @property
     def colour(self) -> str:
-        return COLOURS[TONES.get(self.word, "quiet")]
+        return COLOURS["bad" if self.is_critical else TONES.get(self.word, "quiet")]
 
 
 @dataclass(frozen=True, slots=True)
@@ -190,10 +191,11 @@ def overview(snapshot: Snapshot, *, now: datetime | None = None, workload: Workl
     alerts = list(_open_access(managers)) if snapshot.salvage is None else []  # salvage may have lost the tokens
     if nodes.rows:  # else there are none, or their records are damaged
         down = [node.name or id for id, node in workload.nodes.items() if TONES.get(node.state) == "bad"]
-        alerts += _alert(down, "node", "down or disconnected")
+        alerts += _alert(sorted(down), "node", "down or disconnected")
     if jobs.rows:
-        failed = ["/".join(key) for key, job in workload.jobs.items() if job.state == "failed"]
-        alerts += _alert(failed, "job", "failed")
+        critical = {key: job for key, job in workload.jobs.items() if job.is_critical}
+        state = "down or failed" if any(job.state != "failed" for job in critical.values()) else "failed"
+        alerts += _alert(["/".join(key) for key, _ in ranked(critical)], "job", state)
     return Overview(meta.source, meta.created, tuple(facts), parts, tuple(alerts))
 
 
@@ -210,7 +212,7 @@ def _open_access(managers: OverviewPart) -> Iterator[str]:
 def _alert(names: Sequence[str], noun: str, state: str) -> Iterator[str]:
     """Yield a sentence such as `2 nodes down: a, b.` if there are names."""
     if names:
-        yield f"{counted(len(names), noun)} {state}: {listed([brief(name, MAX_WIDTH) for name in sorted(names)], 4)}."
+        yield f"{counted(len(names), noun)} {state}: {listed([brief(name, MAX_WIDTH) for name in names], 4)}."
 
 
 def _part(title: str, build: Callable[[], OverviewPart]) -> OverviewPart:
@@ -226,7 +228,9 @@ def _jobs(workload: Workload) -> OverviewPart:
     # Finished child jobs are counted in their parent's row.
     shown = {key: job for key, job in jobs.items() if not (job.parent and job.state in ("finished", "stopped"))}
     rows = tuple(
-        OverviewRow(LEGACY_STATES[job.state], ("/".join(key), job.type, job.why), ("jobs", *key), job.state)
+        OverviewRow(
+            LEGACY_STATES[job.state], ("/".join(key), job.type, job.why), ("jobs", *key), job.state, job.is_critical
+        )
         for key, job in ranked(shown)[:JOB_ROWS]
     )
     summary = headline(job.state for job in jobs.values())

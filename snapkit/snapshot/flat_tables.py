@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
+from itertools import product
 from typing import Any
 
 import pandas as pd
@@ -23,11 +24,11 @@ from snapkit.schema.task_events import with_masked_events
 from snapkit.schema.types import BY_TABLE, RecordType
 from snapkit.snapshot.arrow_frames import to_frame
 from snapkit.snapshot.decoder import Own, Reader, Selection
+from snapkit.snapshot.reservations import BEFORE_POSTSTART, ENDED, HOOKS, PHASES, phases_of
 from snapkit.snapshot.tables import TEXT
 from snapkit.snapshot.template_references import references
 
 KEY, NUMBER, VALUE = Own.KEY, Own.NUMBER, Own.VALUE
-ENDED = ["complete", "failed", "lost"]  # the scheduler counts the resources of all other allocations
 COUNTS = ("Running", "Starting", "Failed", "Queued")  # of a task group, in its job's summary
 #: The columns with the key of the record that a row comes from, by the first of the `sources` of its table.
 KEY_COLUMNS = {"jobs": ("Namespace", "JobID"), "allocs": ("AllocID",), "nodes": ("NodeID",), "evals": ("EvalID",)}
@@ -44,6 +45,7 @@ class FlatTable:
     #: The column that `combine` derives from secrets. It gets them unmasked, and credentials in it are masked.
     from_secrets: str = ""
     has_messages: bool = False  #: Whether it shows the messages of task events
+    counts_resources: bool = False  #: Whether `combine` also takes `counts_poststart`, which depends on the release
 
     @property
     def sources(self) -> list[str]:
@@ -55,6 +57,8 @@ class FlatTable:
         reader = FlatReader([self], mask)
         for source in self.sources:
             reader.take(source, records_of(BY_TABLE[source]))
+        if self.counts_resources:
+            reader.take(BEFORE_POSTSTART, records_of(BY_TABLE[BEFORE_POSTSTART]))
         return reader.frame(self)
 
 
@@ -63,6 +67,7 @@ class FlatReader:
 
     def __init__(self, tables: Collection[FlatTable], mask: Mask) -> None:
         self._mask = mask
+        self._counts_poststart = True
         self._mask_of_events = mask if any(table.has_messages for table in tables) else None
         by_source = defaultdict(list)
         for table in tables:
@@ -72,14 +77,17 @@ class FlatReader:
 
     def take(self, source: str, records: Iterable[Buffer]) -> None:
         """Decode the next records of a stored table, if a flat table needs them."""
-        if source in self._readers:
+        if source == BEFORE_POSTSTART and any(True for _ in records):
+            self._counts_poststart = False
+        elif source in self._readers:
             self._readers[source].take(with_masked_events(source, records, self._mask_of_events))
 
     def frame(self, table: FlatTable) -> pd.DataFrame:
         """Return one of the tables, after the last record."""
         mask_of_parts = None if table.from_secrets else self._mask
         parts = [self._readers[each.table].table(each, mask_of_parts) for each in table.selections]
-        frame = table.combine(*map(_plain_frame, parts))
+        options = {"counts_poststart": self._counts_poststart} if table.counts_resources else {}
+        frame = table.combine(*map(_plain_frame, parts), **options)
         frame = frame[[name for name in frame.columns if not name.startswith("_")]].reset_index(drop=True)
         if table.from_secrets:
             names = frame[table.from_secrets]
@@ -143,14 +151,18 @@ def _task_events(events: pd.DataFrame) -> pd.DataFrame:
     )
 
 
-def _alloc_resources(allocs: pd.DataFrame, tasks: pd.DataFrame, lifecycles: pd.DataFrame) -> pd.DataFrame:
-    """Count as the scheduler does: tasks that never run at the same time share their CPU and memory.
-
-    Source: AllocatedResources.Comparable in Nomad's nomad/structs.
-    """
+def _alloc_resources(
+    allocs: pd.DataFrame, tasks: pd.DataFrame, lifecycles: pd.DataFrame, *, counts_poststart: bool
+) -> pd.DataFrame:
+    """Count as the scheduler does: tasks that never run at the same time share their CPU and memory."""
     tasks = tasks.merge(lifecycles.dropna(subset="Hook"), how="left", on=["_alloc", "Task"])
-    prestart, poststop = tasks["Hook"] == "prestart", tasks["Hook"] == "poststop"
-    phases = [prestart, ~poststop & (~prestart | tasks["Sidecar"].fillna(False)), poststop]
+    hooks = tasks["Hook"].where(tasks["Hook"].isin(HOOKS), "")
+    sidecars = tasks["Sidecar"].fillna(False)
+    in_phase = {phase: pd.Series(False, tasks.index) for phase in PHASES}
+    for hook, is_sidecar in product(("", *HOOKS), (False, True)):
+        for phase in phases_of(hook, is_sidecar=is_sidecar, counts_poststart=counts_poststart):
+            in_phase[phase] |= (hooks == hook) & (sidecars == is_sidecar)
+    phases = list(in_phase.values())
     has_cores = tasks["FirstCore"].notna()  # reserved cores are never shared
 
     def total(name: str, counted: list[pd.Series[Any]]) -> pd.Series[Any]:
@@ -167,8 +179,8 @@ def _alloc_resources(allocs: pd.DataFrame, tasks: pd.DataFrame, lifecycles: pd.D
     return allocs.assign(HoldsResources=_holds_resources(allocs), MemoryMaxMB=limits)
 
 
-def _node_resources(nodes: pd.DataFrame, *of_allocs: pd.DataFrame) -> pd.DataFrame:
-    allocs = _alloc_resources(*of_allocs)
+def _node_resources(nodes: pd.DataFrame, *of_allocs: pd.DataFrame, counts_poststart: bool) -> pd.DataFrame:
+    allocs = _alloc_resources(*of_allocs, counts_poststart=counts_poststart)
     by_node = allocs[allocs["HoldsResources"]].groupby("NodeID")
 
     def of_nodes(amounts: pd.Series[Any]) -> pd.Series[Any]:
@@ -356,7 +368,7 @@ FLAT_TABLES: Mapping[str, FlatTable] = {
         _task_events,
         has_messages=True,
     ),
-    "alloc_resources": FlatTable("an allocation", _RESOURCES, _alloc_resources),
+    "alloc_resources": FlatTable("an allocation", _RESOURCES, _alloc_resources, counts_resources=True),
     "node_resources": FlatTable(
         "a node",
         (
@@ -378,6 +390,7 @@ FLAT_TABLES: Mapping[str, FlatTable] = {
             *_RESOURCES,
         ),
         _node_resources,
+        counts_resources=True,
     ),
     "ports": FlatTable(
         "a port of an allocation",

@@ -7,6 +7,7 @@ Source: AllocatedResources.Comparable in Nomad's nomad/structs.
 from __future__ import annotations
 
 ENDED = ("complete", "failed", "lost")  # the scheduler counts the resources of allocations in all other client statuses
+HOOKS = ("prestart", "poststart", "poststop")
 PHASES = ("prestart", "main", "poststop")
 #: Nomad 1.9.2 began to count poststart tasks. It is also the first release whose snapshots lack this table.
 BEFORE_POSTSTART = "time_table"

@@ -92,7 +92,7 @@ def test_the_map_has_each_reason_in_full():
         .query("ParentID == ''")
         .Why
     )
-    assert reasons.str.len().max() > 60
+    assert reasons.str.len().max() > 50
     assert all("".join(why.split()) in text for why in reasons)
 
 

@@ -169,7 +169,11 @@ def test_critical_facts_come_first() -> None:
     assert wednesday.to_html().index(alert) < wednesday.to_html().index("Taken")
     assert overview(snapkit.open(path_of("v2.0.5/monday"))).alerts == ()
     larger = overview(snapkit.open(path_of("larger/larger")))
-    assert larger.alerts == ("1 node down or disconnected: app-3.", "1 job failed: data/import-stock.")
+    nodes, jobs = larger.alerts
+    assert nodes == "1 node down or disconnected: app-3."
+    assert jobs.startswith("13 jobs down or failed: data/feature-store, data/warehouse, ")
+    colours = [row.colour for row in larger.parts[0].rows]
+    assert set(colours[:13]) == {colours[0]} != {colours[13]}
 
 
 def test_the_json_has_named_fields(opened):

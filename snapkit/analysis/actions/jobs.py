@@ -18,7 +18,7 @@ from typing import Any, NamedTuple
 
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.periods import Deletion, Period
-from snapkit.analysis.actions.probes import PROBE_ACTIONS, has_probe_name, is_probe
+from snapkit.analysis.actions.probes import LOOKALIKE, PROBE_ACTIONS, has_probe_name, is_probe, resembles_probe
 from snapkit.analysis.actions.releases import is_from_garbage_collection, kept_submit_time
 from snapkit.analysis.health.records import Periodic, decoded
 from snapkit.analysis.health.schedule import next_run
@@ -102,9 +102,18 @@ class JobActions:
         job = action.key
         if not has_probe_name(job) or action.action not in PROBE_ACTIONS:
             return False
-        registrations = sum(each.job == job and each.trigger == "job-register" for each in self._evaluations)
+        registrations = sum(each.get(b"TriggeredBy") == b"job-register" for each in self._probe_evaluations[job])
         copies = [*self._versions.get(job, {}).values(), *self._copies_of(job)]
         return registrations <= 1 and bool(copies) and all(map(is_probe, copies))
+
+    @cached_property
+    def _probe_evaluations(self) -> Mapping[Key, Sequence[Mapping[bytes, Any]]]:
+        """The new evaluations of each job that has the name of a probe."""
+        evaluations = defaultdict(list)
+        for job, record, _ in self._new_records("evals"):
+            if has_probe_name(job):
+                evaluations[job].append(unpack(record))
+        return evaluations
 
     def _copies_of(self, job: Key) -> list[bytes]:
         """Return the versions of a job that its new allocations hold."""
@@ -383,7 +392,10 @@ class JobActions:
             elif job not in self._known_jobs and job[1]:
                 registration = self._registrations_of_purged.get(job)
                 absence = "neither of these two snapshots has" if self._period.before else "this snapshot does not have"
-                yield replace(purge, detail=f"{absence} it", before=registration.after if registration else None)
+                purge = replace(purge, detail=f"{absence} it", before=registration.after if registration else None)
+                if registration is None and has_probe_name(job) and resembles_probe(self._probe_evaluations[job]):
+                    purge = replace(purge, detail=LOOKALIKE, is_unclear=True)
+                yield purge
 
     def _deletions_without_evaluation(self) -> Iterator[Action]:
         """Yield the other job deletions: garbage collections, and purges whose evaluation was deleted."""

@@ -7,11 +7,11 @@ rejects, and the job has no setting that takes effect before that, such as a tem
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from snapkit.analysis.records.packed import Key, number
-from snapkit.schema.codec import maps, unpack
+from snapkit.schema.codec import maps, text_field, unpack
 
 PREFIX = "snapkit-probe-"
 PROBE_ACTIONS = ("registered", "purged", "collected")  # all that happens to a probe
@@ -22,10 +22,27 @@ _GROUP_FIELDS = {b"Name", b"Count", b"Constraints", b"RestartPolicy", b"Reschedu
 _TASK_FIELDS = {b"Name", b"Driver", b"Config", b"Resources", b"RestartPolicy", b"LogConfig", b"KillTimeout"}
 _DEFAULTS = {b"Consul", b"Identity", b"Update", b"Disconnect"}  # these matter only to a task that runs
 MAX_MEMORY = 10  # MB
+MAX_LIFETIME = 3_600 * 10**9  # nanoseconds
+LOOKALIKE = "probably snapkit's probe of the clients; only the Raft log has its content"
 
 
 def has_probe_name(job: Key) -> bool:
     return len(job) == 2 and job[0] == "default" and re.fullmatch(f"{PREFIX}[0-9a-f]{{8}}", str(job[1])) is not None
+
+
+def resembles_probe(evaluations: Sequence[Mapping[bytes, Any]]) -> bool:
+    """Whether the evaluations of a purged job are those of a probe. This is no proof: they lack the job's content.
+
+    They are all that is left in recent releases, where a purge also deletes the allocations.
+    """
+    registrations = [each for each in evaluations if each.get(b"TriggeredBy") == b"job-register"]
+    times = [number(each, "CreateTime") for each in evaluations]
+    if len(registrations) != 1 or max(times) - min(times) > MAX_LIFETIME:
+        return False
+    registration = registrations[0]
+    groups = registration.get(b"QueuedAllocations") or {}
+    has_other_groups = not isinstance(groups, dict) or any(text_field(name) not in DRIVERS for name in groups)
+    return registration.get(b"Type") == b"sysbatch" and registration.get(b"Priority") == 1 and not has_other_groups
 
 
 def is_probe(packed: bytes) -> bool:

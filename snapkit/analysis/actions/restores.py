@@ -25,7 +25,7 @@ def restorations(snapshots: Sequence[Snapshot], table: str, selection: Selection
             if not was_restored(index_of(old, field), index_of(restored, field), period.since):
                 continue
             if old is None or changes_of(table, old, restored):
-                detail = "by a restore of the cluster"
+                detail = "the cluster was restored from a snapshot"
                 yield Action("restored", table, key, (period.since, until), detail, before=old, after=restored)
 
 

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from snapkit.analysis.health.evidence import Evidence
 from snapkit.analysis.health.failures import quoted
 from snapkit.analysis.health.faults import Fault, Kind
-from snapkit.analysis.health.records import Alloc, Deployment, Job, JobGroup, Rollout, TaskRun, decoded, nanoseconds
+from snapkit.analysis.health.records import Alloc, Deployment, Job, JobGroup, Rollout, decoded, nanoseconds
 from snapkit.analysis.health.slots import Slot, current_deployment, live_slot
 from snapkit.analysis.health.tasks import failure_of, last_start, located
 from snapkit.analysis.health.words import JobHealth, clock_time, decisive, reason, waiting_time
@@ -142,28 +142,28 @@ def _failed_deployment(deployment: Deployment) -> tuple[str, Fault] | None:
 
 def _unhealthy(alloc: Alloc) -> Fault:
     """Return the fault of an allocation that runs, but did not become healthy in time."""
+    tasks, hooks = alloc.tasks, alloc.hooks
     events = {}
-    for name, task in alloc.tasks.items():
+    for name, task in tasks.items():
         for event in task.Events or ():
             if event.Type == "Alloc Unhealthy":
                 events[name] = event
+    fault = Fault(Kind.UNHEALTHY, "it did not become healthy", started=True)
     if not events:
-        fault = Fault(Kind.UNHEALTHY, "it did not become healthy", started=True)
         return located(fault, alloc)
-    hooks = alloc.hooks
-    name = min(events, key=lambda name: hooks.get(name) != "prestart")  # the others had to wait for that one
-    event = events[name]
-    detail = f"It did not become healthy in time. Nomad reports: {quoted(event.DisplayMessage)}."
-    if hooks.get(name) == "prestart" and any(_started_after(task, event.Time) for task in alloc.tasks.values()):
-        detail = f"This prestart task outlasted healthy_deadline. Nomad reports: {quoted(event.DisplayMessage)}."
-    elif checks := _checks(alloc):
-        detail += f" Its health checks: {listed(checks, 4)}."
-    fault = Fault(Kind.UNHEALTHY, "it did not become healthy", detail, event.DisplayMessage, started=True)
-    return located(fault._replace(task=name, time=event.Time), alloc)
-
-
-def _started_after(task: TaskRun, time: int) -> bool:
-    return not task.Restarts and last_start(task) > time
+    name = min(events, key=lambda name: name in hooks)  # a main task
+    task, event = tasks[name], events[name]
+    prestart = [other for other in events if hooks.get(other) == "prestart" and tasks[other].State == "dead"]
+    was_late = last_start(task) > event.Time and not task.Restarts
+    detail = "It did not become healthy by its healthy_deadline."
+    if was_late and prestart:
+        name, detail = prestart[0], f"This prestart task outlasted healthy_deadline, so {name} started too late."
+    elif was_late:
+        detail = "It started only after its healthy_deadline."
+    elif not task.Restarts and (checks := _checks(alloc)):
+        detail = f"It runs, but its health checks did not pass by healthy_deadline: {listed(checks, 4)}."
+    detail += f" Nomad reports: {quoted(event.DisplayMessage)}."
+    return located(fault._replace(detail=detail, message=event.DisplayMessage, task=name, time=event.Time), alloc)
 
 
 def _checks(alloc: Alloc) -> list[str]:

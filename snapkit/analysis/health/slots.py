@@ -54,6 +54,14 @@ class Slot(NamedTuple):
         return self.state in ("running", "finished")
 
     @property
+    def may_serve(self) -> bool:
+        """Whether a main task runs, or may run. One in a crash loop does not count."""
+        if self.state != "recovering" or self.alloc is None or not self.alloc.is_live:
+            return self.works or self.state in ("degraded", "unknown")
+        hooks = self.alloc.hooks
+        return any(task.State == "running" for name, task in self.alloc.tasks.items() if name not in hooks)
+
+    @property
     def rank(self) -> int:
         """Its sort key, worst first."""
         return len(SEVERITY) if self.works else SEVERITY.index(self.state)

@@ -6,7 +6,7 @@ Source: client/allocrunner/taskrunner/restarts and client/allocrunner/taskrunner
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import NamedTuple
 
 from snapkit.analysis.health.failures import last_failure, quoted, restarts, root_cause, unplanned_events
@@ -59,18 +59,23 @@ def failure(tasks: Mapping[str, TaskRun]) -> str:
     return "" if fault is None else fault.summary
 
 
-def _first_failure(tasks: Mapping[str, TaskRun]) -> Fault | None:
-    """Return the fault of the task that failed first. Nomad then kills the others."""
+def _first_failure(tasks: Mapping[str, TaskRun], helpers: Collection[str] = ()) -> Fault | None:
+    """Return the fault of the task that failed first. Nomad then kills the others. `helpers` are no main tasks."""
     faults = []
     for name, task in tasks.items():
         if task.Failed and (fault := last_failure(task)):
             faults.append(fault._replace(task=name))
-    return min(faults, key=lambda fault: fault.time, default=None)
+    # A check of the group restarts the sidecars, too.
+    return min(
+        faults, key=lambda each: (each.kind == Kind.CHECK_FAILED and each.task in helpers, each.time), default=None
+    )
 
 
 def failure_of(alloc: Alloc) -> Fault:
     """Return why an allocation failed."""
-    fault = _first_failure(alloc.tasks) or Fault(Kind.OTHER, alloc.ClientDescription.lower() or "it failed")
+    fault = _first_failure(alloc.tasks, alloc.hooks) or Fault(
+        Kind.OTHER, alloc.ClientDescription.lower() or "it failed"
+    )
     return located(fault, alloc)
 
 

@@ -232,10 +232,9 @@ def _with_extent(health: JobHealth, job: Job, job_slots: Sequence[Slot]) -> JobH
         missing = sum(slot.state in ("failed", "recovering") for slot in job_slots)
     else:
         missing = sum(not slot.works for slot in job_slots)
-    may_run = any(slot.works or slot.state in ("degraded", "unknown") for slot in job_slots)
     return health._replace(
         missing=max(health.missing, missing / len(job_slots)),
-        is_down=not job.is_batch and not may_run,
+        is_down=not job.is_batch and not any(slot.may_serve for slot in job_slots),
         faults=health.faults or (Fault(Kind.OTHER, health.why, version=job.Version),),
     )
 

@@ -33,6 +33,13 @@ from tests.analysis.triage.stories import (
 INCIDENTS = Path(__file__).parent / "incidents"
 
 
+def probed(name, kind="sysbatch"):
+    registered = put(
+        "evals", ID="r", Namespace="default", JobID=name, TriggeredBy="job-register", Type=kind, Priority=1
+    )
+    return f"only the evaluations of a {kind} job `{name}` remain", [], [registered, deregistered(name)]
+
+
 def script(line):
     return f"`{line}`", job(), job(sh=line)
 
@@ -351,6 +358,7 @@ EXAMPLES = {
         deleted("three", *(token(name, "view") for name in "abc")),
         deleted("two", *(token(name, "view") for name in "ab")),
     ),
+    "probe-purged": (probed("snapkit-probe-0123abcd"), probed("snapkit-probe-0123abcd", "batch")),
     "unseen-job-purged": (
         ("only its evaluation remains", [], deregistered("x")),
         ("a known job is purged", job(), [gone(job()), deregistered("web")]),
