@@ -13,6 +13,8 @@ from snapkit.cli.inputs import opened_all, opened_log
 from snapkit.cli.options import FILE, Identity, Json, RaftLog, Reveal, argument
 from snapkit.cli.output import echo, print_json, print_prose
 
+FILES = f"Snapshots of one cluster, from before the outage on. {FILE} The address in NOMAD_ADDR adds the live state."
+
 
 @app.subcommand(
     "why shop/web monday.snap tuesday.snap wednesday.snap",
@@ -20,7 +22,7 @@ from snapkit.cli.output import echo, print_json, print_prose
 )
 def why(
     job: Annotated[str, argument("The job: NAMESPACE/ID, or the ID alone if it is unique.", "JOB")],
-    files: Annotated[list[str], argument(f"Snapshots of one cluster, from before the outage on. {FILE}", "FILE")],
+    files: Annotated[list[str], argument(FILES, "FILE")],
     log: RaftLog = None,
     reveal: Reveal = False,
     identity: Identity = None,

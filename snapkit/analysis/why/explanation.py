@@ -15,8 +15,6 @@ from snapkit.report.text import counted, format_time
 if TYPE_CHECKING:
     import pandas as pd
 
-NOTHING = "Nothing that it depends on changed in Nomad."
-
 
 class Moment(NamedTuple):
     """The health of the job in one snapshot."""
@@ -36,6 +34,7 @@ class Change(NamedTuple):
     token: str
     summary: str
     snapshot: int  # the position of the first snapshot that has it
+    place: str = ""  # the path of its object for `history()`, such as `jobs/shop/web`; empty if it has none
 
 
 @dataclass(frozen=True, repr=False)
@@ -50,6 +49,13 @@ class Explanation:
     left_out: int  # the number of further changes
     notes: Sequence[str]
     _actions: Callable[[], pd.DataFrame] = field(compare=False)  # on demand, because pandas takes long to import
+    first_failed: Moment | None = None
+    evidence: str = ""  # what Nomad recorded of the fault
+
+    @property
+    def place(self) -> str:
+        """The path of the first change's object for `history()`, or else that of the job."""
+        return next((change.place for change in self.changes if change.place), f"jobs/{self.job}")
 
     def to_frame(self) -> pd.DataFrame:
         """Return the changes, the most likely first.
@@ -69,6 +75,8 @@ class Explanation:
             "job": self.job,
             "works": self.works,
             "last_worked": self.last_worked and self.last_worked.source,
+            "first_failed": self.first_failed and self.first_failed.source,
+            "evidence": self.evidence,
             "snapshots": moments,
             "changes": json.loads(self.to_frame().to_json(orient="records", date_format="iso", date_unit="ns")),
             "left_out": self.left_out,
@@ -78,8 +86,13 @@ class Explanation:
     def _facts(self) -> Iterator[tuple[str, str]]:
         now = self.moments[-1]
         yield "Now", f"{now.state}: {now.why} ({_named(now)})"
+        if self.evidence:
+            yield "Evidence", self.evidence
         if self.last_worked is not now:
             yield "Last worked", _named(self.last_worked) if self.last_worked else "in none of these snapshots"
+        first = self.first_failed
+        if first is not None and first is not now:
+            yield "First failed", f"{first.state}: {first.why} ({_named(first)})"
         if len(self.moments) > 1:
             runs = [(state, len(list(same))) for state, same in groupby(moment.state for moment in self.moments)]
             yield "By snapshot", ", ".join(state if count == 1 else f"{state} ({count}x)" for state, count in runs)

@@ -1,215 +1,238 @@
 """Finds the changes that left a task group without a node.
 
-Each node has obstacles: the scheduler's checks that it fails. A change is to blame for an obstacle if the node passes
-the check without it. A node counts only if a change is to blame for each of its obstacles: the job could never have
-used any other node.
-Source: scheduler/feasible/stack.go in Nomad.
+The differences since the job was last placed are its own versions, the changes and replacements of nodes, and what
+other jobs took. The scheduler's checks rank them: a change is a cause if a node passes a check without it, and if that
+node has no obstacle which it has always had. If the checks find no cause, the differences are listed as they are.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from functools import cached_property
-from itertools import takewhile
 from typing import NamedTuple
 
 from snapkit.analysis.actions import Action
-from snapkit.analysis.health.constraints import Constraint, constraints_of, is_in_datacenter, is_in_pool, resolve
-from snapkit.analysis.health.equipment import lacking
-from snapkit.analysis.health.records import CsiVolume, HostVolume, Job, JobGroup, Node, Plugin, decoded
-from snapkit.analysis.why.capacity import EVACUATIONS, Capacity, Taker, ask_of
-from snapkit.analysis.why.inquiry import Inquiry, Suspect, Weight
+from snapkit.analysis.health.records import HostVolume, Job, JobGroup, Node, decoded
+from snapkit.analysis.health.resources import capacity
+from snapkit.analysis.why.capacity import Taker
+from snapkit.analysis.why.job_fields import PLACEMENT, is_in
+from snapkit.analysis.why.nodes import EVACUATIONS, NodeChange, differing, properties
+from snapkit.analysis.why.obstacles import Check, Obstacle, Obstacles
+from snapkit.analysis.why.outage import Outage
+from snapkit.analysis.why.series import JobEdit
+from snapkit.analysis.why.suspects import Rank, Step, Suspect
 from snapkit.report.text import key_text
 
-DOWN, CLOSED = "down", "closed"
-#: An obstacle of a node -> the actions that create it, and those that remove it.
-_AVAILABILITY = {
-    DOWN: (("lost contact with", "removed"), ("regained contact with",)),
-    CLOSED: (("drained", "made ineligible"), ("made eligible",)),
-}
+_SCHEDULERS = {"service": "Service", "batch": "Batch", "system": "System", "sysbatch": "SysBatch"}
 
 
-class Obstacle(NamedTuple):
-    """A check of the scheduler that a node fails."""
+class Remedy(NamedTuple):
+    """The changes that have to be undone for one node to fit."""
 
-    kind: str  # `DOWN`, `CLOSED`, `constraint`, `equipment`, `resource` or `spread`
-    name: str = ""  # such as `meta.rack`, `host volume data` or `memory`
+    suspects: list[Suspect]
+    is_own_node: bool  # whether the job ran on the node, or on one that it replaced
+
+    @property
+    def actions(self) -> frozenset[Action]:
+        return frozenset(suspect.action for suspect in self.suspects)
 
 
-class Nodes:
-    """The nodes of the last snapshot and those that were removed, as places for one task group."""
+class PlacementComparison:
+    """The nodes of a cluster, as places for one task group. `job` is the job or run that lacks a node."""
 
-    def __init__(self, inquiry: Inquiry, job: Job, group: JobGroup) -> None:
-        self._inquiry = inquiry
+    def __init__(self, outage: Outage, job: Job, group: JobGroup) -> None:
+        self._outage = outage
+        self._history = outage.node_history
         self._job = job
         self._group = group
-        self._capacity = Capacity(inquiry, job)
-        self._volumes = inquiry.evidence.placement.host_volumes.get(job.Namespace, {})
+        self._obstacles = Obstacles(outage, job, group)
 
     def suspects(self, missing: int) -> list[Suspect]:
         """Return the changes without which a node would fit. `missing`: the number of allocations that have none."""
-        ways = self._ways()
-        ran_on = self._inquiry.course.nodes
-        evacuations = [each for node in ways if node in ran_on for each in ways[node] if _is_evacuation(each, node)]
-        evacuations.sort(key=lambda each: each.action.latest_index, reverse=True)
-        others = {node: [each for each in way if each not in evacuations] for node, way in ways.items()}
-        # A node that was lost only after the outage began does not explain it.
-        late = [node for node, way in others.items() if way and all(self._is_late(each) for each in way)]
-        further = _minimal([others.pop(node) for node in late])
-        # The best way back is the node that it ran on, and otherwise one that needs few changes undone.
-        order = sorted(filter(others.__getitem__, others), key=lambda node: (node not in ran_on, len(ways[node])))
-        causes = self._with_creation(_minimal([others[node] for node in order]))
-        triggers = [*evacuations, *filter(None, [self._growth()])]
-        if self._job.is_system or not causes:  # a system job needs each of its nodes
-            return [*causes, *triggers, *further]
-        if evacuations and not self._inquiry.course.baseline:  # the other nodes may never have had room
-            return [*triggers, *(each._replace(weight=Weight.LIKELY) for each in causes)]
-        if not evacuations and missing > len(order):  # with its new count, it would lack nodes anyway
-            return [*triggers, *causes, *further]
-        return [*causes, *(each._replace(weight=Weight.TRIGGER) for each in triggers), *further]
+        outage = self._outage
+        if self._has_free_node and not any(seen.found_no_node for seen in outage.since_good):
+            return [each for each in self._losses if each.action.key[0] in outage.now.allocs.values()]
+        demands = [*self._evacuations, *self._growth]  # they made it need a node
+        remedies = self._remedies(outage.baseline)
+        if not remedies and not self._losses and not self._growth and outage.last_good:
+            remedies = self._remedies(0)  # a cause can be dormant since before the first snapshot
+        causes, others = [], []
+        for suspect in _fewest(remedies):
+            if outage.is_late(suspect.action):
+                others.append(suspect.at_best(Rank.LATE))
+            elif suspect.rank >= Rank.WEAK:
+                others.append(suspect)
+            else:
+                causes.append(suspect)
+        if not causes:
+            unexplained = [] if self._growth or self._losses else self._unexplained()
+            return [*unexplained, *demands, *others]
+        if self._job.is_system:  # it needs each of its nodes
+            return [*causes, *self._losses, *others]
+        if self._is_demand_the_cause(causes, remedies, missing):
+            return [*demands, *(each.at_best(Rank.WEAK) for each in causes), *others]
+        return [*causes, *(each.at_best(Rank.TRIGGER) for each in demands), *others]
 
-    def _ways(self) -> dict[str, list[Suspect]]:
-        """Return, by node ID, the changes that have to be undone for the node to fit."""
-        served = {node.ID for node in self._own_nodes} if self._job.is_system else set()
-        blamed = {node.ID: self._blame(node) for node in self._nodes() if node.ID not in served}
-        ways = {node: suspects for node, suspects in blamed.items() if suspects}
-        if [] in blamed.values():  # a node is free, so it only matters what happened to those that it ran on
-            return {node: suspects for node, suspects in ways.items() if node in self._inquiry.course.nodes}
-        return ways
-
-    def _with_creation(self, causes: list[Suspect]) -> list[Suspect]:
-        """Add the registration of a job that has never had a node. What was gone before that was never its own."""
-        creation = self._inquiry.introduced(lambda job: True)
-        if creation is None:
-            return causes
-        later = [each for each in causes if each.action.latest_index > creation.written]
-        earlier = [each._replace(weight=Weight.LIKELY) for each in causes if each not in later]
-        return [*later, Suspect(creation.action, Weight.CAUSE, "no snapshot shows it on a node since then"), *earlier]
-
-    def _is_late(self, suspect: Suspect) -> bool:
-        return bool(self._inquiry.course.baseline) and self._inquiry.is_late(suspect.action)
-
-    def departures(self) -> Iterator[Suspect]:
-        """Yield the changes after which a system job no longer runs on some nodes."""
-        course = self._inquiry.course
-        left = {node for day in course.days for node in day.nodes} - {node.ID for node in self._own_nodes}
-        for node in self._nodes():
-            if node.ID in left:
-                yield from (each._replace(weight=Weight.FITS) for each in self._blame(node) or ())
-
-    def _nodes(self) -> Iterator[Node]:
-        nodes = self._inquiry.evidence.nodes
-        yield from nodes.values()
-        yield from self._inquiry.record.removed_nodes
-
-    def _growth(self) -> Suspect | None:
-        """Return the change that raised the count above the number of allocations that run."""
-        allocs = self._inquiry.evidence.allocs_of.get(self._job.key, ())
-        running = sum(alloc.is_live and alloc.TaskGroup == self._group.Name for alloc in allocs)
-        edit = self._inquiry.introduced(lambda job: self._group_in(job).Count > running) if running else None
-        return edit and Suspect(edit.action, Weight.CAUSE, "its count is higher than its nodes have room for")
-
-    def _group_in(self, job: Job) -> JobGroup:
-        """Return the task group in another version of the job, where it may have another name."""
-        groups = job.TaskGroups or ()
-        return job.group(self._group.Name) or (groups[0] if len(groups) == 1 else JobGroup())
-
-    # -- obstacles
-
-    def _obstacles(self, job: Job, node: Node) -> Iterator[Obstacle]:
-        """Yield the obstacles of a node for a version of the job. Those that are quick to check come first."""
-        group = self._group_in(job)
-        if not is_in_pool(job, node):
-            yield Obstacle("constraint", "node.pool")
-        if not is_in_datacenter(job, node):
-            yield Obstacle("constraint", "node.datacenter")
-        constraints = constraints_of(job, group)
-        for constraint in constraints:
-            if not constraint.fits(node):
-                yield Obstacle("constraint", _attribute(constraint))
-        yield from (Obstacle("equipment", text) for text in lacking(group, node, self._volumes))
-        yield from (Obstacle("equipment", text) for text in self._lacking_for_csi(group, node))
-        if node.is_unreachable:
-            yield Obstacle(DOWN)
-        if node.is_draining or node.SchedulingEligibility == "ineligible":
-            yield Obstacle(CLOSED)
-        yield from (Obstacle("spread", each.operand) for each in constraints if self._is_crowded(each, node))
-        yield from (Obstacle("resource", name) for name in self._capacity.shortages(ask_of(group), node))
-
-    def _lacking_for_csi(self, group: JobGroup, node: Node) -> Iterator[str]:
-        for request in (each for each in group.volumes if each.Type == "csi"):
-            volumes = self._inquiry.evidence.snapshot.records("csi_volumes")
-            volume: CsiVolume | None = decoded(volumes.get((self._job.Namespace, request.first_source), b""), CsiVolume)
-            plugins = decoded(node.CSINodePlugins, dict[str, Plugin]) or {}
-            if volume is None:
-                yield f"CSI volume {request.Source}"
-            elif not plugins.get(volume.PluginID, Plugin()).Healthy:
-                yield f"CSI plugin {volume.PluginID}"
+    def _is_demand_the_cause(self, causes: Sequence[Suspect], remedies: Sequence[Remedy], missing: int) -> bool:
+        """Whether the loss of its node, or its new count, explains the outage better than what keeps it from others."""
+        outage = self._outage
+        if any(each.action in self._new_versions for each in causes):
+            return False
+        if self._losses:
+            # A node that dies is never harmless. And without a good snapshot, the others may never have had room.
+            return not outage.last_good or any(each.action.action == "lost contact with" for each in self._losses)
+        if not self._growth:
+            return False
+        grown = self._growth[0].action.latest_index
+        is_ordinary_use = all(each.action.table == "jobs" and each.action.latest_index < grown for each in causes)
+        return missing > len(remedies) or (is_ordinary_use and self._is_record_count)
 
     @cached_property
-    def _own_nodes(self) -> list[Node]:
-        """The node of each live allocation of the task group's current version."""
-        evidence = self._inquiry.evidence
-        allocs = evidence.allocs_of.get(self._job.key, ())
-        own = [each for each in allocs if each.is_live and each.TaskGroup == self._group.Name]
-        ids = [each.NodeID for each in own if each.version == self._job.version]
-        return [evidence.nodes[id] for id in ids if id in evidence.nodes and not evidence.nodes[id].is_unreachable]
+    def _new_versions(self) -> set[Action]:
+        """The versions of the job with which it has never had all its allocations."""
+        return {edit.action for edit in self._outage.edits if edit.version > self._outage.deployed_version}
 
-    def _is_crowded(self, constraint: Constraint, node: Node) -> bool:
-        """Whether `distinct_hosts` or `distinct_property` allows no further allocation on a node."""
-        if constraint.operand == "distinct_hosts":
-            return constraint.right != "false" and any(other.ID == node.ID for other in self._own_nodes)
-        if constraint.operand != "distinct_property":
-            return False
-        value = resolve(constraint.left, node)
-        limit = int(constraint.right) if constraint.right.isdecimal() and len(constraint.right) < 10 else 1
-        peers = [node if other.ID == node.ID else other for other in self._own_nodes]
-        return value is None or sum(resolve(constraint.left, other) == value for other in peers) >= limit
+    @cached_property
+    def _has_free_node(self) -> bool:
+        """Whether a node passes all the checks that are repeated here."""
+        served = {node.ID for node in self._obstacles.occupied} if self._job.is_system else set()
+        nodes = (node for node in self._history.current.values() if node.is_eligible and node.ID not in served)
+        return any(next(self._obstacles.of(self._job, node), None) is None for node in nodes)
 
-    # -- the changes behind them
+    def departures(self) -> Iterator[Suspect]:
+        """Yield the changes after which a system job no longer runs on some eligible nodes."""
+        ever = {node for seen in self._outage.observations for node in seen.allocs.values()}
+        occupied = {node.ID for node in self._obstacles.occupied} | set(self._outage.now.allocs.values())
+        for node in self._history.current.values():
+            if node.is_eligible and node.ID not in occupied and not ever.isdisjoint(self._history.lineage(node)):
+                for suspect in self._blame(node, self._outage.baseline) or ():
+                    yield suspect.at_best(Rank.FITS)
 
-    def _blame(self, node: Node) -> list[Suspect] | None:
+    # -- what made it need a node
+
+    @cached_property
+    def _evacuations(self) -> list[Suspect]:
+        """The actions that took away the nodes on which it ran, the last one first."""
+        suspects = []
+        for node_id in sorted(self._outage.nodes):
+            action = self._history.departure(node_id)
+            if action is None or action.action not in EVACUATIONS:
+                continue
+            if replacement := self._history.replacements.get(node_id):
+                suspects.append(self._history.suspect(replacement, Rank.WEAK, "it ran on this node", self._job))
+            else:
+                suspects.append(Suspect(action, Rank.PROVEN, "it ran on this node"))
+        return sorted(suspects, key=lambda each: (self._outage.is_late(each.action), -each.action.latest_index))
+
+    @cached_property
+    def _losses(self) -> list[Suspect]:
+        """The evacuations of its nodes that were not replaced."""
+        return [each for each in self._evacuations if each.rank == Rank.PROVEN]
+
+    @cached_property
+    def _running(self) -> int:
+        allocs = self._outage.evidence.allocs_of.get(self._job.key, ())
+        return sum(alloc.is_live and alloc.TaskGroup == self._group.Name for alloc in allocs)
+
+    @cached_property
+    def _growth(self) -> list[Suspect]:
+        """The change that raised the count above the number of allocations that run, if it never had them all."""
+        running = self._running
+        edit = self._outage.introduced(lambda job: self._obstacles.group_in(job).Count > running)
+        if edit is None or edit.action not in self._new_versions or self._job.is_system or not running:
+            return []
+        link = f"its count is {self._group.Count:,}, and its nodes have room for {running:,}"
+        step = Step("Add nodes, or lower the count:", self._outage.command("scale", self._group.Name, str(running)))
+        return [Suspect(edit.action, Rank.PROVEN, link, _placement_paths(edit), step)]
+
+    @cached_property
+    def _is_record_count(self) -> bool:
+        """Whether the task group has never worked with its present count."""
+        for edit in self._outage.edits:
+            has_worked = edit.after is not None and edit.action not in self._new_versions
+            if has_worked and self._obstacles.group_in(edit.after or self._job).Count >= self._group.Count:
+                return False
+        return True
+
+    # -- what keeps it from each node
+
+    def _remedies(self, since: int) -> list[Remedy]:
+        """Return the remedy of each node that has one, the best first. Only changes after a Raft index count."""
+        outage, history = self._outage, self._history
+        served = {node.ID for node in self._obstacles.occupied} if self._job.is_system else set()
+        evacuations = {each.action for each in self._losses}
+        remedies = []
+        for node in (*history.current.values(), *history.removed.values()):
+            departure = history.departure(node.ID)
+            is_missed = node.ID in outage.nodes or (departure is not None and outage.is_untested(departure))
+            is_long_gone = node.ID in history.removed and not is_missed
+            if node.ID in served or node.ID in history.replacements or is_long_gone:
+                continue
+            suspects = self._blame(node, since)
+            is_available = node.is_eligible and node.ID in history.current
+            if suspects is None or not (is_available or (departure and departure.latest_index > since)):
+                continue
+            is_own_node = not outage.nodes.isdisjoint(history.lineage(node))
+            if departure is not None and departure not in evacuations:
+                link = "it ran on this node" if node.ID in outage.nodes else "it could use this node"
+                suspects.append(Suspect(departure, Rank.PROVEN, link))
+            if suspects:
+                remedies.append(Remedy(suspects, is_own_node))
+        if self._has_free_node:  # Nomad disagrees, so it only matters what happened to the nodes that it ran on
+            remedies = [remedy for remedy in remedies if remedy.is_own_node]
+        return sorted(remedies, key=lambda remedy: (not remedy.is_own_node, len(remedy.suspects)))
+
+    def _blame(self, node: Node, since: int) -> list[Suspect] | None:
         """Return the changes behind all obstacles of a node. None if one of them has none."""
         suspects: dict[Action, Suspect] = {}
-        for obstacle in self._obstacles(self._job, node):
-            behind = self._behind(obstacle, node)
+        is_filtered = False
+        for obstacle in self._obstacles.of(self._job, node):
+            behind = self._behind(obstacle, node, since)
             if not behind:
                 return None
+            if obstacle.check == Check.RESOURCE and is_filtered:
+                continue  # the scheduler does not get that far, so nothing confirms the shortage
+            is_filtered = obstacle.check != Check.RESOURCE
             for suspect in behind:
                 suspects.setdefault(suspect.action, suspect)
         return list(suspects.values())
 
-    def _behind(self, obstacle: Obstacle, node: Node) -> list[Suspect]:
-        """Return the changes that created an obstacle."""
-        has_run_there = any(node.ID in day.nodes for day in self._inquiry.course.days)
-        relation = "it ran on this node" if has_run_there else "it could use this node"
-        if obstacle.kind in _AVAILABILITY:
-            action = _made_unavailable(self._inquiry.actions("nodes", (node.ID,)), obstacle.kind)
-            return [Suspect(action, Weight.CAUSE, relation)] if action else []
-        need = _need(obstacle)
+    def _behind(self, obstacle: Obstacle, node: Node, since: int) -> list[Suspect]:
+        """Return the changes that created an obstacle, the last one first."""
+        outage = self._outage
+        if obstacle.check == Check.EQUIPMENT and (deletion := self._deleted_volume(obstacle, node)):
+            return [Suspect(deletion, Rank.PROVEN, "it mounts this volume")]
         suspects = []
-        if obstacle.kind == "equipment" and (deletion := self._deleted_volume(obstacle, node)):
-            return [Suspect(deletion, Weight.CAUSE, "it mounts this volume")]
-        edit = self._inquiry.introduced(lambda job: obstacle in self._obstacles(job, node))
-        if edit is not None and not edit.is_first:
-            suspects.append(Suspect(edit.action, Weight.CAUSE, f"this version of it {need}, and no node fits"))
-        if change := self._node_change(obstacle, node):
-            suspects.append(Suspect(change, Weight.CAUSE, f"{relation}, and {need}"))
-        suspects.sort(key=lambda each: each.action.latest_index, reverse=True)  # the last one created the obstacle
-        if obstacle.kind == "resource":
-            suspects = self._with_takers(suspects, obstacle.name, node)
-        return suspects
+        edit = outage.introduced(lambda job: obstacle in self._obstacles.of(job, node))
+        if edit is not None and edit.version > since:
+            link = f"since this version it needs {self._obstacles.need(obstacle, node)}, and no node fits"
+            rank = Rank.PROVEN if edit.action in self._new_versions else Rank.WEAK
+            suspects.append(Suspect(edit.action, rank, link, _placement_paths(edit)))
+        change = self._node_change(obstacle, node)
+        if change is not None and change.action.latest_index > since:
+            need = f"it needs {self._obstacles.need(obstacle, node)}"
+            suspects.append(self._history.suspect(change, Rank.PROVEN, need, self._job, [obstacle.name]))
+        suspects.sort(key=lambda each: each.action.latest_index, reverse=True)
+        return self._with_takers(suspects, obstacle.name, node) if obstacle.check == Check.RESOURCE else suspects
 
-    def _node_change(self, obstacle: Obstacle, node: Node) -> Action | None:
-        for action in reversed(self._inquiry.actions("nodes", (node.ID,))):
-            before: Node | None = decoded(action.before, Node) if action.action == "changed" and action.before else None
-            if before is not None and obstacle not in self._obstacles(self._job, before):
-                return action
+    def _node_change(self, obstacle: Obstacle, node: Node) -> NodeChange | None:
+        """Return the last change or replacement before which a node did not have an obstacle."""
+        for change in self._history.changes(node):
+            if obstacle.check == Check.RESOURCE:
+                lost = capacity(change.before, obstacle.name) - capacity(node, obstacle.name)
+                if lost >= self._obstacles.capacity.shortages(self._group, node)[obstacle.name]:
+                    return change
+            elif obstacle.name == "distinct_hosts":
+                return None
+            elif obstacle.check == Check.DISTINCT and not differing(properties(change.before), properties(node)):
+                continue
+            elif obstacle not in self._obstacles.of(self._job, change.before):
+                return change
         return None
 
     def _deleted_volume(self, obstacle: Obstacle, node: Node) -> Action | None:
         """Return the deletion of the dynamic host volume that a node lacks."""
-        for action in self._inquiry.all_actions("host_volumes"):
+        for action in self._outage.all_actions("host_volumes"):
             volume = decoded(action.before, HostVolume) if action.action == "deleted" and action.before else None
             if volume is None or (volume.NodeID, volume.Namespace) != (node.ID, self._job.Namespace):
                 continue
@@ -219,68 +242,72 @@ class Nodes:
 
     def _with_takers(self, suspects: list[Suspect], resource: str, node: Node) -> list[Suspect]:
         """Add the changes by which other jobs took a resource, or by which the job lost the right to preempt them."""
-        shortage = self._capacity.shortages(ask_of(self._group), node)[resource]
-        takers = self._capacity.takers(node, resource, shortage)
+        usage = self._obstacles.capacity
+        shortage = usage.shortages(self._group, node)[resource]
+        takers = usage.takers(node, resource, shortage)
         if suspects:  # they are the cause, unless the node had enough after them
             since = suspects[0].action.latest_index
-            if sum(each.amount for each in takers if each.action.latest_index > since) < shortage:
+            later = [each for each in takers if each.action.latest_index > since]
+            if sum(each.amount for each in later if not self._outage.is_late(each.action)) < shortage:
                 return suspects
         if takers:
-            return [Suspect(each.action, Weight.CAUSE, _taken(each, resource, node)) for each in takers]
-        edit = self._inquiry.introduced(
-            lambda job: not self._capacity.could_preempt(job.Priority, node, resource, shortage)
-        )
-        if edit is not None and not edit.is_first:
-            return [Suspect(edit.action, Weight.FITS, f"its priority is now too low to get {resource} on {node.Name}")]
-        if self._capacity.could_preempt(self._job.Priority, node, resource, shortage):
-            flag = f"PreemptionConfig.{_SCHEDULERS.get(self._job.Type)}SchedulerEnabled"
-            switches = self._inquiry.switches(flag, to=False)
-            suspects += [Suspect(each, Weight.CAUSE, f"it needs preemption to get {resource}") for each in switches]
-        return suspects
+            return [_taken(taker, resource, node) for taker in takers]
+        edit = self._outage.introduced(lambda job: not usage.could_preempt(job.Priority, node, resource, shortage))
+        if edit is not None:
+            return [Suspect(edit.action, Rank.FITS, f"its priority is now too low to get {resource} on {node.Name}")]
+        flag = f"PreemptionConfig.{_SCHEDULERS.get(self._job.Type)}SchedulerEnabled"
+        switch = self._outage.switched(flag, to=False)
+        if switch is not None and usage.could_preempt(self._job.Priority, node, resource, shortage):
+            return [Suspect(switch, Rank.PROVEN, f"it needs preemption to get {resource}")]
+        return []
+
+    # -- what the checks can't explain
+
+    def _unexplained(self) -> Iterator[Suspect]:
+        """Yield what has changed since the job was last placed, in the fields that the scheduler reads."""
+        outage = self._outage
+        if not outage.has_worked:
+            return
+        blockers = [name for fault in outage.faults for name in fault.blockers]
+        for edit in outage.edits:
+            if edit.action in self._new_versions and (paths := _placement_paths(edit)):
+                link = "it has had no node since this version changed what it needs"
+                yield Suspect(edit.action, Rank.NEW_VERSION, link, paths)
+        for node in self._history.current.values():
+            if outage.nodes.isdisjoint(self._history.lineage(node)):
+                continue
+            for change in self._history.changes(node):
+                names = differing(properties(change.before), properties(change.after))
+                if names and change.action.latest_index > outage.last_placement:
+                    is_blocker = not set(names).isdisjoint(blockers)
+                    if blockers and not is_blocker:
+                        continue
+                    rank = Rank.FITS if is_blocker else Rank.WEAK
+                    yield self._history.suspect(change, rank, "it ran on this node", self._job, blockers)
 
 
-_SCHEDULERS = {"service": "Service", "batch": "Batch", "system": "System", "sysbatch": "SysBatch"}
+def _placement_paths(edit: JobEdit) -> tuple[str, ...]:
+    return tuple(change.path for change in edit.action.changes if is_in(change, PLACEMENT))
 
 
-def _attribute(constraint: Constraint) -> str:
-    """Return what a constraint tests, such as `meta.rack`. Its value can be a secret."""
-    targets = [text for text in (constraint.left, constraint.right) if text.startswith("${")]
-    return targets[0][2:].removesuffix("}") if targets else "a constant"
-
-
-def _need(obstacle: Obstacle) -> str:
-    """Describe what the job needs, as a predicate."""
-    if obstacle.kind == "constraint":
-        if obstacle.name.startswith("attr.driver."):
-            return f"needs the driver {obstacle.name.removeprefix('attr.driver.')}"
-        return f"selects nodes by {obstacle.name}"
-    if obstacle.kind == "spread":
-        return f"has the constraint {obstacle.name}"
-    return f"needs the {obstacle.name}" if obstacle.kind == "equipment" else f"needs {obstacle.name}"
-
-
-def _taken(taker: Taker, resource: str, node: Node) -> str:
+def _taken(taker: Taker, resource: str, node: Node) -> Suspect:
+    job = key_text(taker.job)
+    link = f"it needs {resource} on {node.Name}, which this job took"
     if taker.action.table == "nodes":
-        return f"{key_text(taker.job)} moved from this node to {node.Name}, where it needs {resource}"
-    return f"it needs {resource} on {node.Name}, which this job took"
+        link = f"{job} moved from this node to {node.Name}, where it needs {resource}"
+    text = f"Add a node, or move or shrink {job}. To see what uses {node.Name}:"
+    return Suspect(taker.action, Rank.PROVEN, link, step=Step(text, ("nomad", "node", "status", node.ID)))
 
 
-def _made_unavailable(actions: Sequence[Action], kind: str) -> Action | None:
-    """Return the action since which a node has been down, or closed to new allocations."""
-    creating, removing = _AVAILABILITY[kind]
-    since = list(takewhile(lambda action: action.action not in removing, reversed(actions)))
-    return next((action for verb in creating for action in reversed(since) if action.action == verb), None)
-
-
-def _is_evacuation(suspect: Suspect, node: str) -> bool:
-    return suspect.action.action in EVACUATIONS and suspect.action.key == (node,)
-
-
-def _minimal(ways: Sequence[Sequence[Suspect]]) -> list[Suspect]:
-    """Return the suspects of each way back, unless it includes an earlier way and more."""
-    kept: dict[frozenset[Action], Sequence[Suspect]] = {}
-    for way in ways:
-        actions = frozenset(each.action for each in way)
-        if len(actions) == 1 or not any(other <= actions for other in kept):
-            kept.setdefault(actions, way)
-    return [suspect for way in kept.values() for suspect in way]
+def _fewest(remedies: Sequence[Remedy]) -> list[Suspect]:
+    """Return the suspects of the remedies, without those of a remedy that includes a better one."""
+    kept: list[Remedy] = []
+    suspects = []
+    for remedy in remedies:
+        if len(remedy.suspects) > 1 and any(other.actions <= remedy.actions for other in kept):
+            continue
+        # If something happened to its own node, it matters less that others are full.
+        is_second_best = bool(kept) and kept[0].is_own_node and not remedy.is_own_node
+        suspects += [each.at_best(Rank.WEAK) if is_second_best else each for each in remedy.suspects]
+        kept.append(remedy)
+    return suspects

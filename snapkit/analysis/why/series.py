@@ -1,0 +1,127 @@
+"""Reads a series of snapshots, and the actions in it."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections import defaultdict
+from collections.abc import Callable, Mapping, Sequence
+from typing import TYPE_CHECKING, NamedTuple
+
+from snapkit.analysis.actions import Action
+from snapkit.analysis.actions.ledger import ledger
+from snapkit.analysis.actions.selection import Selection
+from snapkit.analysis.health.evidence import JobKey
+from snapkit.analysis.health.records import Job, Periodic, decoded, read
+from snapkit.analysis.health.workload import Workload
+from snapkit.analysis.records.packed import Key
+from snapkit.analysis.why.observations import Observation, observe
+from snapkit.snapshot import Snapshot
+from snapkit.snapshot.ids import job_of_run
+from snapkit.snapshot.keyring import VariableReader
+
+if TYPE_CHECKING:
+    from snapkit.analysis.log import Log
+
+_JOB_WRITES = ("registered", "scaled", "stopped", "rolled back", "purged", "collected")
+
+
+class JobEdit(NamedTuple):
+    """An action that wrote or deleted a job."""
+
+    action: Action
+    before: Job | None  # None: the job is new, or no snapshot has the version before
+    after: Job | None  # None: it was deleted
+
+    @property
+    def is_first(self) -> bool:
+        """Whether it created the job."""
+        return self.action.action == "registered" and self.action.version == 0
+
+    @property
+    def version(self) -> int:
+        """The Raft index of the version that it wrote. That of a scaling event is a little higher."""
+        if self.after is not None and self.after.JobModifyIndex:
+            return self.after.JobModifyIndex
+        return self.action.latest_index
+
+
+class SnapshotSeries:
+    """The snapshots of a cluster, oldest first.
+
+    Most outages need the actions of few tables, and finding them takes most of the time. So each is read on demand.
+    """
+
+    def __init__(self, snapshots: Sequence[Snapshot], log: Log | None, *, reveal: bool) -> None:
+        self.snapshots = snapshots
+        self.reveal = reveal
+        self.latest = Workload(snapshots[-1])
+        self.variables = VariableReader(snapshots)
+        self._indexes = [snapshot.meta.index or 0 for snapshot in snapshots]
+        self._log = log
+        self._logged_actions: list[Action] | None = None
+        self._tables: dict[str, Mapping[Key, Sequence[Action]]] = {}
+        self._edits: dict[JobKey, list[JobEdit]] = {}
+        self._observations: dict[JobKey, list[Observation]] = {}
+
+    def position(self, action: Action) -> int:
+        """Return the position of the first snapshot that has an action."""
+        return min(bisect_left(self._indexes, action.latest_index), len(self._indexes) - 1)
+
+    def table(self, name: str) -> Mapping[Key, Sequence[Action]]:
+        """Return the actions on each object of a table, oldest first."""
+        if name not in self._tables:
+            self._tables[name] = self._select(Selection(name))
+        return self._tables[name]
+
+    def _select(self, selection: Selection) -> Mapping[Key, Sequence[Action]]:
+        if self._log is None:
+            actions = ledger(self.snapshots, routine=True, selection=selection)
+        else:  # a log has to be read completely for any table
+            actions = self._logged_actions = self._logged_actions or ledger(self.snapshots, self._log, routine=True)
+        until = self._indexes[-1] or 2**63  # a log can go on after the last snapshot
+        by_key = defaultdict(list)
+        for action in actions:
+            is_relevant = action.action == "collected" or not action.is_routine
+            if is_relevant and action.limits[0] <= until and selection.has(action.table, action.key):
+                by_key[action.key].append(action)
+        return dict(by_key)
+
+    def edits(self, job: JobKey) -> list[JobEdit]:
+        """Return the actions that wrote or deleted a job, oldest first."""
+        if job in self._edits:
+            return self._edits[job]
+        is_only_job = not self._edits and "jobs" not in self._tables and job_of_run(job[1]) == job[1]
+        table = self._select(Selection("jobs", lambda key: key == job)) if is_only_job else self.table("jobs")
+        edits = self._edits[job] = []
+        for action in table.get(job, ()):
+            has_no_version = action.action == "scaled" and action.after is None
+            if action.action in _JOB_WRITES and not has_no_version:
+                edits.append(JobEdit(action, _job(action.before), _job(action.after)))
+        return edits
+
+    def jobs_ever(self, matches: Callable[[Job], object]) -> list[JobKey]:
+        """Return the jobs that match now, or did before a change."""
+        jobs = read(self.snapshots[-1], "jobs", Job)
+        for key in self.table("jobs"):
+            if len(key) == 2:
+                jobs += [edit.before for edit in self.edits((key[0], key[1])) if edit.before is not None]
+        return list(dict.fromkeys(job.key for job in jobs if matches(job)))
+
+    def observations(self, job: JobKey) -> list[Observation]:
+        """Return what each snapshot shows of a job."""
+        if job not in self._observations:
+            earlier = [observe(Workload(snapshot), job) for snapshot in self.snapshots[:-1]]
+            self._observations[job] = [*earlier, observe(self.latest, job)]
+        return self._observations[job]
+
+
+def _job(record: bytes | None) -> Job | None:
+    return None if record is None else decoded(record, Job)
+
+
+def is_off(job: Job | None) -> bool:
+    """Whether a job is gone, stopped or scaled to zero, or its schedule is disabled."""
+    if job is None or job.Stop or not any(group.Count > 0 for group in job.TaskGroups or ()):
+        return True
+    schedule: Periodic | None = decoded(job.Periodic, Periodic)
+    return schedule is not None and not schedule.Enabled
