@@ -18,7 +18,6 @@ from urllib.parse import quote
 from snapkit.analysis.diff.compare import compare
 from snapkit.archive import Source
 from snapkit.archive.age import Identity
-from snapkit.arguments import check_arguments
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import (
     ClusterTimeoutError,
@@ -28,6 +27,7 @@ from snapkit.client.cluster_errors import (
     ServerError,
 )
 from snapkit.errors import RecordError, SnapshotError
+from snapkit.parameters import check_arguments
 from snapkit.progress import phase
 from snapkit.remedies import remedy
 from snapkit.report.text import listed

@@ -13,9 +13,9 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import Any, TypeAlias, Unpack
 
-from snapkit.arguments import check_arguments
 from snapkit.client.client import Client
 from snapkit.errors import NotInSnapshotError, RecordError, SnapshotError
+from snapkit.parameters import check_arguments
 from snapkit.remedies import remedy
 from snapkit.restore.objects.job_files import flags_as_hcl, submission_of
 from snapkit.restore.objects.older_states import older_copies
