@@ -16,9 +16,8 @@ from snapkit.analysis.health.tasks import (
     failure,
     failure_count,
     failure_of,
-    last_start,
     located,
-    longest_run,
+    may_crash_again,
     start_delay,
     task_problem,
 )
@@ -246,7 +245,7 @@ def _retry_slot(evidence: Evidence, alloc: Alloc, tasks: Mapping[str, TaskRun], 
         task, earlier = tasks.get(fault.task), predecessors[0].tasks.get(fault.task)
         if len(predecessors) < 2 or task is None or earlier is None or task.State != "running":
             return None
-        if evidence.now - last_start(task) > longest_run(earlier):
+        if not may_crash_again(task, earlier, sum(map(failure_count, predecessors)), evidence.now):
             return None
     progress = "its replacement is starting" if is_starting else "its replacement just started"
     return Slot("recovering", reason(f"{fault.summary}{_attempts(predecessors)}", progress), alloc, faults=(fault,))

@@ -18,6 +18,8 @@ __all__ = ["crash", "failure", "unplanned_events"]
 
 SLOW = 300 * 10**9  # nanoseconds that a task's setup step may take
 LOOP = 3  # restarts after which a task is in a crash loop. Fewer can have a transient cause
+LONG_RUN = 600 * 10**9  # nanoseconds. A crash after such a run is no sign that the next run will crash
+REPORT_DELAY = 5 * 10**9
 
 #: The dependency type of a template, as consul-template names it -> the noun in messages.
 SOURCES = {
@@ -128,8 +130,8 @@ def task_problem(alloc: Alloc, name: str, task: TaskRun, now: int, created: _Cre
     count = restarts(task)
     if not count or task.State == "dead" or (fault := last_failure(task)) is None:
         return None
-    if task.State == "running" and now - last_start(task) > longest_run(task):
-        return None  # it has outlasted the runs that crashed
+    if task.State == "running" and not may_crash_again(task, task, count, now):
+        return None
     retry = 0
     if task.State == "pending":
         last = next((event for event in reversed(events) if event.Type == "Restarting"), TaskEvent())
@@ -192,7 +194,15 @@ def last_start(task: TaskRun) -> int:
     return next((event.Time for event in reversed(unplanned_events(task)) if event.Type == "Started"), 0)
 
 
-def longest_run(task: TaskRun) -> int:
+def may_crash_again(task: TaskRun, crashed: TaskRun, crashes: int, now: int) -> bool:
+    """Whether a running task has not yet outlasted the runs that crashed. `crashed` has their events."""
+    longest = _longest_run(crashed)
+    if crashes >= LOOP and longest:  # runs vary, and a client reports an exit with a delay
+        return now - last_start(task) <= 2 * longest + REPORT_DELAY
+    return longest < LONG_RUN and now - last_start(task) <= longest
+
+
+def _longest_run(task: TaskRun) -> int:
     """Return the nanoseconds of the longest run of a task that has ended."""
     started, longest = 0, 0
     for event in unplanned_events(task):

@@ -293,6 +293,8 @@ def restarts(count: int, state: str, runtime: int, now: int = 0) -> dict[str, An
         (restarts(1, "pending", MINUTE), "recovering", "exit code 3; next restart at 22:08 UTC"),
         (restarts(9, "pending", MINUTE), "failed", "crash loop: exit code 3; restarted 9 times"),
         (restarts(9, "running", 5 * MINUTE, now=MINUTE), "failed", "crash loop: exit code 3; restarted 9 times"),
+        (restarts(9, "running", 10**9, now=3 * 10**9), "failed", "crash loop: exit code 3; restarted 9 times"),
+        (restarts(1, "running", 600 * MINUTE, now=MINUTE), "healthy", "1 of 1 runs"),
         (restarts(9, "running", MINUTE, now=30 * MINUTE), "healthy", "1 of 1 runs"),
     ],
 )
