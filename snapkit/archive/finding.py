@@ -22,7 +22,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from snapkit.archive import age
-from snapkit.archive.copies import safety_snapshots
+from snapkit.archive.copy_marks import safety_snapshots
 from snapkit.archive.data_directory import find_data_directory
 from snapkit.archive.locations import BackupAccess, Location, list_files
 from snapkit.archive.model import BLOCK, created_time

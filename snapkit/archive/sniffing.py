@@ -15,7 +15,7 @@ from dataclasses import dataclass, field, replace
 from typing import IO, Any, Literal, TypeAlias
 
 from snapkit.archive import age
-from snapkit.archive.copies import is_journal
+from snapkit.archive.copy_marks import is_journal
 from snapkit.archive.model import BLOCK, DEFAULT_LIMITS, GZIP_MAGIC, GZIP_WBITS, META, STATE, parse_meta
 from snapkit.archive.other_files import STATE_DUMP, foreign_encryption, one_line
 from snapkit.archive.records import other_product

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, get_args
 
 from snapkit import archive
 from snapkit.archive import Progress, Source
-from snapkit.archive.copies import marked
+from snapkit.archive.copy_marks import marked
 from snapkit.compat import with_old_attributes
 from snapkit.errors import RecordError, SnapshotError
 from snapkit.files import refuse_existing

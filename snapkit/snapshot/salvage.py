@@ -6,7 +6,7 @@ import os
 from typing import Any
 
 from snapkit import archive
-from snapkit.archive.copies import marked
+from snapkit.archive.copy_marks import marked
 from snapkit.parameters import normalize_arguments
 from snapkit.schema.codec import pick
 from snapkit.schema.types import TIME_TABLE
