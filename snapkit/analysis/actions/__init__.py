@@ -16,8 +16,9 @@ from typing import TYPE_CHECKING
 
 from snapkit.analysis.access.scopes import MANAGEMENT, explain, explain_acl
 from snapkit.analysis.actions.ledger import all_snapshots, ledger
-from snapkit.analysis.actions.objects import ACL_TABLES, BY_NOMAD, Action, capabilities_of
+from snapkit.analysis.actions.objects import ACL_TABLES, Action, capabilities_of
 from snapkit.analysis.actions.selection import ALL, Selection
+from snapkit.analysis.actions.verbs import BY_NOMAD, Verb
 from snapkit.analysis.records.changed_fields import content_of, describe_changes, describe_programs, noun
 from snapkit.analysis.records.excerpts import Excerpt
 from snapkit.analysis.records.one_cluster import require_one_cluster
@@ -40,7 +41,7 @@ if TYPE_CHECKING:
 __all__ = ["ACL_TABLES", "BY_NOMAD", "Action", "content_of"]  # other modules import these from here
 
 #: The actions whose details describe the changed fields.
-_DESCRIBED = ("created", "changed", "registered", "dispatched", "bootstrapped", "copied")
+_DESCRIBED = (Verb.CREATED, Verb.CHANGED, Verb.REGISTERED, Verb.DISPATCHED, Verb.BOOTSTRAPPED, Verb.COPIED)
 SAME_CONTENT = "same content as before; it may have been different in between"
 
 
@@ -88,7 +89,7 @@ def frame_of(actions: Sequence[Action], tokens: Mapping[str, str], times: Action
         "Consequences": "Int64",
     }  # fmt: skip
     rows = [
-        (each.time, earliest, latest, tokens.get(each.accessor, ""), each.action, each.table, each.key,
+        (each.time, earliest, latest, tokens.get(each.accessor, ""), each.action.value, each.table, each.key,
          summary(each, tokens), each.accessor, each.index, each.changes_permissions, each.consequences)
         for each, (earliest, latest) in zip(actions, times.windows(actions), strict=True)
     ]  # fmt: skip
@@ -111,9 +112,9 @@ def name_of(action: Action, tokens: Mapping[str, str]) -> str:
     if not action.key:
         if action.table == "scheduler_config":
             return "the scheduler configuration"
-        if action.action == "forced":
+        if action.action == Verb.FORCED:
             return "a garbage collection"
-        if action.action == "restored":
+        if action.action == Verb.RESTORED:
             return "the cluster"
         return f"a {noun(action.table)} that no snapshot holds"
     if action.table == "jobs":

@@ -20,6 +20,7 @@ from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.periods import Deletion, Period
 from snapkit.analysis.actions.probes import LOOKALIKE, PROBE_ACTIONS, has_probe_name, is_probe, resembles_probe
 from snapkit.analysis.actions.releases import is_from_garbage_collection, kept_submit_time
+from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.health.records import Periodic, decoded
 from snapkit.analysis.health.schedule import next_run
 from snapkit.analysis.records.changed_fields import changes_of, content_of
@@ -84,7 +85,7 @@ class JobActions:
             count = consequences[action]
             yield replace(action, consequences=count) if count else action
 
-    def _action(self, action: str, job: Key, detail: str = "", **fields: Any) -> Action:
+    def _action(self, action: Verb, job: Key, detail: str = "", **fields: Any) -> Action:
         return Action(action, "jobs", job, self._period.indexes, detail, **fields)
 
     def _differing(self, table: str) -> list[tuple[Key, bytes | None, bytes | None]]:
@@ -183,7 +184,7 @@ class JobActions:
     def _stop(self, job: Key, index: int, record: bytes, before: bytes | None) -> Action | None:
         """Return the stop that created a stopped version. None if a scaling or a revert created it."""
         triggers = self._triggers.get((job, index), {})
-        stop = self._action("stopped", job, index=index, time=triggers.get("job-deregister"))
+        stop = self._action(Verb.STOPPED, job, index=index, time=triggers.get("job-deregister"))
         stop = replace(stop, before=before, after=record)
         if "job-deregister" in triggers:
             return stop
@@ -219,7 +220,7 @@ class JobActions:
         if (same := self._same_version(job, index, record)) not in (None, version - 1):
             detail += f" (back to version {same})"
         accessor = self._tokens.get((job, index), "")
-        registration = self._action("registered", job, detail, index=index, time=time, accessor=accessor)
+        registration = self._action(Verb.REGISTERED, job, detail, index=index, time=time, accessor=accessor)
         return replace(registration, before=before, after=record, version=version)
 
     def _same_version(self, job: Key, index: int, record: bytes) -> int | None:
@@ -245,10 +246,10 @@ class JobActions:
             if now is not None and (job, now) not in seen:
                 seen.add((job, now))
                 name = Excerpt("{}", now.name, public=True)
-                yield Action("tagged a version of", "jobs", job, between, time=now.time, after=new, message=name)
+                yield Action(Verb.TAGGED, "jobs", job, between, time=now.time, after=new, message=name)
             elif was is not None and now is None and registered == index_of(old, "JobModifyIndex"):
                 name = Excerpt("{}", was.name, public=True)
-                yield Action("removed the tag of a version of", "jobs", job, between, after=new, message=name)
+                yield Action(Verb.UNTAGGED, "jobs", job, between, after=new, message=name)
 
     def _version_before(self, job: Key, index: int) -> bytes | None:
         """Return the last version of a job before an index; None if no snapshot has it."""
@@ -283,18 +284,18 @@ class JobActions:
         request = run_as_job(record, version)
         current = version if version is not None and self._was_current(job, version, index) else None
         if run.startswith("/dispatch-") or (current is not None and changes_of("jobs", current, request)):
-            return self._action("dispatched", job, index=index, time=time, before=current, after=request)
+            return self._action(Verb.DISPATCHED, job, index=index, time=time, before=current, after=request)
         launch_time = _launch_time(run)
         if version is None:
-            return self._action("launched", job, "by its schedule, or somebody forced it", index=index, time=time)
+            return self._action(Verb.LAUNCHED, job, "by its schedule, or somebody forced it", index=index, time=time)
         if not launch_time or _next_due(version, launch_time - 10**9) in (0, launch_time):
-            return self._action("launched", job, "by its schedule", index=index, time=time)
+            return self._action(Verb.LAUNCHED, job, "by its schedule", index=index, time=time)
         # A restore also sets back the time of the last launch.
         was_due = _next_due(version, self._last_launch(job, launch_time, version)) < launch_time
         if not was_due and not self._period.restored:
-            return self._action("forced a run of", job, index=index, time=time)
+            return self._action(Verb.FORCED_RUN, job, index=index, time=time)
         detail = "late by a new leader, or somebody forced it"
-        return self._action("launched", job, detail, index=index, time=time, is_unclear=True)
+        return self._action(Verb.LAUNCHED, job, detail, index=index, time=time, is_unclear=True)
 
     def _was_current(self, job: Key, version: bytes, index: int) -> bool:
         """Whether a version of a job was still the newest at an index. A purge may have deleted those after it."""
@@ -348,7 +349,7 @@ class JobActions:
             return None
         target = "to an older version" if original is None else f"to version {original}"
         detail = f"{target}, {reason}"
-        return self._action("rolled back", job, detail, index=index, time=time, before=before, after=record)
+        return self._action(Verb.ROLLED_BACK, job, detail, index=index, time=time, before=before, after=record)
 
     def _original(self, job: Key, index: int, record: bytes) -> int | None:
         """Return the number of the last earlier version that was submitted at the same time; None if there is none."""
@@ -379,10 +380,10 @@ class JobActions:
         """
         for job, evaluation in self._deregistrations.items():
             last = self._deleted[job].record if job in self._deleted else None
-            purge = self._action("purged", job, index=evaluation.at, time=evaluation.time, before=last)
+            purge = self._action(Verb.PURGED, job, index=evaluation.at, time=evaluation.time, before=last)
             if run := RUN.search(job[1]):
                 name, detail = job[1][: run.start()], job[1][run.start() + 1 :]
-                yield replace(purge, action="purged a run of", key=(job[0], name), detail=detail)
+                yield replace(purge, action=Verb.PURGED_RUN, key=(job[0], name), detail=detail)
             elif last is not None:
                 # Nomad deletes a dead job together with its evaluations. A purge that comes after that still creates an
                 # evaluation. So if there is no other one, Nomad may have been first.
@@ -402,13 +403,13 @@ class JobActions:
         for job, deletion in self._deleted.items():
             if job in self._deregistrations or deletion.record is None:
                 continue
-            purge = self._action("purged", job, before=deletion.record)
+            purge = self._action(Verb.PURGED, job, before=deletion.record)
             purge = replace(purge, between=(self._period.since, deletion.latest))
             if collection := self._collections.get(job):
                 detail = "because it had ended"
-                yield replace(purge, action="collected", detail=detail, index=collection.at, time=collection.time)
+                yield replace(purge, action=Verb.COLLECTED, detail=detail, index=collection.at, time=collection.time)
             elif self._may_be_collected(job, deletion.record):
-                yield replace(purge, action="collected", detail=f"because it had ended{OR_PURGED}", is_unclear=True)
+                yield replace(purge, action=Verb.COLLECTED, detail=f"because it had ended{OR_PURGED}", is_unclear=True)
             else:
                 ending = "only ended" if can_end(deletion.record) else "was only stopped"
                 detail = f"perhaps it {ending}, and Nomad deleted it later"
@@ -468,7 +469,7 @@ class JobActions:
                     accessor = text_field(copy.get(b"NomadTokenID"))
                 index, time = number(copy, "JobModifyIndex"), time_of(copy, "SubmitTime")
                 registrations[job] = self._action(
-                    "registered", job, f"version {copy.get(b'Version')}, and purged since",
+                    Verb.REGISTERED, job, f"version {copy.get(b'Version')}, and purged since",
                     index=index, time=time, accessor=accessor, after=bytes(fields["Job"]),
                     version=number(copy, "Version"),
                 )  # fmt: skip
@@ -484,7 +485,7 @@ class JobActions:
                 if index > self._period.since and count is not None and not event.get(b"Error"):
                     detail = f"group {group} from {event.get(b'PreviousCount')} to {count}"
                     message = message_of(text_field(event.get(b"Message")))
-                    scaling = self._action("scaled", key, detail, index=index, time=time_of(event, "Time"))
+                    scaling = self._action(Verb.SCALED, key, detail, index=index, time=time_of(event, "Time"))
                     counts = number(event, "PreviousCount"), number(event, "Count")
                     yield replace(scaling, message=message, counts=counts)
 

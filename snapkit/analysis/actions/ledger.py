@@ -15,10 +15,11 @@ from weakref import WeakKeyDictionary, ref
 
 from snapkit.analysis.actions.jobs import OR_PURGED, JobActions, run_as_job
 from snapkit.analysis.actions.nodes import node_actions, with_registrations
-from snapkit.analysis.actions.objects import BY_NOMAD, Action, object_actions
+from snapkit.analysis.actions.objects import Action, object_actions
 from snapkit.analysis.actions.periods import Period, indexes_around, log_covers, periods
 from snapkit.analysis.actions.probes import PROBE_ACTIONS, has_probe_name, is_probe
 from snapkit.analysis.actions.selection import ALL, Selection
+from snapkit.analysis.actions.verbs import BY_NOMAD, Verb
 from snapkit.analysis.records.changed_fields import content_of
 from snapkit.analysis.records.packed import Key, index_of
 from snapkit.report.text import counted
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
     from snapkit.analysis.log import Log, LogWrite
 
 #: Actions that snapshots identify more precisely. For example, the log records an automatic revert as a registration.
-_PREFER_SNAPSHOTS = (*BY_NOMAD, "forced a run of", "restored")
+_PREFER_SNAPSHOTS = (*BY_NOMAD, Verb.FORCED_RUN, Verb.RESTORED)
 SAME_TIME = 10**9  # nanoseconds between two records of one action
 #: For each snapshot, the actions in the period before it, and the series that they were last computed for. A report
 #: needs them for triage, the timeline and its charts. An entry lives as long as its snapshot.
@@ -102,7 +103,7 @@ def _find_actions(period: Period) -> Iterator[Action]:
     if period.restored:
         count = counted(len(period.restored), "object")
         detail = f"{count} went back to an earlier version, of index {max(period.restored)} or before"
-        yield Action("restored", "cluster_metadata", (), period.indexes, detail)
+        yield Action(Verb.RESTORED, "cluster_metadata", (), period.indexes, detail)
 
 
 # -- merging with a Raft log
@@ -173,12 +174,12 @@ def _has_probe_name(action: Action) -> bool:
 
 def _collections_only_in_log(actions: Sequence[Action], log: Log) -> list[Action]:
     """Return the garbage collections of jobs that no snapshot shows. Runs are omitted."""
-    known = {action.key for action in actions if action.action == "collected"}
+    known = {action.key for action in actions if action.action == Verb.COLLECTED}
     collections = []
     for row in log.rows(people=False, table="jobs"):
         key, index = row.write.key, row.entry.index
         if row.type == "JobBatchDeregisterRequestType" and key and key not in known and not RUN.search(str(key[1])):
-            collection = Action("collected", "jobs", key, (index - 1, index), "because it had ended", index)
+            collection = Action(Verb.COLLECTED, "jobs", key, (index - 1, index), "because it had ended", index)
             collections.append(replace(collection, time=row.entry.time, before=row.before))
     return collections
 
@@ -188,7 +189,9 @@ def _prefers_snapshots(action: Action) -> bool:
 
     A node registers itself, so the log does not count new and changed nodes as user writes.
     """
-    return action.action in _PREFER_SNAPSHOTS or (action.table == "nodes" and action.action in ("added", "changed"))
+    return action.action in _PREFER_SNAPSHOTS or (
+        action.table == "nodes" and action.action in (Verb.ADDED, Verb.CHANGED)
+    )
 
 
 def _is_in_log(action: Action, log: Log, written: Sequence[int]) -> bool:
@@ -199,7 +202,7 @@ def _is_in_log(action: Action, log: Log, written: Sequence[int]) -> bool:
     other actions, of those that wrote the object.
     """
     since, until = action.limits
-    if (action.table, action.action) == ("node_pools", "created"):  # a node that moves to a new pool creates it
+    if (action.table, action.action) == ("node_pools", Verb.CREATED):  # a node that moves to a new pool creates it
         return _has_index(written, until - 1, until)
     return log_covers(log, min(since + 1, until), until) or _has_index(written, since, until)
 
@@ -211,9 +214,12 @@ def _has_index(indexes: Sequence[int], since: int, until: int) -> bool:
 
 def _with_details(action: Action, same: Action) -> Action:
     """Return an action of the log with the details of the same action in the snapshots."""
-    if action.action == "locked" and same.action in ("created", "changed"):  # acquiring a lock also writes the items
+    if action.action == Verb.LOCKED and same.action in (
+        Verb.CREATED,
+        Verb.CHANGED,
+    ):  # acquiring a lock also writes the items
         action = replace(action, action=same.action, detail="with a lock")
-    if action.action == same.action == "registered":
+    if action.action == same.action == Verb.REGISTERED:
         # A request lacks what the servers fill in, such as the version. And a stop has no job in its request.
         is_previous = same.before is not None and index_of(same.before, "Version") + 1 == same.version
         before = same.before if is_previous or same.version == 0 else action.before
@@ -244,7 +250,7 @@ def _actions_of_log(log: Log, snapshots: Sequence[Snapshot]) -> Iterator[Action]
             jobs[row.write.key] = row.write.record
     for entry, age in log.forced_collections():
         detail = f"an evaluation was deleted after {age:,} seconds, and by default Nomad keeps them for an hour"
-        yield Action("forced", "evals", (), indexes_around(indexes, entry.index), detail, entry.index, entry.time)
+        yield Action(Verb.FORCED, "evals", (), indexes_around(indexes, entry.index), detail, entry.index, entry.time)
 
 
 def _from_log(row: LogWrite, period: tuple[int, int], jobs: Mapping[Key, bytes]) -> Action:
@@ -254,14 +260,17 @@ def _from_log(row: LogWrite, period: tuple[int, int], jobs: Mapping[Key, bytes])
     action is on this job, and shows how the run differs from it.
     """
     write, entry = row.write, row.entry
-    verb = write.action.removesuffix(" the ACLs with")  # `bootstrapped the ACLs with`
+    try:
+        verb = Verb(write.action.removesuffix(" the ACLs with"))  # `bootstrapped the ACLs with`
+    except ValueError:  # such as an eligibility that Nomad does not know
+        verb = Verb.WROTE
     key, before, after = write.key, row.before, write.record
     if write.table == "jobs" and before is None and after is not None and RUN.search(str(key[1])):
-        verb, key = "dispatched", (key[0], job_of_run(str(key[1])))
+        verb, key = Verb.DISPATCHED, (key[0], job_of_run(str(key[1])))
         before = jobs.get(key)
         after = run_as_job(after, before)
-    if write.table == "nodes" and verb == "deleted":
-        verb = "removed"
+    if write.table == "nodes" and verb == Verb.DELETED:
+        verb = Verb.REMOVED
     elif write.table == "nodes":  # the last registration is not the version before a drain
         before, after = None, before
     accessor = row.author.id if row.author.kind == "token" else ""
@@ -281,7 +290,7 @@ def _mark_reverts(actions: Sequence[Action]) -> list[Action]:
     """
     by_object: dict[tuple[str, Key], list[int]] = defaultdict(list)  # positions in `actions`
     for position, action in enumerate(actions):
-        if action.after is not None and (action.changes_permissions or action.action == "registered"):
+        if action.after is not None and (action.changes_permissions or action.action == Verb.REGISTERED):
             by_object[action.table, action.key].append(position)
     marked = list(actions)
     for positions in by_object.values():
@@ -296,7 +305,7 @@ def _mark_reverts(actions: Sequence[Action]) -> list[Action]:
             if content == previous:
                 continue
             if content is not None and earlier and content in earlier.get(bucket(content), ()):
-                marked[position] = replace(action, is_revert=action.action in ("changed", "registered"))
+                marked[position] = replace(action, is_revert=action.action in (Verb.CHANGED, Verb.REGISTERED))
             if previous is not None and position != positions[-1]:
                 earlier[bucket(previous)].append(previous)
             previous = content
@@ -312,7 +321,7 @@ def _with_range_of_versions(action: Action) -> Action:
         return action
     last = index_of(action.after, "Version")
     versions = f"versions {last - action.lost_versions} to {last}"
-    if action.action != "registered":
+    if action.action != Verb.REGISTERED:
         note = f"the changes are those of {versions}"
         return replace(action, detail=f"{action.detail}; {note}".removeprefix("; "))
     since = max(action.between[0], index_of(action.before, "JobModifyIndex"))
@@ -339,9 +348,9 @@ def _merge_scalings(actions: Sequence[Action]) -> list[Action]:
     merged: list[Action | None] = list(actions)
     newest: dict[Key, int] = {}  # the position of the newest registration of each job
     for position, action in enumerate(actions):
-        if action.action == "registered":
+        if action.action == Verb.REGISTERED:
             newest[action.key] = position
-        elif action.action == "scaled" and action.key in newest:
+        elif action.action == Verb.SCALED and action.key in newest:
             version_position = newest.pop(action.key)
             version = actions[version_position]
             if version.time is None or abs((action.time or 0) - version.time) <= SAME_TIME:

@@ -12,8 +12,9 @@ from dataclasses import replace
 from itertools import pairwise
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from snapkit.analysis.actions.objects import LOST, REGAINED, Action
+from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.periods import Period, indexes_around, log_covers
+from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.records.changed_fields import changes_of
 from snapkit.analysis.records.node_fields import AVAILABILITY, is_configured
 from snapkit.analysis.records.packed import Key, index_of, number, time_of
@@ -27,13 +28,13 @@ if TYPE_CHECKING:
 
 #: A substring of a node event's message -> the action.
 _EVENTS = {
-    "marked as ineligible": "made ineligible",
-    "marked as eligible": "made eligible",
-    "drain strategy set": "drained",
-    "drain disabled": "ended the drain of",
-    "heartbeat missed": LOST,
-    "reregistered by heartbeat": REGAINED,
-    "node re-registered": REGAINED,
+    "marked as ineligible": Verb.MADE_INELIGIBLE,
+    "marked as eligible": Verb.MADE_ELIGIBLE,
+    "drain strategy set": Verb.DRAINED,
+    "drain disabled": Verb.ENDED_DRAIN,
+    "heartbeat missed": Verb.LOST_CONTACT,
+    "reregistered by heartbeat": Verb.REGAINED_CONTACT,
+    "node re-registered": Verb.REGAINED_CONTACT,
 }
 _UNREACHABLE = ("down", "disconnected")
 #: A disconnected node gets an event for each heartbeat that it misses. Those within this time are one outage.
@@ -52,7 +53,7 @@ def node_actions(period: Period) -> Iterator[Action]:
         if new is None or not period.series.selection.has("nodes", key) or _is_only_reordered(old, new):
             continue
         if old is None:
-            added = Action("added", "nodes", key, period.indexes, index=index_of(new, "CreateIndex"), after=new)
+            added = Action(Verb.ADDED, "nodes", key, period.indexes, index=index_of(new, "CreateIndex"), after=new)
             yield replace(added, time=_time_of_registration(new))
         elif change := _change(key, old, new, period.indexes):
             last_write = index_of(new)
@@ -62,7 +63,7 @@ def node_actions(period: Period) -> Iterator[Action]:
         if not period.restored:
             yield from _without_event(period, key, old, new, events)
     for deletion in period.deletions("nodes"):
-        removed = Action("removed", "nodes", deletion.key, (period.since, deletion.latest), before=deletion.record)
+        removed = Action(Verb.REMOVED, "nodes", deletion.key, (period.since, deletion.latest), before=deletion.record)
         removed = replace(removed, index=deletion.likely_index, is_upper_bound=deletion.record is not None)
         if deletion.record is not None and _status(deletion.record) == "down":
             removed = replace(removed, detail="perhaps Nomad itself, because it was down", is_unclear=True)
@@ -93,7 +94,7 @@ def _change(key: Key, old: bytes, new: bytes, between: tuple[int, int]) -> Actio
     for name in _MAPS:  # so that the change names the first or last entry of a map
         was[name] = was.get(name) or {}
         now[name] = now.get(name) or {}
-    change = Action("changed", "nodes", key, between, before=pack(was), after=pack(now))
+    change = Action(Verb.CHANGED, "nodes", key, between, before=pack(was), after=pack(now))
     if not change.changes:
         return None
     return replace(change, is_unclear=not any(map(is_configured, change.changes)))
@@ -107,17 +108,19 @@ def _events(period: Period, key: Key, node: bytes, drains: Mapping[Any, str]) ->
         index = number(event, "CreateIndex")
         time = time_of(event, "Timestamp")
         message = text_field(event.get(b"Message")).lower()
-        verb = next((verb for substring, verb in _EVENTS.items() if substring in message), "")
-        is_repeated = verb == LOST and missed is not None and (time or 0) - missed < REPEAT_INTERVAL
-        if verb in (LOST, REGAINED):
-            missed = time if verb == LOST else None
+        verb = next((verb for substring, verb in _EVENTS.items() if substring in message), None)
+        is_repeated = verb == Verb.LOST_CONTACT and missed is not None and (time or 0) - missed < REPEAT_INTERVAL
+        if verb in (Verb.LOST_CONTACT, Verb.REGAINED_CONTACT):
+            missed = time if verb == Verb.LOST_CONTACT else None
         if verb and index > period.since and not is_repeated:
             action = Action(verb, "nodes", key, period.indexes, index=index, time=time, after=node)
             actions.append(replace(action, accessor=drains.get((key, index), "")))
     # An event does not have the status. The node has the one after the last event.
-    last = next((action for action in reversed(actions) if action.action in (LOST, REGAINED)), None)
+    last = next(
+        (action for action in reversed(actions) if action.action in (Verb.LOST_CONTACT, Verb.REGAINED_CONTACT)), None
+    )
     for action in actions:
-        if action.action == LOST:
+        if action.action == Verb.LOST_CONTACT:
             is_current = action is last and _status(node) in _UNREACHABLE
             yield replace(action, detail=f"it is {_status(node) if is_current else 'down or disconnected'}")
         else:
@@ -135,15 +138,15 @@ def _without_event(
     was_reachable = old is None or _status(old) not in _UNREACHABLE
     eligibility_since = status_since = period.since
     for event in events:
-        if event.action in (LOST, REGAINED):
-            was_reachable = event.action == REGAINED
+        if event.action in (Verb.LOST_CONTACT, Verb.REGAINED_CONTACT):
+            was_reachable = event.action == Verb.REGAINED_CONTACT
             status_since = event.latest_index
         else:
-            has_ended_drain = event.action == "ended the drain of"
-            was_eligible = event.action == "made eligible" or (has_ended_drain and _is_eligible(new))
+            has_ended_drain = event.action == Verb.ENDED_DRAIN
+            was_eligible = event.action == Verb.MADE_ELIGIBLE or (has_ended_drain and _is_eligible(new))
             eligibility_since = event.latest_index
     if not was_eligible and _is_eligible(new):
-        yield Action("made eligible", "nodes", key, (eligibility_since, period.until), after=new)
+        yield Action(Verb.MADE_ELIGIBLE, "nodes", key, (eligibility_since, period.until), after=new)
     is_reachable = _status(new) not in _UNREACHABLE
     if is_reachable != was_reachable:
         yield replace(_change_of_status(key, _status(new), (status_since, period.until)), after=new)
@@ -151,8 +154,8 @@ def _without_event(
 
 def _change_of_status(key: Key, status: str, between: tuple[int, int]) -> Action:
     if status in _UNREACHABLE:
-        return Action(LOST, "nodes", key, between, f"it is {status}")
-    return Action(REGAINED, "nodes", key, between)
+        return Action(Verb.LOST_CONTACT, "nodes", key, between, f"it is {status}")
+    return Action(Verb.REGAINED_CONTACT, "nodes", key, between)
 
 
 def _is_eligible(node: bytes) -> bool:
@@ -202,14 +205,14 @@ def with_registrations(actions: Sequence[Action], log: Log, snapshots: Sequence[
         in_log += _registrations(key, of_node, log, indexes)
     for key, of_status in statuses.items():
         in_log += _changes_of_status(key, of_status, indexes)
-    by_node: dict[tuple[Key, str], list[int]] = defaultdict(list)
+    by_node: dict[tuple[Key, Verb], list[int]] = defaultdict(list)
     for action in in_log:
         by_node[action.key, action.action].append(action.latest_index)
 
     def is_replaced(action: Action) -> bool:
         if action.table != "nodes":
             return False
-        if action.action == "changed":
+        if action.action == Verb.CHANGED:
             return action.key in versions
         since, until = action.limits
         return any(index == until or since < index < until for index in by_node[action.key, action.action])
@@ -228,7 +231,7 @@ def _with_record(action: Action, versions: Mapping[Key, Sequence[_Version]], sna
         records = [bytes(record) for record in found if record is not None][:1]
     if not records:
         return action
-    return replace(action, before=records[-1]) if action.action == "removed" else replace(action, after=records[-1])
+    return replace(action, before=records[-1]) if action.action == Verb.REMOVED else replace(action, after=records[-1])
 
 
 def _registrations(key: Key, versions: Sequence[_Version], log: Log, indexes: Sequence[int]) -> Iterator[Action]:
@@ -241,7 +244,7 @@ def _registrations(key: Key, versions: Sequence[_Version], log: Log, indexes: Se
         is_dated = later.is_entry and log_covers(log, earlier.at + 1, later.at)
         if earlier.record is None:
             if is_dated or (later.is_entry and later.at in created):
-                yield Action("added", "nodes", key, between, index=later.at, time=later.time, after=later.record)
+                yield Action(Verb.ADDED, "nodes", key, between, index=later.at, time=later.time, after=later.record)
         elif change := _change(key, earlier.record, later.record, between):
             if is_dated:
                 yield replace(change, index=later.at, time=later.time)

@@ -15,6 +15,7 @@ from snapkit.analysis.access.rules import parse_rules
 from snapkit.analysis.access.scopes import summarize_acl
 from snapkit.analysis.actions.periods import Period
 from snapkit.analysis.actions.root_keys import RootKeys
+from snapkit.analysis.actions.verbs import ROUTINE, Verb
 from snapkit.analysis.records.changed_fields import changes_of
 from snapkit.analysis.records.excerpts import Excerpt
 from snapkit.analysis.records.field_diff import FieldChange
@@ -38,20 +39,12 @@ _BUILT_IN: Mapping[str, Sequence[tuple[str, ...]]] = {
     "scheduler_config": [()],
 }
 
-#: A node went down or was disconnected, and came back.
-LOST = "lost contact with"
-REGAINED = "regained contact with"
-#: System writes that resemble user actions.
-BY_NOMAD = ("launched", "rolled back", "copied", "collected", "re-encrypted", LOST, REGAINED)
-#: Frequent actions, which only the history of an object lists.
-ROUTINE = ("launched", "collected", "re-encrypted", "unlocked", "touched")
-
 
 @dataclass(frozen=True, slots=True)
 class Action:
     """A user action, or a system write that resembles one."""
 
-    action: str  # a past participle: `registered`, `deleted`. Those in `BY_NOMAD` are system writes
+    action: Verb
     table: str
     key: Key  # the key of the object. Empty if no snapshot holds the object, or if the action is on the whole cluster
     between: tuple[int, int]  # the Raft indexes of the last snapshot before the action, and of the first one after it
@@ -103,9 +96,9 @@ class Action:
         """Whether only the history of an object lists the action."""
         if self.is_probe:
             return True
-        if self.action == "added":
+        if self.action == Verb.ADDED:
             return self.between[0] == 0  # the nodes of the first snapshot
-        may_be_forced = self.action == "launched" and self.is_unclear
+        may_be_forced = self.action == Verb.LAUNCHED and self.is_unclear
         return self.action in ROUTINE and not may_be_forced
 
     @property
@@ -129,7 +122,7 @@ def object_actions(period: Period) -> Iterator[Action]:
     """Yield the actions of a period on all objects except jobs and nodes, unordered."""
     root_keys = RootKeys(period)
     for rotation in root_keys.rotations():
-        action = Action("created", rotation.table, (rotation.key_id,), period.indexes, "a rotation", rotation.at)
+        action = Action(Verb.CREATED, rotation.table, (rotation.key_id,), period.indexes, "a rotation", rotation.at)
         if rotation.may_be_automatic:
             action = replace(action, detail="a rotation, perhaps by Nomad itself", is_unclear=True)
         yield replace(action, time=rotation.time)
@@ -142,9 +135,9 @@ def object_actions(period: Period) -> Iterator[Action]:
 
 def _as_replicated(action: Action) -> Action:
     """Return an action as a replication from the authoritative region."""
-    prefix = {"changed": "its change, ", "deleted": "its deletion, "}.get(action.action, "")
+    prefix = {Verb.CHANGED: "its change, ", Verb.DELETED: "its deletion, "}.get(action.action, "")
     # The record has the time of the original.
-    return replace(action, action="copied", detail=f"{prefix}from the authoritative region", time=None)
+    return replace(action, action=Verb.COPIED, detail=f"{prefix}from the authoritative region", time=None)
 
 
 def _writes(period: Period, table: str, root_keys: RootKeys) -> Iterator[Action]:
@@ -166,13 +159,13 @@ def _writes(period: Period, table: str, root_keys: RootKeys) -> Iterator[Action]
         before = None if created > period.since else old
         if before is None and key not in _BUILT_IN.get(table, ()) and created not in created_by_nodes:
             is_bootstrap = created == period.last_writes.get("acl_token_bootstrap")  # a row for this one write
-            verb, time = "bootstrapped" if is_bootstrap else "created", time_of(fields, "CreateTime")
+            verb, time = Verb.BOOTSTRAPPED if is_bootstrap else Verb.CREATED, time_of(fields, "CreateTime")
             yield Action(verb, table, key, period.indexes, index=created or None, time=time, after=new)
         if modified > max(created, period.since) and table not in USER_CREATED_TABLES:
-            verb = routine_of(table, before, new, period.series.variables, period.after.meta.taken) or "changed"
+            verb = routine_of(table, before, new, period.series.variables, period.after.meta.taken) or Verb.CHANGED
             if table == "variables" and before is None and fields.get(b"ModifyTime", 0) == fields.get(b"CreateTime"):
-                verb = "unlocked"  # Every other write sets a new time.
-            time = None if verb == "unlocked" else time_of(fields, "ModifyTime")  # unlocking keeps the time
+                verb = Verb.UNLOCKED  # Every other write sets a new time.
+            time = None if verb == Verb.UNLOCKED else time_of(fields, "ModifyTime")  # unlocking keeps the time
             action = Action(verb, table, key, period.indexes, index=modified, time=time, before=before, after=new)
             if table == "variables":
                 action = _with_rekeying(action, period.series.variables, root_keys.may_have_reencrypted(new))
@@ -181,9 +174,9 @@ def _writes(period: Period, table: str, root_keys: RootKeys) -> Iterator[Action]
 
 def _with_rekeying(action: Action, variables: VariableReader, may_be_reencrypted: bool) -> Action:
     """Return the last write to a variable, given whether it can be a re-encryption after a full key rotation."""
-    if action.action == "re-encrypted" and not may_be_reencrypted:
-        return replace(action, action="touched")
-    if action.action != "changed" or not may_be_reencrypted:
+    if action.action == Verb.REENCRYPTED and not may_be_reencrypted:
+        return replace(action, action=Verb.TOUCHED)
+    if action.action != Verb.CHANGED or not may_be_reencrypted:
         return action
     was, now = (pick(each or EMPTY_MAP, {"KeyID": None, "Data": None}) for each in (action.before, action.after))
     if was.get(b"KeyID") == now.get(b"KeyID"):
@@ -204,7 +197,7 @@ def _deletions(period: Period, table: str) -> Iterator[Action]:
         # is only the highest possible one.
         is_upper_bound = each.record is not None
         action = Action(
-            "deleted", table, each.key, (period.since, each.latest), index=each.likely_index, before=each.record,
+            Verb.DELETED, table, each.key, (period.since, each.latest), index=each.likely_index, before=each.record,
             is_upper_bound=is_upper_bound,
         )  # fmt: skip
         if table == "acl_tokens" and each.record is None:
@@ -212,34 +205,34 @@ def _deletions(period: Period, table: str) -> Iterator[Action]:
         elif table == "acl_policies" and each.record is None:  # Nomad also accepts an unknown name
             action = replace(action, detail="perhaps it did not exist", is_unclear=True)
         elif routine_of(table, each.record, None, period.series.variables, period.after.meta.taken):
-            action = replace(action, action="collected", detail="because it had expired")
+            action = replace(action, action=Verb.COLLECTED, detail="because it had expired")
         yield action
 
 
 def routine_of(
     table: str, before: bytes | None, after: bytes | None, variables: VariableReader, taken: datetime | None
-) -> str:
-    """Return the routine action (one of `ROUTINE`) that explains a difference. Empty if a user changed the content.
+) -> Verb | None:
+    """Return the routine action (one of `ROUTINE`) that explains a difference. None if a user changed the content.
 
     A deletion is routine if the token had expired when the later snapshot was `taken`.
     """
     if before is None:
-        return ""
+        return None
     if after is None:
-        return "collected" if table == "acl_tokens" and _had_expired(before, taken) else ""
+        return Verb.COLLECTED if table == "acl_tokens" and _had_expired(before, taken) else None
     if table != "variables":
-        return ""
+        return None
     was, now = (pick(record, dict.fromkeys(("Lock", "KeyID", "Data"))) for record in (before, after))
     if was.get(b"Lock") and not now.get(b"Lock") and was.get(b"Data") == now.get(b"Data"):
-        return "unlocked"  # Releasing a lock keeps the encrypted data, so this needs no key.
+        return Verb.UNLOCKED  # Releasing a lock keeps the encrypted data, so this needs no key.
     items = variables.items(before)
     if items is None or items != variables.items(after):  # None: the key of the variable is missing
-        return ""
+        return None
     if was.get(b"KeyID") != now.get(b"KeyID"):
-        return "re-encrypted"  # after a rotation of its root keys, a server re-encrypts all variables
+        return Verb.REENCRYPTED  # after a rotation of its root keys, a server re-encrypts all variables
     if was.get(b"Lock") and not now.get(b"Lock"):
-        return "unlocked"
-    return "touched"
+        return Verb.UNLOCKED
+    return Verb.TOUCHED
 
 
 def _had_expired(token: bytes | None, taken: datetime | None) -> bool:

@@ -10,11 +10,12 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.records.packed import Key, number
 from snapkit.schema.codec import maps, text_field, unpack
 
 PREFIX = "snapkit-probe-"
-PROBE_ACTIONS = ("registered", "purged", "collected")  # all that happens to a probe
+PROBE_ACTIONS = (Verb.REGISTERED, Verb.PURGED, Verb.COLLECTED)  # all that happens to a probe
 #: The drivers that are known to reject an unknown setting, in the order of preference.
 DRIVERS = ("raw_exec", "exec", "docker", "java", "qemu", "podman", "exec2")
 #: The fields that a probe sets, or for which Nomad fills in a default.

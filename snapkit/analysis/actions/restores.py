@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.periods import Period, periods
 from snapkit.analysis.actions.selection import Selection
+from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.records.changed_fields import changes_of
 from snapkit.analysis.records.packed import Key, index_of, was_restored
 from snapkit.snapshot import Snapshot
@@ -26,7 +27,7 @@ def restorations(snapshots: Sequence[Snapshot], table: str, selection: Selection
                 continue
             if old is None or changes_of(table, old, restored):
                 detail = "the cluster was restored from a snapshot"
-                yield Action("restored", table, key, (period.since, until), detail, before=old, after=restored)
+                yield Action(Verb.RESTORED, table, key, (period.since, until), detail, before=old, after=restored)
 
 
 def _restored_job(period: Period, key: Key, job: bytes) -> tuple[bytes, int]:

@@ -110,7 +110,7 @@ def _compare_table(name: str, a: Snapshot, b: Snapshot) -> Iterator[ChangedObjec
         if name == "jobs":
             is_system_write = before is not None and after is None and is_dead(before) and key not in tagged()
         else:
-            is_system_write = routine_of(name, before, after, variables, taken=b.meta.taken) != ""
+            is_system_write = routine_of(name, before, after, variables, taken=b.meta.taken) is not None
         item = ChangedObject(kind, key, change, before, after, is_system_write)
         if not item.is_equal:
             yield item

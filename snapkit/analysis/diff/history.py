@@ -17,6 +17,7 @@ from snapkit.analysis.actions.ledger import all_snapshots, ledger
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.restores import restorations
 from snapkit.analysis.actions.selection import ALL, Selection
+from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.diff.changed_object import ChangedObject
 from snapkit.analysis.diff.result import Changes, field_html, field_lines, object_json, text_diff
 from snapkit.analysis.records.changed_fields import changes_of, task_settings
@@ -222,16 +223,16 @@ def _condense(actions: Sequence[Action]) -> Iterator[Action]:
     for action, group in groupby(actions, key=lambda each: each.action):
         consecutive = list(group)
         if (
-            action == "launched"
+            action == Verb.LAUNCHED
             and len(consecutive) > 1
             and all(each.detail == "by its schedule" for each in consecutive)
         ):
             yield replace(
                 consecutive[-1], detail=f"{len(consecutive):,} runs by its schedule, the last one at this time"
             )
-        elif action == "dispatched":
+        elif action == Verb.DISPATCHED:
             yield from (replace(each, detail="") for each in consecutive)
-        elif action == "registered":  # of `version 4, image 1.4.2 → 1.5.0`, keep the version
+        elif action == Verb.REGISTERED:  # of `version 4, image 1.4.2 → 1.5.0`, keep the version
             yield from (replace(each, detail=each.detail.partition(",")[0]) for each in consecutive)
         else:
             yield from consecutive

@@ -14,8 +14,6 @@ from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.records import Alloc, TaskEvent, TaskRun
 from snapkit.analysis.health.words import clock_time, reason
 
-__all__ = ["crash", "failure", "unplanned_events"]
-
 SLOW = 300 * 10**9  # nanoseconds that a task's setup step may take
 LOOP = 3  # restarts after which a task is in a crash loop. Fewer can have a transient cause
 LONG_RUN = 600 * 10**9  # nanoseconds. A crash after such a run is no sign that the next run will crash
@@ -42,12 +40,6 @@ class TaskProblem(NamedTuple):
     why: str  # the reason
     fault: Fault
     retry: int = 0  # the time of the next start, in Unix nanoseconds. 0: unknown
-
-
-def crash(task: TaskRun) -> str:
-    """Return why a task last exited, was killed or failed to start, or "" if it did not."""
-    fault = last_failure(task)
-    return "" if fault is None else fault.summary
 
 
 def task_fault(task: TaskRun) -> Fault | None:

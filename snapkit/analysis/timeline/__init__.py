@@ -164,7 +164,7 @@ def _action_columns(actions: Sequence[Action | None], tokens: Mapping[str, str])
     """Return the columns that describe the action of each event."""
     authors = told_apart(tokens)
     columns = {
-        "Action": [action and action.action for action in actions],
+        "Action": [action and action.action.value for action in actions],
         "Summary": [action and summary(action, authors) for action in actions],
         "Author": [action and author_of(action, authors) for action in actions],
         "Object": [action and "/".join((action.table, *map(str, action.key))) for action in actions],

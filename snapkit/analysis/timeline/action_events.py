@@ -13,25 +13,26 @@ from typing import Any
 from msgspec.structs import replace
 
 from snapkit.analysis.actions import summary
-from snapkit.analysis.actions.objects import LOST, REGAINED, Action
+from snapkit.analysis.actions.objects import Action
+from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.timeline.events import Event
 from snapkit.schema.types import BY_TABLE
 from snapkit.snapshot.ids import job_of_run
 
-_DELETIONS = ("deleted", "purged", "removed", "collected")
+_DELETIONS = (Verb.DELETED, Verb.PURGED, Verb.REMOVED, Verb.COLLECTED)
 #: An action -> the kind of its own event. The kind of other actions ends with `.changed`.
 _KINDS = {
     **dict.fromkeys(_DELETIONS, "{}.deleted"),
-    **dict.fromkeys(("created", "added", "bootstrapped"), "{}.created"),
-    **dict.fromkeys(("launched", "forced a run of"), "periodic.launched"),
-    **dict.fromkeys(("drained", "ended the drain of"), "node.drain"),
-    **dict.fromkeys((LOST, REGAINED), "node.status"),
-    "purged a run of": "job.deleted",
-    "dispatched": "job.dispatched",
-    "rolled back": "job.version",
-    "scaled": "scaling.event",
-    "forced": "eval.deleted",
-    "restored": "state.restored",
+    **dict.fromkeys((Verb.CREATED, Verb.ADDED, Verb.BOOTSTRAPPED), "{}.created"),
+    **dict.fromkeys((Verb.LAUNCHED, Verb.FORCED_RUN), "periodic.launched"),
+    **dict.fromkeys((Verb.DRAINED, Verb.ENDED_DRAIN), "node.drain"),
+    **dict.fromkeys((Verb.LOST_CONTACT, Verb.REGAINED_CONTACT), "node.status"),
+    Verb.PURGED_RUN: "job.deleted",
+    Verb.DISPATCHED: "job.dispatched",
+    Verb.ROLLED_BACK: "job.version",
+    Verb.SCALED: "scaling.event",
+    Verb.FORCED: "eval.deleted",
+    Verb.RESTORED: "state.restored",
 }
 #: The events of the write that created a version of a job.
 _VERSIONS = ("job.submitted", "job.version", "job.stopped")
@@ -47,7 +48,7 @@ def with_actions(events: Sequence[Event], actions: Sequence[Action], tokens: Map
         if table in tables:
             unclaimed[table, key, None if event.between else event.index].append(position)
     for action in actions:
-        is_range = action.action in (*_DELETIONS, "restored") and (action.key or not action.index)
+        is_range = action.action in (*_DELETIONS, Verb.RESTORED) and (action.key or not action.index)
         positions = unclaimed[action.table, action.key, None if is_range else action.index or -1]
         found = next((each for each in positions if _shows(events[each], action)), None)
         if found is not None:
@@ -82,15 +83,15 @@ def _shows(event: Event, action: Action) -> bool:
         return action.is_routine  # A user's action is on the job, and this event is on its run.
     if action.table == "jobs":
         return event.kind != "job.changed"
-    return (action.table, action.action) != ("nodes", "changed")  # a node's last write may have changed nothing
+    return (action.table, action.action) != ("nodes", Verb.CHANGED)  # a node's last write may have changed nothing
 
 
 def _own_event(action: Action, tokens: Mapping[str, str]) -> Event:
     """Return the event of an action that no record shows."""
     kind = _KINDS.get(action.action, "{}.changed")
-    if action.table == "jobs" and action.action == "registered":
+    if action.table == "jobs" and action.action == Verb.REGISTERED:
         kind = "job.submitted" if action.version == 0 else "job.version"
-    elif action.table == "jobs" and action.action == "stopped":
+    elif action.table == "jobs" and action.action == Verb.STOPPED:
         kind = "job.stopped"
     record_type = BY_TABLE[action.table]
     verb, _, rest = summary(action, tokens).partition(" ")

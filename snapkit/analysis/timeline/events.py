@@ -18,6 +18,7 @@ from msgspec.structs import replace
 from snapkit.analysis.actions.ledger import actions_in
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.periods import Deletion, Period, periods
+from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.records.packed import MAX_SECONDS, index_of, number, scaling_events
 from snapkit.archive import Progress
 from snapkit.archive.locations import shown
@@ -89,10 +90,10 @@ def events_of(snapshots: Sequence[Snapshot], progress: Progress | None) -> list[
 
 #: The action of a system write -> the predicate of its event.
 _BY_NOMAD = {
-    "copied": "was copied from the authoritative region",
-    "re-encrypted": "was encrypted again",
-    "unlocked": "was unlocked",
-    "touched": "was written again with the same items",
+    Verb.COPIED: "was copied from the authoritative region",
+    Verb.REENCRYPTED: "was encrypted again",
+    Verb.UNLOCKED: "was unlocked",
+    Verb.TOUCHED: "was written again with the same items",
 }
 
 
@@ -109,13 +110,13 @@ def _attributed(event: Event, actions: Mapping[tuple[Any, ...], Action]) -> Even
     action = actions.get((table, key, event.index))
     if action is None:
         return event
-    if action.action == "rolled back" and event.kind == "job.version":
+    if action.action == Verb.ROLLED_BACK and event.kind == "job.version":
         return replace(event, predicate=f"was rolled back {action.detail}", time=action.time)
-    if action.action == "registered" and event.table == "job_versions" and event.kind != "job_version.changed":
+    if action.action == Verb.REGISTERED and event.table == "job_versions" and event.kind != "job_version.changed":
         predicate = f"was changed to version {event.key[2]}" if event.kind == "job.stopped" else event.predicate
         kind = "job.version" if event.kind == "job.stopped" else event.kind
         return replace(event, kind=kind, predicate=predicate, time=action.time, token=action.accessor or None)
-    if action.table == "variables" and action.action == "changed" and action.is_upper_bound:
+    if action.table == "variables" and action.action == Verb.CHANGED and action.is_upper_bound:
         return replace(event, predicate="was changed, or encrypted again")
     if action.action in _BY_NOMAD and event.kind.endswith((".created", ".changed")):
         return replace(event, predicate=_BY_NOMAD[action.action], time=action.time)

@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
 from snapkit.analysis.actions import Action, name_of
+from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.records.changed_fields import content_of, split_path
 from snapkit.analysis.triage.action_texts import MAX_NAMES, ActionTexts
 from snapkit.analysis.triage.context import ClusterActions
@@ -125,7 +126,7 @@ def _grouping_key(score: ObjectScore, urgency: Urgency, cluster: ClusterActions)
 
 def _change(action: Action, cluster: ClusterActions) -> Hashable:
     """Return the changes of an action, without the fields that identify its object."""
-    if action.after is None or action.action in ("stopped", "added", "forced a run of"):
+    if action.after is None or action.action in (Verb.STOPPED, Verb.ADDED, Verb.FORCED_RUN):
         return action.counts
     if action.table == "variables":
         was, now = cluster.items(action.before), cluster.items(action.after)

@@ -12,6 +12,7 @@ from itertools import takewhile
 from snapkit.analysis.access.scopes import explain_acl
 from snapkit.analysis.actions import Action, ActionTimes, name_of, summary, time_text
 from snapkit.analysis.actions.objects import capabilities_of
+from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.records.changed_fields import changes_of, task_settings
 from snapkit.analysis.records.field_diff import FieldChange
 from snapkit.analysis.records.packed import Key, job_of, number, time_of
@@ -86,7 +87,7 @@ class ActionTexts:
         Empty for other actions, and without allocations.
         """
         allocations = self._allocations.get((action.key, action.index), ())
-        if action.action not in ("registered", "dispatched") or not allocations:
+        if action.action not in (Verb.REGISTERED, Verb.DISPATCHED) or not allocations:
             return ""
         nodes, starts, ends, still_running = set(), [], [], ""
         registered = self._windows[action][0] or 0
@@ -175,7 +176,7 @@ class ActionTexts:
         has_one_author = len(set(map(self._author, actions))) == 1
         for action in actions:
             line = f"{action.action} {name_of(action, self._cluster.tokens)}"
-            if action.action == "registered" and action.version is not None:
+            if action.action == Verb.REGISTERED and action.version is not None:
                 line += f", version {action.version}"
             if not has_one_author:
                 line += f" by {self._author(action)}"
@@ -228,15 +229,15 @@ class ActionTexts:
     def _changes(self, action: Action) -> Sequence[str]:
         """Return a line for each change of an action."""
         detail = self._cluster.detail(action)
-        if action.table == "variables" or action.action in ("scaled", "stopped"):
+        if action.table == "variables" or action.action in (Verb.SCALED, Verb.STOPPED):
             return [detail]  # clearer than a list of fields
         if action.before and action.after:
             if action.table == "acl_policies":
                 return _changed_permissions(action.before, action.after) or [detail]
             return list(self._changed_fields(action))
-        if action.table == "jobs" and action.action == "registered":
+        if action.table == "jobs" and action.action == Verb.REGISTERED:
             return self._programs(action.after)
-        if action.action == "created" and not detail:
+        if action.action == Verb.CREATED and not detail:
             return list(self._initial_values(action.table, action.after or EMPTY_MAP))
         return [detail]
 

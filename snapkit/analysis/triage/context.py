@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 from snapkit.analysis.actions import BY_NOMAD, SAME_CONTENT, Action, find_actions, mask_of, names_of_tokens
 from snapkit.analysis.actions.jobs import ALREADY_COLLECTED
+from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.records.packed import Key
 from snapkit.analysis.triage.changed_values import is_tuning
 from snapkit.analysis.triage.routines import Routines
@@ -52,9 +53,9 @@ class ClusterActions:
 
     def _find_user_actions(self) -> Iterator[Action]:
         for action in self.all_actions:
-            if action.action == "touched" and self._may_hide_a_change(action):
+            if action.action == Verb.TOUCHED and self._may_hide_a_change(action):
                 # Drop the records: they contain no change.
-                yield replace(action, action="changed", detail=SAME_CONTENT, before=None, after=None)
+                yield replace(action, action=Verb.CHANGED, detail=SAME_CONTENT, before=None, after=None)
             elif action.action not in BY_NOMAD and not action.is_routine:
                 yield action
 
@@ -108,13 +109,13 @@ class ClusterActions:
         return {
             (each.table, each.key): each
             for each in self.actions
-            if each.action in ("created", "bootstrapped", "added") or is_first_version(each)
+            if each.action in (Verb.CREATED, Verb.BOOTSTRAPPED, Verb.ADDED) or is_first_version(each)
         }
 
     @cached_property
     def deletions(self) -> Mapping[tuple[str, Key], Action]:
         """The last action that deleted an object, by table and key."""
-        deletions = [each for each in self.actions if each.action in ("deleted", "purged")]
+        deletions = [each for each in self.actions if each.action in (Verb.DELETED, Verb.PURGED)]
         return {(each.table, each.key): each for each in deletions if each.detail != ALREADY_COLLECTED}
 
     def deletion_after(self, action: Action, table: str, key: Key) -> Action | None:
@@ -143,4 +144,4 @@ class ClusterActions:
 
 def is_first_version(action: Action) -> bool:
     """Whether an action registered a new job."""
-    return action.action == "registered" and action.version == 0
+    return action.action == Verb.REGISTERED and action.version == 0

@@ -14,6 +14,7 @@ from typing import Any
 
 from snapkit.analysis.actions import Action
 from snapkit.analysis.actions.jobs import ALREADY_COLLECTED
+from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.health.schedule import NAMED_SCHEDULES
 from snapkit.analysis.records.changed_fields import split_path, task_settings
 from snapkit.analysis.records.packed import Key, index_of, job_of, json_of, number
@@ -48,14 +49,14 @@ class JobIndicators:
     def of(self, action: Action) -> Iterator[Indicator]:
         """Yield the indicators of an action on a job."""
         match action.action:
-            case "registered":
+            case Verb.REGISTERED:
                 yield from self._version_indicators(action)
                 yield from self._change_indicators(action)
-            case "dispatched":
+            case Verb.DISPATCHED:
                 yield from self._dispatch_indicators(action)
-            case "scaled":
+            case Verb.SCALED:
                 yield from _scaling_indicators(action)
-            case "purged" if action.detail == ALREADY_COLLECTED:
+            case Verb.PURGED if action.detail == ALREADY_COLLECTED:
                 yield Indicator("already-ended")
 
     def _version_indicators(self, action: Action) -> Iterator[Indicator]:
@@ -140,9 +141,9 @@ class JobIndicators:
         versions = set()
         last: dict[Key, Action] = {}  # the newest version of each job
         for action in self._cluster.all_actions:
-            if action.action == "registered":
+            if action.action == Verb.REGISTERED:
                 last[action.key] = action
-            elif action.action == "rolled back" and action.key in last:
+            elif action.action == Verb.ROLLED_BACK and action.key in last:
                 versions.add(last[action.key])
         return versions
 
@@ -152,7 +153,7 @@ class JobIndicators:
         versions = set()
         authors: dict[Key, Counter[str]] = defaultdict(Counter)  # the number of versions by each token
         for action in self._cluster.all_actions:
-            if action.action == "registered" and action.accessor:
+            if action.action == Verb.REGISTERED and action.accessor:
                 known = authors[action.key]
                 if action.accessor not in known and len(known) == 1 and known.total() >= MIN_SAMPLES:
                     versions.add(action)
@@ -179,7 +180,7 @@ class JobIndicators:
         return Counter((action.key, action.between) for action in self._cluster.actions if self._is_noop(action))
 
     def _is_noop(self, action: Action) -> bool:
-        is_update = action.action == "registered" and action.before is not None
+        is_update = action.action == Verb.REGISTERED and action.before is not None
         return is_update and all(change.is_metadata for change in changed_settings(action))
 
     def _dispatch_indicators(self, action: Action) -> Iterator[Indicator]:
@@ -228,7 +229,7 @@ class JobIndicators:
     @cached_property
     def _purged_names(self) -> Counter[str]:
         """The number of purged jobs by their names without numbers."""
-        purged = {each.key for each in self._cluster.actions if (each.table, each.action) == ("jobs", "purged")}
+        purged = {each.key for each in self._cluster.actions if (each.table, each.action) == ("jobs", Verb.PURGED)}
         return Counter(without_numbers(key_text(key)) for key in purged)
 
     @cached_property
@@ -343,7 +344,7 @@ def _services(job: Key, record: bytes | None) -> Iterator[str]:
 
 def _numeric_parameters(action: Action) -> Iterator[tuple[str, float]]:
     """Yield the name and value of each number in the metadata of a dispatched run."""
-    if action.action == "dispatched":
+    if action.action == Verb.DISPATCHED:
         for name, value in entries(json_of("jobs", action.after), "Meta"):
             if re.fullmatch(r"\d{1,15}(\.\d{1,9})?", str(value)):
                 yield name, float(value)

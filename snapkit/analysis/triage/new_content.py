@@ -9,6 +9,7 @@ from functools import cached_property
 from itertools import chain
 
 from snapkit.analysis.actions import Action
+from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.records.excerpts import Excerpt
 from snapkit.analysis.records.packed import Key
 from snapkit.analysis.triage.changed_values import is_typo, without_numbers
@@ -52,13 +53,13 @@ class NewContent:
             namespace, name = action.key
             job = namespace, job_of_run(str(name))
             # A scaling or stop action can be the only remaining record of a job's history.
-            if action.action not in ("registered", "dispatched") and job in last:
+            if action.action not in (Verb.REGISTERED, Verb.DISPATCHED) and job in last:
                 continue
             content = job_content(action.after)
             added = [each for each in content if each not in last[job]]
             new = [each for each in added if each.id in HARD_EVIDENCE or each not in self._baseline_content]
             by_action[action] = [*new, *(lookalike for indicator in new for lookalike in self._lookalikes(indicator))]
-            if action.action == "registered":
+            if action.action == Verb.REGISTERED:
                 last[job] = set()  # content that is removed and added again counts as new
             last[job].update(content)
         return by_action

@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from snapkit.analysis.access.acl import Acl
 from snapkit.analysis.actions import SAME_CONTENT, Action, resembles
+from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.records.packed import Key, index_of, json_of
 from snapkit.analysis.triage.changed_values import changed_tenfold, is_other_account, is_tuning, without_numbers
 from snapkit.analysis.triage.context import ClusterActions
@@ -45,22 +46,22 @@ class ObjectIndicators:
     def of(self, action: Action) -> Iterator[Indicator]:
         """Yield the indicators of an action."""
         match action.table, action.action:
-            case "variables", "changed":
+            case "variables", Verb.CHANGED:
                 yield from self._of_changed_variable(action)
-            case "variables", "deleted" if self._is_in_use(action):
+            case "variables", Verb.DELETED if self._is_in_use(action):
                 yield Indicator("variable-in-use")
             case "acl_roles" | "acl_policies", _:
                 yield from self._of_permissions(action)
-            case "acl_tokens", "bootstrapped":
+            case "acl_tokens", Verb.BOOTSTRAPPED:
                 yield from self._of_bootstrap(action)
-            case "acl_tokens", "created":
+            case "acl_tokens", Verb.CREATED:
                 yield from self._of_new_token(action)
-            case "acl_tokens", "deleted" if not _expires(action.before):
+            case "acl_tokens", Verb.DELETED if not _expires(action.before):
                 yield from self._of_deleted_token(action)
             case "nodes", _:
                 yield from self._of_node(action)
         deletion = self._cluster.deletions.get((action.table, action.key))
-        if action.action == "created" and deletion and deletion.latest_index < action.latest_index:
+        if action.action == Verb.CREATED and deletion and deletion.latest_index < action.latest_index:
             yield Indicator("recreated")
         if action.detail.endswith(SAME_CONTENT):
             yield Indicator("rewritten")
@@ -126,7 +127,7 @@ class ObjectIndicators:
     @cached_property
     def _non_expiring_deletions(self) -> Counter[tuple[int, int]]:
         """The number of deleted tokens that never expire, by the interval between two snapshots."""
-        deleted = [each for each in self._cluster.actions if (each.table, each.action) == ("acl_tokens", "deleted")]
+        deleted = [each for each in self._cluster.actions if (each.table, each.action) == ("acl_tokens", Verb.DELETED)]
         return Counter(each.between for each in deleted if not _expires(each.before))
 
     def _of_new_token(self, action: Action) -> Iterator[Indicator]:
@@ -216,10 +217,12 @@ class ObjectIndicators:
         last = self._cluster.snapshots[-1]
         node = pick(last.records("nodes").get(action.key, EMPTY_MAP), {"SchedulingEligibility": None})
         history = self._cluster.history["nodes", action.key]
-        was_undone = any(each.action == "made eligible" and each.latest_index > action.latest_index for each in history)
+        was_undone = any(
+            each.action == Verb.MADE_ELIGIBLE and each.latest_index > action.latest_index for each in history
+        )
         if node.get(b"SchedulingEligibility") == b"ineligible" and not was_undone:
             yield Indicator("still-ineligible")
-        if action.action == "changed":
+        if action.action == Verb.CHANGED:
             was, now = (json_of("nodes", record).get("Meta") or {} for record in (action.before, action.after))
             for name in sorted(name for name in {*was, *now} if was.get(name) != now.get(name)):
                 if name in self._referenced_meta_keys:

@@ -17,6 +17,7 @@ from snapkit.analysis.actions import SAME_CONTENT, ActionTimes, find_actions, ma
 from snapkit.analysis.actions.ledger import all_snapshots
 from snapkit.analysis.actions.objects import Action, capabilities_of
 from snapkit.analysis.actions.selection import Selection
+from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.records.packed import Key, index_of, time_of
 from snapkit.archive import Source
 from snapkit.errors import NotInSnapshotError, SnapshotError
@@ -136,7 +137,7 @@ def _restored(table: str, states: Sequence[Snapshot]) -> Iterator[Action]:
     for key, record in newest.records(table).items():
         is_same = key in earlier and index_of(earlier[key]) == index_of(record)
         if not is_same and index_of(record) <= period[0]:
-            yield Action("restored", table, key, period, after=bytes(record))
+            yield Action(Verb.RESTORED, table, key, period, after=bytes(record))
 
 
 def _exists(write: Action, states: Sequence[Snapshot]) -> bool:

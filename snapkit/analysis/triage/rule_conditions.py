@@ -6,25 +6,14 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
+from snapkit.analysis.actions.verbs import BY_USERS
 from snapkit.analysis.triage.indicators import INDICATORS
 from snapkit.errors import suggest
 from snapkit.schema.types import BY_TABLE, fields
 from snapkit.snapshot.comparisons import ConditionError, FieldComparison
 from snapkit.snapshot.conditions import Condition, parse_condition
 
-#: The values of `Action` that snapshots and Raft logs give.
-ACTIONS = (
-    "created", "changed", "deleted", "bootstrapped", "registered", "scaled", "stopped", "purged", "dispatched",
-    "forced a run of", "purged a run of", "tagged a version of", "removed the tag of a version of", "added", "removed",
-    "drained", "ended the drain of", "made eligible", "made ineligible", "restored",
-)  # fmt: skip
-#: Those that only a Raft log gives.
-LOG_ACTIONS = (
-    "wrote", "locked", "forced", "promoted", "paused", "resumed", "failed", "claimed", "asked to reschedule",
-    "set the health of allocations of", "set the stability of", "deleted the services of",
-    "created a one-time secret for", "used the one-time secret of",
-)  # fmt: skip
-_ALL_ACTIONS = (*ACTIONS, *LOG_ACTIONS)
+ACTIONS = tuple(verb.value for verb in BY_USERS)  #: The values of `Action`
 
 
 class _Constant(NamedTuple):
@@ -48,7 +37,7 @@ def check_condition(condition: Condition) -> None:
     constant = condition.fold(partial(_comparison, tables), _junction)
     if constant and not constant.result:
         raise ValueError(constant.reason)
-    if not any(condition.without_known({"Action": action}) for action in _ALL_ACTIONS):
+    if not any(condition.without_known({"Action": action}) for action in ACTIONS):
         raise ValueError("no action meets the condition")
 
 
@@ -58,8 +47,8 @@ def _comparison(tables: Sequence[str], path: str, sign: str, value: Any) -> _Con
         raise ValueError("write 'ID' in Indicators")
     if path == "Indicators" and value is not None and value not in INDICATORS:
         raise ValueError(f"unknown indicator {value!r:.40}. {suggest(str(value), list(INDICATORS))}")
-    if path == "Action" and not any(comparison.matches({path: action}) for action in _ALL_ACTIONS):
-        hint = "Did you mean changed?" if value in ("updated", "modified") else suggest(str(value), _ALL_ACTIONS)
+    if path == "Action" and not any(comparison.matches({path: action}) for action in ACTIONS):
+        hint = "Did you mean changed?" if value in ("updated", "modified") else suggest(str(value), ACTIONS)
         return _Constant(False, f"unknown action {value!r:.40}. {hint}")
     if path.startswith("Object.") and (reason := _why_missing(path.removeprefix("Object."), tables)):
         return _Constant(comparison.matches({}), reason)

@@ -58,7 +58,7 @@ class FactFinder:
 
 #: Fact name -> the function that computes it. See docs/triage.md.
 FACTS: Mapping[str, Callable[[Action, FactFinder], Any]] = {
-    "Action": lambda action, _: action.action,
+    "Action": lambda action, _: action.action.value,
     "Table": lambda action, _: action.table,
     "Key": lambda action, _: key_text(action.key),
     "Name": lambda action, find: name_of(action, find.cluster.tokens),

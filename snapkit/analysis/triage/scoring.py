@@ -14,6 +14,7 @@ from functools import cached_property
 from typing import NamedTuple
 
 from snapkit.analysis.actions import Action
+from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.triage.context import ClusterActions
 from snapkit.analysis.triage.routines import Routines
 from snapkit.analysis.triage.rule_files import Rule
@@ -101,7 +102,7 @@ class ObjectScore:
         """
         points = self._points_of_actions
         highest = max(points.values())
-        worst = [each for each in points if each.action != "registered" or points[each] >= highest / 2]
+        worst = [each for each in points if each.action != Verb.REGISTERED or points[each] >= highest / 2]
         shown = {self.matches[0].action, *worst[:MAX_ACTIONS]}
         return [match for match in self.matches if match.action in shown]
 

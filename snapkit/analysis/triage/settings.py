@@ -8,6 +8,7 @@ from functools import lru_cache
 from typing import Any, NamedTuple
 
 from snapkit.analysis.actions import Action
+from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.records.changed_fields import split_path
 
 TASKS = "TaskGroups.Tasks"
@@ -62,6 +63,6 @@ class ChangedSetting(NamedTuple):
 @lru_cache(maxsize=10_000)  # many indicators need the changes of all versions
 def changed_settings(action: Action) -> Sequence[ChangedSetting]:
     """Return the settings that a new job version changed; empty for other actions."""
-    if action.action != "registered":
+    if action.action != Verb.REGISTERED:
         return []
     return [ChangedSetting(each.path, *split_path("jobs", each.path), *each.values(None)) for each in action.changes]

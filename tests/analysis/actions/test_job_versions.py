@@ -36,6 +36,12 @@ def test_a_change_in_lost_versions_has_a_range_and_no_token():
     assert snapkit.timeline(*snapshots).Summary.str.contains("one of versions 1 to 4").sum() == 1
 
 
+def test_tables_have_the_kinds_of_actions_as_plain_strings():
+    snapshots = snapshot(20, FIRST), snapshot(40, FIRST, version(1, 30, 60))
+    for frame in (snapkit.actions(*snapshots), snapkit.timeline(*snapshots)):
+        assert {type(action) for action in frame.Action.dropna()} == {str}
+
+
 def test_an_allocation_narrows_the_lost_versions():
     copy = {"ID": "a1", "Namespace": "default", "JobID": "web", "CreateIndex": 31, "Job": version(1, 30, 60)}
     actions = snapkit.actions(snapshot(20, FIRST), snapshot(90, version(4, 70, 60), allocs=[copy]))

@@ -14,12 +14,12 @@ import pytest
 
 import snapkit
 from snapkit.analysis.actions import BY_NOMAD, Action, time_text
-from snapkit.analysis.actions.objects import ROUTINE
+from snapkit.analysis.actions.verbs import ROUTINE
 from snapkit.analysis.triage import load_rules, triage
 from snapkit.analysis.triage.changed_values import is_typo
 from snapkit.analysis.triage.job_contents import without_tag
 from snapkit.analysis.triage.job_indicators import _runs_less_often
-from snapkit.analysis.triage.rule_conditions import ACTIONS, LOG_ACTIONS
+from snapkit.analysis.triage.rule_conditions import ACTIONS
 from snapkit.analysis.triage.rule_files import FACTS
 from snapkit.analysis.triage.scoring import MAX_JOBS, Match, ObjectScore, find_suspects
 from snapkit.analysis.triage.scripts import indicators_in
@@ -250,9 +250,9 @@ def test_rules_can_name_each_action() -> None:
         found = {*snapkit.actions(*log.snapshots, log=log)["Action"], *snapkit.actions(*WEEK)["Action"]}
     requested = {each.action for each in REQUESTS if each.table and each.sender == "people"}
     replaced = {"", "bootstrapped the ACLs with", "changed the eligibility of"}
-    assert (found | requested) - {*BY_NOMAD, *ROUTINE, *replaced} <= {*ACTIONS, *LOG_ACTIONS}
+    assert (found | requested) - {*BY_NOMAD, *ROUTINE, *replaced} <= set(ACTIONS)
     page = (ROOT / "docs/triage.md").read_text(encoding="utf-8")
-    assert [action for action in (*ACTIONS, *LOG_ACTIONS) if f"`{action}`" not in page] == []
+    assert [action for action in ACTIONS if f"`{action}`" not in page] == []
 
 
 def test_only_errors_after_the_first_snapshot_fail() -> None:
