@@ -9,12 +9,13 @@ from functools import partial
 from importlib.resources import files
 from pathlib import Path
 
-from snapkit.remedies import with_remedies
+from snapkit.remedies import advice_for, with_remedies
 
 DOCS = Path(__file__).parent
 MARK = "<!-- docs/generate.py writes the rest of this page"
 
 
+@advice_for("command")
 def check_tables(package: str) -> str:
     """Return a heading and a table for each section in the `checks.toml` of a package."""
     text = files(package).joinpath("checks.toml").read_text(encoding="utf-8")

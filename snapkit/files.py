@@ -16,12 +16,11 @@ from pathlib import Path
 from typing import Any, BinaryIO, TypeVar
 
 from snapkit.errors import SourceError, TargetExistsError
-from snapkit.remedies import remedy
 
 Closable = TypeVar("Closable", bound=Any)  # has a method close()
 _FULL = {errno.ENOSPC, errno.EDQUOT, errno.EFBIG}
 #: Advice for a file that already exists.
-HOW_TO_REPLACE = remedy("replace_file")
+HOW_TO_REPLACE = "Use another path, or replace the file with --overwrite (in Python: overwrite=True)."
 
 
 def open_regular(path: Path, *, follow_links: bool = False) -> BinaryIO:

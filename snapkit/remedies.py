@@ -13,12 +13,12 @@ from contextvars import ContextVar
 from pathlib import Path
 from typing import Literal, TypeAlias
 
-FrontEnd: TypeAlias = Literal["command", "runbook", "wizard"]
+FrontEnd: TypeAlias = Literal["python", "command", "runbook", "wizard"]
 
 #: The name of a remedy -> a front end -> its spelling.
 REMEDIES: dict[str, dict[str, str]] = tomllib.loads(Path(__file__).with_suffix(".toml").read_text(encoding="utf-8"))
 
-_front_end: ContextVar[FrontEnd] = ContextVar("front_end", default="command")
+_front_end: ContextVar[FrontEnd] = ContextVar("front_end", default="python")
 
 
 @contextmanager

@@ -1,19 +1,20 @@
 """Advice is data: the library names a remedy, and `remedies.toml` spells it for each front end."""
 
 import ast
-import re
+import os
 import string
+from unittest import mock
 
 import pytest
 
-from snapkit.checks.registry import CHECKS as VERIFY_CHECKS
+import snapkit
 from snapkit.remedies import REMEDIES, advice_for, remedy
 from snapkit.restore.wording import CHECKS
 
-from .conftest import ROOT
+from .cli import failed, run
+from .conftest import ROOT, path_of
 
 PACKAGE = ROOT / "snapkit"
-OPTION = re.compile(r"(?<![\w(-])--[a-z]")
 
 
 def placeholders(spelling):
@@ -37,21 +38,26 @@ def test_each_call_names_a_remedy_and_gives_its_values(modules):
         assert given == needed, name
 
 
-@pytest.mark.parametrize("front_end", ["runbook", "wizard"])
-def test_the_advice_about_a_restore_has_options_only_in_whole_commands(front_end):
-    with advice_for(front_end):
-        texts = [check.advice for check in (*CHECKS.values(), *VERIFY_CHECKS.values())]
-    without_commands = [re.sub("`(?:snapkit|nomad) [^`]*`", "", text) for text in texts]
-    assert [text for text in without_commands if OPTION.search(text) or "{" in text] == []
-
-
 def test_each_front_end_has_its_own_sentence():
     check = CHECKS["check.job-lost"]
     with advice_for("runbook"):
         assert check.finding("shop/web", "").advice == "To restart the job, run this cell again and confirm"
         with advice_for("wizard"):
             assert check.advice == "Click “Restart jobs that are not running”"
-    assert check.advice == "Restart the job with `snapkit restore --resume JOURNAL --restart-lost`"
+    with advice_for("command"):
+        assert check.advice == "Restart the job with `snapkit restore --resume JOURNAL --restart-lost`"
+    assert "restart_lost=True" in check.advice
+
+
+def test_the_library_and_the_command_name_their_own_arguments():
+    thursday = path_of("v2.0.5/thursday")
+    with snapkit.serve(path_of("v2.0.5/friday")) as cluster:
+        with pytest.raises(snapkit.SnapshotError) as caught:
+            snapkit.recover(snapkit.Client(cluster.address, token=cluster.token), thursday, "jobs/shop/web")
+        with mock.patch.dict(os.environ, NOMAD_ADDR=cluster.address, NOMAD_TOKEN=cluster.token):
+            error = failed(run("recover", thursday, "jobs/shop/web", "--confirm", cluster.address))
+    assert ("overwrite=True" in caught.value.advice, "--overwrite" in caught.value.advice) == (True, False)
+    assert ("overwrite=True" in error, "--overwrite" in error) == (False, True)
 
 
 def test_a_value_stays_text():

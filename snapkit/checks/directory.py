@@ -25,7 +25,6 @@ from snapkit.errors import SnapshotError, SourceError
 from snapkit.raftlog.continuity import continuity, is_jump
 from snapkit.raftlog.entries import RAFT_DB
 from snapkit.raftlog.requests import ENTERPRISE_REQUESTS
-from snapkit.remedies import remedy
 from snapkit.report.findings import MORE_FINDINGS, Finding, Report, Severity
 from snapkit.report.server_status import RaftPeer, ServerStatus, Starts
 from snapkit.snapshot.ids import UUID
@@ -217,7 +216,7 @@ class DirectoryCheck:
         node_id = (text or "").strip().lower()
         if UUID.fullmatch(node_id):
             return node_id
-        advice = remedy("write_node_id")
+        advice = "Write the server's ID to server/node-id. `snapkit verify DIR --all` lists the IDs of the peers."
         if text is not None:
             self._report("directory.file", path, "The file does not contain a UUID", "no", advice)
         elif not path.exists():  # often only this copy of the directory lacks it
@@ -289,7 +288,7 @@ class DirectoryCheck:
                 rescue = "Restore a backup into a new server."
             if coverage.stranded:
                 rescue += (
-                    f" With a backup of index {coverage.lost[-1][1]:,} or later, use {remedy('rebuild_from_backup')}."
+                    f" With a backup of index {coverage.lost[-1][1]:,} or later, use `snapkit rebuild --base BACKUP`."
                 )
             if len(peers) > 1:
                 rejoin = "If the other servers have a leader, move this directory aside and start Nomad: it catches up."

@@ -18,6 +18,7 @@ from snapkit.cli.output import echo, note
 from snapkit.cli.progress import terminal_progress
 from snapkit.compat.options import old_command, with_new_options
 from snapkit.errors import SnapshotError
+from snapkit.remedies import advice_for
 from snapkit.version import __version__
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -230,7 +231,7 @@ def main() -> None:
     try:
         if sys.stdout is None:
             raise SnapshotError("Standard output is closed.", advice="Redirect it to a file or to /dev/null.")
-        with _catch_signals(), _handle_exits():
+        with _catch_signals(), _handle_exits(), advice_for("command"):
             try:
                 app(prog_name="snapkit")
             except SystemExit:

@@ -61,7 +61,6 @@ from snapkit.errors import SnapshotError, SourceError, as_sentence
 from snapkit.files import closed_on_error, publish, refuse_existing, temporary_name
 from snapkit.parameters import normalize_arguments
 from snapkit.progress import with_progress
-from snapkit.remedies import remedy
 
 if TYPE_CHECKING:
     import requests
@@ -84,7 +83,7 @@ CHUNK_TIMEOUT = 30.0  # between the chunks of a response body
 
 _UNCLEAR_ADVICE = (
     "The state of the cluster may have been replaced, with its ACL tokens. Before you retry, save its current state "
-    f"with {remedy('save_stale')}. Try your token, then one from the snapshot."
+    "with `snapkit save --stale`. Try your token, then one from the snapshot."
 )
 
 

@@ -23,7 +23,6 @@ from snapkit.client.cluster_errors import ClusterError, DigestError, Interrupted
 from snapkit.client.connection import CHUNK, body_of
 from snapkit.errors import ArchiveError, SnapshotError, SourceError, TargetExistsError
 from snapkit.files import HOW_TO_REPLACE
-from snapkit.remedies import remedy
 
 if TYPE_CHECKING:
     import requests
@@ -299,7 +298,7 @@ def check_archive(source: NamedStream, sink: Sink | None = None) -> Archive:
 
 def how_to_archive(source: str) -> str:
     """Return advice on creating an archive from a Raft directory."""
-    return remedy("export_archive", source=source)
+    return f"Create an archive first: `snapkit export {source} --archive backup.snap`."
 
 
 def number_in(response: requests.Response, header: str) -> int | None:

@@ -27,7 +27,6 @@ from snapkit.errors import SnapshotError, SourceError
 from snapkit.files import read_errors
 from snapkit.formats import EVIDENCE
 from snapkit.parameters import normalize_arguments
-from snapkit.remedies import remedy
 from snapkit.report import evidence_folder
 from snapkit.report.findings import Report, Severity
 from snapkit.report.hash_chain import (
@@ -282,7 +281,7 @@ def check(
     """
     path = Path(path)
     if anchor is not None and not SHA256.fullmatch(anchor.lower()):
-        advice = remedy("evidence_head")
+        advice = "Use the 64 hex digits that `snapkit verify --evidence` printed."
         raise SnapshotError("The anchor is not a SHA-256.", "", advice)
     log = log_of(path)
     if path.is_dir() and not log.exists():  # evidence of the first release
@@ -292,14 +291,15 @@ def check(
         place, head_file = log, copy_of_newest(log)
         chain, newest = read_chain(log, EVIDENCE), _copied_entry(head_file)
     if not chain.lines:
-        advice = remedy("evidence_file")
+        advice = "Specify a file that `snapkit verify --evidence` wrote."
         raise SourceError("The file contains no evidence.", str(place), advice) from chain.error
     problems = list(_check_entries(chain, str(place), newest, head_file))
     if anchor is not None and anchor.lower() not in chain.hashes:
         message = f"No entry has the SHA-256 {anchor.lower()}."
         problems.append(EvidenceProblem("anchor-missing", "error", str(place), message))
     if any(log.parent.glob(SIGNATURES)):
-        message = f"The hashes of the entries were checked, but not their signatures. {remedy('public_key')}"
+        advice = "Add `--public-key PUBLIC.pem` to `snapkit verify`."
+        message = f"The hashes of the entries were checked, but not their signatures. {advice}"
         problems.append(EvidenceProblem("signature-unchecked", "warning", str(log.parent), message))
     problems += _check_files(chain, str(place), _folder(log))
     return problems, EvidenceEntry(chain.lines[-1]["number"], chain.hashes[-1])

@@ -8,7 +8,6 @@ from pathlib import Path
 from snapkit.errors import SourceError, TargetExistsError
 from snapkit.files import atomic, open_regular, read_errors
 from snapkit.formats import EVIDENCE
-from snapkit.remedies import remedy
 from snapkit.report.hash_chain import (
     Chain,
     ChainError,
@@ -54,7 +53,7 @@ def copy_entries(folder: Path, log: Path) -> None:
         return
     chain = parse_chain(data, EVIDENCE, str(folder))
     if chain.error is not None or newest_entry(folder) not in possible_copies(chain):
-        advice = remedy("check_evidence", folder=folder)
+        advice = f"Run `snapkit verify --check-evidence {folder}` for details. Then specify a new file."
         raise ChainError("The evidence in this directory was altered.", str(folder), advice)
     with atomic(copy_of_newest(log), overwrite=True) as file:  # first, because a log without it looks truncated
         file.write(data.splitlines(keepends=True)[-1])

@@ -6,7 +6,6 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass
 from typing import Any, Literal, TypeAlias
 
-from snapkit.remedies import remedy
 from snapkit.report.html import plain
 
 Starts: TypeAlias = Literal["yes", "no", "unknown"]
@@ -104,7 +103,7 @@ def comparison(servers: Mapping[str, ServerStatus]) -> str:
     if moved := [peer for peer in current_peers(servers) if peer.new_address]:
         lines.append("The Raft configuration has outdated addresses:")
         lines += [f"  {peer.address} has moved to {peer.new_address}" for peer in moved]
-        lines.append(remedy("write_peers"))
+        lines.append("`snapkit verify DIR … --peers peers.json` writes a Raft configuration with the new addresses.")
     return "\n".join(map(plain, lines))
 
 

@@ -25,7 +25,6 @@ from starlette.responses import Response as HttpResponse
 
 from snapkit.errors import SnapshotError
 from snapkit.files import closed_on_error
-from snapkit.remedies import remedy
 from snapkit.server import state
 from snapkit.server.api.core import ApiError, Response
 from snapkit.server.cluster import STATUSES, SimulatedCluster, seconds_to_wait
@@ -55,7 +54,7 @@ OPEN_PATHS = (
 )
 NEEDS_TOKEN = (
     "Permission denied: a served snapshot needs a token. Use the NOMAD_TOKEN that snapkit printed. "
-    f"For Nomad's own behavior, {remedy('allow_anonymous')}."
+    "For Nomad's own behavior, serve it with --allow-anonymous (in Python: allow_anonymous=True)."
 )
 
 

@@ -27,7 +27,6 @@ from snapkit.errors import SnapshotError, requires
 from snapkit.files import closed_on_error
 from snapkit.parameters import check_arguments, normalize_arguments
 from snapkit.progress import paused
-from snapkit.remedies import remedy
 from snapkit.report.text import format_time
 from snapkit.server.api.core import Server, Session
 from snapkit.server.cluster import NO_FAULTS, Faults, SimulatedCluster
@@ -270,7 +269,7 @@ def _bound_socket(host: str, port: int, uds: Path | None) -> Iterator[socket.soc
     If the block fails, the socket is closed, and its file is deleted. Otherwise, it stays open for the caller.
     """
     address: Any = (host, port)
-    advice = remedy("other_port")
+    advice = "choose another port (on the command line, with --port)"
     if uds is not None:
         listener, address = socket.socket(socket.AF_UNIX), os.fspath(uds)
         advice = "specify a new file in an existing directory"

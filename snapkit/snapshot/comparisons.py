@@ -14,7 +14,6 @@ from functools import cache
 from typing import TYPE_CHECKING, Any, Self, TypeAlias
 
 from snapkit.errors import SnapshotError, suggest
-from snapkit.remedies import remedy
 from snapkit.schema.codec import parse_time
 from snapkit.schema.credentials import MASKED, Mask
 from snapkit.schema.masking import shown_text
@@ -52,7 +51,9 @@ class ConditionError(SnapshotError):
 
 def masked_error(path: str) -> ConditionError:
     """Return the error for a comparison that needs the real value of a masked field."""
-    advice = f"Use =, != or in with the whole value, or query a single snapshot: {remedy('show_where')}."
+    advice = (
+        "Use =, != or in with the whole value, or query a single snapshot: `snapkit show FILE TABLE --where CONDITION`."
+    )
     return ConditionError(f"{path} is masked, so the result of this comparison is unknown.", "", advice)
 
 

@@ -12,7 +12,6 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeAlias, TypeVar
 
 from snapkit.errors import suggest
-from snapkit.remedies import remedy
 from snapkit.schema.credentials import MASKED
 from snapkit.schema.types import ANY, Type, fields
 from snapkit.snapshot.comparisons import (
@@ -108,7 +107,7 @@ class Condition:
                 for value in json_values(column_of(frame, each.top_field).dropna().head(MASK_SAMPLE))
             )
             if any(isinstance(item, str) and MASKED.match(item) for items in first for item in items):
-                advice = f"Reveal the secrets, or use {remedy('show_where')}."
+                advice = "Reveal the secrets, or use `snapkit show FILE TABLE --where CONDITION`."
                 raise ConditionError(f"{each.path} is masked, so it can't be compared here.", "", advice)
 
     def mask(self, frame: pd.DataFrame) -> RowMask:

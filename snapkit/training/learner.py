@@ -21,7 +21,6 @@ from snapkit import formats
 from snapkit.bundled import shared
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.files import atomic, lock, temporary_folder
-from snapkit.remedies import remedy
 from snapkit.report.html import AMBER, GREEN, escaped, label
 from snapkit.training.story import material
 
@@ -98,7 +97,7 @@ class CourseFolder:
         except FileNotFoundError:
             return {}
         except OSError as error:  # such as the file of another account, which must not be replaced
-            advice = remedy("own_course")
+            advice = "Each person needs a copy of the course: `snapkit lab --training --folder NAME`"
             raise SourceError(f"can't be read ({error.strerror})", str(self._path), advice) from error
         with suppress(ValueError, KeyError, TypeError, AttributeError, RecursionError):
             document = json.loads(content)

@@ -11,7 +11,6 @@ from typing import NamedTuple
 from snapkit.bundled import IN_LAB, copy_shared, notebook_for_this_python, shared
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.files import atomic
-from snapkit.remedies import remedy
 from snapkit.training.exercises import PLANS
 from snapkit.training.learner import FILES, NOT_KEPT, PROGRESS, CourseFolder, is_copy, write_files
 
@@ -69,7 +68,7 @@ def reset_training(folder: str | os.PathLike[str], number: int | None = None) ->
     """Reset one exercise, or all. The learner's files are moved to `old/`, with a copy of the progress."""
     folder = Path(folder)
     if not is_copy(folder):
-        raise SourceError("This is not a copy of the course.", str(folder), remedy("new_course"))
+        raise SourceError("This is not a copy of the course.", str(folder), "Create one with `snapkit lab --training`.")
     if number is not None and number not in PLANS:
         raise SnapshotError(f"There is no exercise {number!r:.20}.", "", f"Choose a number from 1 to {len(PLANS)}.")
     numbers = tuple(PLANS) if number is None else (number,)

@@ -9,7 +9,6 @@ import pandas as pd
 
 from snapkit.analysis.sizes.garbage_rules import Thresholds, find_garbage
 from snapkit.errors import SnapshotError
-from snapkit.remedies import remedy
 from snapkit.report.frames import TIME, typed_frame
 
 if TYPE_CHECKING:
@@ -41,7 +40,8 @@ def collectable(snapshot: Snapshot, now: datetime | None = None, thresholds: Thr
     """
     moment = snapshot.meta.created if now is None else pd.Timestamp(now)
     if moment is None:
-        raise SnapshotError("The time of the snapshot is unknown.", snapshot.meta.source, remedy("give_time"))
+        advice = "Add --now TIME (in Python: now=TIME)."
+        raise SnapshotError("The time of the snapshot is unknown.", snapshot.meta.source, advice)
     if moment.tzinfo is None:
         moment = moment.tz_localize("UTC")
     garbage = sorted(find_garbage(snapshot, thresholds or Thresholds()), key=lambda each: each.due)

@@ -24,7 +24,7 @@ from snapkit.analysis.records.changed_fields import content_of, split_path
 from snapkit.analysis.triage.action_texts import MAX_NAMES, ActionTexts
 from snapkit.analysis.triage.context import ClusterActions
 from snapkit.analysis.triage.findings import Triage, TriageFinding
-from snapkit.analysis.triage.rule_files import FactFinder, Facts, Rule, load_rules
+from snapkit.analysis.triage.rule_files import NEXT_STEPS, FactFinder, Facts, Rule, load_rules
 from snapkit.analysis.triage.scoring import (
     POINTS,
     Match,
@@ -40,7 +40,6 @@ from snapkit.compat.rule_ids import with_old_ids
 from snapkit.errors import SnapshotError
 from snapkit.parameters import normalize_arguments
 from snapkit.progress import phase
-from snapkit.remedies import REMEDIES
 from snapkit.report.findings import Severity
 from snapkit.report.text import key_text, listed
 from snapkit.schema.codec import pack
@@ -267,7 +266,7 @@ def _next_step(
     """
     command = rule.next
     if log is not None and action.key and not (holder and holder.has_version):
-        command = REMEDIES["history_with_log" if holder else "history_in_log"]["command"]
+        command = NEXT_STEPS["history_with_log" if holder else "history_in_log"]["command"]
     sources = [snapshot.meta.source for snapshot in snapshots]
     values = {
         "first": sources[0],
@@ -291,13 +290,13 @@ def _next_step(
 
 
 def _in_python(command: str, values: Mapping[str, str], files: Sequence[str], key: Sequence[object]) -> str:
-    """Return the Python spelling of the remedy that has this command. Empty for a command of a user's own.
+    """Return the Python spelling of the next step that has this command. Empty for a command of a user's own.
 
     Each value becomes a literal, so it can't become code.
     """
     general = command.replace(values["table"], "{table}")  # A user's rule may name its table.
-    remedies = [each for each in REMEDIES.values() if each["command"] in (command, general)]
-    if not remedies:
+    steps = [each for each in NEXT_STEPS.values() if each["command"] in (command, general)]
+    if not steps:
         return ""
     literals = {name: repr(value) for name, value in values.items()}
     literals["object"] = repr(f"{values['table']}/{values['key']}")
@@ -306,7 +305,7 @@ def _in_python(command: str, values: Mapping[str, str], files: Sequence[str], ke
     literals["files"] = ", ".join(map(repr, files))
     literals["before"] = repr(files[0])
     literals["after"] = repr(files[-1])
-    return remedies[0].get("python", "").format(**literals)
+    return steps[0]["python"].format(**literals)
 
 
 def _files(sources: Sequence[str]) -> str:

@@ -29,7 +29,6 @@ from snapkit.compat import rule_words
 from snapkit.errors import SnapshotError
 from snapkit.files import open_regular
 from snapkit.parameters import as_path
-from snapkit.remedies import REMEDIES
 from snapkit.report.findings import SEVERITIES, Severity
 from snapkit.report.text import key_text
 from snapkit.snapshot.conditions import Condition, parse_condition
@@ -97,6 +96,8 @@ FIELDS = ("title", "level", "when", "why", "innocent", "next", "needs_baseline",
 #: The accepted spellings of booleans.
 BOOLEANS = {"true": True, "yes": True, "on": True, "1": True, "false": False, "no": False, "off": False, "0": False}
 EXAMPLE = "docs/triage.md has an example."
+#: The name of a next step -> its `command`, and the same in `python`.
+NEXT_STEPS: dict[str, dict[str, str]] = tomllib.loads(Path(__file__).with_name("next_steps.toml").read_text("utf-8"))
 
 
 class Facts(Mapping[str, Any]):
@@ -229,11 +230,10 @@ def _condition(text: str) -> Condition:
 
 
 def _valid_command(command: str) -> str:
-    """Return the `next` command of a rule, which may name a remedy. Raise ValueError for an unknown placeholder."""
-    if named := re.fullmatch(r"{(\w+)}", command):
-        spellings = REMEDIES.get(named[1], {})
-        if "python" in spellings:
-            command = spellings["command"]
+    """Return the `next` command of a rule, which may name a next step. Raise ValueError for an unknown placeholder."""
+    named = re.fullmatch(r"{(\w+)}", command)
+    if named and named[1] in NEXT_STEPS:
+        command = NEXT_STEPS[named[1]]["command"]
     if unknown := set(re.findall(r"{(\w+)}", command)) - PLACEHOLDERS:
         raise ValueError(f"unknown placeholder {{{min(unknown)}}}")
     return command

@@ -16,7 +16,6 @@ from typing import Any, TypeAlias, Unpack
 from snapkit.client.client import Client
 from snapkit.errors import NotInSnapshotError, RecordError, SnapshotError
 from snapkit.parameters import check_arguments
-from snapkit.remedies import remedy
 from snapkit.restore.objects.job_files import flags_as_hcl, submission_of
 from snapkit.restore.objects.older_states import older_copies
 from snapkit.restore.objects.selection import TABLES, TableAndKey, has_finished, is_pattern, matching, parse
@@ -186,7 +185,7 @@ def _other_object(snapshot: Snapshot, table: str, key: tuple[str, ...], options:
             problem = f"the token expired at {expires}"
         if options.get("same_secrets"):
             if body["Type"] != "client":
-                advice = remedy("new_secret")
+                advice = "To create a new one, omit --same-secrets (in Python: same_secrets=True)"
                 raise SnapshotError(f"The management token {key[0]} can't keep its secret", "", advice)
             body |= {"AccessorID": record["AccessorID"], "SecretID": record["SecretID"]}
             notes = ["keeps its accessor and secret"]
