@@ -10,7 +10,7 @@ from itertools import accumulate, groupby
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from snapkit.analysis.health.evidence import JobKey
-from snapkit.analysis.health.workload import NOT_FINE, Workload, rank
+from snapkit.analysis.health.workload import NOT_FINE, ClusterHealth, rank
 from snapkit.archive import Source
 from snapkit.charts.chart import (
     BAD,
@@ -59,7 +59,7 @@ class Label(NamedTuple):
 
     @property
     def colour(self) -> str:
-        """The colour of a job."""
+        """The colour of a job's reason."""
         return BAD if self.is_critical else COLOURS.get(self.state, QUIET)
 
 
@@ -77,11 +77,11 @@ def placement_chart(snapshot: Source | Snapshot, *, most: int = 25) -> Chart:
     """
     require_rows(most)
     with ExitStack() as stack:
-        return chart_of_workload(Workload(enter_snapshot(stack, snapshot)), most)
+        return chart_of_workload(ClusterHealth(enter_snapshot(stack, snapshot)), most)
 
 
-def chart_of_workload(workload: Workload, limit: int) -> Chart:
-    """Return `placement_chart()` for a Workload, whose health may be cached."""
+def chart_of_workload(workload: ClusterHealth, limit: int) -> Chart:
+    """Return `placement_chart()` for a ClusterHealth, whose health may be cached."""
     health = workload.jobs
     parents = {key: (key[0], job.parent) for key, job in health.items() if (key[0], job.parent) in health}
     unhealthy = {key for key, job in health.items() if job.state in NOT_FINE and key not in parents}
@@ -142,7 +142,7 @@ def _data(rows: list[Label], columns: list[Label], cells: Cells, crosses: Cells)
 
 
 def _rows(
-    workload: Workload, unhealthy: set[JobKey], running: Mapping[tuple[JobKey, str], int], limit: int
+    workload: ClusterHealth, unhealthy: set[JobKey], running: Mapping[tuple[JobKey, str], int], limit: int
 ) -> tuple[dict[JobKey, int], list[Label]]:
     """Return the row of each job, and the labels of the rows."""
     sizes: Counter[JobKey] = Counter()
@@ -169,7 +169,7 @@ def _rows(
     return row_of, labels
 
 
-def _columns(workload: Workload, used: set[str]) -> tuple[dict[str, int], list[Label]]:
+def _columns(workload: ClusterHealth, used: set[str]) -> tuple[dict[str, int], list[Label]]:
     """Return the column of each node by its ID, and the labels of the columns. `used` nodes have allocations."""
     nodes = {id: Label(id[:8], "removed") for id in used}  # unless the snapshot has the node
     nodes |= {id: Label(node.name or id, node.state) for id, node in workload.nodes.items()}
@@ -214,7 +214,7 @@ def _draw_cells(axes: Axes, rows: list[Label], positions: list[float], cells: Ce
     from matplotlib.patches import Rectangle
 
     for (row, column), count in cells.items():
-        fill = FILLS[rows[row].colour]
+        fill = FILLS[COLOURS.get(rows[row].state, QUIET)]
         axes.add_artist(Rectangle((column - 0.46, positions[row] - 0.43), 0.92, 0.86, facecolor=fill))
         text = str(count) if count < 10_000 else f"{count // 1000}k"
         axes.text(column, positions[row], text, color=STRONG, ha="center", va="center_baseline", fontsize=7.5)

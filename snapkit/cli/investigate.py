@@ -51,7 +51,7 @@ def triage(
     Exits 1 if a finding has the severity error, such as anonymous write access or a reverse shell. With several
     snapshots, only what happened after the first one counts.
     """
-    from snapkit.analysis.health.workload import NOT_FINE, Workload, headline, ranked
+    from snapkit.analysis.health.workload import NOT_FINE, ClusterHealth, headline, ranked
     from snapkit.analysis.triage import triage as run_triage
     from snapkit.analysis.triage.rule_files import load_rules
 
@@ -63,7 +63,7 @@ def triage(
         jobs = []
         with suppress(SnapshotError):  # a damaged record
             if not json_:
-                health = Workload(newest).jobs
+                health = ClusterHealth(newest).jobs
                 jobs = [f"Jobs: {headline(job.state for job in health.values())}"]
                 down = [key for key, job in ranked(health) if job.state in NOT_FINE and not job.parent]
                 jobs += [f"For the cause of an outage: {why_command(key, files)}" for key in down[:1]]

@@ -17,7 +17,7 @@ from snapkit.analysis.health.evidence import JobKey
 from snapkit.analysis.health.records import Alloc, TaskRun
 from snapkit.analysis.health.tasks import failure
 from snapkit.analysis.health.words import JobHealth
-from snapkit.analysis.health.workload import NodeHealth, Workload, ranked
+from snapkit.analysis.health.workload import ClusterHealth, NodeHealth, Workload, ranked
 from snapkit.errors import SnapshotError
 from snapkit.report.dataframe import STR
 from snapkit.report.frames import TIME, own_frame, typed_frame
@@ -47,13 +47,13 @@ LEGACY_STATES: Mapping[str, str] = {
 }
 
 
-def failed_allocs(workload: Workload) -> list[Alloc]:
+def failed_allocs(workload: ClusterHealth) -> list[Alloc]:
     """Return the allocations that failed or were lost, the newest first."""
     failed = [alloc for alloc in workload.allocs if alloc.ClientStatus == "failed" or alloc.is_lost]
     return sorted(failed, key=lambda alloc: -alloc.ModifyTime)
 
 
-def why_failed(workload: Workload, alloc: Alloc) -> str:
+def why_failed(workload: ClusterHealth, alloc: Alloc) -> str:
     """Return why an allocation failed or was lost."""
     if alloc.is_lost:
         return "its node was lost"
@@ -85,10 +85,10 @@ def with_health(snapshot: Snapshot, name: str, table: pd.DataFrame) -> pd.DataFr
     """Return a table with added columns: health for jobs and nodes, and claims for CSI volumes."""
     with suppress(SnapshotError):  # a damaged record of another table does not hide this one
         if name == "jobs":
-            jobs = Workload(snapshot).jobs
+            jobs = ClusterHealth(snapshot).jobs
             return worst_first(add_health(table.copy(), jobs), jobs)
         if name == "nodes":
-            return add_health(table.copy(), Workload(snapshot).nodes)
+            return add_health(table.copy(), ClusterHealth(snapshot).nodes)
         if name == "csi_volumes":
             claims = volume_claims(snapshot)
             return table.assign(Claims=[claims.get(key, "") for key in table.index])
@@ -97,7 +97,7 @@ def with_health(snapshot: Snapshot, name: str, table: pd.DataFrame) -> pd.DataFr
 
 def volume_claims(snapshot: Snapshot) -> dict[tuple[str, str], str]:
     """Return the claims on each CSI volume by namespace and ID, such as `shop/db; 2 that no longer run`."""
-    allocs = Workload(snapshot).allocs
+    allocs = ClusterHealth(snapshot).allocs
     jobs = {each.ID: f"{each.Namespace}/{each.JobID}" for each in allocs if each.ClientStatus not in TERMINAL}
     claims = {}
     for volume in snapshot.objects("csi_volumes", dict.fromkeys(("Namespace", "ID", "ReadAllocs", "WriteAllocs"))):
@@ -112,14 +112,14 @@ def volume_claims(snapshot: Snapshot) -> dict[tuple[str, str], str]:
 
 def job_health(snapshot: Snapshot) -> pd.DataFrame:
     """Return the health of each job with the legacy states. `snapkit.health()` is more precise."""
-    jobs = add_health(snapshot.table("jobs", ["Type", "Priority"]), Workload(snapshot).jobs)
+    jobs = add_health(snapshot.table("jobs", ["Type", "Priority"]), ClusterHealth(snapshot).jobs)
     jobs["Health"] = jobs["Health"].map(LEGACY_STATES).astype(STR)
     return jobs.sort_values("Health", key=lambda states: states.map([*LEGACY_STATES.values()].index), kind="stable")
 
 
 def failures(snapshot: Snapshot) -> pd.DataFrame:
     """Return the allocations that failed or were lost, and why."""
-    workload = Workload(snapshot)
+    workload = ClusterHealth(snapshot)
     nodes = {id: node.name for id, node in workload.nodes.items()}
     rows = [
         (a.ID, a.ModifyTime, a.Namespace, a.JobID, a.TaskGroup, nodes.get(a.NodeID, ""), why_failed(workload, a))
@@ -129,9 +129,9 @@ def failures(snapshot: Snapshot) -> pd.DataFrame:
     return typed_frame(dict.fromkeys(names, "str") | {"Time": TIME}, rows).set_index("ID")
 
 
-def placements(snapshot: Snapshot, workload: Workload | None = None) -> pd.DataFrame:
+def placements(snapshot: Snapshot, workload: ClusterHealth | None = None) -> pd.DataFrame:
     """Return the number of running allocations by job and node."""
-    workload = workload or Workload(snapshot)
+    workload = workload or ClusterHealth(snapshot)
     names = {id: node.name for id, node in workload.nodes.items()}
     running = (alloc for alloc in workload.allocs if alloc.ClientStatus == "running")
     rows = [(alloc.Namespace, alloc.JobID, names.get(alloc.NodeID) or alloc.NodeID) for alloc in running]

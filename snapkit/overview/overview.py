@@ -20,7 +20,7 @@ from snapkit.analysis.access.acl import ANONYMOUS
 from snapkit.analysis.access.permissions import Access
 from snapkit.analysis.access.possible_actors import possible_actors, possible_anonymous
 from snapkit.analysis.access.scopes import MANAGEMENT, explain, required_right
-from snapkit.analysis.health.workload import Workload, headline, ranked
+from snapkit.analysis.health.workload import ClusterHealth, headline, ranked
 from snapkit.errors import SnapshotError
 from snapkit.overview.health import LEGACY_STATES, TONES, Tone, failed_allocs, why_failed
 from snapkit.report.html import AMBER, GREEN, RED, brief, plain, render
@@ -167,7 +167,7 @@ class Overview:
         yield from self.facts
 
 
-def overview(snapshot: Snapshot, *, now: datetime | None = None, workload: Workload | None = None) -> Overview:
+def overview(snapshot: Snapshot, *, now: datetime | None = None, workload: ClusterHealth | None = None) -> Overview:
     """Return the cluster overview: jobs by health, nodes, recent failures, and the holders of management access."""
     meta = snapshot.meta
     facts = [
@@ -177,7 +177,7 @@ def overview(snapshot: Snapshot, *, now: datetime | None = None, workload: Workl
     ]
     if snapshot.salvage is not None:
         facts.append(("DAMAGED, and some records are missing", str(snapshot.salvage)))
-    workload = workload or Workload(snapshot)
+    workload = workload or ClusterHealth(snapshot)
     with suppress(SnapshotError):  # The part about jobs reports damaged records.
         if workload.backlog:
             facts.append(("Pending evaluations", workload.backlog))
@@ -223,7 +223,7 @@ def _part(title: str, build: Callable[[], OverviewPart]) -> OverviewPart:
         return OverviewPart(title, f"unknown. {error}")
 
 
-def _jobs(workload: Workload) -> OverviewPart:
+def _jobs(workload: ClusterHealth) -> OverviewPart:
     jobs = workload.jobs
     # Finished child jobs are counted in their parent's row.
     shown = {key: job for key, job in jobs.items() if not (job.parent and job.state in ("finished", "stopped"))}
@@ -237,7 +237,7 @@ def _jobs(workload: Workload) -> OverviewPart:
     return OverviewPart("Jobs", summary, ("Health", "Job", "Type", "Why"), rows, len(jobs), "jobs")
 
 
-def _nodes(workload: Workload) -> OverviewPart:
+def _nodes(workload: ClusterHealth) -> OverviewPart:
     tones = ("bad", "warn", "good", "quiet")  # the order of the rows. A state without a tone is bad
     nodes = sorted(
         workload.nodes.items(), key=lambda item: (tones.index(TONES.get(item[1].state, "bad")), item[1].name)
@@ -251,7 +251,7 @@ def _nodes(workload: Workload) -> OverviewPart:
     return OverviewPart("Nodes", summary, ("State", "Node", "Allocations", "Meaning"), rows, len(nodes), "nodes")
 
 
-def _failures(workload: Workload) -> OverviewPart:
+def _failures(workload: ClusterHealth) -> OverviewPart:
     failed = failed_allocs(workload)
     rows = []
     for alloc in failed[:ROWS]:

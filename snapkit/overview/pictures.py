@@ -5,20 +5,22 @@ from __future__ import annotations
 from contextlib import suppress
 from importlib.util import find_spec
 
-from snapkit.analysis.health.workload import Workload
+from snapkit.analysis.health.workload import ClusterHealth
 from snapkit.charts.capacity import capacity_chart
 from snapkit.charts.chart import Chart
 from snapkit.charts.placement import chart_of_workload
 from snapkit.errors import SnapshotError
 
 JOBS, NODES = 10, 6  # rows, so that both charts fit on the first screen
+CRITICAL_JOBS = 20  # rows, if that many jobs are down or failed
 
 
-def overview_charts(workload: Workload) -> list[Chart]:
+def overview_charts(workload: ClusterHealth) -> list[Chart]:
     """Return the charts. There are none without matplotlib, or for a cluster without nodes."""
     charts = []
     with suppress(SnapshotError):  # the overview's tables report the damaged record
         if find_spec("matplotlib") and workload.nodes:
-            charts.append(chart_of_workload(workload, JOBS))
+            critical = sum(job.is_critical and not job.parent for job in workload.jobs.values())
+            charts.append(chart_of_workload(workload, max(JOBS, min(critical, CRITICAL_JOBS))))
             charts.append(capacity_chart(workload.snapshot, most=NODES))
     return charts

@@ -18,7 +18,7 @@ import pandas as pd
 from snapkit.analysis.access import who
 from snapkit.analysis.actions import ActionTimes, describe_actions, find_actions_between, names_of_tokens
 from snapkit.analysis.diff.compare import compare
-from snapkit.analysis.health.workload import Workload
+from snapkit.analysis.health.workload import ClusterHealth
 from snapkit.analysis.log import Log
 from snapkit.analysis.sizes import By, growth, sizes
 from snapkit.analysis.timeline import dated_events, format_time_range
@@ -194,7 +194,7 @@ class SectionWriter:
     # -- the sections
 
     def _overview(self) -> _Parts:
-        workload = Workload(self._opened[-1])
+        workload = ClusterHealth(self._opened[-1])
         status = overview(self._opened[-1], now=self.now, workload=workload)
         yield status.alerts_html()
         yield from (chart.to_html() for chart in overview_charts(workload))

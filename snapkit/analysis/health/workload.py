@@ -68,7 +68,7 @@ def health(snapshot: Source | Snapshot) -> pd.DataFrame:
         SnapshotError: The snapshot can't be opened, or a record can't be decoded.
     """
     with ExitStack() as stack:
-        jobs = ranked(Workload(enter_snapshot(stack, snapshot)).jobs)
+        jobs = ranked(ClusterHealth(enter_snapshot(stack, snapshot)).jobs)
     rows = [(*key, job.state, job.why, " ".join(job.proof), job.type, job.parent) for key, job in jobs]
     names = ("Namespace", "ID", "State", "Why", "Proof", "Type", "ParentID")
     return typed_frame(names, rows).set_index(["Namespace", "ID"])
@@ -104,7 +104,7 @@ def headline(states: Iterable[str]) -> str:
     return f"{text}. The rest: {others}" if others else text
 
 
-class Workload:
+class ClusterHealth:
     """The jobs, nodes and allocations of a snapshot, and their health."""
 
     def __init__(self, snapshot: Snapshot) -> None:
@@ -224,6 +224,9 @@ class Workload:
 
         faults, notes = tuple(map(shown, health.faults)), tuple(map(shown, health.notes))
         return health._replace(why=mask(health.why), faults=faults, notes=notes)
+
+
+Workload = ClusterHealth  # its name in notebook cells that the explorer has generated
 
 
 def _with_extent(health: JobHealth, job: Job, job_slots: Sequence[Slot]) -> JobHealth:

@@ -6,7 +6,7 @@ import snapkit
 from snapkit.analysis.health.constraints import TESTS
 from snapkit.analysis.health.faults import Kind
 from snapkit.analysis.health.resources import MEMORY
-from snapkit.analysis.health.workload import Workload
+from snapkit.analysis.health.workload import ClusterHealth
 from tests import samples
 from tests.analysis.health.test_health import (
     DEPLOYMENT,
@@ -30,7 +30,7 @@ SIDECAR = {"TaskLifecycles": {"proxy": {"Hook": "prestart", "Sidecar": True}}}
 
 def health_of(**tables):
     with snapkit.open(samples.archive({"nodes": [NODE], "jobs": [job()]} | tables)) as snapshot:
-        return Workload(snapshot).jobs["default", "web"]
+        return ClusterHealth(snapshot).jobs["default", "web"]
 
 
 def pull(error):
@@ -186,7 +186,7 @@ def test_health_and_the_tables_count_a_poststart_task_as_the_release_does(tables
     }
     stopping = alloc(AllocatedResources=resources, DesiredStatus="stop")
     with snapkit.open(samples.archive({"nodes": [BIG_NODE], "allocs": [stopping]} | tables)) as snapshot:
-        evidence = Workload(snapshot).evidence
+        evidence = ClusterHealth(snapshot).evidence
         assert evidence.resources.free(evidence.nodes["n1"], MEMORY) == free
         assert list(snapshot.node_resources.FreeMemoryMB) == [free]
 
@@ -194,7 +194,7 @@ def test_health_and_the_tables_count_a_poststart_task_as_the_release_does(tables
 @pytest.mark.parametrize(
     ("value", "operand", "condition", "fits"),
     [
-        # as `nomad job plan` answered on 1.11.3
+        # as `nomad job plan` answered on 1.4.9 and 1.11.3
         ("5.15.0-91-generic", "version", ">= 4.0", False),
         ("5.15.0-91-generic", "semver", ">= 4.0.0", True),
         ("22.04", "version", ">= 4.0", True),
@@ -220,7 +220,7 @@ def test_constraints_are_evaluated_as_by_nomad(value, operand, condition, fits):
 def test_a_node_with_a_dead_driver_says_so():
     drivers = {"docker": {"Detected": True, "Healthy": False}, "java": {"Detected": False, "Healthy": False}}
     with snapkit.open(samples.archive({"nodes": [NODE | {"Drivers": drivers}]})) as snapshot:
-        assert Workload(snapshot).nodes["n1"].why == "its driver docker is unhealthy"
+        assert ClusterHealth(snapshot).nodes["n1"].why == "its driver docker is unhealthy"
 
 
 def test_services_with_nothing_running_come_first():
