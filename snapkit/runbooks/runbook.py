@@ -77,6 +77,10 @@ T = TypeVar("T")
 P = ParamSpec("P")
 
 
+class _OutOfOrderError(SnapshotError):
+    """A step was called although an earlier one has not passed."""
+
+
 def step(
     title: str, *, after: str = "", writes: bool = False
 ) -> Callable[[Callable[Concatenate[R, P], Verdict]], Callable[Concatenate[R, P], Verdict]]:
@@ -97,7 +101,7 @@ def step(
                     arguments = inspect.signature(method).bind(self, *args, **kwargs).arguments
                     refuse_practice(self.target_parameter, filter(arguments.get, REAL_PARAMETERS))
                 if after and (after not in self.verdicts or self.verdicts[after].status == "failed"):
-                    self.fail(f'The step "{after}" has not passed.', "Run the cells in order.")
+                    raise _OutOfOrderError(f'The step "{after}" has not passed.', "", "Run the cells in order.")
                 if writes:
                     self._begin_writing()
                 return method(self, *args, **kwargs)
@@ -198,6 +202,10 @@ class Runbook:
         seconds = as_number("timeout", timeout)
         self.timeout = 0 if self.practice else seconds
 
+    def __repr__(self) -> str:
+        mode = "practice" if self.practice else "real"
+        return f"<{type(self).__name__}: {mode} run, {counted(len(self.verdicts), 'step')} so far>"
+
     @property
     def _uses_sample(self) -> bool:
         """Whether a practice run takes the sample, and none of the operator's files."""
@@ -277,7 +285,8 @@ class Runbook:
         except SnapshotError as error:
             failed = error.verdict if isinstance(error, StepFailedError) else None
             verdict = record(failed or Verdict("failed", _with_next_runbook(error)))
-            self._show_stop(verdict)
+            if not isinstance(error, _OutOfOrderError):  # The earlier step stays on the screen.
+                self._show_stop(verdict)
             raise _failure(title, verdict) from error
         except KeyboardInterrupt as interrupt:
             written = "It has written nothing."

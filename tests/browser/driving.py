@@ -141,9 +141,13 @@ def wait_until_idle(page: Any) -> None:
     )
 
 
-def run_all(page: Any) -> None:
+def start_run_all(page: Any) -> None:
     page.get_by_role("menuitem", name="Run", exact=True).click()
     page.locator('[data-command="runmenu:run-all"]').click()
+
+
+def run_all(page: Any) -> None:
+    start_run_all(page)
     page.wait_for_function(
         """() => {
             const panel = document.querySelector('.jp-NotebookPanel:not(.lm-mod-hidden)');

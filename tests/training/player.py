@@ -38,7 +38,9 @@ class Player:
     def suffer(self, disaster, problem):
         """Cause a disaster, and return the alert. The check must name this problem."""
         alert = self.cluster.cause(disaster)
-        assert disaster not in repr(alert), "a surprise must not give its name away"
+        *story, links = alert.details
+        assert all(Path(url).is_file() for _, url, _ in links.links)
+        assert disaster not in f"{alert.text} {story}", "a surprise must not give its name away"
         self.still_has(problem)
         return repr(alert)
 

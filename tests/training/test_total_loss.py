@@ -41,5 +41,8 @@ def test_total_loss(release, servers, tmp_path):
         assert player.cluster_id() == old_id
         assert player.pids("logs") == before, "the job has not changed since the backup"
         assert {path.suffix for path in cluster.work.glob("after-restore*")} == {".age"}
+        cluster._scene.workload.run(player.api, "promo", "service")  # The operator deploys the lost job again.
+        player.has_repaired()
+        assert player.pids("promo")
         folder = cluster.backups.parent
     assert (processes_of(folder), folder.exists()) == ([], False)

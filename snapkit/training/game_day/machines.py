@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import time
 import uuid
@@ -44,6 +45,7 @@ class Machines:
 
     def __init__(self, agents: Agents, servers: int, clients: int, *, tls: bool) -> None:
         """Configure the agents, without starting them."""
+        self._agents = agents
         self.release = release_of(agents.nomad)
         certificate = agents.folder / "certificate.pem"
         names = ("NOMAD_CACERT", "NOMAD_CLIENT_CERT", "NOMAD_CLIENT_KEY") if tls else ()
@@ -73,6 +75,12 @@ class Machines:
         if self.release >= NODE_POOLS:
             client["node_pool"] = PLACE
         return {"client": client}
+
+    def move_rpc_port(self, server: Agent) -> None:
+        """Give a stopped server another RPC address, as a new machine would have. Its HTTP address stays."""
+        config = json.loads(server.config.read_text())
+        (config["ports"]["rpc"],) = self._agents.reserve_ports(1)
+        server.config.write_text(json.dumps(config))
 
     def api(self, token: str, agent: Agent | None = None) -> Client:
         """Return a client of an agent, by default of the first server."""

@@ -8,7 +8,7 @@ import subprocess
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from snapkit.client.agents import inherited_environment
+from snapkit.client.agents import Agent, inherited_environment
 from snapkit.client.client import Client
 from snapkit.runbooks.verdict import Code
 from snapkit.training.game_day.machines import KEYS_IN_RAFT, NODE_POOLS, Machines, server_directory
@@ -31,6 +31,7 @@ class Scene:
     backups: Path
     keystore: Path | None
     work: Path
+    lost: list[Agent] = field(default_factory=list)  #: The servers that the latest disaster has replaced
 
     @property
     def api(self) -> Client:

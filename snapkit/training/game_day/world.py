@@ -55,6 +55,7 @@ class World:
             checks["Each registered address answers"] = self.addresses
             if self._goal.leaked:
                 checks["The stolen token is rejected"] = self.leaked_token
+        checks["Nobody can reset the ACL bootstrap"] = self.reset_files
         checks["The right processes run"] = self.processes
         return {title: _problems_of(check) for title, check in checks.items()}
 
@@ -81,14 +82,28 @@ class World:
         return problems
 
     def jobs(self) -> list[str]:
-        registered = {(job["Namespace"], job["ID"]) for job in self._api.jobs() if not job["Stop"]}
+        registered = self._registered()
         needed = [name for name in NAMESPACES if name != "promo" or self._goal.has_day]
         missing = [name for name in needed if (NAMESPACES[name], name) not in registered]
         return [f"The job {name} is missing or stopped." for name in missing]
 
+    def _registered(self) -> set[tuple[str, str]]:
+        return {(job["Namespace"], job["ID"]) for job in self._api.jobs() if not job["Stop"]}
+
+    def _needs_promo(self) -> bool:
+        """Whether the job promo must run. If it was lost with the day, it may have been deployed again."""
+        if self._goal.has_day:
+            return True
+        return self._machines.has_leader() and (NAMESPACES["promo"], "promo") in self._registered()
+
+    def reset_files(self) -> list[str]:
+        servers = self._machines.servers
+        left = [server for server in servers if (server_directory(server) / "acl-bootstrap-reset").exists()]
+        return [f"{server.name} still has the file acl-bootstrap-reset." for server in left]
+
     def processes(self) -> list[str]:
         wanted = Counter({f"web {self._goal.web}": WEB_COUNT, "logs v1": len(self._machines.clients)})
-        wanted["promo v1"] = int(self._goal.has_day)
+        wanted["promo v1"] = int(self._needs_promo())
         alive = [each for each in self._workload.processes() if each.is_alive and each.job in _LISTENING_JOBS]
         running = Counter(f"{each.job} {each.version}" for each in alive)
         wrong = sorted(name for name in wanted | running if running[name] != wanted[name])

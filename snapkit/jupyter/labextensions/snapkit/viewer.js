@@ -1,5 +1,7 @@
 // Shows snapshots that are opened from JupyterLab's file browser: with `browse()`, in a kernel without a notebook.
 //
+// In a runbook, it also goes to a cell that has failed.
+//
 // JupyterLab loads this file directly, so there is nothing to build. It has the form of a container of webpack's module
 // federation: an object with `init`, which gets the shared modules, and `get`.
 //
@@ -378,14 +380,38 @@
     };
   }
 
+  /** After Run All, JupyterLab shows the last cell. In a notebook that asks for it, select the failed one instead. */
+  async function makeErrorPlugin() {
+    const { NotebookActions } = await shared("@jupyterlab/notebook");
+    const running = new WeakSet(); // the notebooks whose latest run has had no error yet
+
+    function goToError(_, { notebook, cell, error }) {
+      // The cells after the failed one are aborted, and their errors have no name.
+      if (!error?.errorName || !notebook.model?.getMetadata("snapkit")?.scroll_to_errors) return;
+      if (!running.delete(notebook)) return; // On a busy machine, later cells can run and fail too.
+      notebook.activeCellIndex = notebook.widgets.indexOf(cell);
+      notebook.scrollToCell(cell, "start");
+    }
+
+    return {
+      id: "snapkit:errors",
+      description: "Scrolls to the failed step of a runbook.",
+      autoStart: true,
+      activate() {
+        NotebookActions.executionScheduled.connect((_, { notebook }) => running.add(notebook));
+        NotebookActions.executed.connect(goToError);
+      },
+    };
+  }
+
   window._JUPYTERLAB = window._JUPYTERLAB ?? {};
   window._JUPYTERLAB.snapkit = {
     init(modules) {
       scope = modules;
     },
     async get() {
-      const plugin = await makePlugin();
-      return () => ({ __esModule: true, default: plugin });
+      const plugins = await Promise.all([makePlugin(), makeErrorPlugin()]);
+      return () => ({ __esModule: true, default: plugins });
     },
   };
 })();
