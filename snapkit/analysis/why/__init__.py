@@ -118,7 +118,7 @@ def _explanation(outage: Outage, suspects: Sequence[Suspect], log: Log | None) -
     changes = []
     for suspect, texts in zip(shown, describe_actions(actions, tokens, times), strict=True):
         action = suspect.action
-        link = mask_credentials(suspect.link, mask)
+        link = mask_credentials(suspect.link, mask, free_text=True)
         place = f"{action.table}/{key_text(action.key)}" if action.key else ""
         changes.append(Change(suspect.rank.role, link, *texts, series.position(action), place))
     moments = {}

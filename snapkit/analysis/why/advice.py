@@ -39,9 +39,9 @@ def evidence(outage: Outage) -> str:
     for seen in () if is_off(outage.now.spec) else reversed(outage.since_good):
         reverts = [note for note in seen.health.notes if note.kind == Kind.ROLLED_BACK and seen is not outage.now]
         for fault in (*seen.health.faults, *reverts):
-            if fault.detail and fault.kind not in _WITHOUT_EVIDENCE:
-                return fault.detail if seen is outage.now else f"{fault.detail} (from {seen.source})"
-    return next((fault.detail for fault in outage.now.health.faults), "")
+            if fault.kind not in _WITHOUT_EVIDENCE:
+                return fault.detail if seen is outage.now else f"{fault.detail or fault.summary} (from {seen.source})"
+    return ""
 
 
 def notes(outage: Outage, suspects: Sequence[Suspect]) -> Iterator[str]:
@@ -115,7 +115,7 @@ def _comparison(outage: Outage, suspects: Sequence[Suspect], *, is_explained: bo
     stops = []
     for seen in outage.since_good:
         stops += [time for time in seen.stops if time > good.time]
-    if stops and all(each.rank != Rank.TRIGGER for each in suspects):
+    if stops and not outage.reverted and all(each.rank != Rank.TRIGGER for each in suspects):
         yield f"Trigger: somebody stopped an allocation of it at {time_text(min(stops), min(stops))} UTC."
 
 

@@ -67,6 +67,11 @@ class Capacity:
                 shortages[resource] = shortage
         return shortages
 
+    def held_by_old_versions(self, node: Node, resource: str) -> int:
+        """Return how much of a resource the job itself keeps from its canaries."""
+        own = [each for each in self.holders(node) if (each.alloc.Namespace, each.alloc.JobID) == self._job.key]
+        return sum(each.held[resource] for each in own if each.alloc.version != self._job.version)
+
     def could_preempt(self, priority: int, node: Node, resource: str, shortage: int) -> bool:
         """Whether a job with a priority can get enough of a resource from other jobs."""
         available = 0

@@ -13,13 +13,14 @@ from functools import cached_property
 from itertools import product
 from typing import NamedTuple
 
-from snapkit.analysis.actions import Action
+from snapkit.analysis.actions import Action, mask_of
 from snapkit.analysis.health.constraints import constraints_of
 from snapkit.analysis.health.records import Job, Node, decoded
 from snapkit.analysis.health.resources import CPU, MEMORY, UNLIMITED, capacity
 from snapkit.analysis.why.series import SnapshotSeries
 from snapkit.analysis.why.suspects import Rank, Step, Suspect
 from snapkit.report.text import counted, listed
+from snapkit.schema.credentials import mask_credentials
 
 #: The actions after which the allocations of a node move elsewhere.
 EVACUATIONS = ("drained", "lost contact with", "removed")
@@ -200,7 +201,7 @@ class NodeHistory:
 
     def describe(self, change: NodeChange, names: Sequence[str], job: Job) -> str:
         """Describe how some properties changed, as a predicate: `has 2,000 MB of memory instead of 4,000 MB`."""
-        was, now = properties(change.before), properties(change.after)
+        was, now = (self._shown(node, names) for node in (change.before, change.after))
         public: set[str] = set()  # metadata can be secret, unless a constraint refers to it
         for group in job.TaskGroups or ():
             public.update(constraint.attribute for constraint in constraints_of(job, group))
@@ -218,6 +219,15 @@ class NodeHistory:
             else:
                 parts.append(f"has {name}={now[name]} instead of {was[name]}")
         return listed(parts, MAX_DIFFERENCES)
+
+    def _shown(self, node: Node, names: Sequence[str]) -> Properties:
+        """Return some properties of a node. A value is masked if it, or its name, looks like a credential."""
+        mask = mask_of(self._series.snapshots, self._series.reveal)
+        values = properties(node)
+        shown = {}
+        for name in values.keys() & names:
+            shown[name] = mask_credentials(f"{name}={values[name]}", mask, free_text=True).removeprefix(f"{name}=")
+        return shown
 
 
 def _paths(action: Action, names: Collection[str]) -> tuple[str, ...]:

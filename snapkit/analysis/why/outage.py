@@ -58,7 +58,8 @@ class Outage:
         if self.now.works is not None or self.failures or self.reverted or self.lacks_runs:
             return False
         previous = self.observations[-2].index if len(self.observations) > 1 else 0
-        return not any(self.deployed_version < edit.version <= previous for edit in self.edits)
+        superseded = self.edits[:-1]
+        return not any(self.deployed_version < edit.version <= previous for edit in superseded)
 
     @property
     def lacks_runs(self) -> bool:

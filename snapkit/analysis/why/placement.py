@@ -15,7 +15,7 @@ from snapkit.analysis.actions import Action
 from snapkit.analysis.health.records import HostVolume, Job, JobGroup, Node, decoded
 from snapkit.analysis.health.resources import capacity
 from snapkit.analysis.why.capacity import Taker
-from snapkit.analysis.why.job_fields import PLACEMENT, is_in
+from snapkit.analysis.why.job_fields import PLACEMENT, is_in, replaces_allocations
 from snapkit.analysis.why.nodes import EVACUATIONS, NodeChange, differing, properties
 from snapkit.analysis.why.obstacles import Check, Obstacle, Obstacles
 from snapkit.analysis.why.outage import Outage
@@ -241,7 +241,7 @@ class PlacementComparison:
         return None
 
     def _with_takers(self, suspects: list[Suspect], resource: str, node: Node) -> list[Suspect]:
-        """Add the changes by which other jobs took a resource, or by which the job lost the right to preempt them."""
+        """Return the changes behind a shortage. `suspects` made the job larger or the node smaller, the last first."""
         usage = self._obstacles.capacity
         shortage = usage.shortages(self._group, node)[resource]
         takers = usage.takers(node, resource, shortage)
@@ -249,17 +249,39 @@ class PlacementComparison:
             since = suspects[0].action.latest_index
             later = [each for each in takers if each.action.latest_index > since]
             if sum(each.amount for each in later if not self._outage.is_late(each.action)) < shortage:
-                return suspects
+                takers = []
         if takers:
             return [_taken(taker, resource, node) for taker in takers]
-        edit = self._outage.introduced(lambda job: not usage.could_preempt(job.Priority, node, resource, shortage))
-        if edit is not None:
-            return [Suspect(edit.action, Rank.FITS, f"its priority is now too low to get {resource} on {node.Name}")]
+        if any(each.rank == Rank.PROVEN for each in suspects):
+            return suspects
+        return [
+            *self._blocked_canary(resource, node, shortage),
+            *self._lost_preemption(resource, node, shortage),
+            *suspects,
+        ]
+
+    def _blocked_canary(self, resource: str, node: Node, shortage: int) -> Iterator[Suspect]:
+        """Yield the release whose canary would fit without the allocations that it is meant to replace."""
+        if self._obstacles.capacity.held_by_old_versions(node, resource) < shortage:
+            return
+        for edit in self._outage.edits:
+            if edit.action in self._new_versions and replaces_allocations(edit):
+                link = f"its canary needs {resource} on {node.Name}, which the old version holds"
+                step = Step("Add a node for the canary, or deploy without canaries.")
+                yield Suspect(edit.action, Rank.PROVEN, link, _placement_paths(edit), step)
+                return
+
+    def _lost_preemption(self, resource: str, node: Node, shortage: int) -> Iterator[Suspect]:
+        """Yield the change since which the job can't take a resource from jobs with a lower priority."""
+
+        def could_preempt(job: Job) -> bool:
+            return self._obstacles.capacity.could_preempt(job.Priority, node, resource, shortage)
+
+        if edit := self._outage.introduced(lambda job: not could_preempt(job)):
+            yield Suspect(edit.action, Rank.FITS, f"its priority is now too low to get {resource} on {node.Name}")
         flag = f"PreemptionConfig.{_SCHEDULERS.get(self._job.Type)}SchedulerEnabled"
-        switch = self._outage.switched(flag, to=False)
-        if switch is not None and usage.could_preempt(self._job.Priority, node, resource, shortage):
-            return [Suspect(switch, Rank.PROVEN, f"it needs preemption to get {resource}")]
-        return []
+        if could_preempt(self._job) and (switch := self._outage.switched(flag, to=False)):
+            yield Suspect(switch, Rank.PROVEN, f"it needs preemption to get {resource}")
 
     # -- what the checks can't explain
 
