@@ -33,8 +33,8 @@ help: ## this list
 demo: $(call with,lab) ## a snapshot from archive to answers, in the terminal
 	@$(BIN)/snapkit demo
 
-lab: $(call with,lab) ## the notebooks, in JupyterLab
-	@$(BIN)/snapkit lab
+lab: $(call with,lab) ## the notebooks, in JupyterLab. As root, add ARGS=--allow-root
+	@$(BIN)/snapkit lab $(ARGS)
 
 test: $(call with,test) ## the notebooks and the quick tests: about three minutes on two cores
 	@$(PYTEST) -m "not slow and not browser and not nomad"; status=$$?; \

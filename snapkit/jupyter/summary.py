@@ -123,7 +123,7 @@ class Summaries:
         for state in ("Complete", "Lost", "Unknown"):
             numbers = [_map(groups.get(group)).get(state) for group in counts["Group"]]
             if any(numbers):
-                counts = counts.assign(**{state: numbers})
+                counts = counts.assign(**{state: pd.Series(numbers, counts.index)})
         return counts
 
     def _deployment(self, namespace: str, job: str) -> list[Section]:

@@ -308,3 +308,9 @@ def test_copied_rows_run_no_formula() -> None:
     values = ["=1+1", ["=1+1", "b"], ("@SUM(1)", "b"), b"=1+1", -5]
     shown = Grid(pd.DataFrame({"Value": pd.Series(values, dtype="object")}))
     assert shown.text("tsv").splitlines()[1:] == ["'=1+1", "'=1+1, b", "'@SUM(1)/b", "'=1+1", "-5"]
+
+
+def test_a_static_table_counts_the_rows_and_columns_that_it_omits() -> None:
+    html = snapkit.browse(pd.DataFrame(0, index=range(25), columns=list("abcdefghijk"))).to_html()
+    assert "and 15 more</p>" in html
+    assert "and 3 more columns" in html

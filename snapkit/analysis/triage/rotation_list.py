@@ -151,7 +151,7 @@ def _has_expired(write: Action, now: datetime | None) -> bool:
     if write.after is None or now is None:
         return False
     expires = time_of(pick(write.after, {"ExpirationTime": None}), "ExpirationTime")
-    return expires is not None and expires <= now.timestamp() * 10**9
+    return expires is not None and expires <= pd.to_datetime(now, utc=True).value
 
 
 def _review_rows(objects: Sequence[Sequence[Action]], states: Sequence[Snapshot], log: Log | None) -> Iterator[_Row]:
