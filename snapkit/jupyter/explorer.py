@@ -18,7 +18,7 @@ from typing import Any
 
 import pandas as pd
 
-from snapkit.analysis.health.workload import Workload
+from snapkit.analysis.health.workload import ClusterHealth
 from snapkit.analysis.why import why
 from snapkit.archive.finding import backups_in
 from snapkit.charts.capacity import capacity_chart
@@ -61,7 +61,7 @@ class SnapshotBrowser(Browser):
         """Show the overview of a snapshot, or an object in it such as `jobs/shop/web`."""
         self._snapshot = snapshot
         self._reveal = reveal
-        self._workload = Workload(snapshot)
+        self._workload = ClusterHealth(snapshot)
         self._rows = RowReader(snapshot, self._workload, reveal)
         self._records = RecordReader(snapshot, self._workload, reveal)
         self._counts = self._records.counts
@@ -228,7 +228,8 @@ class SnapshotBrowser(Browser):
         widgets.set_visible(self._overview_pane, is_overview)
         widgets.set_visible(self.grid.widget, not is_overview)
         widgets.set_visible(self.everything, place.table in self._counts)
-        self.grid.show(rows.frame, place.table or f"Matches for {plain(place.query)}", filter=place.filter)
+        label = place.table or f"Matches for {plain(place.query)}"
+        self.grid.show(rows.frame, label, filter=place.filter, by_health=rows.by_health)
         chosen = OVERVIEW if is_overview else place.table
         self.tables.select(position_of(chosen, self.tables.frame.index))
         self.everything.value = place.everything

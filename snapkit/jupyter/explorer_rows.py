@@ -14,12 +14,13 @@ from typing import NamedTuple
 import pandas as pd
 
 from snapkit.analysis.access.who import subjects
-from snapkit.analysis.health.workload import Workload
+from snapkit.analysis.health.workload import ClusterHealth
 from snapkit.errors import RecordError, SnapshotError
 from snapkit.jupyter.grid_code import selection_code
+from snapkit.jupyter.grid_columns import Positions
 from snapkit.jupyter.tree import Record
 from snapkit.overview.case import source_code
-from snapkit.overview.health import add_health, placements
+from snapkit.overview.health import add_health, placements, worst_first
 from snapkit.report.frames import KEY_TEXT
 from snapkit.schema.types import fields, table_type
 from snapkit.snapshot import Snapshot
@@ -58,12 +59,13 @@ class ShownRows(NamedTuple):
 
     frame: pd.DataFrame
     note: str = ""  # explains omitted data
+    by_health: Positions | None = None  # of jobs: the positions of the rows, the worst first
 
 
 class RowReader:
     """Reads the rows of a snapshot. It caches the most recent tables."""
 
-    def __init__(self, snapshot: Snapshot, workload: Workload, reveal: bool) -> None:
+    def __init__(self, snapshot: Snapshot, workload: ClusterHealth, reveal: bool) -> None:
         self._snapshot = snapshot
         self._workload = workload
         self._reveal = reveal
@@ -101,7 +103,7 @@ class RowReader:
         columns: tuple[str, ...] | None = None  # all that are not nested
         if usual and not place.everything:
             columns = tuple(dict.fromkeys([*usual, *place.more]))
-        note = ""
+        note, by_health = "", None
         try:
             frame = self._snapshot.table(place.table, columns, reveal=self._reveal)
         except RecordError as error:
@@ -110,11 +112,14 @@ class RowReader:
         if place.table in WITH_HEALTH:
             with suppress(SnapshotError):  # the overview reports the damage
                 frame = add_health(frame, getattr(self._workload, place.table))
+                if place.table == "jobs":
+                    numbered = pd.DataFrame({"position": range(len(frame))}, index=frame.index)
+                    by_health = worst_first(numbered, self._workload.jobs)["position"].to_numpy()
             if place.table == "nodes" and "Name" in frame:  # an open record leaves room for three columns
                 frame.insert(0, "Name", frame.pop("Name"))
         if columns is not None and len(frame):  # omit columns that this release of Nomad did not have yet
             frame = frame.loc[:, [name in place.more or bool(frame[name].notna().any()) for name in frame.columns]]
-        return ShownRows(frame, note)
+        return ShownRows(frame, note, by_health)
 
     def _readable_columns(self, name: str, columns: Sequence[str] | None) -> pd.DataFrame:
         """Return the columns of a damaged table that can be read. Each is decoded separately."""

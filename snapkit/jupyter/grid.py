@@ -76,6 +76,7 @@ class Grid:
         self._by_cell = by_cell
         self._label = label
         self._version = 0
+        self._by_health: Positions | None = None
         self._sort: tuple[int, bool] | None = None  # the position of the column, and whether it is descending
         self.selected: int | None = None  # the position in the frame of the row that was selected last
         self.column = 0  # the position of the column in which it was selected
@@ -98,8 +99,11 @@ class Grid:
         """The names of the columns that are shown."""
         return [column.name for column in self._columns]
 
-    def show(self, frame: pd.DataFrame, label: str | None = None, *, filter: str = "") -> None:
-        """Show another frame, in its own order."""
+    def show(
+        self, frame: pd.DataFrame, label: str | None = None, *, filter: str = "", by_health: Positions | None = None
+    ) -> None:
+        """Show another frame. `by_health` has the positions of its rows, the worst first, if the state doesn't say."""
+        self._by_health = by_health
         if label is not None:
             self._label = label
         self.frame = frame
@@ -162,6 +166,8 @@ class Grid:
         if self._sort is not None:
             column, descending = self._sort
             order = self._columns[column].order(descending)
+            if self._by_health is not None and self._columns[column].name == HEALTH:
+                order = self._by_health[::-1] if descending else self._by_health
         #: The positions in the frame of the rows that are shown, in the order of the table.
         self.positions: Positions = order[(self.matches & self._limit)[order]]
 

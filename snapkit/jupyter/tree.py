@@ -16,12 +16,12 @@ from typing import Any, NamedTuple
 import numpy as np
 import pandas as pd
 
-from snapkit.analysis.health.workload import Workload
+from snapkit.analysis.health.workload import ClusterHealth
 from snapkit.errors import SnapshotError
 from snapkit.jupyter.browser import is_recoverable
 from snapkit.jupyter.grid_columns import Column, columns, truncate
 from snapkit.jupyter.summary import Section, Summaries
-from snapkit.overview.health import TONES, failure_reason
+from snapkit.overview.health import TONES, Tone, failure_reason, tone_of
 from snapkit.report.dataframe import STR
 from snapkit.report.html import brief, plain
 from snapkit.report.text import size_text
@@ -75,7 +75,7 @@ Node = dict[str, Any]
 class RecordReader:
     """Reads single records of a snapshot, with their links to other tables."""
 
-    def __init__(self, snapshot: Snapshot, workload: Workload, reveal: bool) -> None:
+    def __init__(self, snapshot: Snapshot, workload: ClusterHealth, reveal: bool) -> None:
         self._snapshot = snapshot
         self._workload = workload
         self._reveal = reveal
@@ -101,7 +101,7 @@ class RecordReader:
             if count != 0:
                 related_tables.append((title, *relation))
         tree = TreeBuilder(partial(self._find_link, record), self._reveal)
-        state, reason = self._health(record, value)
+        state, tone, reason = self._health(record, value)
         return {
             "title": plain(brief(str(self._with_name(record)))),
             "table": plain(record.table),
@@ -109,7 +109,7 @@ class RecordReader:
                 [plain(brief(f"{each.table} {self._with_name(each)}")), [each.table, *each.key]] for each in trail
             ],
             "state": plain(state),
-            "tone": TONES.get(state, "quiet"),
+            "tone": tone,
             "note": plain(brief(reason)),
             "related": related_tables,
             "summary": self._summary(record),
@@ -123,16 +123,16 @@ class RecordReader:
             return self._summaries.read(record.table, record.key)
         return []
 
-    def _health(self, record: Record, value: Any) -> tuple[str, str]:
-        """Return the health of a job, a node or a failed allocation, and the reason."""
+    def _health(self, record: Record, value: Any) -> tuple[str, Tone, str]:
+        """Return the health of a job, a node or a failed allocation, its tone, and the reason."""
         with suppress(SnapshotError):
             if record.table == "jobs" and (job := self._workload.jobs.get((record.key[0], record.key[1]))):
-                return job.state, job.why
+                return job.state, tone_of(job), job.why
             if record.table == "nodes" and (node := self._workload.nodes.get(record.key[0])):
-                return node.state, node.why
+                return node.state, TONES.get(node.state, "quiet"), node.why
             if record.table == "allocs" and value.get("ClientStatus") == "failed":
-                return "failed", failure_reason(value)
-        return "", ""
+                return "failed", "bad", failure_reason(value)
+        return "", "quiet", ""
 
     def _count(self, relation: Related) -> int | None:
         """Return the number of related records. None if the table is too large to count them quickly."""

@@ -277,6 +277,16 @@ def test_jobs_have_their_health(opened: Callable[[str], snapkit.Snapshot]) -> No
     assert browser.grid.rows(0, 1)[0][:4:3] == ["ineligible", "it accepts no new allocations"]
 
 
+def test_jobs_have_the_order_of_health_and_open_the_right_record(opened: Callable[[str], snapkit.Snapshot]) -> None:
+    snap = opened("larger/larger")
+    browser = SnapshotBrowser(snap, at="jobs")
+    keys = browser.grid.frame.index[browser.grid.positions].to_list()
+    assert keys == snapkit.health(snap).index.to_list()
+    browser._choose_row(int(browser.grid.positions[0]))
+    assert (shown(browser)["title"], shown(browser)["tone"]) == ("/".join(keys[0]), "bad")
+    assert node(browser, "ID")["text"] == keys[0][1]
+
+
 def test_a_record_can_be_taken_as_code(opened: Callable[[str], snapkit.Snapshot]) -> None:
     browser = SnapshotBrowser(opened("v2.0.5/wednesday"), at="jobs/shop/web")
     mark = browser.mark()
