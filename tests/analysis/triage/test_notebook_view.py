@@ -24,7 +24,8 @@ def test_each_finding_is_one_collapsed_line(found):
     lines = [re.sub("<.*?>", "", line) for line in re.findall("<summary.*?</summary>", html)]
     assert len(lines) == len(found.finding_list)
     assert lines[0].startswith("#1 error ")
-    assert any(line.endswith("job default/metrics-agent") for line in lines)
+    assert all(each.when in line for each, line in zip(found.finding_list, lines, strict=True))
+    assert any("job default/metrics-agent" in line and "svc-backup" in line for line in lines)
     assert "<details open" not in html
     assert "In a terminal" not in html
 
