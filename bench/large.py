@@ -120,11 +120,11 @@ def command(line: str, setup: Setup, **variables: str) -> Usage:
     return finish(start(setup, ["-m", "snapkit", *words(line, setup)], **variables))[0]
 
 
-def notebook(name: str, parameters: str, setup: Setup, without: str = "") -> Usage:
-    """Measure a notebook. `parameters` are options of papermill. Cells with the text `without` are left out."""
+def notebook(name: str, parameters: str, setup: Setup, without: tuple[str, ...] = ()) -> Usage:
+    """Measure a notebook. `parameters` are options of papermill. Cells with a text of `without` are left out."""
     document = json.loads((setup.code / "notebooks" / f"{name}.ipynb").read_bytes())
-    if without:
-        document["cells"] = [cell for cell in document["cells"] if without not in "".join(cell["source"])]
+    for text in without:
+        document["cells"] = [cell for cell in document["cells"] if text not in "".join(cell["source"])]
     path = setup.output / "in.ipynb"
     path.write_text(json.dumps(document), encoding="utf-8")
     arguments = ["-m", "papermill", "--no-progress-bar", str(path), "out.ipynb", *words(parameters, setup)]
@@ -199,7 +199,7 @@ MAIN: dict[str, Operation] = {
     "notebook 03": partial(notebook, "03-compare-snapshots", f"-p earlier {THURSDAY} -p later {FRIDAY}"),
     "notebook 05, 7 files": partial(notebook, "05-forensics", "-p backups {}/week"),
     "notebook 06, 7 files, without its trends": partial(
-        notebook, "06-fleet", "-p backups {}/week", without="trend_chart"
+        notebook, "06-fleet", "-p backups {}/week", without=("trend_chart", "alloc_resources")
     ),
     "restore-cluster, with its served cluster": partial(notebook, "runbooks/restore-cluster", RESTORE),
     "`nomad operator snapshot inspect`": partial(nomad, f"operator snapshot inspect {FRIDAY}"),

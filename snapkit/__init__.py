@@ -55,6 +55,7 @@ if TYPE_CHECKING:  # the names in _LAZY, for type checkers and editors
     from snapkit.charts.frames import timeline_chart as timeline_chart
     from snapkit.charts.placement import placement_chart as placement_chart
     from snapkit.charts.tokens import token_chart as token_chart
+    from snapkit.charts.why import why_chart as why_chart
     from snapkit.checks import verify as verify
     from snapkit.client.client import Client as Client
     from snapkit.fleet.catalog import Catalog as Catalog
@@ -64,6 +65,8 @@ if TYPE_CHECKING:  # the names in _LAZY, for type checkers and editors
     from snapkit.overview.case import Case as Case
     from snapkit.overview.health import failures as failures
     from snapkit.overview.health import placements as placements
+    from snapkit.overview.incident import Backups as Backups
+    from snapkit.overview.incident import follow_token as follow_token
     from snapkit.overview.overview import overview as cluster_overview  # noqa: F401
     from snapkit.overview.page import handout as handout
     from snapkit.redact.leaks import leaks as leaks
@@ -94,6 +97,7 @@ if TYPE_CHECKING:  # the names in _LAZY, for type checkers and editors
 
 # The module and the name of each attribute. They are imported on first use, because pandas takes long to import.
 _LAZY = {
+    "Backups": ("snapkit.overview.incident", "Backups"),
     "Case": ("snapkit.overview.case", "Case"),
     "Catalog": ("snapkit.fleet.catalog", "Catalog"),
     "Changes": ("snapkit.analysis.diff.result", "Changes"),
@@ -123,6 +127,7 @@ _LAZY = {
     "duplication": ("snapkit.analysis.sizes", "duplication"),
     "export": ("snapkit.snapshot.export", "export"),
     "failures": ("snapkit.overview.health", "failures"),
+    "follow_token": ("snapkit.overview.incident", "follow_token"),
     "growth": ("snapkit.analysis.sizes", "growth"),
     "growth_chart": ("snapkit.charts.frames", "growth_chart"),
     "handout": ("snapkit.overview.page", "handout"),
@@ -157,6 +162,7 @@ _LAZY = {
     "who_could": ("snapkit.analysis.access.who", "who_could"),
     "who_did": ("snapkit.analysis.access.who", "who_did"),
     "why": ("snapkit.analysis.why", "why"),
+    "why_chart": ("snapkit.charts.why", "why_chart"),
     "write_peers": ("snapkit.restore.servers.peers", "write_peers"),
 }
 

@@ -59,7 +59,7 @@ from snapkit.client.transfer import (
 from snapkit.compat import with_old_attributes
 from snapkit.errors import SnapshotError, SourceError, as_sentence
 from snapkit.files import closed_on_error, publish, refuse_existing, temporary_name
-from snapkit.parameters import normalize_arguments
+from snapkit.parameters import as_text, normalize_arguments
 from snapkit.progress import with_progress
 
 if TYPE_CHECKING:
@@ -162,12 +162,18 @@ class Client:
         self._connection = Connection(endpoint, Credentials(token, login), context, tls_server_name or None)
 
     @classmethod
-    def from_env(cls, environ: Mapping[str, str] | None = None) -> Self:
+    def from_env(cls, environ: Mapping[str, str] | None = None, *, address: str | None = None) -> Self:
         """Create a client from the NOMAD_* environment variables, as the nomad command does. Empty ones are ignored.
 
+        Args:
+            environ: The variables. Default: those of the process.
+            address: The cluster's address, in place of NOMAD_ADDR.
+
         Raises:
-            ClusterError: A variable has a value that can't be used.
+            ClusterError: A variable has a value that can't be used, or `address` is empty.
         """
+        if address is not None and not as_text(address):
+            raise ClusterError("The address is empty.", "", "Set it to a URL such as https://nomad.example.com:4646.")
         variables = os.environ if environ is None else environ
 
         def get(name: str) -> str | None:
@@ -177,7 +183,7 @@ class Client:
         if skip not in ("1", "t", "true", "0", "f", "false"):
             raise ClusterError(f"NOMAD_SKIP_VERIFY is {skip!r:.20}.", "", "Set it to true or false.")
         return cls(
-            get("ADDR") or DEFAULT_ADDRESS,
+            as_text(address) or get("ADDR") or DEFAULT_ADDRESS,
             token=get("TOKEN"),
             region=get("REGION"),
             namespace=get("NAMESPACE"),

@@ -1,50 +1,60 @@
-"""Opens the newest intact backups of a cluster for an investigation in a notebook. It reads each file once."""
+"""Chooses what an investigation in a notebook examines: the backups, and the finding, job or token to follow."""
 
 from __future__ import annotations
 
 import os
+from collections.abc import Iterable
 from contextlib import ExitStack
-from datetime import UTC, datetime
 from functools import cached_property
-from typing import NamedTuple, Self
+from itertools import chain
+from typing import TYPE_CHECKING, NamedTuple, Self, cast
 
 import pandas as pd
 
 from snapkit.analysis.access.rotation import all_secrets
 from snapkit.analysis.access.scopes import MANAGEMENT
 from snapkit.analysis.access.who import who_could, who_could_write
-from snapkit.analysis.actions import Action
+from snapkit.analysis.actions import Action, names_of_tokens
 from snapkit.analysis.actions.ledger import ledger
+from snapkit.analysis.records.one_cluster import backups_of_one_cluster, require_one_cluster
 from snapkit.analysis.records.packed import Key
 from snapkit.analysis.timeline import timeline
-from snapkit.analysis.triage.findings import Triage
+from snapkit.analysis.triage import triage
+from snapkit.analysis.triage.findings import Triage, TriageFinding
 from snapkit.analysis.why import job_named
-from snapkit.archive import created_time, describe
-from snapkit.archive.finding import find_backups, read_headers
-from snapkit.archive.locations import BackupAccess, Location
-from snapkit.errors import SourceError
+from snapkit.archive import describe
+from snapkit.errors import SnapshotError, SourceError
 from snapkit.overview.page import Handout, check_source, write_handout
 from snapkit.overview.sections import ROWS, CheckedSource, SectionWriter
-from snapkit.parameters import as_count, as_text, expand_home
+from snapkit.parameters import as_count, as_text, normalize_arguments
 from snapkit.report.frames import typed_frame
-from snapkit.report.text import key_text
+from snapkit.report.html import plain
+from snapkit.report.text import counted, key_text
 from snapkit.schema.types import BY_TABLE
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.series import SeriesOpener
 
-_ADVICE = "Check the parameter `backups`."
+if TYPE_CHECKING:
+    from snapkit.analysis.log import Log
 
 
 class Focus(NamedTuple):
     """What an investigation follows."""
 
-    action: Action | None  # the most urgent one
-    places: list[str]  # the paths of objects, the most urgent first
-    jobs: list[Key]
+    action: Action | None  #: The most urgent action
+    places: list[str]  #: The objects, for `history()`, the most urgent first
+    jobs: list[Key]  #: The namespace and ID of each suspicious job
+
+
+class Suspect(NamedTuple):
+    """A token to follow through a Raft log."""
+
+    accessor: str | None  #: Its AccessorID. None if the log records no token
+    places: list[str]  #: The objects that it wrote, for `history()`: those of findings first, then the latest
 
 
 class Backups:
-    """The newest intact backups of the cluster that has the newest one. They stay open until `close()`.
+    """The newest intact backups of one cluster. They stay open until `close()`.
 
     Attributes:
         snapshots: The backups, oldest first.
@@ -52,22 +62,35 @@ class Backups:
             is among `snapshots`), SHA256.
     """
 
+    @normalize_arguments
     def __init__(self, source: str | os.PathLike[str], newest: object = 14) -> None:
-        """Open at most `newest` backups in a directory, pattern or URL. Of older ones, only the header is read."""
+        """Verify and open the newest backups, and skip damaged ones.
+
+        Args:
+            source: A directory, a pattern or a URL.
+            newest: The number of backups to open.
+
+        Raises:
+            SnapshotError: No backup is intact, or the backups are from different clusters.
+        """
         count = as_count("newest", newest)
         self._checked: list[CheckedSource] = []
         self.snapshots: list[Snapshot] = []
+        self._masked_triage: Triage | None = None  # for the report
         self._series = SeriesOpener()
         rows: list[tuple[str, str, bool, str]] = []
+        listed = backups_of_one_cluster(as_text(source))
+        self._file_count = len(listed)
         with ExitStack() as stack:
-            for file in _newest_first(expand_home(as_text(source))):
+            for file in listed:
                 with ExitStack() as own:
                     checked = check_source(own, file.address)
-                    is_intact = checked.report.ok and not checked.damage
-                    is_chosen = is_intact and self._choose(checked)
-                    if is_chosen:
+                    snapshot = checked.snapshot if checked.report.ok and not checked.damage else None
+                    if snapshot is not None:
+                        self._add(checked, snapshot)
                         stack.enter_context(own.pop_all())
-                rows.insert(0, (file.file, "ok" if is_intact else "damaged", is_chosen, checked.sha256))
+                is_intact = snapshot is not None
+                rows.insert(0, (file.file, "ok" if is_intact else "damaged", is_intact, checked.sha256))
                 if len(self.snapshots) == count:
                     break
             if not self.snapshots:
@@ -76,16 +99,22 @@ class Backups:
         columns = {"File": "str", "Verdict": "str", "Examined": "boolean", "SHA256": "str"}
         self.files = typed_frame(columns, rows).set_index("File")
 
-    def _choose(self, checked: CheckedSource) -> bool:
-        """Add a backup that is older than the others, unless it is from another cluster."""
-        snapshot = checked.snapshot
-        if snapshot is None or any(snapshot.meta.cluster_id != each.meta.cluster_id for each in self.snapshots):
-            return False
+    def _add(self, checked: CheckedSource, snapshot: Snapshot) -> None:
+        """Add a backup that is older than the others."""
+        require_one_cluster([snapshot, *self.snapshots])  # the restore of a foreign backup keeps the servers
         if self.snapshots:  # the newest is used most, and stays uncompressed
             self._series.add(snapshot)
         self._checked.insert(0, checked)
         self.snapshots.insert(0, snapshot)
-        return True
+
+    def __repr__(self) -> str:
+        first, last = self.snapshots[0].meta.source, self.snapshots[-1].meta.source
+        damaged = len(self.files) - len(self.snapshots)
+        older = self._file_count - len(self.files)
+        text = f"{counted(len(self.snapshots), 'backup')}, from {first} to {last}"
+        if damaged or older:
+            text += f". Not examined: {damaged:,} damaged, {older:,} older"
+        return plain(text)
 
     def __enter__(self) -> Self:
         return self
@@ -94,21 +123,51 @@ class Backups:
         self.close()
 
     def close(self) -> None:
+        """Close the backups."""
         self._stack.close()
 
-    def focus(self, found: Triage, job: object = "") -> Focus:
-        """Return what to examine: a job, or without one the findings."""
-        leads = found.finding_list
-        if name := as_text(job):
-            actions = [each for each in ledger(self.snapshots) if each.table == "jobs"]
-            key = job_named(name, [each.key for each in actions])
-            own = [each for each in actions if each.key == key]
-            flagged = (each for lead in leads for each in lead.actions if (each.table, each.key) == ("jobs", key))
-            return Focus(next(flagged, own[-1]), [f"jobs/{key_text(key)}"], [key])
-        urgent = [action for lead in leads if lead.severity != "note" for action in lead.actions]
-        titled = (each for lead in leads[:1] for each in lead.actions if each.between == lead.between)
-        places = [lead.place for lead in leads]
-        return Focus(next(titled, None), places, [action.key for action in urgent if action.table == "jobs"])
+    @normalize_arguments
+    def triage(self, *, reveal: bool = False) -> Triage:
+        """Return the result of `snapkit.triage()` for these backups. `reveal` shows secrets."""
+        found = triage(*self.snapshots, reveal=reveal)
+        if not reveal:
+            self._masked_triage = found
+        return found
+
+    def focus(self, found: Triage, job: object = "", finding: object = "") -> Focus:
+        """Return what to examine. By default, that is all findings, the most urgent first.
+
+        Args:
+            found: The result of `triage()` for these backups.
+            job: A job to follow instead, such as `shop/web`.
+            finding: The number of one finding to follow instead, starting at 1.
+        """
+        if as_text(job) and as_text(finding):
+            raise SnapshotError("The parameters job and finding are both set.", "", "Set only one of them.")
+        if as_text(job):
+            return self._focus_on_job(found, as_text(job))
+        findings = found.finding_list
+        followed = [each for each in findings if each.severity != "note"]
+        if as_text(finding):
+            number = as_count("finding", finding)
+            if number > len(findings):
+                message = f"The parameter finding is {number}, but triage has {counted(len(findings), 'finding')}."
+                raise SnapshotError(message, "", "Set it to a number in the list of findings.")
+            findings = (findings[number - 1],)
+            followed = list(findings)
+        if not findings:
+            return Focus(None, [], [])
+        first = findings[0]
+        action = next((each for each in first.actions if each.between == first.between), None)
+        jobs = [each.key for each in _actions_of(followed) if each.table == "jobs"]
+        return Focus(action, [each.place for each in findings], jobs)
+
+    def _focus_on_job(self, found: Triage, name: str) -> Focus:
+        actions = [each for each in ledger(self.snapshots) if each.table == "jobs"]
+        key = job_named(name, [each.key for each in actions])
+        own = [each for each in actions if each.key == key]
+        flagged = [each for each in _actions_of(found.finding_list) if (each.table, each.key) == ("jobs", key)]
+        return Focus(flagged[0] if flagged else own[-1], [f"jobs/{key_text(key)}"], [key])
 
     def since(self, action: Action | None) -> list[Snapshot]:
         """Return the backups that were taken after an action, or the last one."""
@@ -125,30 +184,58 @@ class Backups:
             return who_could(after, MANAGEMENT, since=before)
         return who_could_write(after, action.table, action.key, since=before)
 
+    def suspects(self, action: Action | None) -> pd.DataFrame:
+        """Return the token that Nomad recorded for an action, or else all that had the permission.
+
+        Returns:
+            Name, AccessorID, Why (str).
+        """
+        columns = ["Name", "AccessorID", "Why"]
+        if action is None or not action.accessor:
+            return self.who_could(action)[columns]
+        name = names_of_tokens(self.snapshots).get(action.accessor, "")
+        return typed_frame(columns, [(name, action.accessor, "Nomad recorded this token")])
+
     def secrets_to_rotate(self, action: Action | None) -> pd.DataFrame:
         """Return the secrets in all backups since an action, as `snapkit.secrets_to_rotate()` does."""
         return all_secrets(self.since(action))
 
     @cached_property
     def timeline(self) -> pd.DataFrame:
+        """The events in all backups, as `snapkit.timeline()` returns them."""
         return timeline(*self.snapshots)
 
     def handout(self, found: Triage | None = None) -> Handout:
         """Return the report on all backups. `found`: the result of `triage()` for them, with masked secrets."""
+        if found is None:
+            found = self._masked_triage
         return write_handout(SectionWriter(self._checked, None, None, ROWS, None, found, self.timeline))
 
 
-def _newest_first(source: str) -> list[Location]:
-    """Return the backups in a source by the time in their headers, or else by that of the file."""
-    if not source:
-        raise SourceError("No backups are specified.", "", _ADVICE)
-    found = find_backups([source], BackupAccess(os.urandom(32)))
-    if not found.backups:
-        raise SourceError(f"There is no backup. {found.note}".strip(), describe(source), _ADVICE)
-    headers = found.headers | read_headers([file for file in found.backups if file.path not in found.headers])
+def follow_token(log: Log, accessor: object = "", found: Triage | None = None) -> Suspect:
+    """Return a token of a Raft log, with the objects that it wrote.
 
-    def taken(file: Location) -> datetime:
-        modified = datetime.fromtimestamp((file.modified or 0) / 10**9, UTC)
-        return created_time(str(headers[file.path].meta.get("ID", ""))) or modified
+    Args:
+        log: The result of `open_log()`.
+        accessor: The token's name or AccessorID. Default: the token of the most urgent finding, or else the last one
+            that wrote something.
+        found: The result of `triage()` with this log.
 
-    return sorted(found.backups, key=taken, reverse=True)
+    Raises:
+        NotInSnapshotError: The log has no such token.
+    """
+    flagged = _actions_of(found.finding_list if found is not None else ())
+    writes = log.writes[::-1]
+    if as_text(accessor):
+        token: str | None = log.find_accessor(cast("str", accessor))  # it also takes an ID that became a number
+    else:
+        candidates = [action.accessor for action in flagged] + list(writes["Accessor"])
+        token = next(filter(None, candidates), None)
+    places = [key_text((action.table, *action.key)) for action in flagged if action.accessor == token and action.key]
+    written = writes[(writes["Accessor"] == token) & (writes["KeyText"] != "")]
+    places.extend(written["Table"] + "/" + written["KeyText"])
+    return Suspect(token, list(dict.fromkeys(places)))
+
+
+def _actions_of(findings: Iterable[TriageFinding]) -> list[Action]:
+    return list(chain.from_iterable(finding.actions for finding in findings))

@@ -7,6 +7,7 @@ the next hint. `course()` shows the progress. `snapkit lab --training` creates a
 from __future__ import annotations
 
 from snapkit.errors import SnapshotError
+from snapkit.training.demo import RestoreLesson, demo_client
 from snapkit.training.exercises import PLANS
 from snapkit.training.learner import here, is_copy
 from snapkit.training.month import write_month
@@ -17,7 +18,9 @@ from snapkit.training.tutor import Exercise
 
 __all__ = [
     "KINDS",
+    "RestoreLesson",
     "course",
+    "demo_client",
     "exercise",
     "group",
     "is_copy",

@@ -11,6 +11,7 @@ from pathlib import Path
 from snapkit.archive.writing import write_to
 from snapkit.bundled import shared
 from snapkit.files import atomic
+from snapkit.parameters import normalize_arguments
 from snapkit.snapshot import open_snapshot
 from snapkit.snapshot.edit import Edits, edited
 
@@ -23,6 +24,7 @@ LEAK = 12  # from this night on, evaluations are not garbage-collected
 ROLLED_BACK = (20, 21)  # then an operator restored an older state, so the Raft index falls
 
 
+@normalize_arguments
 def write_month(folder: str | os.PathLike[str]) -> Path:
     """Write the backups of November 2026 into a directory, and return it. Existing files are kept."""
     folder = Path(folder)

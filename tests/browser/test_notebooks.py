@@ -14,21 +14,21 @@ from tests.browser.driving import PANEL, PICTURES, THEMES, Lab, picture, run_all
 from ..conftest import ROOT
 
 EXPECTED = {
-    "01-open-and-verify": ["meta.json", "correct", "masked:", "payments"],
+    "01-open-and-verify": ["meta.json", "It would restore", "masked:", "payments"],
     "02-explore-state": ["recommender", "137", "node-exporter", "Bootstrap Token"],
     "03-compare-snapshots": ["warm caches", "shop-deploy", "AddedMB"],
-    "04-restore-runbook": ["The cluster is as before the restore.", "Nothing stops a restore.", "psp/credentials"],
+    "04-restore-runbook": ["Restore plan", "rolled back", "psp/credentials"],
     "05-forensics": ["svc-backup", 'namespace "*" { policy = "write" }', "break glass", "DB_PASSWORD"],
     "06-fleet": ["2026-11-28.snap", "No recent good backup", "shop"],
     "07-who-did-it": ["carol (contractor)", "svc-metrics"],
-    "08-why-is-it-down": ["stopped job default/catalog"],
+    "08-why-is-it-down": ["default/checkout", "trigger"],
 }
 #: The heading at which each screenshot for the README begins.
 SHOWN = {
     "01-open-and-verify": "1. Fetch",
     "02-explore-state": "How full is each node?",
     "03-compare-snapshots": "What did users do?",
-    "04-restore-runbook": "The plan",
+    "04-restore-runbook": "1. Plan",
     "05-forensics": "What looks suspicious?",
     "06-fleet": "Which nights",
     "07-who-did-it": "Who did what?",

@@ -50,19 +50,52 @@ def test_05_follows_a_job_and_reads_each_chosen_file_once(shell, monkeypatch):
     assert all(finding.title in report for finding in shell.user_ns["found"].finding_list)
 
 
-def test_damaged_backups_and_those_of_another_cluster_are_not_examined(tmp_path):
+def test_05_follows_the_chosen_finding(shell):
+    run(shell, "05-forensics", {"backups": str(DATA / "v2.0.5/*.snap"), "finding": "2"})
+    chosen, focus, found = (shell.user_ns[name] for name in ("chosen", "focus", "found"))
+    assert (focus.places, focus.jobs) == (["acl_policies/anonymous"], [])
+    assert {"break glass", "svc-backup"} <= set(chosen.suspects(focus.action).Name), "no token was recorded"
+    assert chosen.suspects(chosen.focus(found).action).Name.tolist() == ["svc-backup"]
+    for wrong in ({"finding": 99}, {"finding": 0}, {"finding": 1, "job": "web"}):
+        with pytest.raises(snapkit.SnapshotError, match="finding"):
+            chosen.focus(found, **wrong)
+
+
+def test_the_report_stays_masked_after_triage_with_secrets(tmp_path):
+    with Backups(DATA / "v2.0.5/[tw]*.snap") as chosen:
+        assert "stratum.example" in chosen.triage(reveal=True).to_text()
+        chosen.handout().save(tmp_path / "report.html")
+    assert "stratum.example" not in (tmp_path / "report.html").read_text("utf-8")
+
+
+def test_damaged_and_older_backups_are_not_examined(tmp_path):
     for path in WEEK[:3]:
         shutil.copy(path, tmp_path)
     (tmp_path / "thursday.snap").write_bytes(WEEK[3].read_bytes()[:-100])
-    shutil.copy(DATA / "v0.12.12/monday.snap", tmp_path / "other.snap")
-    shutil.copy(DATA / "outage/friday.snap", tmp_path / "newest.snap")
-    with Backups(tmp_path) as chosen:
-        assert [Path(each.meta.source).name for each in chosen.snapshots] == ["newest.snap"]
-    with Backups(tmp_path / "[mtw]*.snap", 2) as chosen:
+    with Backups(tmp_path, 2) as chosen:
         assert chosen.files.Verdict.tolist() == ["ok", "ok", "damaged"]
         assert [Path(each.meta.source).name for each in chosen.snapshots] == ["tuesday.snap", "wednesday.snap"]
+        assert repr(chosen).endswith("1 damaged, 1 older")
     with pytest.raises(snapkit.SnapshotError, match="intact"):
         Backups(tmp_path / "thursday.snap")
+
+
+@pytest.mark.parametrize(
+    ("name", "others"), [("05-forensics", {}), ("07-who-did-it", {}), ("08-why-is-it-down", {"newest": 1})]
+)
+def test_a_folder_with_two_clusters_is_refused(shell, name, others):
+    shutil.copy(WEEK[0], "prod.snap")
+    shutil.copy(DATA / "outage/friday.snap", "staging.snap")
+    with pytest.raises(snapkit.SnapshotError, match="different clusters") as refusal:
+        run(shell, name, {"backups": ".", **others})
+    assert "pattern" in refusal.value.advice
+
+
+def test_03_shows_all_changed_fields(shell):
+    text = run(shell, "03-compare-snapshots", {"earlier": OUTAGES / "d1.snap", "later": OUTAGES / "d4.snap"})
+    fields = shell.user_ns["fields"].query("Path not in ['Hash', 'Stable', 'SubmitTime']")
+    assert len(fields) > 20
+    assert all(f"<th>{row}</th>" in text for row in fields.index)
 
 
 def test_07_starts_at_the_backups_and_shows_the_object_of_the_finding(shell):
@@ -71,14 +104,31 @@ def test_07_starts_at_the_backups_and_shows_the_object_of_the_finding(shell):
     run(shell, "07-who-did-it", {"data_dir": "server-at-d4", "backups": str(OUTAGES / "d?.snap")})
     found, suspect = shell.user_ns["found"], shell.user_ns["suspect"]
     assert "jobs/default/analytics" in set(found.findings.Place), "it grew before the oldest Raft snapshot"
-    top = next(lead for lead in found.finding_list if any(action.accessor == suspect for action in lead.actions))
-    assert shell.user_ns["places"][0] == top.place
+    top = next(
+        lead for lead in found.finding_list if any(action.accessor == suspect.accessor for action in lead.actions)
+    )
+    assert suspect.places[0] == top.place
 
 
 @pytest.mark.parametrize(
-    ("job", "place"), [("", "variables/default/nomad/jobs/cache"), ("reports", "acl_policies/reports-read")]
+    ("job", "place"), [("cache", "variables/default/nomad/jobs/cache"), ("reports", "acl_policies/reports-read")]
 )
 def test_08_ends_at_the_cause(shell, job, place):
     text = run(shell, "08-why-is-it-down", {"backups": str(OUTAGES / "d?.snap"), "job": job})
-    assert shell.user_ns["places"][0] == place
+    assert shell.user_ns["answer"].place == place
     assert "<svg" in text
+
+
+def test_08_shows_a_cause_and_its_trigger_in_the_sample(shell):
+    run(shell, "08-why-is-it-down", {"backups": str(DATA / "outage")})
+    answer = shell.user_ns["answer"]
+    assert answer.job == "default/checkout"
+    assert {"cause", "trigger"} <= {change.role for change in answer.changes}
+
+
+def test_08_takes_the_token_from_the_log(shell):
+    with tarfile.open(OUTAGES / "server-at-d4.tar.gz") as server:
+        server.extractall(filter="data")
+    parameters = {"backups": str(OUTAGES / "d?.snap"), "job": "reports", "data_dir": "server-at-d4"}
+    run(shell, "08-why-is-it-down", parameters)
+    assert shell.user_ns["answer"].to_frame().Accessor.iloc[0]

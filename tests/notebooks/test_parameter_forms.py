@@ -106,6 +106,8 @@ def test_each_form_gives_the_result_of_the_clean_one(shell, home, notebook):
         (home / "work").mkdir()
         parameters = {name: form(value, number) for name, value in values_of(notebook).items()}
         text = run(shell, notebook, parameters, to_the_end=notebook.startswith("runbooks/"))
+        if lesson := shell.user_ns.get("lesson"):  # Its later outputs have checksums that differ in each run.
+            text += f"{lesson.backup} {lesson.objects} {lesson.journal}"
         outputs.append(RANDOM.sub("", text).replace(str(home), "~"))
         assert outputs[-1].split("\\n") == outputs[0].split("\\n"), parameters
     assert not Path("~").exists()

@@ -1,0 +1,185 @@
+"""The demo cluster of the notebooks, and the parameters of the lesson on restoring."""
+
+from __future__ import annotations
+
+import os
+import sys
+import threading
+import warnings
+import weakref
+from collections.abc import Mapping
+from contextlib import ExitStack
+from datetime import datetime
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from snapkit.archive import Source
+from snapkit.client.client import Client
+from snapkit.errors import SnapshotError
+from snapkit.files import temporary_folder
+from snapkit.parameters import (
+    as_flag,
+    as_list,
+    as_number,
+    as_path,
+    as_target,
+    as_text,
+    expand_home,
+    normalize_arguments,
+)
+from snapkit.snapshot import open_snapshot
+
+if TYPE_CHECKING:
+    from snapkit.jupyter.wizard import RestoreWizard
+    from snapkit.runbooks.restore_cluster import RestoreCluster
+    from snapkit.runbooks.runbook import Runbook
+
+DEMO_STATE = "../data/v2.0.5/friday.snap"
+DEMO_BACKUP = "../data/v2.0.5/thursday.snap"
+DEMO_OBJECTS = ("variables/payments/psp/credentials", "jobs/payments/payments")
+JOURNAL = "restore.journal"
+
+
+@normalize_arguments
+def demo_client(snapshot: Source) -> Client:
+    """Return a client of a demo cluster, which serves a snapshot on loopback until the client is deleted."""
+    from snapkit.server.server import serve  # needs the extra `serve`, which a real cluster does not
+
+    stack = ExitStack()
+    cluster = stack.enter_context(serve(snapshot))
+    client = Client(cluster.address, token=cluster.token)
+    weakref.finalize(client, _close, stack)
+    return client
+
+
+def _close(stack: ExitStack) -> None:
+    """Stop a demo cluster. The garbage collector may call this in the server's thread, which can't join itself."""
+    if threading.current_thread() is threading.main_thread():
+        stack.close()
+    else:
+        threading.Thread(target=stack.close).start()
+
+
+class RestoreLesson:
+    """The parameters of notebook 4: what the lesson uses, or what runs in its place.
+
+    Attributes:
+        backup: The backup to restore.
+        identity: The age identity that opens it, from SNAPKIT_IDENTITY.
+        objects: The objects to recover.
+        client: The demo cluster, after `start()`.
+        journal: The path for the journal, after `start()`.
+        wizard: The wizard, if `start()` has shown one.
+    """
+
+    client: Client
+    journal: Path
+    wizard: RestoreWizard | None = None
+
+    def __init__(self, parameters: Mapping[str, Any]) -> None:
+        """Read the parameters from the variables of the notebook. Nothing is contacted yet.
+
+        Raises:
+            SnapshotError: A parameter is invalid, or there is an address without a backup.
+        """
+        self._address = as_target("address", parameters.get("address"))
+        self._work = as_text(parameters.get("work"))
+        confirm = parameters.get("confirm")
+        self._confirm: Any = confirm if as_text(confirm) else ""  # papermill may have made it a number
+        # `mode` and `patience` are the former names of `attended` and `timeout`.
+        self._is_attended = as_flag("attended", parameters.get("attended")) or parameters.get("mode") == "attended"
+        self._timeout = as_number("timeout", parameters.get("patience", parameters.get("timeout", 30)))
+        self.backup = expand_home(as_text(parameters.get("archive")))
+        self.identity = os.environ.get("SNAPKIT_IDENTITY") or None
+        self.objects = as_list(parameters.get("objects"))
+        if self._address is None:
+            self.backup = self.backup or DEMO_BACKUP
+            self.objects = self.objects or list(DEMO_OBJECTS)
+        elif not self.backup:
+            raise SnapshotError("The parameter archive is empty.", "", "Set it to a backup of your cluster.")
+
+    def start(self) -> None:
+        """Start the demo cluster for the lesson.
+
+        With `address`, run the steps of a runbook on that cluster instead. With `attended`, show the wizard instead.
+
+        Raises:
+            SystemExit: Something ran in place of the lesson. This ends Run All, and papermill exits with 0.
+            SnapshotError: A step failed, or was not confirmed.
+        """
+        if self._address is not None:
+            folder = self._work or f"~/snapkit-restores/{datetime.now():%Y-%m-%d-%H%M%S}"
+            self._run_runbook(self._address, as_path(folder))
+        else:
+            self._start_demo()
+            if not self._is_attended:
+                return
+            self._show_wizard(self.client, self.backup, timeout=0)
+        sys.stdout.write("The notebook stops here. The lesson below runs only without `address` and `attended`.\n")
+        warnings.filterwarnings("ignore", "To exit: use", UserWarning)  # IPython's advice for a terminal
+        raise SystemExit(0)
+
+    def _start_demo(self) -> None:
+        with open_snapshot(self.backup, identity=self.identity) as backup, open_snapshot(DEMO_STATE) as state:
+            if backup.meta.cluster_id != state.meta.cluster_id:
+                raise SnapshotError("The archive is not from the demo cluster.", "", "Set the parameter address too.")
+        stack = ExitStack()
+        weakref.finalize(self, stack.close)
+        folder = as_path(self._work) if self._work else stack.enter_context(temporary_folder())
+        folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        self.journal = folder / JOURNAL
+        self.client = demo_client(DEMO_STATE)
+
+    def _run_runbook(self, address: str, folder: Path) -> None:
+        from snapkit.runbooks.recover_objects import RecoverObjects
+        from snapkit.runbooks.restore_cluster import RestoreCluster
+
+        self.journal = folder / JOURNAL
+        options = {"backup": self.backup, "confirm": self._confirm, "work": folder, "timeout": self._timeout}
+        if self.objects:
+            recovery = RecoverObjects(address=address, practice=False, **options)
+            _begin(recovery)
+            _show(recovery.list_missing(self.objects))
+            _show(recovery.plan(self.objects))
+            _show(recovery.recover())
+            _show(recovery.check())
+            return
+        restore = RestoreCluster(address=address, practice=False, **options)
+        _begin(restore)
+        _show(restore.plan())
+        if self._is_attended or self._confirm == "":
+            self._show_wizard(restore.client, restore.chosen.source, self._timeout)
+        else:
+            self._restore_unattended(restore)
+
+    def _restore_unattended(self, restore: RestoreCluster) -> None:
+        """Restore as planned. Unlike the runbook's step, this keeps the notebook's journal name and exit status."""
+        from snapkit.restore.restore import apply
+
+        plan = restore.planned
+        restore.require_confirmation("This replaces its whole state.")
+        options: Any = restore.options(self._timeout) | {"restart_lost": True}
+        source = restore.chosen.source
+        outcome = apply(restore.client, plan, source, journal=self.journal, confirm=plan.confirmation, **options)
+        _show(outcome)
+        if not outcome.ok:
+            raise SnapshotError(outcome.message, "", f"The journal is {self.journal}.")
+
+    def _show_wizard(self, client: Client, backup: str, timeout: float) -> None:
+        from snapkit.jupyter.wizard import RestoreWizard
+
+        self.wizard = RestoreWizard(client, backup, self.journal, timeout=timeout)
+        _show(self.wizard)
+        sys.stdout.write("Nothing was restored yet. Continue in the wizard.\n")
+
+
+def _begin(run: Runbook) -> None:
+    _show(run.start())
+    _show(run.connect())
+    _show(run.choose_backup())
+
+
+def _show(result: object) -> None:
+    from IPython.display import display
+
+    display(result)  # type: ignore[no-untyped-call]
