@@ -161,14 +161,14 @@ def _read_key(path: Path) -> bytes:
 def _check(file: str, original: str | None, identity: str | None, json_: bool) -> None:
     from snapkit.redact.forms import PATTERNS
     from snapkit.redact.known_secrets import KnownSecrets, collect_secrets
-    from snapkit.redact.leaks import find_leaks
+    from snapkit.redact.leaks import find_leaks, quoted_in_events
 
-    known = KnownSecrets(())
+    known, quoted = KnownSecrets(()), {}
     if original is not None:
         with opened(original, identity) as source:
-            known = collect_secrets(source)
+            known, quoted = collect_secrets(source), quoted_in_events(source)
     with opened(file, identity) as snapshot:
-        rows = list(find_leaks(snapshot, known))
+        rows = list(find_leaks(snapshot, known, quoted))
     if json_:
         print_json([{name.capitalize(): value for name, value in row._asdict().items()} for row in rows])
     else:

@@ -12,6 +12,7 @@ from functools import lru_cache, partial
 from typing import Any, NamedTuple
 
 from snapkit.errors import RecordError
+from snapkit.redact.events import EventRedactor
 from snapkit.redact.known_secrets import KnownSecrets
 from snapkit.redact.profiles import Profile
 from snapkit.redact.pseudonyms import Pseudonyms
@@ -49,6 +50,7 @@ class RecordRedactor:
         self.names = Pseudonyms(pseudonym_key, algorithm, renames_claims=profile == "strict")
         self.values = ValueRedactor(profile, self.names)
         self._structs = StructRedactor(self.values)
+        self._quotes = EventRedactor(profile)
         self._events = EventMasker(self._replace_quote, credentials=False)  # `values` replaces the credentials
 
     def __reduce__(self) -> tuple[Callable[[bytes], RecordRedactor], tuple[bytes]]:
@@ -61,8 +63,12 @@ class RecordRedactor:
             return batch
         redact_record = partial(self._structs.record, batch.byte)
         if BY_BYTE[batch.byte].table == "allocs":
-            return self.redact_with(lambda alloc: redact_record(self._events.record(alloc)), batch)
+            return self.redact_with(lambda alloc: redact_record(self._without_quotes(alloc)), batch)
         return self.redact_with(redact_record, batch)
+
+    def _without_quotes(self, alloc: Buffer) -> Buffer:
+        """Replace what task events quote from the job: first whole values, then the parts that errors show."""
+        return self._events.record(self._quotes.record(alloc, self.names.secret))
 
     def _replace_quote(self, secret: bytes) -> str:
         return text(self.names.secret(secret))

@@ -6,22 +6,23 @@ and copies of the secrets of another snapshot. It also searches the keys of maps
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack
 from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from snapkit.archive import Source
 from snapkit.errors import RecordError
+from snapkit.redact.events import EventRedactor, quotes
 from snapkit.redact.forms import secrets_by_form
 from snapkit.redact.keywords import CHECKSUM, DEFAULTS
 from snapkit.redact.known_secrets import KnownSecrets, collect_secrets, decode_peers
 from snapkit.redact.letters import LONG, looks_replaced
-from snapkit.redact.scanner import MAX_CACHED_STRINGS, Plan, Scanner, format_path
+from snapkit.redact.scanner import MAX_CACHED_STRINGS, Plan, Scanner, Steps, format_path
 from snapkit.redact.values import is_time
 from snapkit.report.frames import typed_frame
-from snapkit.schema.codec import decompress_payload, text
-from snapkit.schema.types import ANY, BY_BYTE, SENSITIVE, record_type
+from snapkit.schema.codec import Buffer, decompress_payload, text
+from snapkit.schema.types import ANY, BY_BYTE, BY_TABLE, SENSITIVE, record_type
 from snapkit.snapshot import Snapshot, enter_snapshot
 from snapkit.snapshot.keys import keys
 from snapkit.snapshot.secrets import masker
@@ -30,6 +31,7 @@ if TYPE_CHECKING:
     import pandas as pd
 
 SECRET_FIELD, COPY = "secret field", "secret of the original"
+_ALLOCS = BY_TABLE["allocs"]
 
 
 class Leak(NamedTuple):
@@ -65,15 +67,42 @@ def leaks(src: Source | Snapshot, against: Source | Snapshot | None = None) -> p
     """
     with ExitStack() as stack:
         snapshot, known = enter_snapshot(stack, src), KnownSecrets(())
+        quoted: dict[Any, KnownSecrets] = {}
         if against is not None:
-            known = collect_secrets(enter_snapshot(stack, against))
-        rows = list(find_leaks(snapshot, known))
+            original = enter_snapshot(stack, against)
+            known, quoted = collect_secrets(original), quoted_in_events(original)
+        rows = list(find_leaks(snapshot, known, quoted))
     names = [name.capitalize() for name in Leak._fields]
     return typed_frame(dict.fromkeys(names, "str") | {"Key": "object"}, rows)
 
 
-def find_leaks(snapshot: Snapshot, known: KnownSecrets) -> Iterator[Leak]:
-    """Yield the secrets in a snapshot, record by record. `known` has the secrets of its original."""
+def quoted_in_events(original: Snapshot) -> dict[Any, KnownSecrets]:
+    """Return the secret values of jobs that task events quote, by the key of the allocation."""
+    events, quoted = EventRedactor("share"), {}
+    for byte, packed in original.raw():
+        if byte == _ALLOCS.byte and (values := events.quoted(packed)):
+            quoted[keys(_ALLOCS, [packed])[0]] = KnownSecrets(values)
+    return quoted
+
+
+def _quotes_in(alloc: Buffer, quoted: Mapping[Any, KnownSecrets]) -> list[tuple[Steps, tuple[str, bytes]]]:
+    """Return where the events of an allocation still have what they quote in the original."""
+    values = quoted.get(keys(_ALLOCS, [alloc])[0])
+    if values is None:
+        return []
+
+    def detect(plan: Plan, message: bytes) -> list[tuple[str, bytes]]:
+        if SENSITIVE.get(plan.field) != "url" or not plan.field.startswith("TaskEvent."):
+            return []
+        return [(COPY, message[start:end]) for start, end in quotes(message, values)]
+
+    return Scanner(detect).scan_record(alloc, _ALLOCS.type)
+
+
+def find_leaks(
+    snapshot: Snapshot, known: KnownSecrets, quoted: Mapping[Any, KnownSecrets] | None = None
+) -> Iterator[Leak]:
+    """Yield the secrets in a snapshot, record by record. `known` and `quoted` have the secrets of its original."""
     mask = snapshot.mask or masker()  # the result is always masked
     assert mask is not None
     all_secrets = KnownSecrets([*known.values, *collect_secrets(snapshot).values])
@@ -88,6 +117,8 @@ def find_leaks(snapshot: Snapshot, known: KnownSecrets) -> Iterator[Leak]:
         kind = record_type(byte)
         try:
             matches = scanner.scan_record(packed, kind.type)
+            if quoted and byte == _ALLOCS.byte:
+                matches = list(dict.fromkeys([*matches, *_quotes_in(packed, quoted)]))
             key: tuple[Any, ...] = ()
             if matches and byte in BY_BYTE and kind.key:
                 key = tuple(map(shown, keys(kind, [packed])[0]))

@@ -34,6 +34,8 @@ from snapkit.redact.known_secrets import collect_secrets, decode_peers
 from snapkit.redact.profiles import Profile, kept_fields
 from snapkit.remedies import remedy
 from snapkit.report.frames import typed_frame
+from snapkit.report.html import plain
+from snapkit.report.text import counted
 from snapkit.schema.codec import from_json, pack, unpack
 from snapkit.schema.types import ANY, BY_BYTE, BY_TABLE, STREAM_ORDER, type_name
 from snapkit.snapshot import Snapshot, enter_snapshot
@@ -78,6 +80,10 @@ class Redaction:
     kept_fields: tuple[tuple[str, str, str], ...]
     notes: tuple[str, ...]
     token: AddedToken | None = field(default=None, repr=False)
+
+    def __repr__(self) -> str:
+        counts = f"{counted(sum(self.counts.values()), 'value')} replaced, {counted(len(self.notes), 'note')}"
+        return plain(f"<Redaction {self.path}: profile {self.profile}, {counts}>")
 
     @property
     def replaced(self) -> pd.DataFrame:

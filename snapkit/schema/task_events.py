@@ -46,7 +46,7 @@ class _Parts(msgspec.Struct, gc=False):
 _decode_parts = msgspec.msgpack.Decoder(_Parts).decode
 
 
-def _parts_of(alloc: Buffer) -> _Parts:
+def parts_of(alloc: Buffer) -> _Parts:
     try:
         return _decode_parts(alloc)
     except MSGSPEC_ERRORS:  # such as a key that is not UTF-8
@@ -126,7 +126,7 @@ class EventMasker:
     def record(self, alloc: Buffer) -> Buffer:
         """Return a packed allocation with masked events. Its reader reports any damage."""
         try:
-            parts = _parts_of(alloc)
+            parts = parts_of(alloc)
             if not _SIGN.search(parts.TaskStates):
                 return alloc
             job, group, states = bytes(parts.Job), bytes(parts.TaskGroup), bytes(parts.TaskStates)
