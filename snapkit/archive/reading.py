@@ -9,6 +9,7 @@ from __future__ import annotations
 import hashlib
 import json
 import os
+import re
 import string
 from collections.abc import Callable, Iterator
 from contextlib import suppress
@@ -47,6 +48,8 @@ from snapkit.archive.source import PeekedStream, open_decrypted
 from snapkit.archive.storage import describe
 from snapkit.archive.targz import Inflater, TarReader, read_first_meta
 from snapkit.errors import ArchiveError, LimitError, RecordError, SnapshotError, SourceError, suggest
+
+_IN_DATA_DIRECTORY = re.compile(r"(^|/)raft/(raft\.db|wal|snapshots)(/|$)")
 
 
 def read(
@@ -202,6 +205,10 @@ class _ArchiveReader:
 
     def _read_member(self, name: str, size: int, content: Iterator[memoryview]) -> None:
         """Read a member: hash it, buffer small ones, and pass state.bin to the sink."""
+        if _IN_DATA_DIRECTORY.search(name):
+            message = "This is not a Nomad snapshot, but a tar of a server's data directory. Nomad can't restore it."
+            advice = "Unpack it with `tar xf FILE`, and pass the directory to `snapkit verify` or `snapkit rebuild`."
+            raise ArchiveError(message, "tar", advice, check="archive.not-a-snapshot")
         if name not in (META, STATE, SUMS):
             message = f"The archive has an unexpected file {name!r:.200}."
             advice = "A server rejects it. Use the original archive if this one was repacked."

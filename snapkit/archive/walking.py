@@ -7,6 +7,7 @@ import glob
 import os
 from collections import deque
 from collections.abc import Iterator
+from itertools import takewhile
 from pathlib import Path
 
 
@@ -14,9 +15,11 @@ def matching_paths(pattern: str) -> list[str]:
     """Return the paths that match a pattern, sorted. `**` is any number of directories. Wildcards skip hidden files.
 
     Raises:
-        OSError: A directory can't be listed. `glob` would skip it silently.
+        OSError: A directory can't be listed, or the one before the first wildcard is missing.
     """
     *parents, last = pattern.split("/")
+    top = "".join(f"{part}/" for part in takewhile(lambda part: not glob.has_magic(part), parents))
+    os.scandir(top or ".").close()  # it may be a volume that is not mounted
     folders = [""]  # each is empty, or ends with a slash
     for part in parents:
         folders = [path for folder in folders for path in _subfolders(folder, part)]
@@ -41,7 +44,11 @@ def _subfolders(folder: str, part: str) -> list[str]:
 def _children(folder: str, part: str) -> list[str]:
     """Return the paths that one part of a pattern matches in a directory."""
     if not glob.has_magic(part):
-        return [folder + part] if os.path.lexists(folder + part) else []
+        try:
+            os.lstat(folder + part)
+        except (FileNotFoundError, NotADirectoryError):
+            return []
+        return [folder + part]
     names = [entry.name for entry in _entries(folder, with_hidden=part.startswith("."))]
     return [folder + name for name in fnmatch.filter(names, part)]
 

@@ -202,7 +202,8 @@ def expanded(patterns: list[str]) -> tuple[list[str], list[UnreadableSource]]:
         if is_name or "://" in pattern:
             paths = _snapshots_in(pattern) or [pattern]
         else:
-            paths = matching_paths(pattern)
+            with suppress(FileNotFoundError):
+                paths = matching_paths(pattern)
         sources += paths
         if not paths:
             unread.append(UnreadableSource(pattern, f"{pattern}: matches no file; check the pattern"))

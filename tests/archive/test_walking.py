@@ -19,7 +19,20 @@ AGE = b"age-encryption.org/v1\n-> X25519 " + b"A" * 43 + b"\n"
 
 @pytest.mark.parametrize(
     "pattern",
-    ["*", "*/*", "**/*.snap", "a/**/b/*", "*/", "**/b/", ".*", "[ab]/?.snap", "./*/1.snap", "a//*", "none/*", "*/../*"],
+    [
+        "*",
+        "*/*",
+        "**/*.snap",
+        "a/**/b/*",
+        "*/",
+        "**/b/",
+        ".*",
+        "[ab]/?.snap",
+        "./*/1.snap",
+        "a//*",
+        "*/none/*",
+        "*/../*",
+    ],
 )
 def test_a_pattern_matches_what_glob_matches(pattern, tmp_path, monkeypatch):
     for name in ("0.snap", ".hidden", "a/1.snap", "a/b/2.snap", "a/c/b/3", "a/.git/4.snap", "b/1.snap"):
