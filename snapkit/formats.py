@@ -54,12 +54,15 @@ class Format:
 EVIDENCE = Format("evidence", 2, {1: lambda entries: entries})
 AUDIT = Format("audit")  # the audit log of user writes
 CASE = Format("case")  # the notes about an incident
-JOURNAL = Format("journal")  # the steps of a restore
+#: The steps of a restore. The lines of version 1 are the same, but some of its readers ignore the steps after the
+#: upload, and so would leave nodes ineligible.
+JOURNAL = Format("journal", 2, {1: lambda line: line})
 TIMELINE = Format("timeline")  # the attempts of a runbook's steps
 PLAN = Format("plan")  # the plan of a restore
 #: The backups in the store of `fleet`. Before version 1, the store was a directory of Parquet files:
 #: `fleet/upgrade.py` converts them. Version 1 has the same tables, but masks other values: see `fleet/old_masks.py`.
-STORE = Format("store", 2, {1: lambda tables: tables})
+#: Writers of version 2 ignore copies and generations, and some the flat tables. `fleet/schema.py` adds their columns.
+STORE = Format("store", 3, {1: lambda tables: tables, 2: lambda tables: tables})
 #: The problems that `fleet check` reported. Version 1 was only the list.
 REPORTED = Format("reported", 2, {1: lambda problems: {"problems": problems}})
 #: A learner's progress in the course.

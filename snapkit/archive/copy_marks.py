@@ -24,7 +24,7 @@ MAX_JOURNAL_BYTES = 64 << 20
 _JOURNAL_START = b'{"about":{'  # the keys of a line are sorted
 _HEAD = 16  # bytes: the start, and a BOM
 #: The steps of a restore that name a safety snapshot -> the detail with its path.
-_SAVES = {"begin": "safety", "safety-save": "path", "rollback-save": "path"}
+_SAVES = {"begin": "safety", "safety-save": "path", "rollback-save": "path", "raise-index": "saved"}
 
 
 def marked(meta: Mapping[str, Any], kind: Literal["redacted", "salvaged", "rebuilt"]) -> dict[str, Any]:

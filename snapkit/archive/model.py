@@ -115,6 +115,9 @@ class Archive:
     warnings: tuple[ArchiveWarning, ...] = ()  # the problems that did not prevent reading
     encrypted: bool = False  # whether the source was encrypted with age
 
+    def __repr__(self) -> str:
+        return f"<Archive {self.source!r}: {self.kind}, index {self.meta.get('Index')}>"
+
 
 DEFAULT_LIMITS = Limits()
 

@@ -12,7 +12,7 @@ from typing import Any, Literal, TypeAlias
 from snapkit.archive.locations import Location, version_of
 from snapkit.report.findings import Finding
 from snapkit.report.html import plain
-from snapkit.snapshot.cluster_identity import ClusterIdentity, server_ids
+from snapkit.snapshot.cluster_identity import server_ids
 from snapkit.version import __version__
 
 #: `ok`: verified, and it can be restored; `damaged`: it can't; `unread`: it could not be checked.
@@ -58,12 +58,22 @@ class Backup:
     region: str = ""  # the region of its jobs
     term: int | None = None  # the Raft term
     servers: str | None = None  # the IDs of the servers, separated by spaces; None if an older snapkit has read it
+    copy: str | None = ""  # such as `redacted copy`, and "" for an original; None if an older snapkit has read it
+    state_sha256: str = ""  # the hash of state.bin, which compression and encryption don't change
+    founder: str = ""  # one of the first servers of its generation
+    since: int | None = None  # the time of the first backup of its generation, which may be deleted by now
+
+    def __repr__(self) -> str:
+        return plain(f"<Backup {self.file}: {self.verdict}>")
 
     @property
-    def identity(self) -> ClusterIdentity:
-        """What identifies its cluster."""
-        time = self.created / 1000 if self.created else None
-        return ClusterIdentity(self.cluster_id, self.region, frozenset((self.servers or "").split()), time)
+    def server_ids(self) -> frozenset[str]:
+        return frozenset((self.servers or "").split())
+
+    @property
+    def snapshot(self) -> tuple[str, int | None, int | None, int | None]:
+        """Its cluster, and the parts of its snapshot ID."""
+        return self.cluster_id, self.term, self.index, self.created
 
     @property
     def has_outdated_verdict(self) -> bool:
@@ -117,6 +127,11 @@ def created_at(backup: Backup) -> datetime:
         return EPOCH + timedelta(milliseconds=backup.created or 0)
     except OverflowError:
         return datetime.max.replace(tzinfo=EPOCH.tzinfo)
+
+
+def by_time(backup: Backup) -> tuple[int, int, int, str]:
+    """Return a sort key. Of identical files, the one written first counts as the newest, so no copy displaces it."""
+    return backup.created or 0, backup.index or 0, -(backup.modified or 0), backup.path
 
 
 def day_of(backup: Backup) -> date | None:

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from snapkit.archive import STATE, Progress, created_milliseconds
+from snapkit.archive.copy_marks import kind_of_copy
 from snapkit.archive.finding import why_not_checked
 from snapkit.archive.locations import Location
 from snapkit.archive.storage import ArchivedError, GoneError, HashingReader, StorageError
@@ -202,6 +203,8 @@ def _metadata(subject: CheckInput) -> dict[str, Any]:
         "index": meta.get("Index"),
         "term": meta.get("Term"),
         "servers": servers_text(meta),
+        "copy": kind_of_copy(meta),
+        "state_sha256": next((m.sha256 for m in subject.archive.members if m.name == STATE), ""),
         "state_bytes": next((m.size for m in subject.archive.members if m.name == STATE), meta.get("Size")),
     }
     if subject.framed is None:

@@ -9,11 +9,12 @@ from __future__ import annotations
 
 import os
 import shutil
+import sys
 import tempfile
 import warnings
 import weakref
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from copy import copy
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Self
@@ -25,7 +26,7 @@ from snapkit.archive.age import Identity
 from snapkit.archive.locations import BackupAccess, Location, linked_files
 from snapkit.checks import parse_target
 from snapkit.compat import with_old_attributes
-from snapkit.errors import SnapshotError
+from snapkit.errors import SnapshotError, SourceError
 from snapkit.fleet.backup import Backup, from_future
 from snapkit.fleet.clusters import cluster_names, clusters_of
 from snapkit.fleet.flat_rows import COMPUTED, JOB_SIZES, JOB_TABLES
@@ -128,6 +129,7 @@ class Catalog:
         self._access = BackupAccess(self._store.key, identity, dict(storage_options or {}), limits)
         self._tables = frozenset(EXTRACTED if self._has_store else ())  # the store needs them. Queries add more
         self._inventory = Inventory(self._sources)  # the files and their metadata
+        self._reported: list[list[str]] = []  # the reasons in the warnings that a notebook has shown
         self._is_current = False  # whether `refresh()` has succeeded, and no cluster was forgotten since
 
     def __dir__(self) -> list[str]:
@@ -181,14 +183,15 @@ class Catalog:
         Raises:
             SnapshotError: There is no such cluster, or it has backups.
         """
+        with suppress(SourceError):  # the sources may be gone too
+            self.refresh()  # the store may not know yet that the files were deleted
         with self._store.writer() as writer:
             known = writer.known
             names = cluster_names(known.backups.values(), known.names)
             deleted = [path for path, backup in known.backups.items() if names[path] == name and backup.gone]
             if not deleted:
-                raise SnapshotError(
-                    f"{name!r:.60} is not a cluster whose backups were all deleted", "", "See `fleet check`"
-                )
+                advice = "Move or delete its files first, and use the store and the name that `fleet check` uses"
+                raise SnapshotError(f"{name!r:.60} is not a cluster whose backups were all deleted", "", advice)
             for path in deleted:
                 del known.backups[path]
         self._is_current = False
@@ -280,7 +283,15 @@ class Catalog:
     def _warn_about_omitted_files(self) -> None:
         """Warn about omitted files. The warning points to the caller of the public method."""
         if omitted := self._omitted_files():
-            warnings.warn(LeftOutWarning(omitted), stacklevel=3)
+            self._warn(omitted, stacklevel=4)
+
+    def _warn(self, omitted: list[str], stacklevel: int) -> None:
+        """Warn about omitted backups. A notebook gets each warning once, and without the temporary path of its cell."""
+        if getattr(sys.stdout, "__module__", "") != "ipykernel.iostream":
+            warnings.warn(LeftOutWarning(omitted), stacklevel=stacklevel)
+        elif omitted not in self._reported:
+            self._reported.append(omitted)
+            warnings.warn_explicit(LeftOutWarning(omitted), LeftOutWarning, "snapkit", 0)
 
     def _not_stored(self, file: str) -> str:
         return f"{file}: It is not in the store yet. {' '.join(self.errors)}"
@@ -315,7 +326,7 @@ class Catalog:
         if omitted and not selected:  # the result would be empty and look complete
             raise SnapshotError("No backup can be read", "", f"First error: {omitted[0]}")
         if omitted:
-            warnings.warn(LeftOutWarning(omitted), stacklevel=4)
+            self._warn(omitted, stacklevel=5)
         return list(selected.values())
 
     @contextmanager

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
@@ -17,8 +18,9 @@ from snapkit.fleet.catalog import Catalog
 from snapkit.fleet.check_result import LISTED, REPORTED, FleetCheck, Problem, reported_problems
 from snapkit.fleet.clusters import SHORT_ID, clusters_of, misplaced, names_by_id, usually_sharing
 from snapkit.fleet.keys import has_unlisted_keys, key_of, keys_in, missing_keys, needs_kms
-from snapkit.fleet.protection import Cluster, Decision, decide
+from snapkit.fleet.protection import LAST_OF_DIRECTORY, MISDATED, TWIN, Cluster, Decision, decide
 from snapkit.fleet.retention import Keep
+from snapkit.fleet.safeguards import LAST_OF_SERVERS, PROOF, without_copies
 from snapkit.parameters import normalize_arguments
 from snapkit.progress import with_progress
 from snapkit.remedies import remedy
@@ -27,6 +29,17 @@ from snapkit.report.text import counted, duration_text, format_time, listed
 from snapkit.version import __version__
 
 FAST_GROWTH = 0.2  # weekly growth, as a fraction of the state, above which the report has a note
+#: Why a backup stays -> the note about such files.
+_KEPT = {
+    TWIN: (
+        "{files} have the same snapshot ID, but different content. One may be a redacted or salvaged copy, so none is "
+        "pruned. Move the copy out of the backups."
+    ),
+    MISDATED: "Not pruned, because the timestamp contradicts the Raft index of other backups: {files}.",
+    LAST_OF_SERVERS: "Not pruned, as the last good backup of servers that no longer save any: {files}.",
+    LAST_OF_DIRECTORY: "Not pruned, as the newest good backup of its directory: {files}.",
+    PROOF: "Not pruned, as evidence that this cluster ran at the same time as another: {files}.",
+}
 
 
 @with_progress("Checking backups")
@@ -79,9 +92,11 @@ def check(
         if len(unread) > LISTED:
             errors.append(f"{len(unread) - LISTED:,} more files could not be read.")
     by_content = {file.path for file in found.backups if file.found_by == "content"}
+    copies = _copies(catalog, clusters)
     decisions = []
     if keep is not None:
         decisions = _decisions(catalog, clusters, keep, by_content, now)
+        decisions += [Decision(copy, True, f"it is a {copy.copy}") for copy in copies]
     pruned: set[str] = set()  # the paths of the removed backups
     notes: list[str] = []
     if prune and is_complete:
@@ -108,7 +123,10 @@ def check(
         )
     if not clusters and not errors:
         errors.append("None of the files is a Nomad snapshot." if foreign else "There are no backups.")
-    problems = [*_misplaced(catalog), *(p for cluster in clusters for p in _problems(cluster, max_age, fail_on, keys))]
+    problems = list(_misplaced(catalog))
+    clones = {name for names in _clones(clusters).values() for name in names}
+    for cluster in clusters:
+        problems += _problems(cluster, max_age, fail_on, keys, is_clone=cluster.name in clones)
     problems.sort(key=lambda problem: (not problem.lasting, problem.cluster))
     read = {backup.path for backup in catalog.read_now if backup.verdict != "unread"}
     return FleetCheck(
@@ -119,6 +137,7 @@ def check(
         notes=[
             *_key_notes(clusters, keys),
             *notes,
+            *_safeguard_notes(clusters, copies, decisions),
             *_archive_notes(clusters, catalog),
             *_notes(clusters, max_age, foreign),
         ],
@@ -128,7 +147,19 @@ def check(
         known=reported if only_new else frozenset(),
         folder=catalog.folder,
         without_keys=[cluster.name for cluster in clusters if _lacks_keys(cluster, keys)],
+        age_not_checked=_unscheduled(clusters) if max_age is None else [],
     )
+
+
+def _copies(catalog: Catalog, clusters: Sequence[Cluster]) -> list[Backup]:
+    """Return the copies that don't count as backups."""
+    counting = {backup.path for cluster in clusters for backup in cluster.backups} | catalog.links
+    return [backup for backup in catalog.mine if backup.copy and not backup.gone and backup.path not in counting]
+
+
+def _unscheduled(clusters: Sequence[Cluster]) -> list[str]:
+    """Return the names of the clusters that have a good backup, but no default age limit."""
+    return [cluster.name for cluster in clusters if cluster.listed and cluster.newest_good and not cluster.interval]
 
 
 def _decisions(
@@ -226,7 +257,7 @@ def _why_not_restorable(good: Backup, catalog: Catalog, keys: Collection[str] | 
 
 def _misplaced(catalog: Catalog) -> Iterator[Problem]:
     """Yield a problem for each backup in the directory of another cluster."""
-    backups, names = catalog.known.backups.values(), catalog.known.names
+    backups, names = without_copies(catalog.known.backups.values()), catalog.known.names
     clusters, sharing = names_by_id(backups, names), usually_sharing(backups)
     existing = {backup.path for backup in catalog.mine if not backup.gone} - catalog.links
     for backup, owner_id in misplaced(backups, names):
@@ -241,25 +272,29 @@ def _misplaced(catalog: Catalog) -> Iterator[Problem]:
 
 
 def _problems(
-    cluster: Cluster, max_age: timedelta | None, fail_on: Severity, keys: Collection[str] | None
+    cluster: Cluster, max_age: timedelta | None, fail_on: Severity, keys: Collection[str] | None, *, is_clone: bool
 ) -> Iterator[Problem]:
     """Yield the problems of a cluster: its backups are too old, some are missing, or some are not good."""
     name, age, gaps = cluster.name, cluster.age, cluster.gaps
     if not cluster.listed:
         last = cluster.newest_good or cluster.backups[-1]
-        advice = remedy("forget_cluster", name=name)
+        advice = remedy("forget_cluster", name=shlex.quote(name))
         message = f"All backups were deleted. The last one was {last.file} from {created_at(last):%Y-%m-%d}"
         yield Problem("gone", name, message, advice, lasting=True)
         return
-    is_late = any(gap.open for gap in gaps)
-    if age is not None and max_age is not None:
-        is_late = age > max_age
+    limit = cluster.default_max_age if max_age is None else max_age
     if age is None:
         if all(backup.verdict != "unread" for backup in cluster.listed):  # an unread backup may be good
             yield Problem("too-old", name, "There is no good backup", "Take one now: `snapkit save`", lasting=True)
-    elif is_late:
+    elif limit is not None and age > limit:
         message = f"The newest good backup is {duration_text(age)} old"
-        yield Problem("too-old", name, message, "Check the job that takes the backups", lasting=True)
+        advice = "Check the job that takes the backups"
+        if is_clone:
+            advice += (
+                ". If these servers were retired, move their backups away. "
+                f"With a store, then run the check once with `--forget {shlex.quote(name)}`"
+            )
+        yield Problem("too-old", name, message, advice, lasting=True)
     for gap in gaps:
         if not gap.open:
             between = f"between {format_time(gap.start, seconds=False)} and {format_time(gap.end, seconds=False)}"
@@ -269,10 +304,19 @@ def _problems(
             yield Problem("missing", name, f"About {counted(gap.missing, 'backup')} missing {between}", advice)
     for backup in cluster.listed:
         yield from _problems_of_backup(backup, cluster, fail_on, keys)
-    for old, new in pairwise(backup for backup in cluster.dated if backup.index is not None):
+    yield from _index_problems(cluster)
+
+
+def _index_problems(cluster: Cluster) -> Iterator[Problem]:
+    """Yield a problem for each decrease of the Raft index, until the retention rule has moved past it."""
+    lowest = min((backup.index or 0 for backup in cluster.regular), default=0) if cluster.keep else 0
+    misdated = [b for b in cluster.listed if b.path in cluster.safeguards.misdated and (b.index or 0) >= lowest]
+    backups = sorted([*cluster.regular, *misdated], key=lambda backup: (created_at(backup), backup.index or 0))
+    for old, new in pairwise(backup for backup in backups if backup.index is not None):
         if (new.index or 0) < (old.index or 0) and not _have_different_cluster_ids(old, new):
             message = f"The Raft index decreased from {old.index:,} in {old.name} to {new.index:,} in {new.name}"
-            yield Problem("index", name, message, "Was an older state restored? If not, a clock was wrong", new.file)
+            advice = "Was an older state restored? If not, a clock was wrong"
+            yield Problem("index", cluster.name, message, advice, new.file)
 
 
 def _have_different_cluster_ids(one: Backup, other: Backup) -> bool:
@@ -323,6 +367,39 @@ def _key_notes(clusters: Sequence[Cluster], keys: Collection[str] | None) -> Ite
             yield f"{cluster.name}: Only your KMS can decrypt the variables of {good.name}. Decryption was not tested."
 
 
+def _safeguard_notes(
+    clusters: Sequence[Cluster], copies: Sequence[Backup], decisions: Sequence[Decision]
+) -> Iterator[str]:
+    """Yield notes about the files that don't count as backups, or that stay whatever the retention rule is."""
+    if copies:
+        files = listed([f"{copy.file} ({copy.copy})" for copy in copies], LISTED)
+        yield f"Not counted as backups, and never pruned: {files}."
+    reason_of = {decision.backup.path: decision.reason for decision in decisions}
+    for cluster in clusters:
+        if (good := cluster.newest_good) is not None and good.copy:
+            yield f"{cluster.name} has only copies, and no original backup. {good.name} is a {good.copy}."
+        by_reason = defaultdict(list)
+        for backup in cluster.listed:
+            if backup.path in cluster.safeguards.twins:
+                by_reason[TWIN].append(backup.file)
+            elif backup.path in cluster.safeguards.misdated:
+                by_reason[MISDATED].append(backup.file)
+            else:
+                by_reason[reason_of.get(backup.path, "")].append(backup.file)
+        for reason, text in _KEPT.items():
+            if by_reason[reason]:
+                yield f"{cluster.name}: {text.format(files=listed(by_reason[reason], LISTED))}"
+
+
+def _clones(clusters: Sequence[Cluster]) -> dict[str, list[str]]:
+    """Return the names of the clusters that share a ClusterID, by this ID."""
+    names_of_id = defaultdict(set)
+    for cluster in clusters:
+        for backup in cluster.listed:
+            names_of_id[backup.cluster_id].add(cluster.name)
+    return {cluster_id: sorted(names) for cluster_id, names in names_of_id.items() if cluster_id and len(names) > 1}
+
+
 def _archive_notes(clusters: Sequence[Cluster], catalog: Catalog) -> Iterator[str]:
     for cluster in clusters:
         extra = [backup for backup in cluster.listed if backup.verdict == "unread" and _is_extra(backup, catalog)]
@@ -342,24 +419,18 @@ def _archive_notes(clusters: Sequence[Cluster], catalog: Catalog) -> Iterator[st
 def _notes(clusters: Sequence[Cluster], max_age: timedelta | None, foreign: Sequence[str]) -> Iterator[str]:
     if foreign:  # these files may be the only backups of a Consul cluster
         yield f"{counted(len(foreign), 'snapshot')} of Consul or Vault, not counted here: {listed(foreign, LISTED)}."
-    unscheduled = [c.name for c in clusters if max_age is None and c.listed and c.newest_good and c.interval is None]
-    if unscheduled:
-        names = ", ".join(unscheduled[:LISTED])
+    if max_age is None and (unscheduled := _unscheduled(clusters)):
+        names = listed(unscheduled, LISTED)
         yield f"No age limit applies to {names}: no backup schedule was detected. {remedy('set_max_age')}"
     older = Counter(b.snapkit for cluster in clusters for b in cluster.listed if b.snapkit != __version__)
     for version, count in sorted(older.items()):
         advice = f"To check them with {__version__}, {remedy('add_again')}."
         yield f"{counted(count, 'backup')} checked by snapkit {version}. {advice}"
-    names_of_id = defaultdict(set)
-    for cluster in clusters:
-        for backup in cluster.listed:
-            names_of_id[backup.cluster_id].add(cluster.name)
-    for cluster_id, sharing in names_of_id.items():
-        if cluster_id and len(sharing) > 1:
-            yield (
-                f"{listed(sorted(sharing), LISTED)} have the ClusterID {cluster_id[:SHORT_ID]} on different servers, "
-                "as after a restore into a standby. Each has its own retention."
-            )
+    for cluster_id, names_of_clones in _clones(clusters).items():
+        yield (
+            f"{listed(names_of_clones, LISTED)} have the ClusterID {cluster_id[:SHORT_ID]} on different servers, "
+            "as after a restore into a standby. Each has its own retention."
+        )
     for cluster in clusters:
         for directories in filter(None, (series.mixed_folders for series in cluster.series)):
             yield f"{' and '.join(directories)} have the same ClusterID, and count as one cluster: {cluster.name}."

@@ -71,6 +71,11 @@ class FleetCheck:
     known: frozenset[str]  # keys of problems that don't count, since an earlier check reported them
     folder: Path  # the directory of the store
     without_keys: Sequence[str] = ()  # clusters whose newest good backup needs root keys that were not found
+    age_not_checked: Sequence[str] = ()  # clusters without a schedule, if no age limit was given
+
+    def __repr__(self) -> str:
+        counts = f"{counted(len(self.problems), 'problem')}, {counted(len(self.errors), 'error')}"
+        return f"<FleetCheck of {counted(len(self.clusters), 'cluster')}: {counts}>"
 
     @property
     def status(self) -> int:
@@ -105,9 +110,16 @@ class FleetCheck:
             yield "No backup could be checked."
         elif not urgent and self.without_keys:
             yield "Each cluster has an intact backup, but not all variables can be read from it."
+        elif not urgent and self.age_not_checked:
+            yield "Each cluster has an intact backup, but the age was not checked."
         elif not urgent:
             yield "Each cluster has a good backup."
-        titles = {"No recent good backup": urgent, "Root keys not found": self.without_keys, "Other problems": others}
+        titles = {
+            "No recent good backup": urgent,
+            "Root keys not found": self.without_keys,
+            "Age not checked": self.age_not_checked,
+            "Other problems": others,
+        }
         for title, names in titles.items():
             if names:
                 yield textwrap.shorten(plain(f"{title}: {', '.join(sorted(names))}"), WIDTH)
@@ -148,6 +160,7 @@ class FleetCheck:
             "problems": problems,
             "errors": list(map(plain, self.errors)),
             "without_keys": list(map(plain, self.without_keys)),
+            "age_not_checked": list(map(plain, self.age_not_checked)),
             "notes": list(map(plain, self.notes)),
             "retention": [
                 {"file": plain(backup.file), "keep": keep, "reason": reason, "removed": backup.path in self.pruned}

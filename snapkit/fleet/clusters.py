@@ -12,10 +12,12 @@ from datetime import datetime
 from itertools import pairwise
 
 from snapkit.errors import SnapshotError
-from snapkit.fleet.backup import Backup, created_at
+from snapkit.fleet.backup import Backup, by_time
 from snapkit.fleet.protection import Cluster
 from snapkit.fleet.retention import Keep
-from snapkit.snapshot.cluster_identity import lineages
+from snapkit.fleet.safeguards import find_safeguards, moments_of, without_copies
+from snapkit.report.text import listed
+from snapkit.snapshot.lineages import Lineage, lineages
 
 SHORT_ID = 8  # length of a shortened ClusterID
 
@@ -26,17 +28,21 @@ def clusters_of(
     """Return the clusters of the backups whose paths are in `chosen`, sorted by name and evaluated at `now`.
 
     A backup in the directory of another cluster belongs to neither, unless its own cluster has no other backups.
+    A copy belongs to none if there are originals.
     """
-    by_path = cluster_names(backups, names)
+    by_path = cluster_names(backups, names, now)
+    copies = set(chosen) - {backup.path for backup in without_copies([b for b in backups if b.path in chosen])}
+    backups = [backup for backup in backups if backup.path not in copies]
+    safeguards = find_safeguards(backups, names_by_id(backups, names, shared=True), chosen, now)
     misplaced_paths = {backup.path for backup, _ in misplaced(backups, names)}
     groups: dict[str, list[Backup]] = defaultdict(list)
     misplaced_groups: dict[str, list[Backup]] = defaultdict(list)
-    for backup in sorted(backups, key=lambda b: (created_at(b), b.index or 0, b.path)):
+    for backup in sorted(backups, key=by_time):
         if backup.path in chosen:
             (misplaced_groups if backup.path in misplaced_paths else groups)[by_path[backup.path]].append(backup)
     all_groups = misplaced_groups | groups
     return [
-        Cluster(name, tuple(all_groups[name]), now, keep, misplaced=name not in groups) for name in sorted(all_groups)
+        Cluster(name, tuple(all_groups[name]), now, keep, name not in groups, safeguards) for name in sorted(all_groups)
     ]
 
 
@@ -70,25 +76,26 @@ def usually_sharing(backups: Collection[Backup]) -> set[str]:
     return {cluster_id for cluster_id, count in shared.items() if 2 * count > total[cluster_id]}
 
 
-def cluster_names(backups: Collection[Backup], names: Mapping[str, str]) -> dict[str, str]:
+def cluster_names(backups: Collection[Backup], names: Mapping[str, str], now: datetime | None = None) -> dict[str, str]:
     """Return the name of the cluster of each backup, by path. A damaged file belongs to the owner of its directory."""
-    _, owners = _homes_and_owners(backups)
-    by_id = names_by_id(backups, names)
+    originals = without_copies(backups)
+    owners = _homes_and_owners(backups)[1] | _homes_and_owners(originals)[1]
+    by_id = names_by_id(backups, names) | names_by_id(originals, names)
     by_path = {}
     for backup in backups:
         cluster_id = backup.cluster_id or owners.get(backup.folder)
         by_path[backup.path] = by_id[cluster_id] if cluster_id else _directory_name([backup.folder])
-    return by_path | _names_of_clones(backups, by_path, names)
+    return by_path | _names_of_clones(backups, lineages(moments_of(originals, now)), by_path, names)
 
 
 def _names_of_clones(
-    backups: Collection[Backup], by_path: Mapping[str, str], names: Mapping[str, str]
+    backups: Collection[Backup], all_clusters: Iterable[Lineage], by_path: Mapping[str, str], names: Mapping[str, str]
 ) -> dict[str, str]:
     """Return names by path for the clusters that share a ClusterID: their directory, or `prod (server 1c0ffee5)`."""
-    known = {backup.path: backup for backup in backups if backup.cluster_id and not backup.gone}
+    known = {backup.path: backup for backup in backups if backup.cluster_id}
     clones: dict[str, list[list[Backup]]] = defaultdict(list)
-    for lineage in lineages({path: backup.identity for path, backup in known.items()}):
-        members = [known[path] for path in lineage.keys]
+    for lineage in all_clusters:
+        members = [known[path] for generation in lineage for path in generation.paths]
         clones[members[0].cluster_id].append(members)
     result: dict[str, str] = {}
     for cluster_id, clusters in clones.items():
@@ -100,20 +107,21 @@ def _names_of_clones(
         for members, name in zip(clusters, directories, strict=True):
             newest = members[-1]
             if uses[name] > 1 or cluster_id in names:
-                name = f"{by_path[newest.path]} (server {min(newest.identity.servers)[:SHORT_ID]})"
+                name = f"{by_path[newest.path]} (server {min(newest.server_ids)[:SHORT_ID]})"
             result |= {backup.path: name for backup in members}
-        # A file without servers, such as a damaged one, is listed with a clone in its directory. It is never pruned.
+        # Other files, such as damaged ones, are listed with a clone by their servers or directory, and never pruned.
+        by_servers = {backup.servers: result[backup.path] for members in clusters for backup in members}
         by_folder = {backup.folder: result[backup.path] for members in clusters for backup in members}
         example = clusters[0][0].path
         for backup in backups:
             is_related = backup.cluster_id in ("", cluster_id) and by_path[backup.path] == by_path[example]
             if is_related and backup.path not in result:
-                result[backup.path] = by_folder.get(backup.folder, result[example])
+                result[backup.path] = by_servers.get(backup.servers) or by_folder.get(backup.folder, result[example])
     return result
 
 
-def names_by_id(backups: Collection[Backup], names: Mapping[str, str]) -> dict[str, str]:
-    """Return the name of each cluster, by ClusterID.
+def names_by_id(backups: Collection[Backup], names: Mapping[str, str], *, shared: bool = False) -> dict[str, str]:
+    """Return the name of each cluster, by ClusterID. `shared`: also if that is the same for concurrent clusters.
 
     The user's name has priority. The default is the directory's name: `prod`, or `prod (0f5b57f8)` if it is ambiguous.
     A cluster that owns no directory is named `0f5b57f8`. Clusters can share a name only if their periods don't overlap.
@@ -127,7 +135,7 @@ def names_by_id(backups: Collection[Backup], names: Mapping[str, str]) -> dict[s
     uses = Counter(defaults.values())
     unique = {id_: f"{name} ({id_[:SHORT_ID]})" if uses[name] > 1 else name for id_, name in defaults.items()}
     named = unique | {id_: name for id_, name in names.items() if id_ in ids}
-    concurrent = _concurrent_names(backups, named)
+    concurrent = set() if shared else _concurrent_names(backups, named)
     return {id_: f"{name} ({id_[:SHORT_ID]})" if name in concurrent else name for id_, name in named.items()}
 
 
@@ -136,7 +144,7 @@ def _concurrent_names(backups: Iterable[Backup], names: Mapping[str, str]) -> se
     times = defaultdict(list)
     for backup in backups:
         if backup.cluster_id and backup.created:
-            times[backup.cluster_id].append(backup.created)
+            times[backup.cluster_id] += [backup.created, backup.since or backup.created]
     spans = sorted((names[id_], min(created), max(created)) for id_, created in times.items())
     return {name for (name, _, end), (other, start, _) in pairwise(spans) if name == other and start <= end}
 
@@ -182,7 +190,7 @@ def parse_names(assignments: Iterable[str], backups: Iterable[Backup]) -> dict[s
         prefix, _, name = assignment.partition("=")
         matches = [id_ for id_ in ids if prefix and id_.startswith(prefix)]
         if not name or len(matches) != 1:
-            known = ", ".join(sorted(id_[:SHORT_ID] for id_ in ids)[:5]) or "none"
+            known = listed(sorted(id_[:SHORT_ID] for id_ in ids), 5) or "none"
             advice = f"Use a ClusterID prefix and a name: 0f5b57f8=prod-eu. Known ClusterIDs: {known}"
             raise SnapshotError(f"The name {assignment!r:.60} matches no cluster", "", advice)
         names[matches[0]] = name

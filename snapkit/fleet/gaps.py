@@ -6,7 +6,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from datetime import date, datetime, timedelta
 from itertools import dropwhile, pairwise
-from statistics import median_high
 
 import pandas as pd
 
@@ -14,8 +13,6 @@ from snapkit.errors import SnapshotError
 from snapkit.fleet.backup import Backup, created_at, day_in_name, day_of
 from snapkit.fleet.retention import Keep, reasons
 
-RECENT_INTERVALS = 10  # the usual interval between backups is the median of this many
-MIN_INTERVAL = timedelta(minutes=5)  # backups at shorter intervals don't count as a schedule
 MIN_GAP = 1.5  # in usual intervals; a longer period without a backup is a gap
 MAX_TIMES = 10_000  # maximum expected times per gap, so that a wrong clock can't exhaust the memory
 
@@ -45,24 +42,14 @@ def parse_interval(text: str, name: str) -> timedelta:
     return length.to_pytimedelta()
 
 
-def usual_interval(dated: Sequence[Backup]) -> timedelta | None:
-    """Return the usual time from one backup to the next; None if there are too few, or all are taken at once."""
-    times = sorted({created_at(backup) for backup in dated})
-    steps = [after - before for before, after in pairwise(times)][-RECENT_INTERVALS:]
-    if len(steps) < 2 or median_high(steps) < MIN_INTERVAL:
-        return None
-    return median_high(steps)
-
-
-def find_gaps(dated: Sequence[Backup], undated: Sequence[Backup], now: datetime, keep: Keep | None) -> list[Gap]:
+def find_gaps(
+    dated: Sequence[Backup], undated: Sequence[Backup], interval: timedelta, now: datetime, keep: Keep | None
+) -> list[Gap]:
     """Return the periods without backups. Backups that the retention rule has removed don't count as missing.
 
     `dated` are the backups, sorted by time. `undated` are files without a plausible timestamp, most of them damaged.
     They don't cause a gap, because they are reported separately.
     """
-    interval = usual_interval(dated)
-    if interval is None:
-        return []
     pairs = list(pairwise(dated))
     if keep is None:  # the oldest backups may have been pruned, so start where the intervals become regular
         pairs = list(dropwhile(lambda pair: created_at(pair[1]) - created_at(pair[0]) > MIN_GAP * interval, pairs))

@@ -2,20 +2,24 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
 from contextlib import closing
 from dataclasses import replace
 
 from snapkit.archive import Progress
+from snapkit.archive.copy_marks import SAFETY, kind_of_copy
 from snapkit.archive.finding import Found, find_backups, read_headers
 from snapkit.archive.locations import BackupAccess, Location, covers
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.fleet.backup import Backup, created_at, servers_text
 from snapkit.fleet.backup_reader import Task, read_backup, unread
 from snapkit.fleet.clusters import parse_names
+from snapkit.fleet.safeguards import moments_of, with_generations, without_copies
 from snapkit.fleet.schema import StoreMetadata
 from snapkit.fleet.store import Store, StoreError
 from snapkit.fleet.writer import Writer
+from snapkit.snapshot.lineages import lineages
 from snapkit.workers import Workers, run
 
 MAX_FAILURES = 3  # consecutive storage errors that abort a run
@@ -47,6 +51,7 @@ class Inventory:
         self.errors: list[str] = []  #: The error messages
         self.flat_errors: dict[str, str] = {}  #: By path: why the flat tables of a file can't be computed
         self._verified: dict[str, Backup] = {}  # verdicts that the store may lack, by path
+        self._safety_snapshots: frozenset[str] = frozenset()  # their paths
         self._extra_tables = extra_tables
         self._sources = sources
         self._names = names
@@ -69,6 +74,7 @@ class Inventory:
         self.known = store.load()
         self.found = find_backups(self._sources, access, is_known=self._is_known_backup)
         self.by_path = {file.path: file for file in self.found.backups}
+        self._safety_snapshots = self.found.safety_snapshots()
         for backup in verified:
             if backup.path in self.by_path and backup.describes(self.by_path[backup.path], self._target):
                 self._verified[backup.path] = self.known.backups[backup.path] = backup
@@ -82,17 +88,24 @@ class Inventory:
         backup = self.known.backups.get(file.path)
         return backup is not None and backup.describes(file, backup.target) and not backup.is_foreign
 
-    def _without_servers(self) -> list[Location]:
-        """Return the files of which an older snapkit has stored everything but the servers."""
-        known = (backup for backup in self.backups if backup.servers is None and backup.cluster_id)
+    def _without_header(self) -> list[Location]:
+        """Return the files of which an older snapkit has stored everything but the servers, or the mark of a copy."""
+        known = (backup for backup in self.backups if None in (backup.servers, backup.copy) and backup.cluster_id)
         files = (self.by_path[backup.path] for backup in known if backup.path in self.by_path)
         return [file for file in files if not file.archived]
 
-    def _add_servers(self) -> None:
-        """Read the servers that the store lacks. They are at the beginning of a file."""
-        for path, header in read_headers(self._without_servers()).items():
+    def _add_headers(self) -> None:
+        """Read the servers and marks that the store lacks. They are at the beginning of a file."""
+        backups = self.known.backups
+        for path, header in read_headers(self._without_header()).items():
             if header.meta:
-                self.known.backups[path] = replace(self.known.backups[path], servers=servers_text(header.meta))
+                copy = kind_of_copy(header.meta)
+                backups[path] = replace(backups[path], servers=servers_text(header.meta), copy=copy)
+
+    def _mark_safety_snapshots(self) -> None:
+        backups = self.known.backups
+        for path in self._safety_snapshots & backups.keys():
+            backups[path] = replace(backups[path], copy=SAFETY)
 
     def to_read(self, tables: Collection[str] = (), again: bool = False) -> list[Location]:
         """Return the files that are new or changed, or whose records of some tables are not stored; `again`: all.
@@ -118,7 +131,7 @@ class Inventory:
         - A query needs their records in the store, so it omits the files.
         """
         has_removed = any(backup.path not in self.by_path and not backup.gone for backup in self.backups)
-        if self._names or has_removed or self._without_servers() or self.to_read(tables, again):
+        if self._names or has_removed or self._without_header() or self.to_read(tables, again):
             if not tables:
                 self._refresh(again)
             elif not self._refresh_with_store(store, tables, timeout, again):
@@ -126,6 +139,7 @@ class Inventory:
                     self._omit_new_files()
                 else:
                     self._refresh(again)
+        self._mark_safety_snapshots()  # also if only the journal is new
         for path, file in self.by_path.items():
             if (backup := self.known.backups.get(path)) is not None and backup.file != file.file:
                 self.known.backups[path] = replace(backup, file=file.file)  # the path as the sources now spell it
@@ -148,7 +162,9 @@ class Inventory:
     def _refresh(self, again: bool, tables: Collection[str] = (), writer: Writer | None = None) -> None:
         """Read the files from `to_read()`, and forget removed ones. A writer stores the records of `tables`."""
         self._read(self.to_read(tables, again), tables, writer, again)
-        self._add_servers()
+        self._add_headers()
+        self._mark_safety_snapshots()
+        self.known.backups.update({each.path: each for each in with_generations(self.known.backups.values())})
         self._forget_removed()
         self.known.names.update(parse_names(self._names, self.known.backups.values()))
 
@@ -171,16 +187,16 @@ class Inventory:
 
     def _forget_removed(self) -> None:
         """Forget removed backups. If a cluster has no other, retain its last good one, marked `gone`."""
-        backups = self.known.backups
-        removed = [each for each in self.backups if each.path not in self.by_path]
-        for backup in removed:
-            del backups[backup.path]
-        alive = {backup.cluster_id for backup in self.backups}
-        removed.sort(key=lambda backup: (backup.verdict == "ok", created_at(backup)))
-        last = {backup.cluster_id: backup for backup in removed}
-        for cluster_id, backup in last.items():
-            if cluster_id and cluster_id not in alive:
-                backups[backup.path] = replace(backup, gone=True)
+        before = self.backups
+        removed = [backup.path for backup in before if backup.path not in self.by_path]
+        if not removed:
+            return
+        for path in removed:
+            del self.known.backups[path]
+        for cluster in _clusters(without_copies(before)):
+            if not any(backup.path in self.by_path for backup in cluster):
+                last = max(cluster, key=lambda backup: (backup.verdict == "ok", created_at(backup)))
+                self.known.backups[last.path] = replace(last, gone=True)
 
     def _read(self, files: Sequence[Location], tables: Collection[str], writer: Writer | None, again: bool) -> None:
         """Verify some files. A writer stores their records of `tables`."""
@@ -249,3 +265,19 @@ class Inventory:
             f"Storage requests failed {MAX_FAILURES} times in a row, and {len(files):,} more backups were not read"
         )
         self.errors.append(str(SnapshotError(message, "", f"Last error: {reason}")))
+
+
+def _clusters(backups: Sequence[Backup]) -> list[list[Backup]]:
+    """Group backups by ClusterID, and those of clones by their servers."""
+    clones: dict[str, list[list[Backup]]] = defaultdict(list)
+    by_path = {backup.path: backup for backup in backups}
+    for lineage in lineages(moments_of(backups)):
+        members = [by_path[path] for generation in lineage for path in generation.paths]
+        clones[members[0].cluster_id].append(members)
+    clusters = []
+    for cluster_id in {backup.cluster_id for backup in backups} - {""}:
+        if len(clones[cluster_id]) > 1:
+            clusters += clones[cluster_id]
+        else:
+            clusters.append([backup for backup in backups if backup.cluster_id == cluster_id])
+    return clusters

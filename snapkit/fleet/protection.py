@@ -4,21 +4,30 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
-from itertools import pairwise
+from functools import cached_property
+from itertools import combinations
 from typing import NamedTuple
 
 from snapkit.fleet.backup import Backup, created_at, from_future
-from snapkit.fleet.gaps import Gap, find_gaps, usual_interval
+from snapkit.fleet.gaps import MIN_GAP, Gap, find_gaps
 from snapkit.fleet.retention import Keep, reasons
-from snapkit.snapshot.cluster_identity import lineages
+from snapkit.fleet.safeguards import Safeguards
+from snapkit.fleet.schedule import usual_interval
+from snapkit.report.html import plain
+from snapkit.report.text import counted
+from snapkit.snapshot.lineages import words_of
 
 WEEK = timedelta(days=7)
+MIN_SERIES = 3  # backups that show a schedule
 UNCERTAIN = "its timestamp or its cluster is uncertain"
+TWIN = "another file has its snapshot ID, but other content"
+LAST_OF_DIRECTORY = "newest good of its directory"
+MISDATED = "its timestamp and its Raft index disagree"
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Cluster:
     """The backups of one cluster."""
 
@@ -27,16 +36,35 @@ class Cluster:
     now: datetime  # the time of the check
     keep: Keep | None = None  # the retention rule: backups that it would have removed don't count as missing
     misplaced: bool = False  # whether all its backups are in the directories of other clusters. Then none is pruned
+    safeguards: Safeguards = field(default_factory=Safeguards, compare=False)
+
+    def __repr__(self) -> str:
+        return plain(f"<Cluster {self.name}: {counted(len(self.backups), 'backup')}>")
 
     @property
     def listed(self) -> list[Backup]:
         """The backups that still exist."""
         return [backup for backup in self.backups if not backup.gone]
 
-    @property
+    def is_dated(self, backup: Backup) -> bool:
+        """Whether a backup has a plausible time."""
+        is_wrong = from_future(backup, self.now) or backup.path in self.safeguards.misdated
+        return bool(backup.created) and not is_wrong
+
+    @cached_property
     def dated(self) -> list[Backup]:
         """The backups with a plausible time, oldest first."""
-        return [backup for backup in self.backups if backup.created and not from_future(backup, self.now)]
+        return list(filter(self.is_dated, self.backups))
+
+    @cached_property
+    def regular(self) -> list[Backup]:
+        """The dated backups without those that have outlived the retention rule, and stay only as a safeguard."""
+        if self.keep is None or not self.dated:
+            return self.dated
+        kept_by = _kept_by(self.dated[::-1], self.keep)
+        oldest = next((backup for backup in self.dated if kept_by[backup.path]), self.dated[-1])
+        recent = self.dated[self.dated.index(oldest) :]
+        return [backup for backup in recent if kept_by[backup.path] or backup.path not in self.safeguards.needed]
 
     @property
     def series(self) -> list[Cluster]:
@@ -46,15 +74,20 @@ class Cluster:
             by_id[backup.cluster_id].append(backup)
         return [replace(self, backups=tuple(backups)) for backups in by_id.values()]
 
+    @cached_property
+    def directories(self) -> list[Cluster]:
+        """A cluster for each directory. Those that differ only in a number or a date, as `s1` and `s2`, are one."""
+        by_words = defaultdict(list)
+        for backup in self.dated:
+            by_words[words_of(backup.folder)].append(backup)
+        return [replace(self, backups=tuple(backups)) for backups in by_words.values()]
+
     @property
     def mixed_folders(self) -> list[str]:
-        """The directories, if their backups overlap in time: copies, or a cluster that was restored from another."""
-        times = defaultdict(list)
-        for backup in self.dated:
-            times[backup.folder].append(created_at(backup))
-        spans = sorted((created[0], created[-1]) for created in times.values())
-        if any(later_start <= earlier_end for (_, earlier_end), (later_start, _) in pairwise(spans)):
-            return sorted(times)
+        """The directories, if two from the same period are not just two writers: `hourly` and `daily`, or a mirror."""
+        pairs = combinations(self.directories, 2)
+        if any(_overlap(one, other) and not _are_writers(one, other) for one, other in pairs):
+            return sorted({backup.folder for backup in self.dated})
         return []
 
     @property
@@ -69,10 +102,20 @@ class Cluster:
             return self.now - created_at(newest)
         return None
 
-    @property
+    @cached_property
     def interval(self) -> timedelta | None:
         """The usual time from one backup to the next; None if there is no schedule."""
-        return usual_interval(self.dated)
+        times = [created_at(backup) for backup in self.regular]
+        days = (self.keep or {}).get("daily", 0)
+        if days >= MIN_SERIES:  # before these days, the rule has left only weekly or monthly backups
+            recent_days = sorted({time.date() for time in times})[-days:]
+            times = [time for time in times if time.date() >= recent_days[0]]
+        return usual_interval(times)
+
+    @property
+    def default_max_age(self) -> timedelta | None:
+        """The age at which the newest good backup is overdue; None if there is no schedule."""
+        return None if self.interval is None else MIN_GAP * self.interval
 
     @property
     def weekly_growth(self) -> int | None:
@@ -93,11 +136,27 @@ class Cluster:
         """The number of backups missing between others. Those after the newest one are reflected in `age`."""
         return sum(gap.missing for gap in self.gaps if not gap.open)
 
-    @property
+    @cached_property
     def gaps(self) -> list[Gap]:
         """The periods without backups."""
-        undated = [backup for backup in self.listed if not backup.created or from_future(backup, self.now)]
-        return find_gaps(self.dated, undated, self.now, self.keep)
+        if self.interval is None:
+            return []
+        undated = [backup for backup in self.listed if not self.is_dated(backup)]
+        return find_gaps(self.regular, undated, self.interval, self.now, self.keep)
+
+
+def _overlap(one: Cluster, other: Cluster) -> bool:
+    """Whether two directories have backups from the same period."""
+    first = max(created_at(each.backups[0]) for each in (one, other))
+    return first <= min(created_at(each.backups[-1]) for each in (one, other))
+
+
+def _are_writers(one: Cluster, other: Cluster) -> bool:
+    """Whether two directories get their own snapshots at the same interval, as far as they have enough to tell."""
+    shared = {backup.snapshot for backup in one.backups} & {backup.snapshot for backup in other.backups}
+    series = [each for each in (one, other) if len(each.backups) >= MIN_SERIES]
+    intervals = [usual_interval(map(created_at, each.backups), recent=3) or timedelta(0) for each in series]
+    return len(shared) < 2 and (not intervals or max(intervals) < MIN_GAP * min(intervals))
 
 
 class Decision(NamedTuple):
@@ -111,38 +170,51 @@ class Decision(NamedTuple):
 def decide(cluster: Cluster, keep: Keep, links: Collection[str] = ()) -> list[Decision]:
     """Return the retention decision for each backup of a cluster.
 
-    The rule applies to each ClusterID and to each clone separately, and to the good backups as if there were no others.
-    A damaged backup is removed if the rule would not keep it if it were good, unless the cluster has no good one.
-    Backups that can't be evaluated are retained.
+    The rule applies to each ClusterID separately, and to the good backups as if there were no others. A damaged backup
+    is removed if the rule would not keep it if it were good, unless the cluster has no good one. Backups that can't be
+    evaluated are retained.
     """
     decisions = {each.backup.path: each for series in cluster.series for each in _decide_series(series, keep, links)}
     return [decisions[backup.path] for backup in cluster.listed]
 
 
 def _decide_series(series: Cluster, keep: Keep, links: Collection[str]) -> Iterator[Decision]:
-    """Yield the decisions about the backups of one ClusterID."""
-    by_path = {backup.path: backup for backup in series.listed}
-    clusters = lineages({path: backup.identity for path, backup in by_path.items()})
-    if not clusters:  # no backup names its servers
-        yield from _decide(series, keep, links)
-        return
-    for lineage in clusters:
-        last_of_servers = set()
-        for generation in lineage.maybe_running:
-            good = [path for path in generation.keys if by_path[path].verdict == "ok" and path not in links]
-            last_of_servers.update(good[-1:])
-        members = tuple(by_path.pop(path) for path in lineage.keys)
-        for decision in _decide(replace(series, backups=members), keep, links):
-            if not decision.keep and decision.backup.path in last_of_servers:
-                decision = Decision(decision.backup, True, "newest good of servers that may still run")
-            yield decision
-    for backup in by_path.values():
-        yield Decision(backup, True, UNCERTAIN)
+    """Yield the decisions about the backups of one ClusterID: those of the rule, overruled by the safeguards."""
+    decisions, newest = _decide(series, keep, links), series.newest_good
+    needed = dict(_needed_by_directories(series, keep, links)) | dict(series.safeguards.needed)
+    folders_of = defaultdict(set)  # the hash of a retained file -> its directories
+    for backup, is_kept, _ in decisions:
+        if backup.sha256 and (is_kept or backup.path in needed):
+            folders_of[backup.sha256].add(backup.folder)
+    for backup, is_kept, reason in decisions:
+        folders = folders_of.get(backup.sha256)
+        if is_kept:
+            yield Decision(backup, True, reason)
+        elif backup.path in needed:
+            yield Decision(backup, True, needed[backup.path])
+        elif folders and backup.folder not in folders:
+            yield Decision(backup, True, "it mirrors a retained backup in another directory")
+        elif folders and newest is not None and backup.sha256 == newest.sha256:  # such as `latest.snap`
+            yield Decision(backup, True, "it is identical to the newest good backup")
+        else:
+            yield Decision(backup, False, reason)
+
+
+def _needed_by_directories(series: Cluster, keep: Keep, links: Collection[str]) -> Iterator[tuple[str, str]]:
+    """Yield the paths that stay so that no directory displaces the backups of another, each with the reason."""
+    for directory in series.directories:
+        if directory.newest_good is not None:
+            yield directory.newest_good.path, LAST_OF_DIRECTORY
+        if any(other is not directory and _overlap(directory, other) for other in series.directories):
+            for backup, is_kept, reason in _decide(directory, keep, links):
+                if is_kept:
+                    yield backup.path, f"{reason} of its directory"
 
 
 def _decide(cluster: Cluster, keep: Keep, links: Collection[str]) -> list[Decision]:
-    """Return the decisions about the backups of one cluster."""
-    exemptions = {backup.path: _exemption(backup, cluster, links) for backup in cluster.listed}
+    """Return the decisions of the rule."""
+    has_servers = any(backup.servers for backup in cluster.listed)
+    exemptions = {backup.path: _exemption(backup, cluster, links, has_servers) for backup in cluster.listed}
     candidates = [backup for backup in reversed(cluster.listed) if not exemptions[backup.path]]  # the newest first
     good = [backup for backup in candidates if backup.verdict == "ok"]
     kept_by = _kept_by(candidates, keep) | _kept_by(good, keep)
@@ -163,7 +235,7 @@ def _decide(cluster: Cluster, keep: Keep, links: Collection[str]) -> list[Decisi
     return decisions
 
 
-def _exemption(backup: Backup, cluster: Cluster, links: Collection[str]) -> str:
+def _exemption(backup: Backup, cluster: Cluster, links: Collection[str], others_have_servers: bool) -> str:
     """Return why a backup is exempt from the rule, or ""."""
     if backup.path in links:
         return "it is a link to another backup"
@@ -171,7 +243,11 @@ def _exemption(backup: Backup, cluster: Cluster, links: Collection[str]) -> str:
         return "it is in the directory of another cluster"
     if backup.verdict == "unread":
         return "it could not be read"
-    if not backup.created or not backup.cluster_id or from_future(backup, cluster.now):
+    if backup.path in cluster.safeguards.twins:
+        return TWIN
+    if backup.path in cluster.safeguards.misdated:
+        return MISDATED
+    if not cluster.is_dated(backup) or not backup.cluster_id or (others_have_servers and not backup.servers):
         return UNCERTAIN
     if backup.is_only_wrong_for_target:
         return "only the target release can't restore it"

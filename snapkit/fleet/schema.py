@@ -39,11 +39,13 @@ from snapkit.version import __version__
 if TYPE_CHECKING:
     from duckdb import DuckDBPyConnection as Connection
 
+OLD_MASKS = 1  # the format that masks too few values. `upgrade.py` replaces such a store
 #: The types of those fields of `Backup` that are not strings.
 _TYPES: Mapping[str, pa.DataType] = {
     "size": pa.int64(),
     "modified": pa.int64(),
     "created": pa.int64(),
+    "since": pa.int64(),
     "index": pa.uint64(),
     "term": pa.uint64(),
     "state_bytes": pa.uint64(),
@@ -119,7 +121,7 @@ def load(connection: Connection) -> StoreMetadata:
         row = {name: value for name, value in stored.items() if name in names_of_fields and value is not None}
         row["tables"] = tuple(TableSize(**table) for table in row["tables"])
         row["findings"] = tuple(Finding(**finding) for finding in row["findings"])
-        backups[row["path"]] = Backup(**row)
+        backups[row["path"]] = Backup(**row | {"copy": stored.get("copy")})
     names = connection.execute("SELECT cluster_id, name FROM names").fetchall()
     extracted = connection.execute("SELECT sha256, tables FROM snapshots").fetchall()
     return StoreMetadata(backups, dict(names), {sha256: frozenset(tables) for sha256, tables in extracted})
@@ -167,8 +169,27 @@ def update(connection: Connection) -> None:
     _add_columns(connection, "internal.backups", BACKUPS)
     [(written_by,)] = connection.execute("SELECT max(snapkit) FROM backups").fetchall()
     has_views = connection.execute("FROM duckdb_views() WHERE view_name = 'listed'").fetchall()
-    if written_by != __version__ or not has_views:
+    is_outdated = OLD_MASKS < format_of(connection) < STORE.number
+    if written_by != __version__ or not has_views or is_outdated:
         _create_records(connection)
+    if is_outdated:
+        _update_flat_tables(connection)
+        connection.execute("UPDATE snapkit SET version = ?", [STORE.number])
+
+
+def format_of(connection: Connection) -> int:
+    """Return the format version of an open store."""
+    [(version,)] = connection.execute("SELECT version FROM snapkit").fetchall()
+    return int(version)
+
+
+def _update_flat_tables(connection: Connection) -> None:
+    """Add new columns, which are NULL in the stored rows. `update_flat_views()` creates the views again."""
+    existing = connection.execute("SELECT table_name FROM duckdb_tables() WHERE schema_name = 'records'").fetchall()
+    for table in FLAT_TABLES:
+        if (table,) in existing:
+            _add_columns(connection, f'records."{table}"', row_schema(table))
+            connection.execute(f'DROP VIEW IF EXISTS main."{table}"')
 
 
 def _create_records(connection: Connection) -> None:

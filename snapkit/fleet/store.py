@@ -21,7 +21,17 @@ from typing import TYPE_CHECKING
 from snapkit.errors import SourceError, TargetExistsError, requires
 from snapkit.files import atomic, lock, temporary_folder
 from snapkit.fleet import upgrade
-from snapkit.fleet.schema import StoreMetadata, attach, connect, create, damaged, load, require_compatible
+from snapkit.fleet.schema import (
+    OLD_MASKS,
+    StoreMetadata,
+    attach,
+    connect,
+    create,
+    damaged,
+    format_of,
+    load,
+    require_compatible,
+)
 from snapkit.fleet.writer import Writer
 from snapkit.formats import STORE
 from snapkit.snapshot.secrets import masker
@@ -70,10 +80,15 @@ class Store:
     def reader(self) -> Iterator[Connection]:
         """Connect to the current version of the store. An empty store also has all tables."""
         with self._connected() as connection:
-            if not _is_outdated(connection):
+            version = format_of(connection)
+            if version == STORE.number:
                 yield connection
                 return
-        self._upgrade(TIMEOUT)
+        if version == OLD_MASKS:
+            self._upgrade(TIMEOUT)
+        else:
+            with suppress(StoreError), self.writer(0):  # a read-only or busy store can be read as it is
+                pass
         with self._connected() as connection:
             yield connection
 
@@ -111,10 +126,10 @@ class Store:
             return load(connection)
 
     def _upgrade(self, timeout: float) -> None:
-        """Replace a store of an earlier format with a copy that has the current masks."""
+        """Replace a store of the first format with a copy that has the current masks."""
         with _interruptible(), self._write_errors(), self._locked(timeout), self._work_directory() as directory:
             with self._connected() as old:
-                if not _is_outdated(old):  # another process was faster
+                if format_of(old) != OLD_MASKS:  # another process was faster
                     return
                 with closing(Writer(directory / "upgraded.duckdb", directory / FILE, self._key_check)) as writer:
                     upgrade.copy_masked(old, writer, self.mask)
@@ -176,11 +191,6 @@ class Store:
             yield
         finally:
             os.close(handle)
-
-
-def _is_outdated(connection: Connection) -> bool:
-    """Whether an open store has an earlier format."""
-    return bool(connection.execute("FROM snapkit WHERE version < ?", [STORE.number]).fetchall())
 
 
 def _load_key(path: Path) -> bytes:

@@ -111,6 +111,7 @@ def _backups(catalog: pa.Table) -> list[Backup]:
             findings=tuple(Finding(**finding) for finding in row["found"]),
             target=target,
             snapkit=row.get("snapkit") or "0.1.0",
+            copy=None,
         )
         for row in catalog.to_pylist()
         if row["level"] == "verify" and row["verdict"] in ("ok", "error")

@@ -3,22 +3,25 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
+import sys
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from datetime import UTC, datetime
+from datetime import datetime
 from typing import NamedTuple
 
-from snapkit.archive import created_time, describe
+from snapkit.archive import STATE, describe
 from snapkit.archive.age import Identity, IdentityError, IdentityMissingError
-from snapkit.archive.finding import find_backups, read_headers
+from snapkit.archive.copy_marks import SAFETY, kind_of_copy
+from snapkit.archive.finding import MAX_LISTED, Found, find_backups
 from snapkit.archive.locations import BackupAccess, Location
-from snapkit.archive.sniffing import Header
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.parameters import expand_home
+from snapkit.report.text import listed
 from snapkit.restore.planning.plan import CONFIRMATION_LENGTH
 from snapkit.snapshot import open_snapshot
-from snapkit.snapshot.cluster_identity import ClusterIdentity, compare, lineages, server_ids
+from snapkit.snapshot.cluster_identity import ClusterIdentity, compare, server_ids
+from snapkit.snapshot.lineages import Moment, lineages
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,6 +32,8 @@ class ListedBackup:
     time: datetime  # when it was taken; if its header is damaged, when the file was modified
     servers: frozenset[str] = frozenset()  # the IDs of the servers at that time
     encrypted: bool = False
+    snapshot_id: str = ""
+    index: int | None = None  # the Raft index
 
     @property
     def name(self) -> str:
@@ -44,30 +49,68 @@ class ListedBackup:
 def newest_first(
     source: str, identity: Identity | None, on_note: Callable[[str], object] = lambda note: None
 ) -> list[ListedBackup]:
-    """Return the backups in a source, damaged ones included. `on_note` receives a sentence about the other files.
+    """Return the backups in a source, damaged ones included. Copies count only if there is no original.
+
+    `on_note` receives sentences about the other files.
 
     Raises:
         SourceError: There is no backup.
         IdentityMissingError: A backup is encrypted, and there is no identity.
     """
-    found = find_backups([expand_home(source)], BackupAccess(os.urandom(32), identity))
-    on_note(found.note)
-    headers = found.headers | read_headers([file for file in found.backups if file.path not in found.headers])
-    files = [file for file in found.backups if headers[file.path].kind != "foreign"] or found.backups
+    found = find_backups([expand_home(source)], BackupAccess(os.urandom(32), identity)).with_all_headers()
+    files = [file for file in found.backups if found.headers[file.path].kind != "foreign"] or found.backups
     if not files:
         raise SourceError(f"There is no backup. {found.note}", describe(source), "Check the parameter `backup`.")
+    kinds = {file.path: kind_of_copy(found.headers[file.path].meta) for file in files}
+    kinds |= dict.fromkeys(found.safety_snapshots(), SAFETY)
+    originals = [file for file in files if not kinds[file.path]]
+    note = found.note
+    if 0 < len(originals) < len(files):
+        copies = [f"{file.file} ({kinds[file.path]})" for file in files if kinds[file.path]]
+        note += f" Not counted as backups: {listed(copies, MAX_LISTED)}. To use one, set `backup` to this file."
+        files = originals
+    on_note(note.strip())
     files.sort(key=lambda file: file.modified or 0, reverse=True)
-    backups = [_listed(file, headers[file.path]) for file in files]
-    return sorted(backups, key=lambda backup: backup.time, reverse=True)
+    backups = [_listed(file, found) for file in files]
+    return sorted(backups, key=lambda backup: (backup.time, backup.index or 0), reverse=True)
 
 
-def _listed(file: Location, header: Header) -> ListedBackup:
+def _listed(file: Location, found: Found) -> ListedBackup:
+    header = found.headers[file.path]
     if isinstance(header.error, IdentityMissingError | IdentityError):
         raise header.error  # otherwise an older unencrypted backup would silently count as the newest
-    modified = datetime.fromtimestamp((file.modified or 0) / 10**9, UTC)
-    taken = created_time(str(header.meta.get("ID", "")))
     servers = server_ids(header.meta.get("Configuration", {}).get("Servers"))
-    return ListedBackup(file, taken or modified, servers, header.is_age)
+    snapshot_id, index = header.meta.get("ID", ""), header.meta.get("Index")
+    return ListedBackup(file, found.time_of(file), servers, header.is_age, snapshot_id, index)
+
+
+def why_uncertain(chosen: ListedBackup, backups: Sequence[ListedBackup], identity: Identity | None) -> str:
+    """Return why another intact backup may be the right one instead of the newest, with advice. Otherwise ""."""
+    advice = "Set `backup` to the file that you want."
+    for other in backups:
+        is_twin = other != chosen and other.snapshot_id == chosen.snapshot_id != ""
+        is_ahead = other.time < chosen.time and (other.index or 0) > (chosen.index or 0)
+        if not is_twin and not (is_ahead and other.servers & chosen.servers):
+            continue
+        state = _state_hash(other, identity)
+        if state and is_twin and state != _state_hash(chosen, identity):
+            return (
+                f"{chosen.name} and {other.name} have the same snapshot ID, but different content. "
+                f"One may be a redacted or salvaged copy. {advice}"
+            )
+        if state and not is_twin:
+            return (
+                f"{chosen.name} has the newest timestamp, but {other.name} has a higher Raft index "
+                f"({other.index:,} and not {chosen.index:,}). A clock was wrong, or the servers were reset. {advice}"
+            )
+    return ""
+
+
+def _state_hash(backup: ListedBackup, identity: Identity | None) -> str:
+    """Return the hash of a backup's state; empty if the file is damaged."""
+    with suppress(SnapshotError), open_snapshot(backup.source, identity=identity) as snapshot:
+        return next(member.sha256 for member in snapshot.archive.members if member.name == STATE)
+    return ""
 
 
 class _Content(NamedTuple):
@@ -94,7 +137,7 @@ def filter_by_cluster(
     """
     if len({backup.servers for backup in backups if backup.servers}) < 2:
         return backups
-    live = ClusterIdentity(live_id, servers=live_servers, time=datetime.max.replace(tzinfo=UTC).timestamp())
+    live = ClusterIdentity(live_id, servers=live_servers)
     clusters = _clusters(backups, identity, live)
     # After a total loss, the backup job may already have saved the new, empty cluster.
     candidates = [cluster for cluster in clusters if cluster.is_in_use] or clusters
@@ -120,19 +163,24 @@ def _clusters(backups: list[ListedBackup], identity: Identity | None, live: Clus
             with suppress(SnapshotError), open_snapshot(backup.source, identity=identity) as snapshot:
                 is_in_use = bool(snapshot.records("jobs") or snapshot.records("variables"))
                 contents[backup.servers] = _Content(snapshot.meta.cluster_id or "unknown", is_in_use)
-    moments = {
-        number: ClusterIdentity(contents[each.servers].cluster_id, servers=each.servers, time=each.time.timestamp())
-        for number, each in enumerate(backups)
-        if each.servers in contents
-    }
-    own = next((moment for moment in moments.values() if compare(moment, live) == "same"), None)
+    by_path = {backup.location.path: backup for backup in backups if backup.servers in contents}
+    moments = [
+        Moment(path, contents[each.servers].cluster_id, each.servers, _milliseconds(each.time), each.index or 0)
+        for path, each in by_path.items()
+    ]
+    own = next((moment for moment in moments if moment.servers & live.servers), None)
     if own is not None:
-        moments[-1] = replace(live, cluster_id=own.cluster_id)
+        moments.append(replace(own, servers=live.servers, time=sys.maxsize, index=2**64))
     clusters = []
     for lineage in lineages(moments):
-        members = [backups[number] for number in reversed(lineage.keys) if number >= 0]
+        paths = {path for generation in lineage for path in generation.paths}
+        members = [backup for path, backup in by_path.items() if path in paths]
         servers = frozenset[str]().union(*(backup.servers for backup in members))
         cluster_id = contents[members[0].servers].cluster_id
         is_in_use = any(contents[backup.servers].is_in_use for backup in members)
         clusters.append(_Cluster(members, ClusterIdentity(cluster_id, servers=servers), is_in_use))
     return clusters
+
+
+def _milliseconds(time: datetime) -> int:
+    return round(time.timestamp() * 1000)

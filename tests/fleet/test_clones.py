@@ -50,7 +50,7 @@ def test_a_standby_in_the_same_folder_has_its_own_row_and_retention(tmp_path):
         save(tmp_path, f"prod-{number}", 2 * number, "abc")
         save(tmp_path, f"standby-{number}", 2 * number + 1, "x")
     result, left = pruned(tmp_path, daily=1)
-    assert left == ["prod-2", "standby-2"]
+    assert left == ["prod-2", "standby-0", "standby-2"]
     assert [cluster.name.partition(" ")[2] for cluster in result.clusters] == ["(server a)", "(server x)"]
 
 
@@ -66,7 +66,7 @@ def test_servers_that_follow_each_other_are_one_cluster(tmp_path):
     for number, servers in enumerate(["abc", "bcd", "def", "xyz", "xyz"]):
         save(tmp_path, str(number), 24 * number, servers)
     result, left = pruned(tmp_path, last=1)
-    assert (len(result.clusters), left) == (1, ["4"])
+    assert (len(result.clusters), left) == (1, ["2", "4"])
 
 
 def test_a_store_without_servers_gets_them_without_a_full_read(tmp_path):

@@ -92,7 +92,7 @@ def test_two_running_clusters_of_one_name_get_a_row_and_a_series_each(tmp_path):
     two_clusters(tmp_path, "all/{name}-{day}.snap")
     result = check(Catalog(str(tmp_path), names=[f"{THERE[:8]}=all"]), keep={"last": 1}, prune=True, now=NOW)
     assert [cluster.name for cluster in result.clusters] == ["all (11111111)", "all (22222222)"]
-    assert sorted(path.name for path in tmp_path.rglob("*.snap")) == ["prod-2.snap", "stage-2.snap"]
+    assert sorted(path.name for path in tmp_path.rglob("*.snap")) == ["prod-2.snap", "stage-0.snap", "stage-2.snap"]
 
 
 def test_a_rebuilt_cluster_shares_the_row_of_its_predecessor_but_not_its_series(tmp_path):
@@ -162,4 +162,9 @@ def test_a_damaged_file_with_nomads_default_name_fills_its_gap():
         return Backup(f"/nomad-state-202612{day}-{seconds}.snap", "", created=seconds * 1000)
 
     dated = [named(day) for day in (6, 7, 8, 10, 11, 12)]
-    assert find_gaps(dated, [replace(named(9), created=None)], datetime(2026, 12, 12, 1, tzinfo=UTC), None) == []
+    assert (
+        find_gaps(
+            dated, [replace(named(9), created=None)], timedelta(days=1), datetime(2026, 12, 12, 1, tzinfo=UTC), None
+        )
+        == []
+    )

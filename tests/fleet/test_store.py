@@ -28,7 +28,9 @@ from snapkit.fleet import upgrade
 from snapkit.fleet.backup import Backup
 from snapkit.fleet.backup_reader import Reading
 from snapkit.fleet.catalog import LeftOutWarning
+from snapkit.fleet.check import check
 from snapkit.fleet.store import FILE, Store, StoreError
+from snapkit.redact.redactor import redact
 from snapkit.snapshot import extract
 from snapkit.snapshot.extract import EXTRACTED
 from snapkit.snapshot.flat_tables import FLAT_TABLES
@@ -405,3 +407,23 @@ def test_another_duckdb_file_is_refused_and_not_changed(tmp_path: Path) -> None:
     with pytest.raises(SnapshotError, match="The store can't be written"):
         Catalog(WEEK, store=tmp_path).forget("prod")
     assert (tmp_path / FILE).read_bytes() == before
+
+
+def test_a_store_of_format_2_is_migrated_without_reading_its_backups_again(tmp_path: Path) -> None:
+    backups, store = tmp_path / "b", tmp_path / "store"
+    backups.mkdir()
+    shutil.copy(path_of("v2.0.5/monday"), backups)
+    redact(backups / "monday.snap", backups / "shared.snap")
+    rows = len(Catalog(backups / "monday.snap", store=store).sql("FROM alloc_resources"))
+    Catalog(backups, store=store).refresh()
+    with duckdb.connect(str(store / "fleet.duckdb")) as connection:
+        connection.execute("UPDATE internal.snapkit SET version = 2")
+        for column in ("copy", "state_sha256", "founder", "since"):
+            connection.execute(f'ALTER TABLE internal.backups DROP COLUMN "{column}"')
+        connection.execute('ALTER TABLE records.alloc_resources DROP COLUMN "MemoryMaxMB"')
+    result = check(Catalog(backups, store=store))
+    assert (result.read, [backup.name for backup in result.clusters[0].backups]) == (0, ["monday.snap"])
+    with duckdb.connect(str(store / "fleet.duckdb"), read_only=True) as connection:
+        assert connection.sql("SELECT version FROM internal.snapkit").fetchall() == [(3,)]
+        counts = "SELECT count(*), count(MemoryMaxMB) FROM alloc_resources WHERE File LIKE '%monday%'"
+        assert connection.sql(counts).fetchall() == [(rows, 0)]

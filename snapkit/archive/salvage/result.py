@@ -90,6 +90,9 @@ class Salvage:
         """The tables that may have lost records."""
         return tuple(dict.fromkeys(table for gap in self.gaps for table in gap.tables))
 
+    def __repr__(self) -> str:
+        return f"<Salvage: {self.records:,} records kept, {self.suspect:,} suspect. {self.reason:.200}>"
+
     def __str__(self) -> str:
         of = "bytes of an unknown total"
         if self.bytes_total is not None:

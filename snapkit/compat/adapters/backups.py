@@ -14,9 +14,10 @@ import pandas as pd
 from snapkit.fleet.backup import Backup, created_at
 from snapkit.fleet.catalog import Catalog
 from snapkit.fleet.check import check
-from snapkit.fleet.gaps import MAX_TIMES, MIN_GAP, RECENT_INTERVALS, parse_interval
+from snapkit.fleet.gaps import MAX_TIMES, MIN_GAP, parse_interval
 from snapkit.fleet.protection import Decision, decide
 from snapkit.fleet.retention import Keep, parse_rule, reasons
+from snapkit.fleet.schedule import RECENT_INTERVALS
 from snapkit.report.dataframe import STR
 from snapkit.report.frames import TIME, typed_frame
 from snapkit.version import __version__
