@@ -39,7 +39,7 @@ from snapkit.analysis.records.packed import (
     time_of,
     version_tag,
 )
-from snapkit.schema.codec import EMPTY_MAP, NIL, Buffer, pack, pick, split_map, text_field, unpack
+from snapkit.schema.codec import EMPTY_MAP, NIL, Buffer, is_map, pack, pick, split_map, text_field, unpack
 from snapkit.snapshot.actors import job_registrations
 from snapkit.snapshot.ids import RUN, job_of_run
 
@@ -119,7 +119,7 @@ class JobActions:
     def _copies_of(self, job: Key) -> list[bytes]:
         """Return the versions of a job that its new allocations hold."""
         copies = {bytes(split_map(record).get("Job", NIL)) for record in self._allocations_of.get(job, ())}
-        return sorted(copies - {NIL})
+        return sorted(copy for copy in copies if is_map(copy[0]))
 
     # -- versions: registered, stopped, rolled back, or the start of a run
 
