@@ -1,6 +1,6 @@
 """Measures what users wait for at 16 and 160 MB of state, in CPU time against an earlier commit in the same run.
 
-    python -m bench.large                                # the main operations, against 4b05164d
+    python -m bench.large                                # the main operations, against 943e0e47
     python -m bench.large export diff --megabytes 16     # all with one of these words, at 1.6 and 16 MB
 
 `bench/month.py` creates the inputs. One file is Friday's, and two are Thursday's and Friday's. Each measurement is a
@@ -43,7 +43,7 @@ import sys, time, snapkit
 snap = snapkit.open(sys.argv[1])
 snap.namespaces  # imports pandas
 start = time.process_time()
-snap.table("allocs", ["TaskStates", "AllocatedResources"])
+snap.table(sys.argv[2], sys.argv[3:] or None)
 print(time.process_time() - start)
 """
 
@@ -141,8 +141,8 @@ def nomad(line: str, setup: Setup) -> Usage:
     return finish(subprocess.Popen(shell, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True))[0]
 
 
-def nested_table(setup: Setup) -> Usage:
-    usage, output = finish(start(setup, ["-c", TABLE_SCRIPT, str(setup.inputs / "week/05.snap")]))
+def table(name_and_columns: str, setup: Setup) -> Usage:
+    usage, output = finish(start(setup, ["-c", TABLE_SCRIPT, *words(f"{FRIDAY} {name_and_columns}", setup)]))
     return usage._replace(seconds=float(output))
 
 
@@ -206,7 +206,8 @@ MAIN: dict[str, Operation] = {
 }
 #: These run only if they are named.
 OTHERS: dict[str, Operation] = {
-    '`table("allocs", ["TaskStates", "AllocatedResources"])`': nested_table,
+    '`table("allocs", ["TaskStates", "AllocatedResources"])`': partial(table, "allocs TaskStates AllocatedResources"),
+    '`table("task_events")`': partial(table, "task_events"),
     "`export` to SQLite": partial(command, f"export {FRIDAY} out.sqlite"),
     "`export` to Parquet": partial(command, f"export {FRIDAY} out"),
     "`export` to CSV": partial(command, f"export {FRIDAY} out --format csv"),
@@ -254,7 +255,7 @@ def lowest(operation: Operation, codes: list[Path], inputs: Path, rounds: int) -
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("words", nargs="*", help="Measure only the operations with one of these words.")
-    parser.add_argument("--against", default="4b05164d", help="The commit to compare with.")
+    parser.add_argument("--against", default="943e0e47", help="The commit to compare with.")
     parser.add_argument("--megabytes", type=int, default=160, help="The larger size. The smaller one is a tenth.")
     parser.add_argument("--rounds", type=int, default=2)
     parser.add_argument("--inputs", type=Path, help="Keep the inputs in this directory, or use those that it has.")

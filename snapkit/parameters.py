@@ -15,6 +15,7 @@ from typing import Any, Literal, TypeVar, Union, cast, get_args, get_origin, get
 
 from snapkit.compat import with_old_arguments
 from snapkit.errors import SnapshotError, suggest
+from snapkit.memory import gc_relaxed
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -128,7 +129,8 @@ def normalize_arguments(function: F, options: Mapping[str, object] | None = None
 
         names = chain(positional, repeat(rest))
         keywords = {name: normalized(name, value) for name, value in kwargs.items()}
-        return function(*map(normalized, names, args), **keywords)
+        with gc_relaxed():  # here, because the public functions pass through it
+            return function(*map(normalized, names, args), **keywords)
 
     return cast("F", call)
 

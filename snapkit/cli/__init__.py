@@ -6,11 +6,13 @@ such as an error that `verify` found. 2: the command failed.
 
 from __future__ import annotations
 
+import atexit
 import gc
 import sys
 from importlib import import_module
 
 from snapkit.cli.progress import terminal_progress
+from snapkit.memory import THRESHOLD
 
 #: Module -> its subcommands. Only the module of the given subcommand is imported, which saves time.
 SUBCOMMANDS = {
@@ -42,7 +44,8 @@ def load(subcommand: str = "") -> None:
 def main() -> None:
     """Run the command."""
     # Commands create millions of objects, and few cycles. With the default of 700, collection takes 5% of the time.
-    gc.set_threshold(50_000)
+    gc.set_threshold(THRESHOLD)
+    atexit.register(gc.freeze)  # Python would traverse all objects at exit, only to free memory
     with terminal_progress():  # on a busy machine, even the imports take seconds
         load(*sys.argv[1:2])
     from snapkit.cli.app import main

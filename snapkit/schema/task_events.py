@@ -23,8 +23,8 @@ MIN_UNQUOTED = 6
 MAX_WORK = 2 * 10**9  # the size of the task states times that of the secrets. Beyond that, whole messages are masked
 MAX_JOBS = 1_000  # whose fields a masker remembers
 
-#: Only errors and the scripts of templates quote a task's fields. Their type or message matches this.
-_SIGN = re.compile(rb"ail(?:ure|ed |(?<=fail)ed)|Task hook")  # but not the field names Failed and FailedSibling
+#: Only errors and the scripts of templates quote a task's fields. Their type or message contains one of these.
+_SIGNS = (b"ailure", b"ailed ", b"failed", b"Task hook")  # the field names Failed and FailedSibling don't
 _QUOTE_NOTHING = (b"Terminated", b"Sibling Task Failed", b"Alloc Unhealthy")  # types of events
 _LETTERS = r"""[^\s"'`\\\[\]()<>/:@,=.]++"""
 _WORD = re.compile(rf"{_LETTERS}(?:\.++{_LETTERS})*+")
@@ -127,9 +127,10 @@ class EventMasker:
         """Return a packed allocation with masked events. Its reader reports any damage."""
         try:
             parts = parts_of(alloc)
-            if not _SIGN.search(parts.TaskStates):
+            states = bytes(parts.TaskStates)
+            if not _may_quote(states):
                 return alloc
-            job, group, states = bytes(parts.Job), bytes(parts.TaskGroup), bytes(parts.TaskStates)
+            job, group = bytes(parts.Job), bytes(parts.TaskGroup)
             tasks = unpack(states)
             changes = [self._hide_in(part, self._fields_of(job, group), len(states)) for part in _error_events(tasks)]
         except RecordError:
@@ -155,12 +156,16 @@ class EventMasker:
         return self._fields[job, group]
 
 
+def _may_quote(packed: bytes) -> bool:
+    return any(sign in packed for sign in _SIGNS)  # a regular expression without a literal prefix is much slower
+
+
 def _error_events(tasks: object) -> Iterator[dict[Any, Any]]:
     """Yield the events in unpacked task states that can quote a field, and the details of each."""
     for state in tasks.values() if isinstance(tasks, dict) else ():
         for event in maps(state, b"Events") if isinstance(state, dict) else ():
             heading = pack([event.get(name) for name in (b"Type", b"DisplayMessage", b"Message")])
-            if event.get(b"Type") not in _QUOTE_NOTHING and _SIGN.search(heading):
+            if event.get(b"Type") not in _QUOTE_NOTHING and _may_quote(heading):
                 yield cast("dict[Any, Any]", event)
                 if isinstance(details := event.get(b"Details"), dict):
                     yield details
