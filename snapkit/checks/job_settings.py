@@ -58,9 +58,20 @@ def _calls_removed_function(job: Any, group: Any) -> bool:
     return any(_REMOVED_FUNCTION.search(str(_get(template, "EmbeddedTmpl"))) for template in templates)
 
 
+_RESCHEDULE_BLOCK = re.compile(r"^[ \t]*reschedule\s*\{", re.MULTILINE)
+_RENAMED_ATTRIBUTE = re.compile(r"\battr\.(consul\.addr\.dns|nomad\.advertise\.address)\b")
+
+
 def _reschedules_sysbatch(job: Any, group: Any) -> bool:
     policy = _get(group, "ReschedulePolicy")
-    return _get(job, "Type") == "sysbatch" and bool(_get(policy, "Attempts") or _get(policy, "Unlimited"))
+    # Servers store `attempts = 0` like a missing block. Only the job's file, if the caller adds it as Source, differs.
+    has_block = _RESCHEDULE_BLOCK.search(str(_get(job, "Source") or ""))
+    return _get(job, "Type") == "sysbatch" and bool(_get(policy, "Attempts") or _get(policy, "Unlimited") or has_block)
+
+
+def _uses_renamed_attribute(job: Any, group: Any) -> bool:
+    """Whether a constraint, a template or any other interpolated field names the attribute."""
+    return _RENAMED_ATTRIBUTE.search(f"{_get(job, 'Constraints')} {group}") is not None
 
 
 def _needs_free_bytes(job: Any, group: Any) -> bool:
@@ -71,6 +82,13 @@ def _needs_free_bytes(job: Any, group: Any) -> bool:
 
 
 RETIRED = (
+    RetiredSetting(
+        "the attribute consul.addr.dns or nomad.advertise.address",
+        "1.9.7",
+        "clients lack it",
+        "Use unique.consul.addr.dns or unique.advertise.address",
+        _uses_renamed_attribute,
+    ),
     RetiredSetting(
         "max_client_disconnect",
         "1.10.0",

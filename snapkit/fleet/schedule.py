@@ -43,8 +43,8 @@ def _pause_between_rounds(times: Sequence[datetime], period: timedelta) -> timed
     if len(rounds) < (2 if period in (HOUR, DAY) else 3):  # otherwise, one missing backup would look like a pause
         return timedelta(0)
     is_each_period = median_low(later - earlier for earlier, later in pairwise(rounds)) == 1
-    writers = median_high(rounds.values())
-    if not is_each_period or not 2 <= writers <= MAX_WRITERS:
+    writers, most = sorted(rounds.values())[-2:]  # the largest round may include backups that were taken by hand
+    if not is_each_period or not 2 <= writers <= MAX_WRITERS or most > writers + 2:
         return timedelta(0)
     step = (period - pause) / (writers - 1)
     return pause if pause >= MIN_PAUSE * step else timedelta(0)

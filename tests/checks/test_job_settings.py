@@ -17,6 +17,11 @@ def template(text):
 
 #: In the order of the table: a group that uses the setting, a similar one that does not, and the last release with it.
 GROUPS = [
+    (
+        template('{{ env "attr.nomad.advertise.address" }}'),
+        template('{{ env "attr.unique.advertise.address" }}'),
+        "1.9.6",
+    ),
     ({"MaxClientDisconnect": HOUR}, {"Disconnect": {"LostAfter": HOUR}}, "1.9.7"),
     ({"StopAfterClientDisconnect": HOUR}, {"Disconnect": {"StopOnClientAfter": HOUR}}, "1.9.7"),
     ({"PreventRescheduleOnLost": True}, {"Disconnect": {"Replace": False}}, "1.9.7"),
