@@ -23,6 +23,7 @@ from snapkit.progress import phase
 if TYPE_CHECKING:
     from snapkit.client.client import Client
     from snapkit.report.findings import Finding
+    from snapkit.restore.clients.workloads import OperatorStep
     from snapkit.restore.restore import Outcome, Plan
 
 
@@ -81,8 +82,8 @@ def restore(
     raise_index: Annotated[
         bool,
         option(
-            "Test that each client obeys the scheduler. If clients ignore new servers, restore once more with a higher "
-            "Raft index, instead of restarting them. Nomad does not support this."
+            "If clients ignore new servers, restore once more with a higher Raft index, instead of restarting them. "
+            "Nomad does not support this."
         ),
     ] = False,
     accept: Annotated[list[str] | None, option("Ignore the errors of this check; may be repeated.", "CHECK")] = None,
@@ -103,13 +104,14 @@ def restore(
 ) -> None:
     """Restore a snapshot, replacing the entire state of the cluster at NOMAD_ADDR.
 
-    It saves the current state first, and checks the cluster afterwards. It exits with 1 if the check finds an error,
-    such as a job that Nomad lists as running although nothing runs. If your token is not in the snapshot, set
-    SNAPKIT_TOKEN_AFTER to one that is.
+    It saves the current state first. Afterwards it checks the state, and wakes the clients with a job that runs
+    nothing. It exits with 1 if a check finds an error, such as a job that worked in the snapshot and is down. If your
+    token is not in the snapshot, set SNAPKIT_TOKEN_AFTER to one that is.
     """
     modes = {"--apply": apply_, "--plan": plan_, "--resume": resume_, "--rollback": rollback}
     _require_one_mode([name for name, value in modes.items() if value], file, output)
     from snapkit.client.client import Client
+    from snapkit.restore.planning.node_effects import DATA_LOST, about_data_loss
     from snapkit.restore.restore import Plan, apply, journal_html, plan
 
     client = Client.from_env()
@@ -160,11 +162,18 @@ def restore(
         if plan_:
             _show_plan(planned, [file, *keys], output, overwrite, json_, all_)
             return
-        if errors := planned.errors(accept or ()):
+        accepted = list(accept or ())
+        if confirm is None:  # The prompt names the groups.
+            accepted.append(DATA_LOST)
+        if errors := planned.errors(accepted):
             raise _stopped(planned.to_text(), errors)
         if confirm is None:
             print_text(planned.to_text(), err=True)
             echo(f"This replaces the whole state of {client.address}, ACL tokens included.", err=True)
+            if data_loss := about_data_loss(planned.errors()):
+                echo(data_loss, err=True)
+            else:
+                accepted = list(accept or ())
             confirm = _prompt_for_cluster_id()
         with _advise_after_interrupt(new_journal, keys), _exit_on_preflight_error(), phase("Restoring"):
             outcome = apply(
@@ -175,7 +184,7 @@ def restore(
                 confirm=confirm,
                 safety=safety,
                 skip_safety_save=skip_safety_save,
-                accept=accept or (),
+                accept=accepted,
                 **options,
             )
     _show_outcome(outcome, json_, keys)
@@ -218,6 +227,8 @@ def _show_plan(
 
     `backup` has the file as it was typed, and the options that open it.
     """
+    from snapkit.restore.planning.node_effects import DATA_LOST
+
     if output is not None:
         planned.save(output, overwrite=overwrite)
     if json_:
@@ -226,10 +237,9 @@ def _show_plan(
         print_text(planned.to_text(details=details))
         target = str(output or "plan.json")
         again = ["snapkit", "restore", *backup, "--plan", "-o", target]
-        if not planned.report.ok:
+        is_blocked = bool(planned.errors([DATA_LOST]))
+        if is_blocked:
             first = "Fix the errors that block the restore"
-            if any(finding.check == "preflight.token-lost" for finding in planned.errors()):
-                first = "Set SNAPKIT_TOKEN_AFTER"
             if output is not None:
                 again.append("--overwrite")
             echo(f"{first}, then create a new plan: {shlex.join(again)}")
@@ -237,7 +247,10 @@ def _show_plan(
             echo(f"To restore, save the plan first: {shlex.join(again)}")
         else:
             command = ["snapkit", "restore", *backup, "--apply", target, "--confirm", planned.confirmation]
-            echo(f"To restore: {shlex.join(command)}")
+            if planned.errors():
+                echo(f"Copy the sticky data first. Then: {shlex.join([*command, '--accept', DATA_LOST])}")
+            else:
+                echo(f"To restore: {shlex.join(command)}")
     if not planned.report.ok:
         raise typer.Exit(1)
 
@@ -314,7 +327,9 @@ def _show_outcome(outcome: Outcome, json_: bool, keys: list[str], is_rollback: b
                 undo = f"snapkit restore --rollback {shlex.quote(outcome.journal)} --confirm {outcome.confirmation}"
                 echo(f"To roll back the restore: {undo}")
         if outcome.workloads is not None:
-            if outcome.workloads.to_restart():
+            if outcome.workloads.steps:
+                _show_steps(outcome.workloads.steps, f"{resume} --restart-lost")
+            elif outcome.workloads.to_restart():
                 echo(f"To restart the lost jobs: {resume} --restart-lost")
             echo(outcome.workloads.summary)
     if outcome.status in ("unchanged", "unclear"):
@@ -327,7 +342,17 @@ def _show_outcome(outcome: Outcome, json_: bool, keys: list[str], is_rollback: b
         raise typer.Exit(1)
 
 
+def _show_steps(steps: Sequence[OperatorStep], check_again: str) -> None:
+    echo("What is left to do, in this order:")
+    for number, step in enumerate(steps, 1):
+        echo(f"{number}. {step.text}")
+        if step.command:
+            echo(f"   {step.command}")
+    echo(f"Then check the result: {check_again}")
+
+
 def _to_json(outcome: Outcome) -> dict[str, Any]:
+    steps = outcome.workloads.steps if outcome.workloads is not None else ()
     jobs = outcome.workloads.jobs if outcome.workloads is not None else {}
     return {
         "Status": outcome.status,
@@ -338,4 +363,8 @@ def _to_json(outcome: Outcome) -> dict[str, Any]:
         "Safety": outcome.safety,
         "Check": outcome.report and outcome.report.to_json(),
         "Jobs": [{"Namespace": namespace, "Job": job, "State": state} for (namespace, job), state in jobs.items()],
+        "Steps": [
+            {"Text": step.text, "Command": step.command, "Node": step.node, "RestartNodes": list(step.restart_nodes)}
+            for step in steps
+        ],
     }

@@ -39,6 +39,9 @@ EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 JOB_LOST = "check.job-lost"  # after a restore: the state is correct, but a job is not running
 JOB_FAILED = "check.job-failed"  # the same, and Nomad has detected it
 JOB_IDLE = "check.job-idle"  # the same, but it needs no restart
+JOB_DOWN = "check.job-down"  # the same, but it worked in the backup
+NODE_BLOCKED = "check.node-blocked"  # the state is correct, but Nomad places nothing on a node
+CLIENT_ASLEEP = "check.client-asleep"  # the state is correct, but a client may go on with removed tasks
 CLIENT_IGNORES = "check.client-ignores"  # the state is correct, but a client does not act on it
 UNREADABLE = "check.unreadable"  # after a restore: the state is unknown
 
@@ -154,7 +157,7 @@ class Report:
     def state_ok(self) -> bool:
         """Whether no error is about the state. After a restore, jobs can be down even if the state is correct."""
         errors = {finding.check for finding in self.finding_list if finding.severity == "error"}
-        return errors <= {JOB_LOST, JOB_FAILED, CLIENT_IGNORES}
+        return errors <= {JOB_LOST, JOB_FAILED, JOB_DOWN, NODE_BLOCKED, CLIENT_ASLEEP, CLIENT_IGNORES}
 
     @property
     def worst(self) -> Severity | None:
@@ -209,7 +212,12 @@ class Report:
             return f"The state is correct{warnings}."
         if ignoring := sum(finding.check == CLIENT_IGNORES for finding in self.finding_list):
             return f"The state is correct, but the scheduler is ignored by {counted(ignoring, 'client')}."
-        idle = sum(finding.check in (JOB_LOST, JOB_FAILED, JOB_IDLE) for finding in self.finding_list)
+        errors = {finding.check for finding in self.finding_list if finding.severity == "error"}
+        if errors == {CLIENT_ASLEEP}:
+            return "The state is correct, but removed tasks may still be running."
+        if errors <= {CLIENT_ASLEEP, NODE_BLOCKED}:
+            return "The state is correct, but a client accepts no new allocations."
+        idle = sum(finding.check in (JOB_LOST, JOB_FAILED, JOB_DOWN) for finding in self.finding_list)
         if idle == 1:
             return "The state is correct, but 1 job is not running."
         return f"The state is correct, but {idle:,} jobs are not running."

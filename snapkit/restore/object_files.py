@@ -14,10 +14,10 @@ from urllib.parse import quote, unquote
 
 from snapkit.archive import Source
 from snapkit.archive.age import Identity
-from snapkit.arguments import check_arguments
 from snapkit.client.transfer import translate_write_errors
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.files import atomic, refuse_existing
+from snapkit.parameters import check_arguments
 from snapkit.remedies import remedy
 from snapkit.restore.objects.api_objects import ApiObject, api_objects, job_to_send
 from snapkit.restore.objects.job_files import flags_as_hcl

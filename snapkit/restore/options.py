@@ -57,9 +57,8 @@ class RestoreOptions(PreflightOptions, total=False):
     tell: Tell  #: Called with a message for each job that is restarted
     progress: Progress | None  #: Called with the bytes that were sent, and the total
     servers: Collection[str]  #: The HTTP addresses of servers to compare after the restore: `http://10.0.0.5:4646`
-    #: Whether to test that each client obeys the scheduler, with a job that runs nothing. If clients ignore new
-    #: servers, the backup is restored once more with a higher Raft index, so that they need no restart. Nomad does not
-    #: support this: see docs/on-call.md
+    #: If clients ignore new servers, whether to restore the backup once more with a higher Raft index, so that they
+    #: need no restart. Nomad does not support this: see docs/on-call.md
     raise_index: bool
 
 

@@ -23,6 +23,7 @@ import pandas as pd
 from snapkit import archive
 from snapkit.analysis.log import open_log
 from snapkit.archive import Source, copies
+from snapkit.archive.copy_marks import marked
 from snapkit.archive.data_directory import find_data_directory
 from snapkit.checks.directory_log import malformed
 from snapkit.client.isolated_server import IsolatedServer, find_nomad
@@ -124,7 +125,7 @@ def rebuild(
         if entries and (entry := entries[-1]).index == last:
             meta["ID"] = f"{entry.term}-{entry.index}-{(entry.time or 0) // 1_000_000}"
             time = None if entry.time is None else pd.Timestamp(entry.time, tz="UTC")
-        archive.write(target, meta, state.chunks(), state.meta.size, overwrite=overwrite)
+        archive.write(target, marked(meta, "rebuilt"), state.chunks(), state.meta.size, overwrite=overwrite)
     result = RebuiltState(os.fspath(target), last, time, version, " ".join(filter(None, notes)))
     # The entries of a requested time may be among the lost ones.
     if last == coverage.reached and (index is None or until is not None):
@@ -158,6 +159,8 @@ def _without_malformed(log: Entries, start: int, notes: list[str]) -> Entries:
     if not reasons:
         return log
     notes += list(reasons.values())[:MAX_NOTES]
+    if len(reasons) > MAX_NOTES:
+        notes.append(f"{len(reasons) - MAX_NOTES:,} more entries are malformed.")
     lost_end = log.lost_end
     if lost_end is None and log.entries[-1].index in reasons:
         lost_end = log.entries[-1].index

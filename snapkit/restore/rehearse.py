@@ -59,6 +59,9 @@ class Rehearsal:
         """Whether no finding is an error."""
         return all(finding.severity != "error" for finding in self.findings)
 
+    def __repr__(self) -> str:
+        return f"<Rehearsal: {self}>"
+
     def __str__(self) -> str:
         if self.restore_seconds is None:
             return f"Nomad {self.release} did not restore the snapshot."

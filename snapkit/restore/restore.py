@@ -2,42 +2,28 @@
 
 Nothing is sent before the snapshot is verified, the current state is saved (or the save is skipped), and the user
 has typed the start of the live cluster's ID. If the upload fails, the live state is read back to determine the outcome.
-A journal records each step, so that an interrupted restore can continue.
+A journal records each step, so that an interrupted restore can continue. `procedure.py` has the steps in their order.
 """
 
 from __future__ import annotations
 
 import os
 from collections.abc import Collection
-from pathlib import Path
 from typing import Unpack
 
-from snapkit.archive import RereadableSource, Source
-from snapkit.arguments import check_arguments
+from snapkit.archive import Source
 from snapkit.client.client import Client
-from snapkit.errors import SnapshotError
-from snapkit.files import refuse_existing
-from snapkit.remedies import remedy
-from snapkit.restore.clients.raised_index import require_raisable
-from snapkit.restore.confirmation import confirms_restore
-from snapkit.restore.journal import CHANGED_NOTHING, Journal, changed_nothing, journal_html
+from snapkit.parameters import check_arguments
+from snapkit.restore.journal import journal_html
+from snapkit.restore.opening import begin, reopen, replacement_of
 from snapkit.restore.options import PreflightOptions, RestoreOptions
 from snapkit.restore.planning.impact import Effect
-from snapkit.restore.planning.plan import (
-    CONFIRMATION_LENGTH,
-    ConfirmationError,
-    Plan,
-    PlanChangedError,
-    RestoreError,
-    plan,
-)
+from snapkit.restore.planning.plan import ConfirmationError, Plan, PlanChangedError, RestoreError, plan
 from snapkit.restore.planning.preflight import preflight
-from snapkit.restore.planning.same_cluster import require_cluster_of_journal, require_cluster_of_plan
-from snapkit.restore.run import Outcome, RestoreRun
-from snapkit.restore.state.planned_restore import PreflightError, restore_as_planned
-from snapkit.restore.state.replacement import Replacement
-from snapkit.restore.state.rollback import finish_rollback, roll_back
-from snapkit.restore.state.safety_save import SafetySaveError, unused_path
+from snapkit.restore.procedure import carry_out
+from snapkit.restore.run import Outcome
+from snapkit.restore.state.planned_restore import PreflightError
+from snapkit.restore.state.safety_save import SafetySaveError
 from snapkit.restore.wording import CHECKS
 
 __all__ = [
@@ -97,67 +83,18 @@ def apply(
         ClusterError: Nomad rejected the backup. Its state has not changed.
         RestoreError: The cluster's state is unknown, and `resume()` continues. Or `raise_index` is refused.
     """
-    if not confirms_restore(confirm, plan):
-        message = f"The confirmation {confirm!r:.40} is not the beginning of the live cluster's ID. Nothing was sent."
-        raise ConfirmationError(message, "", f"Type the {CONFIRMATION_LENGTH} characters that the plan shows.")
-    if options.get("raise_index"):
-        require_raisable(plan)
-    require_cluster_of_plan(client, plan)
-    with RereadableSource(src) as source:
-        if source.sha256 != plan.archive["sha256"]:
-            raise PlanChangedError(
-                "The plan was created for a different file. Nothing was sent.", source.name, remedy("new_plan")
-            )
-        with _open_journal(Path(journal), options.get("who")) as log:
-            is_new = not log.entries
-            before: Path | None = None
-            try:
-                if not skip_safety_save:
-                    before = _safety_save_path(log, safety)
-                log.write(
-                    "begin",
-                    "done",
-                    plan_id=plan.id,
-                    archive=source.sha256,
-                    source=source.path,
-                    snapshot=plan.archive["id"],
-                    address=client.address,
-                    cluster=plan.live["cluster_id"],
-                    confirmed=plan.confirmation,
-                    accepted=sorted(accept),
-                    safety=str(before.absolute()) if before is not None else "",
-                    refused_safety="yes" if skip_safety_save else "",
-                    plan=plan.to_json(),
-                    **({"allow_changes": True} if options.get("allow_changes") else {}),
-                )
-                return restore_as_planned(RestoreRun(client, log, options), source)
-            except SnapshotError:
-                if log.last("upload") is None:  # nothing was sent, so remove the files that would block a retry
-                    if before is not None and log.last("safety-save", "begun"):
-                        before.unlink(missing_ok=True)
-                    if is_new:
-                        log.discard()
-                raise
-
-
-def _open_journal(path: Path, who: str | None) -> Journal:
-    """Create a journal, or open that of a restore that changed nothing."""
-    if not changed_nothing(path):
-        return Journal(path, new=True, who=who)
-    journal = Journal(path, new=False, who=who)
-    if journal.state not in CHANGED_NOTHING:  # another process has just resumed it
-        journal.close()
-        return Journal(path, new=True, who=who)  # raises TargetExistsError
-    return journal
-
-
-def _safety_save_path(journal: Journal, safety: str | os.PathLike[str] | None) -> Path:
-    """Return the path of the safety save. It never overwrites a file, such as the save of an earlier restore."""
-    path = Path(safety or journal.path.with_name(f"{journal.path.stem}-before.snap"))
-    if journal.entries and safety is None:
-        path = unused_path(path)
-    refuse_existing(path, False)
-    return path
+    with begin(
+        client,
+        plan,
+        src,
+        options,
+        journal=journal,
+        confirm=confirm,
+        safety=safety,
+        skip_safety_save=skip_safety_save,
+        accept=accept,
+    ) as replacement:
+        return carry_out(replacement)
 
 
 @check_arguments(RestoreOptions)
@@ -172,7 +109,8 @@ def resume(
 ) -> Outcome:
     """Determine the cluster's state, and resume the restore from there, or roll it back.
 
-    A finished restore is checked again. One that Nomad rejected is not sent again.
+    A finished restore is checked again, and nothing is written unless an option asks for it. One that Nomad rejected
+    is not sent again.
 
     Args:
         client: The live cluster.
@@ -190,23 +128,14 @@ def resume(
         ConfirmationError: The confirmation is missing or wrong.
         SnapshotError: See `apply()`.
     """
-    with Journal(journal, new=False, who=options.get("who")) as log:
-        run = RestoreRun(client, log, options)
-        require_cluster_of_journal(run.find_client(), run.plan, log.path, run.safety)
-        if rollback or log.state == "rolling back":
-            return roll_back(run, confirm)
-        if log.state == "rolled back":
-            with RereadableSource(run.safety) as before, Replacement(run, before, is_rollback=True) as replacement:
-                return finish_rollback(run, replacement)
-        if src is None:
-            src = run.begun.source
-        if src:
-            with RereadableSource(src) as backup:
-                return restore_as_planned(run, backup)
-        if log.last("end"):  # without the backup, the cluster can't be checked again
-            return run.outcome()
-        message = "The journal does not contain the path of the backup."
-        raise RestoreError(message, "", "Pass it again, as FILE or `src=`.")
+    with reopen(client, journal, options, rollback=rollback) as run:
+        if rollback and run.journal.last("upload") is None:
+            return run.end("unchanged", "Nothing was sent, so there is nothing to undo.")
+        needs_backup = not run.wants_rollback and run.journal.state != "rolled back"
+        if needs_backup and src is None and not run.begun.source and run.journal.last("end"):
+            return run.outcome()  # Without the backup, the cluster can't be checked again.
+        with replacement_of(run, src) as replacement:
+            return carry_out(replacement, confirm)
 
 
 @check_arguments(RestoreOptions)

@@ -66,7 +66,7 @@ class BegunRestore:
 class RestoreRun:
     """A restore in progress, with its open journal."""
 
-    def __init__(self, client: Client, journal: Journal, options: RestoreOptions) -> None:
+    def __init__(self, client: Client, journal: Journal, options: RestoreOptions, *, is_resumed: bool = True) -> None:
         line = journal.last("begin", "done")
         try:
             self.begun = msgspec.convert(line and line.about, BegunRestore)  # raises if there is no such entry
@@ -74,6 +74,8 @@ class RestoreRun:
             message = "The file is not a restore journal."
             raise ChainError(message, str(journal.path), "Specify another file.") from error
         self.journal = journal
+        self.wants_rollback = False
+        self.is_resumed = is_resumed  # whether an earlier call has begun it
         self.options = options = with_environment(options)
         self.plan = Plan.from_json(self.begun.plan, str(journal.path))
         options["keystore"] = options.get("keystore") or self.plan.archive.get("keystore")

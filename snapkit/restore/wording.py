@@ -15,6 +15,11 @@ CHECKS = {
 }
 
 
+def node_path(allocation: str, path: str) -> str:
+    """Return a path in an allocation's directory, as a word for a shell on its node."""
+    return f'"${{DATA_DIR:?}}"/{shlex.quote(f"alloc/{allocation}/{path}")}'
+
+
 def nomad_command(command: str, *arguments: str, **flags: str | bool) -> str:
     """Return a command line that a shell splits into exactly these words. Names in it are untrusted."""
     words = ["nomad", *command.split()]

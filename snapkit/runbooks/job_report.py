@@ -1,70 +1,67 @@
-"""Judges the jobs after a restore: which ones a step still waits for, and what its verdict says."""
+"""Words the verdict on the jobs after a repair."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
-from snapkit.report.text import counted, key_text, listed
+from snapkit.report.text import key_text, listed
 from snapkit.restore.clients.job_goals import JobKey
-from snapkit.restore.clients.workloads import Allocation, Workloads
-from snapkit.runbooks.verdict import Table
+from snapkit.restore.clients.repair import Repair
+from snapkit.restore.clients.workloads import Workloads
+from snapkit.runbooks.verdict import Code, Detail, Table
 
 
-@dataclass(slots=True)
+@dataclass(frozen=True, slots=True)
 class JobReport:
     """The newest state of the jobs, and what the step has done."""
 
     workloads: Workloads
-    restarted: dict[JobKey, int] = field(default_factory=dict)  # with the index of its newest allocation before that
-    replaced: set[str] = field(default_factory=set)  # the IDs of the allocations
-    unreported: Sequence[str] = ()  # the client of each of these that Nomad still lists as running
-    deleted_addresses: int = 0
-
-    def note_restart(self, allocations: Sequence[Allocation]) -> None:
-        self.replaced |= {each.id for each in allocations}
-        self.restarted |= {each.job: self.workloads.newest[each.job] for each in allocations}
+    repair: Repair
 
     @property
-    def unsettled(self) -> list[JobKey]:
-        """The jobs that are not yet confirmed as running: those that ran in the restored state, and restarted ones."""
-        counts = self.workloads.counts
-        jobs = []
-        for job, state in self.workloads.jobs.items():
-            if job in counts:
-                is_due = state in ("lost", "failed", "unknown") or not counts[job].is_recovered
-            else:
-                is_due = job in self.restarted and state != "running"
-            if is_due:
-                jobs.append(job)
+    def _unconfirmed(self) -> list[JobKey]:
+        """The jobs that should work, and are down or on a client that does not respond."""
+        workloads = self.workloads
+        jobs = set(workloads.down)
+        for each in workloads.allocations:
+            is_due = each.job in workloads.counts or each.job in self.repair.restarted
+            if is_due and (each.state in ("lost", "failed") or each.sign == "silent"):
+                jobs.add(each.job)
+        for job in self.repair.restarted.keys() - workloads.counts.keys():  # batch jobs
+            if workloads.jobs.get(job) == "starting":
+                jobs.add(job)
         return sorted(jobs)
 
     @property
     def _absent(self) -> list[JobKey]:
         """The restarted jobs that got no new allocation."""
-        return sorted(job for job, index in self.restarted.items() if self.workloads.newest.get(job, 0) <= index)
+        newest = self.workloads.newest
+        return sorted(job for job, index in self.repair.restarted.items() if newest.get(job, 0) <= index)
 
     @property
     def problem(self) -> str:
         """Why the step fails, or ""."""
         sentences = []
-        if down := [self._with_count(job) for job in self.unsettled]:
-            sentences.append(f"These jobs are not confirmed as running: {listed(down, 10)}.")
+        if down := [self._with_count(job) for job in self._unconfirmed]:
+            sentences.append(f"These jobs are not confirmed as running: {listed(down, 20)}.")
         if absent := [job for job in self._absent if job not in self.workloads.jobs]:
             sentences.append(
                 f"Nomad did not start these jobs again: {listed(list(map(key_text, absent)), 10)}. It runs a sysbatch "
                 "job only once on each node, so stop it with `nomad job stop -purge`, and run its file again."
             )
-        if sentences and self.unreported:
-            sentences.append(f"{self._leftovers} That can block a replacement, as of a system job with a static port.")
+        if blocked := sorted({allocation.node_name for allocation, _ in self.workloads.shared_ports()}):
+            sentences.append(f"Nomad places nothing on {listed(blocked, 10)}.")
         return " ".join(sentences)
 
     @property
-    def _leftovers(self) -> str:
-        return (
-            f"Nomad still lists {counted(len(self.unreported), 'stopped allocation')} as running, and reserves their "
-            f"ports and memory until you restart the Nomad agent of {listed(sorted(set(self.unreported)), 10)}."
-        )
+    def steps(self) -> list[Detail]:
+        """The operator's steps, each with its command."""
+        details: list[Detail] = []
+        for number, step in enumerate(self.workloads.steps, 1):
+            details.append(f"{number}. {step.text}")
+            if step.command:
+                details.append(Code(step.command))
+        return details
 
     def _with_count(self, job: JobKey) -> str:
         count = self.workloads.counts.get(job)
@@ -73,27 +70,20 @@ class JobReport:
     @property
     def text(self) -> str:
         """The result of a step that has passed."""
-        text = f"{self.workloads.summary} Restarted: {len(self.restarted):,}."
-        if self.deleted_addresses:
-            text += f" Dead service addresses that were deleted: {self.deleted_addresses:,}."
-        if self.unreported:
-            text += f" {self._leftovers} Tasks keep running during such a restart."
+        text = f"{self.workloads.summary} Restarted: {len(self.repair.restarted):,}."
+        if self.repair.deleted_addresses:
+            text += f" Dead service addresses that were deleted: {self.repair.deleted_addresses:,}."
         return text
-
-    @property
-    def has_warnings(self) -> bool:
-        """Whether a job has too few allocations, a batch job may not be running, or a client needs a restart."""
-        return bool(self.unreported) or any(state != "running" for state in self.workloads.jobs.values())
 
     @property
     def table(self) -> Table:
         """The state of each job."""
         absent = set(self._absent)
-        ended = {job: "not running" if job in absent else "finished" for job in self.restarted}
+        ended = {job: "not running" if job in absent else "finished" for job in self.repair.restarted}
         rows = []
         for job, state in sorted((ended | dict(self.workloads.jobs)).items()):
             count = self.workloads.counts.get(job)
-            notes = ["restarted"] if job in self.restarted else []
+            notes = ["restarted"] if job in self.repair.restarted else []
             if count and count.running < count.desired and count.is_recovered:
                 notes.append(f"{count.in_snapshot:,} ran in the restored state")
             shown_state = "not running" if state == "starting" else state

@@ -6,7 +6,7 @@ import os
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 from snapkit.archive import RereadableSource, age
 from snapkit.client.result import is_unwritten_since
@@ -15,17 +15,30 @@ from snapkit.parameters import as_flag, as_list, as_text, expand_home, normalize
 from snapkit.remedies import remedy
 from snapkit.report.text import key_text, listed
 from snapkit.restore.clients import raised_index
-from snapkit.restore.journal import CHANGED_NOTHING, Journal, read, state_of
+from snapkit.restore.clients.client_probe import Probed
+from snapkit.restore.journal import CHANGED_NOTHING, read, state_of
+from snapkit.restore.opening import begin
+from snapkit.restore.options import RestoreOptions
 from snapkit.restore.planning.impact import effects
+from snapkit.restore.planning.node_effects import DATA_LOST, NODE_CHECKS, WHAT_STOPS, about_data_loss
 from snapkit.restore.planning.plan import ConfirmationError, plan_from
-from snapkit.restore.planning.preflight import WHAT_STOPS
 from snapkit.restore.planning.preflight_inputs import collect_inputs
-from snapkit.restore.restore import Plan, apply
+from snapkit.restore.restore import Plan
+from snapkit.restore.state.replacement import Replacement
 from snapkit.runbooks.backups import ListedBackup
 from snapkit.runbooks.practice import delete, objects_to_delete
-from snapkit.runbooks.replacing import REPLACE, RESTART_CLIENTS, Replacing, begin_entry, effects_table, newest_journal
+from snapkit.runbooks.replacing import (
+    REPLACE,
+    RESTART_CLIENTS,
+    Replacing,
+    begin_entry,
+    clients_table,
+    effects_table,
+    newest_journal,
+    nodes_table,
+)
 from snapkit.runbooks.runbook import step
-from snapkit.runbooks.verdict import Table, Verdict
+from snapkit.runbooks.verdict import Verdict
 from snapkit.snapshot import Snapshot
 
 #: The table of objects already covers these checks.
@@ -43,6 +56,7 @@ class RestoreCluster(Replacing):
     planned: Plan  #: The plan, after `plan()`
     _accept: Sequence[str] = ()
     _first: Snapshot | None = None  # the state that `connect()` read, until a step has used it
+    _is_raise_confirmed = False  # whether the confirmation of the restore has included it
     _has_lost_objects = False  # whether a practice run has deleted some
 
     @normalize_arguments
@@ -75,7 +89,6 @@ class RestoreCluster(Replacing):
             timeout=timeout,
         )
         self._raises_index = raise_index
-        self._allows_changes = False
 
     def check_parameters(self, parameters: Mapping[str, Any]) -> None:
         """Also check the parameters of the restore and of the new backup."""
@@ -186,7 +199,7 @@ class RestoreCluster(Replacing):
             collect_inputs(self.client, source, self.options(), self._current_state) as inputs,  # type: ignore[arg-type]
         ):
             self.planned = plan_from(inputs)
-        hidden = set(_SAME_AS_EFFECTS)
+        hidden = {*_SAME_AS_EFFECTS, *NODE_CHECKS}
         if self.planned.live["empty"] and self.planned.archive["cluster_id"] != self.cluster_id:
             note = "The cluster has no jobs and no variables, like new servers. It will get the backup's cluster ID."
             hidden.update(_EXPECTED_IF_EMPTY)
@@ -195,25 +208,30 @@ class RestoreCluster(Replacing):
             "Findings", (f for f in findings if f.check.startswith("preflight.") or f.severity == "error")
         )
         objects = effects_table(self.planned.effects)
-        if errors := self.planned.errors(self._accept):
-            self.fail(f"{errors[0].check}: {errors[0].located}", errors[0].advice, table, objects)
+        nodes = nodes_table(self.planned.report.finding_list)
+        # A prompt can accept the loss of sticky data, and a practice cluster has none.
+        tolerated = [DATA_LOST] if self.practice or self._confirm == "" else []
+        if errors := self.planned.errors([*self._accept, *tolerated]):
+            self.fail(f"{errors[0].check}: {errors[0].located}", errors[0].advice, nodes, table, objects)
         if self._raises_index:
             raised_index.require_raisable(self.planned)
         text = f"Nothing prevents the restore. Objects: {self.planned.summary}."
-        if stops := self._what_stops():
-            text += f" {stops}"
-        return self.ok(text, note, token_note, objects, table, warn=table.rows)
+        if self.planned.errors(self._accept):
+            text = f"Copy the sticky data before you go on: the first table shows how. Objects: {self.planned.summary}."
+        return self.ok(
+            f"{text} {self._on_nodes()}".strip(), note, token_note, nodes, objects, table, warn=table.rows or nodes.rows
+        )
 
-    def _what_stops(self) -> str:
-        """Return a sentence about the running tasks that the restore stops, or ""."""
+    def _on_nodes(self) -> str:
+        """Return sentences about the tasks that the restore stops and the data that it deletes, or ""."""
         findings = self.planned.report.finding_list
+        sentences = []
         if any(finding.check == "preflight.new-servers" for finding in findings):
-            return WHAT_STOPS
-        places = [finding.place for finding in findings if finding.check == "preflight.allocs-stop"]
-        jobs = [place.removeprefix("job ") for place in places if place.startswith("job ")]
-        if len(jobs) < len(places):  # the report lists only the first ones
-            return f"Running tasks of {listed(jobs[:5], 5)} and other jobs will stop."
-        return f"Running tasks of {listed(jobs, 5)} will stop." if jobs else ""
+            sentences.append(WHAT_STOPS)
+        elif stopping := [finding.place for finding in findings if finding.check == "preflight.allocs-stop"]:
+            sentences.append(f"Running tasks of {listed(stopping, 5)} will stop.")
+        sentences.append(about_data_loss(findings))
+        return " ".join(filter(None, sentences))
 
     @step(REPLACE, after="Plan")
     def restore(self, allow_changes: bool = False) -> Verdict:
@@ -227,21 +245,24 @@ class RestoreCluster(Replacing):
         if (journal := self._started_journal()) is not None:
             return self._resume(journal, options)
         change = self._change()
-        if self._raises_index and self.planned.has_new_servers:
-            change += " If clients ignore the new servers, it then raises the Raft index."
-            options["raise_index"] = True
-        self.require_confirmation(change, self.planned.live["cluster_id"] or self.planned.id)
+        may_raise = self._raises_index and self.planned.has_new_servers
+        if may_raise:
+            change += " If clients ignore the new servers, the next step raises the Raft index."
+        unaccepted = self.planned.errors(self._accept)  # only sticky disks, which the prompt names
+        self.require_confirmation(change, self.planned.live["cluster_id"] or self.planned.id, prompt=bool(unaccepted))
+        self._is_raise_confirmed = may_raise
         self.journal = self.new_file("restore.jsonl")
-        self.outcome = apply(
+        with begin(
             self.client,
             self.planned,
             self.chosen.source,
+            cast("RestoreOptions", options),
             journal=self.journal,
             confirm=self.planned.confirmation,
-            accept=self._accept,
-            **options,
-        )
-        return self.judge_state(f"Restored. The cluster has the state of the backup. {self._about_raise()}".strip())
+            accept={*self._accept, *(error.check for error in unaccepted)},
+        ) as replacement:
+            self._replace_state(replacement)
+        return self.judge_state("Restored. The cluster has the state of the backup.")
 
     def _change(self) -> str:
         """Describe the restore for its confirmation."""
@@ -249,7 +270,7 @@ class RestoreCluster(Replacing):
         sentences = [f"This replaces its whole state with {self.chosen.name}.", f"Objects: {self.planned.summary}."]
         if deleted:
             sentences.append(f"It removes {listed(deleted, 5)}.")
-        sentences.append(self._what_stops())
+        sentences.append(self._on_nodes())
         return " ".join(filter(None, sentences))
 
     def _resume(self, journal: Path, options: Mapping[str, Any]) -> Verdict:
@@ -269,38 +290,25 @@ class RestoreCluster(Replacing):
         text = f"This backup has already been restored. Objects that differ from it now: {len(changes):,}."
         return self.judge_state(text, advice, effects_table(changes, "Changes from another restore"), warn=changes)
 
-    def _about_raise(self) -> str:
-        """Return a sentence about the raised index, or ""."""
-        assert self.journal is not None
-        with Journal(self.journal, new=False) as journal:
-            return raised_index.about_raise(journal)
-
-    def _help_ignoring_clients(self, problem: str, table: Table) -> str:
-        """Raise the index if the operator chooses that. Otherwise fail, and name the ways out."""
-        assert self.journal is not None
-        if self._plan.has_new_servers:
-            problem += " They have seen a higher Raft index than the new servers have."
-        with Journal(self.journal, new=False) as journal:
-            refusal = raised_index.refusal(self._plan, journal)
-        if refusal:
+    def _confirm_raise(self, replacement: Replacement, ignoring: Sequence[Probed]) -> bool:
+        """Ask whether to raise the index. If the operator declines, fail with the ways out."""
+        problem = self._about_ignoring(ignoring)
+        table = clients_table(ignoring)
+        if refusal := raised_index.refusal(replacement.run.plan, replacement.run.journal):
             self.fail(problem, RESTART_CLIENTS, refusal, table)
         side_effects = f"Side effects of a raised index: {raised_index.SIDE_EFFECTS}"
         change = "The next write restores the backup once more, with a higher Raft index."
         if self._raises_index:
-            self._require_confirmation_again(f"{problem} {change}")
-        else:
-            alternative = "Instead, you can stop here, restart the Nomad agent of each client, and run this cell again."
-            try:
-                self._require_confirmation_again(f"{problem} {change} {side_effects} {alternative}", prompt=True)
-            except ConfirmationError:
-                advice = f"{RESTART_CLIENTS} Or, to let snapkit raise the index instead, {remedy('raise_index')}."
-                self.fail(problem, advice, side_effects, table)
-        self.check_again(**self.options(), raise_index=True, allow_changes=self._allows_changes)
-        self._table_indexes = {}  # the second restore has reset them
-        for finding in self._findings:
-            if finding.check == "check.index-not-raised":
-                self.fail(f"{problem} The index was not raised. {finding.message}", finding.advice, RESTART_CLIENTS)
-        return self._about_raise()
+            if not self._is_raise_confirmed:
+                self._require_confirmation_again(f"{problem} {change}")
+            return True
+        alternative = "Instead, you can stop here, restart the Nomad agent of each client, and run this cell again."
+        try:
+            self._require_confirmation_again(f"{problem} {change} {side_effects} {alternative}", prompt=True)
+        except ConfirmationError:
+            advice = f"{RESTART_CLIENTS} Or, to let snapkit raise the index instead, {remedy('raise_index')}."
+            self.fail(problem, advice, side_effects, table)
+        return True
 
     @step("Save a new backup", after=REPLACE)
     def save_backup(self, save_to: str = "", encrypt_to: str | Sequence[str] = ()) -> Verdict:

@@ -6,15 +6,23 @@ import os
 from pathlib import Path
 from typing import Any
 
-from snapkit.arguments import check_arguments
+from snapkit.parameters import check_arguments
 from snapkit.report.text import counted, key_text, listed
 from snapkit.restore.journal import CHANGED_NOTHING, read, state_of
 from snapkit.restore.planning.impact import effects
-from snapkit.restore.planning.preflight import stopped_by
-from snapkit.restore.restore import apply, plan, rollback
+from snapkit.restore.planning.node_effects import about_data_loss, data_at_risk, stopped_by
+from snapkit.restore.restore import apply, plan
 from snapkit.restore.state.rollback import refuse_empty_state
 from snapkit.runbooks.practice import delete, objects_to_delete
-from snapkit.runbooks.replacing import REPLACE, Replacing, begin_entry, effects_table, moved_with, newest_journal
+from snapkit.runbooks.replacing import (
+    REPLACE,
+    Replacing,
+    begin_entry,
+    effects_table,
+    moved_with,
+    newest_journal,
+    nodes_table,
+)
 from snapkit.runbooks.runbook import INCIDENTS, Runbook, step
 from snapkit.runbooks.verdict import Verdict
 from snapkit.snapshot import Snapshot, open_snapshot
@@ -91,10 +99,13 @@ class UndoRestore(Replacing):
         with self.client.snapshot() as live:
             changes = effects(live, self._wanted)
             stopping = [key_text(job) for job in sorted(stopped_by(live, self._wanted))]
+            disks = list(data_at_risk(live, self._wanted))
         deleted = [f"{effect.table} {key_text(effect.key)}" for effect in changes if effect.happens == "goes away"]
         text = f"A rollback changes {counted(len(changes), 'object')}, and removes {len(deleted):,} of them."
         if stopping:
             text += f" Running tasks of {listed(stopping, 5)} will stop."
+        if disks:
+            text += f" {about_data_loss(disks)}"
         self._change = f"This replaces its whole state with the one from before the restore. {text}"
         if deleted:
             self._change += f" It removes {listed(deleted, 5)}."
@@ -103,7 +114,8 @@ class UndoRestore(Replacing):
             f"The journal is `{journal}`.",
             token_note,
             effects_table(changes),
-            warn=deleted or stopping,
+            nodes_table(disks),
+            warn=deleted or stopping or disks,
         )
 
     @step(REPLACE, after="Plan")
@@ -115,7 +127,8 @@ class UndoRestore(Replacing):
             return self.judge_state("The cluster already has the state from before the restore.")
         confirmation = begin_entry(self.journal).about["plan"]["confirmation"]
         self.require_confirmation(self._change, self.cluster_id, self._plan.live["cluster_id"] or confirmation)
-        self.outcome = rollback(self.client, self.journal, confirm=confirmation, **self.options())
+        with self._reopened(self.options(), rollback=True) as replacement:
+            self._replace_state(replacement, confirmation)
         if self.outcome.status == "unchanged":
             self.fail(self.outcome.message)
         return self.judge_state(self.outcome.message)

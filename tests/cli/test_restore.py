@@ -125,7 +125,13 @@ def test_lost_jobs_can_be_restarted(friday: ServedCluster) -> None:
     ran = run(*command.split(), "--timeout", 0)
     assert (ran.status, ran.err) == (0, "")
     assert ran.out.endswith("\nJobs: 2 running, 1 degraded (payments/payments: 3 of 4), 0 not running, 0 unknown.\n")
-    assert "no lost or unknown allocation" in failed(restore("--resume", "j.jsonl", "--restart-job", "shop/web"))
+    assert restore("--resume", "j.jsonl", "--restart-job", "shop/web").status == 0, "it runs, so there is nothing to do"
+
+
+def test_an_unknown_job_to_restart_is_refused_before_the_upload(friday: ServedCluster, tmp_path: Path) -> None:
+    assert "shop/nothing" in failed(restore(THURSDAY, "--confirm", CONFIRM, "--restart-job", "shop/nothing"))
+    assert is_(friday, FRIDAY)
+    assert files(tmp_path) == []
 
 
 def test_a_restore_works_without_a_separate_plan(friday: ServedCluster, tmp_path: Path) -> None:
@@ -374,4 +380,4 @@ def test_a_plan_without_a_permanent_token_explains_how_to_continue(
     assert ran.status == 1
     assert "Errors that block the restore:\n  preflight.token-lost: " in ran.out
     again = f"snapkit restore {THURSDAY} --plan -o plan.json --overwrite"
-    assert ran.out.endswith(f"Set SNAPKIT_TOKEN_AFTER, then create a new plan: {again}\n")
+    assert ran.out.endswith(f"Fix the errors that block the restore, then create a new plan: {again}\n")

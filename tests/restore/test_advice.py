@@ -97,7 +97,7 @@ def test_the_keystore_of_an_older_backup_is_loaded(before: bool, tmp_path: Path)
         if not before:
             (error,) = plan(client, MONDAY_1_8, token_after=after).errors()
             assert error.check == "preflight.key-missing"
-            assert "restart each server. Then create a new plan with `--keystore DIR`" in as_sentence(error.advice)
+            assert "restart each server. Then create a new plan with keystore=DIR" in as_sentence(error.advice)
         server.stop()
         for file in KEYSTORE.iterdir():
             shutil.copy(file, keystore)

@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-import io
 from pathlib import Path
 
 import pytest
 
 import snapkit
-from snapkit.client.task_probe import COMMAND, read_task_status
-from snapkit.restore.clients.ghosts import restart_command
 from snapkit.restore.clients.job_goals import Goals
 from snapkit.restore.clients.workloads import JobWatch
 from snapkit.restore.journal import read
@@ -24,7 +21,7 @@ def test_allow_changes_restores_while_something_writes(runs: Runs) -> None:
         runs.client.put(f"/v1/var/{path}", {"Path": path, "Items": {"a": "b"}})
 
     write("first")
-    with pytest.raises(PlanChangedError, match="stop it, or add --allow-changes"):
+    with pytest.raises(PlanChangedError, match="stop it, or pass allow_changes=True"):
         runs.apply()
     outcome = runs.apply(client=late(runs.client, first=lambda: write("second")), allow_changes=True)
     assert runs.is_thursday()
@@ -55,18 +52,18 @@ def test_the_library_reads_the_token_for_afterwards_from_the_environment(monkeyp
 
 
 @pytest.mark.parametrize(
-    ("kind", "was", "now", "more", "command"),
+    ("kind", "was", "now", "more", "is_restarted"),
     [
-        ("system", "running", "failed", {}, "nomad job eval -namespace=sea buoy"),
-        ("service", "running", "failed", {}, "nomad job eval -namespace=sea -force-reschedule buoy"),
-        ("service", "running", "failed", {"FollowupEvalID": "e"}, ""),
-        ("system", "failed", "failed", {}, ""),
-        ("service", "running", "complete", {}, "nomad job eval -namespace=sea -force-reschedule buoy"),
-        ("batch", "running", "failed", {}, ""),
+        ("system", "running", "failed", {}, True),
+        ("service", "running", "failed", {}, True),
+        ("service", "running", "failed", {"FollowupEvalID": "e"}, False),
+        ("system", "failed", "failed", {}, False),
+        ("service", "running", "complete", {}, True),
+        ("batch", "running", "failed", {}, False),
     ],
 )
 def test_an_allocation_that_failed_since_the_backup_is_restarted_unless_nomad_does(
-    kind: str, was: str, now: str, more: dict[str, str], command: str
+    kind: str, was: str, now: str, more: dict[str, str], is_restarted: bool
 ) -> None:
     def state(status: str) -> bytes:
         allocation = {"ID": "a", "Namespace": "sea", "JobID": "buoy", "NodeID": "n", "DesiredStatus": "run"}
@@ -80,19 +77,4 @@ def test_an_allocation_that_failed_since_the_backup_is_restarted_unless_nomad_do
 
     with serving(state(now)) as cluster, snapkit.open(state(was)) as restored:
         chosen = JobWatch(client_of(cluster), Goals(restored)).look().to_restart()
-    assert (restart_command(chosen) if chosen else "") == command
-
-
-@pytest.mark.parametrize(
-    ("reason", "is_running"),
-    [
-        (f"rpc error: code = Unknown desc = failed to start command: fork/exec {COMMAND}: not a directory", True),
-        ('task "t" is not running.', False),
-        ('task "t" not started yet.', None),
-        ("exec not possible, client status of allocation 63a29f94 is failed", False),
-        ("Permission denied", None),
-    ],
-)
-def test_only_a_clear_answer_to_a_probe_counts(reason: str, is_running: bool | None) -> None:
-    frame = bytes([0x88, len(reason) + 2, 3, 0xF3]) + reason.encode()
-    assert read_task_status(io.BytesIO(frame)) is is_running
+    assert bool(chosen) is is_restarted

@@ -65,7 +65,7 @@ def test_a_failed_step_is_recorded(tmp_path: Path) -> None:
 def test_an_existing_journal_is_continued_and_never_overwritten(tmp_path: Path) -> None:
     path = tmp_path / "j"
     written(path)
-    with pytest.raises(TargetExistsError, match="--resume"):
+    with pytest.raises(TargetExistsError, match="resume_restore"):
         Journal(path, new=True)
     with Journal(path, who="bob@desk", new=False) as journal:
         journal.end("unchanged", "Nothing was sent.")

@@ -136,7 +136,7 @@ def test_preflight_lists_what_a_restore_brings_back() -> None:
         "table nodes, 65e4f3e5-0bfa-d8bf-5aa5-5bc503b44072 (client0): The restore reverts it. "
         "Fields: SchedulingEligibility ineligible → eligible."
     ]
-    assert found(report, "preflight.allocs-stop") == ["job shop/web: 2 allocations will be stopped."]
+    assert found(report, "preflight.allocs-stop") == ["job shop/web: 2 allocations will be stopped and deleted."]
     assert len(found(report, "preflight.allocs-ghost")) == 3
     assert found(report, "preflight.recovery-point") == [
         f"{THURSDAY}: The backup is 51 min old. 29 live objects were written since (42 indexes)."
@@ -156,6 +156,7 @@ def test_restoring_the_same_state_changes_nothing() -> None:
         "preflight.raft",
         "preflight.autopilot",
         "preflight.periodic",
+        "preflight.deployment",
     }
 
 
@@ -390,8 +391,9 @@ def test_a_raft_directory_is_a_finding_and_a_missing_file_an_error(friday: Serve
 def test_long_lists_of_findings_are_shortened(friday: ServedCluster, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(preflight_module, "MAX_FINDINGS", 1)
     report = preflight(client_of(friday), THURSDAY)
-    told = found(report, "preflight.allocs-ghost")
-    assert told[1:] == ["and so on: found 3 times; the first 1 are listed. The plan's table lists all of them."]
+    assert len(found(report, "preflight.allocs-ghost")) == 3, "nothing else names the effects on the nodes"
+    told = found(report, "preflight.jobs")
+    assert told[1:] == ["and so on: found 2 times; the first 1 are listed. The plan's table lists all of them."]
     [line] = [line for line in report.to_text(details=False).splitlines() if "preflight.allocs-ghost" in line]
     assert "(found 3 times)" in line
 
@@ -650,7 +652,7 @@ def test_a_safety_backup_that_could_not_be_restored_is_refused(tmp_path: Path) -
     with serving(broken) as cluster:
         client = client_of(cluster)
         planned = plan(client, THURSDAY)
-        with pytest.raises(SafetySaveError, match=r"refs\.job-summary.*add --skip-safety-save"):
+        with pytest.raises(SafetySaveError, match=r"refs\.job-summary.*skip_safety_save=True"):
             apply(client, planned, THURSDAY, journal=tmp_path / "j", confirm=CONFIRM, timeout=0)
         assert state(cluster) != state_of(THURSDAY)
     assert list(tmp_path.iterdir()) == []
@@ -682,7 +684,7 @@ PROXY = {
 @pytest.mark.parametrize("kind", PROXY)
 def test_a_proxy_s_answer_is_no_proof_that_nothing_changed(kind: str, runs: Runs) -> None:
     """The server may still restore. `--resume` looks again."""
-    with pytest.raises(RestoreError, match=r"still has the old state.*--resume.*--rollback") as caught:
+    with pytest.raises(RestoreError, match=r"still has the old state.*resume_restore.*rollback_restore") as caught:
         runs.apply(client=failing(runs, PROXY[kind], False))
     assert PROXY[kind].message in caught.value.message
     assert PROXY[kind].advice in caught.value.advice
@@ -754,7 +756,7 @@ def test_a_refused_restore_changes_nothing(runs: Runs) -> None:
     assert read(runs.journal)[-1].step == "end"
     assert [e.about["safety"] for e in read(runs.journal) if e.step == "begin"] == [str(runs.safety), str(second)]
     assert runs.steps[-len(WHOLE) :] == WHOLE
-    with pytest.raises(TargetExistsError, match="--resume"):
+    with pytest.raises(TargetExistsError, match="resume_restore"):
         runs.apply()
     assert runs.resume(rollback=True, confirm=CONFIRM).status == "rolled back"
     assert runs.is_friday()
@@ -1137,7 +1139,7 @@ def test_check_names_a_token_that_the_restored_state_lacks() -> None:
     assert [(finding.check, finding.advice) for finding in report.finding_list] == [
         (
             "check.unreadable",
-            "Set NOMAD_TOKEN to a management token from the restored state, then check again with --resume",
+            "Set NOMAD_TOKEN to a management token from the restored state, then check again with resume_restore()",
         )
     ]
 

@@ -14,6 +14,7 @@ from snapkit import Client
 from snapkit.client.client import ApiResponse
 from snapkit.client.cluster_errors import RestoreUnclearError
 from snapkit.errors import SnapshotError
+from snapkit.restore.clients import liveness
 from snapkit.restore.journal import read
 from snapkit.restore.restore import Outcome, PlanChangedError, RestoreError, SafetySaveError, plan
 from snapkit.server.server import Faults
@@ -90,7 +91,7 @@ def test_another_restore_during_a_rollback_stops_it(runs: Runs) -> None:
         runs.resume(
             client=late(runs.client, first=lambda: runs.client.restore(WEDNESDAY)), rollback=True, confirm=CONFIRM
         )
-    assert f"`snapkit restore --rollback {runs.journal}`" in caught.value.advice
+    assert f"rollback_restore() with the journal {runs.journal}" in caught.value.advice
     assert forge.state_of(saved(runs)) == forge.state_of(WEDNESDAY.read_bytes())
     assert runs.resume(rollback=True, confirm=CONFIRM).status == "rolled back"
     assert runs.is_friday()
@@ -202,20 +203,12 @@ def test_a_refused_restore_is_not_called_unchanged_without_a_look(runs: Runs) ->
 
 # -- what the clients run
 
-#: The answer of a client that collects no figures.
-NOTHING = {"ResourceUsage": {}, "Tasks": {}, "Timestamp": 0}
-
 
 def test_what_ran_right_before_the_restore_still_runs(runs: Runs, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Clients collect no figures by default, but they report each task that ends."""
-    real = Client.get
-
-    def get(self: Client, path: str, **query: Any) -> ApiResponse:
-        if path.endswith("/stats"):
-            return ApiResponse(NOTHING, None, None)
-        return real(self, path, **query)
-
-    monkeypatch.setattr(Client, "get", get)
+    """A client that shows no signal still reports each task that ends."""
+    monkeypatch.setattr(liveness._NomadClient, "_socket_sign", lambda *_: "unknown")
+    monkeypatch.setattr(liveness._NomadClient, "_host_time", lambda _: 0)
+    monkeypatch.setattr(liveness, "PAUSE", 0)
     same = plan(runs.client, FRIDAY)
     outcome = runs.apply(FRIDAY, plan=same)
     assert outcome.workloads is not None

@@ -15,7 +15,7 @@ import requests
 
 import snapkit
 from snapkit import Client
-from snapkit.restore.clients.workloads import client_work
+from snapkit.restore.clients.last_reports import client_work
 from snapkit.restore.journal import Journal, not_seen_running
 from snapkit.restore.restore import Outcome, apply, plan, resume, rollback
 from tests.agents import binary, bootstrap, real_client, servers, until, wait_for_key

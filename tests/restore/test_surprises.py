@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -13,10 +12,8 @@ import pytest
 import snapkit
 from snapkit import Client
 from snapkit.client.client import ApiResponse
-from snapkit.client.cluster_errors import ClusterTimeoutError, PermissionDeniedError, ServerError
+from snapkit.client.cluster_errors import PermissionDeniedError, ServerError
 from snapkit.report.findings import Finding, Report
-from snapkit.restore.clients.job_goals import Goals
-from snapkit.restore.clients.workloads import JobWatch
 from snapkit.restore.restore import apply, plan, preflight, rollback
 from snapkit.restore.state.after_restore import check_cluster
 from snapkit.schema.types import BY_TABLE
@@ -208,37 +205,3 @@ def test_evaluations_that_wait_on_purpose_are_no_problem() -> None:
             "note",
             "Delayed evaluations: 1, the last one until 2026-11-24 00:00 UTC.",
         )
-
-
-# -- what runs
-
-UNKNOWN = ServerError("The server returned 404", status=404, body='Unknown allocation "x"')
-NO_PATH = ServerError("The server returned 404", status=404, body="No path to node")
-NOTHING = {"ResourceUsage": {}, "Tasks": {}, "Timestamp": 0}
-
-
-def states(client: Client, restored: Any = FRIDAY) -> set[str]:
-    with snapkit.open(restored) as then:
-        return {allocation.state for allocation in JobWatch(client, Goals(then)).look().allocations}
-
-
-@pytest.mark.parametrize(
-    ("answer", "state"),
-    [
-        (UNKNOWN, "lost"),
-        (NO_PATH, "unknown"),
-        (ClusterTimeoutError("The server did not respond"), "unknown"),
-        (NOTHING, "unknown"),
-        (None, "unknown"),
-        (NOTHING | {"Timestamp": time.time_ns() - 60 * 10**9}, "unknown"),  # as up to Nomad 1.9, after the task's end
-    ],
-)
-def test_only_a_client_knows_what_runs(answer: Any, state: str) -> None:
-    with snapkit.serve(FRIDAY) as cluster:
-        assert states(answering(cluster, **{"/client/allocation": answer})) == {state}
-
-
-def test_what_a_client_has_reported_since_the_restore_counts() -> None:
-    with snapkit.serve(FRIDAY) as cluster:
-        client = answering(cluster, **{"/client/allocation": NOTHING})
-        assert "running" in states(client, restored=path_of("v2.0.5/monday")), "it started after the backup"

@@ -130,7 +130,7 @@ KILLED_WHILE_STOPPING = """
 import json, os, signal, sys, snapkit
 from snapkit.restore.clients import ghosts
 
-ghosts._stop = lambda client, allocations: allocations and os.kill(os.getpid(), signal.SIGKILL)
+ghosts.stop = lambda client, allocations: allocations and os.kill(os.getpid(), signal.SIGKILL)
 run = snapkit.RestoreCluster(raise_index=True, **json.loads(sys.argv[1]))
 run.connect(), run.choose_backup(), run.plan(), run.restore()
 print(run.wait_for_clients(), flush=True)
@@ -168,7 +168,7 @@ def test_a_restore_in_place_survives_a_kill_while_nodes_are_ineligible(tmp_path:
 
         web["TaskGroups"][0]["Tasks"][0]["Config"]["args"][-1] = "v3"
         register(web)
-        client._request("DELETE", "/v1/job/patch", {})
+        client.delete("/v1/job/patch")
         until(lambda: [each.version for each in cluster.processes() if each.job == "web"] == ["v3", "v3"])
         until(lambda: not running("patch") and not {each["ID"] for each in ghosts} & {e["ID"] for e in running("web")})
         for ghost in ghosts:

@@ -128,13 +128,11 @@ def test_a_raised_index_keeps_the_state_and_needs_no_seventh_download(
     cluster: ServedCluster, downloads: list[str], monkeypatch: pytest.MonkeyPatch, raise_index: bool
 ) -> None:
     def probe(client: Client, *_: object) -> list[Probed]:
-        return [Probed("c", "id", "obeys" if cluster.server.restored > RAISED_INDEX else "ignores")]
+        result = "obeys" if cluster.server.restored > RAISED_INDEX else "ignores"
+        return [Probed(node["Name"], node["ID"], result) for node in client.nodes()]
 
-    for module in ("restore.obedience", "runbooks.replacing"):
-        monkeypatch.setattr(f"snapkit.{module}.probe_clients", probe)
-        monkeypatch.setattr(f"snapkit.{module}.wait_for_connections", lambda *_: set())
+    monkeypatch.setattr("snapkit.restore.clients.client_probe.probe_clients", probe)
     monkeypatch.setattr("snapkit.restore.planning.plan.are_new_servers", lambda *_: True)
-    monkeypatch.setattr(raised_index, "NEWEST_TESTED", (2, 0))
     monkeypatch.setattr("snapkit.runbooks.runbook.ask", lambda _: None if raise_index else CONFIRM)
     run = planned(cluster, raise_index=raise_index)
     run.restore()
@@ -152,12 +150,12 @@ def test_the_index_is_raised_only_on_tested_new_servers_with_work(cluster: Serve
         servers = [f"server {number} {build} alive" for number, build in enumerate(builds)]
         return replace(in_place, live={**in_place.live, "new_servers": True, "servers": servers}, **fields)
 
-    assert raised_index.refusal(on_new_servers("1.4.9", "1.11.3+ent")) == ""
+    assert raised_index.refusal(on_new_servers("1.4.9", "1.11.3+ent", "2.0.5")) == ""
     assert "in place" in raised_index.refusal(in_place)
     assert "no allocations" in raised_index.refusal(on_new_servers("1.11.3", counts=(("nodes", 2, 2),)))
     assert "do not report" in raised_index.refusal(on_new_servers(""))
-    too_new = on_new_servers("1.11.3", "2.0.5")
-    with pytest.raises(SnapshotError, match=r"the servers run 2\.0\. Nothing was sent"):
+    too_new = on_new_servers("1.11.3", "2.1.0")
+    with pytest.raises(SnapshotError, match=r"the servers run 2\.1\. Nothing was sent"):
         snapkit.apply_restore(client_of(cluster), too_new, THURSDAY, journal="j", confirm=CONFIRM, raise_index=True)
     assert cluster.changes == 0
 
@@ -165,7 +163,7 @@ def test_the_index_is_raised_only_on_tested_new_servers_with_work(cluster: Serve
 def test_a_client_that_ignores_a_restore_in_place_gets_no_raised_index(
     cluster: ServedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("snapkit.restore.clients.obedience.probe_clients", lambda *_: [Probed("c", "id", "ignores")])
+    monkeypatch.setattr("snapkit.restore.clients.client_probe.probe_clients", lambda *_: [Probed("c", "id", "ignores")])
     client = client_of(cluster)
     plan = snapkit.plan_restore(client, THURSDAY)
     outcome = snapkit.apply_restore(client, plan, THURSDAY, journal="j", confirm=CONFIRM, raise_index=True, timeout=0)

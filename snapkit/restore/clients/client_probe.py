@@ -15,25 +15,22 @@ import re
 import secrets
 import time
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
-from functools import partial
 from typing import Any, Literal, NamedTuple
 
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError, ServerError
 from snapkit.client.polling import poll
 from snapkit.progress import phase
-from snapkit.report.findings import Finding
-from snapkit.restore.clients.workloads import MAX_CONCURRENT, Stub
+from snapkit.restore.clients.liveness import for_each_node, impatient
+from snapkit.restore.clients.stubs import Stub
 from snapkit.restore.journal import Journal
-from snapkit.restore.wording import CHECKS
 
 PREFIX = "snapkit-probe-"
 NAMESPACE = "default"
 STEP = "probe"
-MIN_WAIT = 10.0  # seconds for the scheduler and for a connected client. Both usually need less than one
+WAIT = (10.0, 20.0)  # least and most seconds for the scheduler and for a client. Both usually need less than one
 #: The drivers that are known to reject an unknown setting, in the order of preference.
 DRIVERS = ("raw_exec", "exec", "docker", "java", "qemu", "podman", "exec2")
 
@@ -45,57 +42,86 @@ class Probed(NamedTuple):
     node: str  # its ID
     result: Literal["obeys", "ignores", "not probed"]
     reason: str = ""  # why it was not probed
+    responds: bool = True
+    status: str = "ready"  # as Nomad lists it
 
 
-def is_connected(client: Client, node: str) -> bool:
-    """Whether a client responds. Its status does not show this, because it is `ready` before it connects."""
-    with suppress(ClusterError):
-        client.get("/v1/client/stats", node_id=node)
-        return True
-    return False
-
-
-@phase("Waiting for clients to connect")
 def wait_for_connections(client: Client, nodes: Collection[str], deadline: float) -> set[str]:
-    """Wait until these clients respond or are down, or until a `time.monotonic()`. Return those that don't respond."""
+    """Wait until these clients respond or are down, or until a `time.monotonic()`. Return those that don't respond.
+
+    Their status does not show this, because it is `ready` before they connect.
+    """
     missing = set(nodes)
+    hasty = impatient(client)
+
+    def responds(node: str) -> bool:
+        with suppress(ClusterError):
+            hasty.get("/v1/client/stats", node_id=node)
+            return True
+        return False
 
     def expected() -> set[str]:
-        asked = list(missing)
-        with ThreadPoolExecutor(MAX_CONCURRENT) as pool:
-            responses = pool.map(partial(is_connected, client), asked)
-            missing.difference_update(node for node, responds in zip(asked, responses, strict=True) if responds)
+        responses = for_each_node("Waiting for clients to connect", responds, missing)
+        missing.difference_update(node for node, has_responded in responses.items() if has_responded)
         with suppress(ClusterError):
             return missing & {node["ID"] for node in client.nodes() if node["Status"] in ("ready", "initializing")}
         return missing
 
     if missing:
-        poll(expected, deadline - time.monotonic(), pause=1)
+        with phase("Waiting for clients to connect"):
+            poll(expected, deadline - time.monotonic(), pause=1)
     return missing
 
 
 @phase("Probing the clients")
-def probe_clients(client: Client, journal: Journal, seconds: float) -> list[Probed]:
-    """Place an allocation on each connected client, and wait for up to `seconds` until the client reports it."""
+def probe_clients(client: Client, journal: Journal, timeout: float, connect_timeout: float) -> list[Probed]:
+    """Place an allocation on each client that responds, and wait until the client reports it.
+
+    Args:
+        client: The live cluster.
+        journal: It records the probe, if there is one.
+        timeout: Seconds to wait for the scheduler and for the reports. They are kept within `WAIT`.
+        connect_timeout: Seconds to wait for clients that do not respond.
+    """
+    ready = [node["ID"] for node in client.nodes() if node["Status"] in ("ready", "initializing")]
+    silent = wait_for_connections(client, ready, time.monotonic() + connect_timeout)
     nodes = client.nodes()
-    silent = wait_for_connections(client, [node["ID"] for node in nodes if node["Status"] == "ready"], deadline=0)
     obstacles = {node["ID"]: _obstacle(node, silent) for node in nodes}
     targets = [node for node in nodes if not obstacles[node["ID"]]]
-    with journal.step(STEP) as details:
-        reported: Mapping[str, bool] = {}
-        unplaced = ""
-        if targets:
-            reported, unplaced = _run_probe(client, targets, max(seconds, MIN_WAIT))
-        results = []
+
+    def results(reported: Mapping[str, bool], unplaced: str) -> list[Probed]:
+        found = []
         for node in nodes:
             if node["ID"] in reported:
-                results.append(Probed(node["Name"], node["ID"], "obeys" if reported[node["ID"]] else "ignores"))
+                found.append(Probed(node["Name"], node["ID"], "obeys" if reported[node["ID"]] else "ignores"))
             else:
-                results.append(Probed(node["Name"], node["ID"], "not probed", obstacles[node["ID"]] or unplaced))
-        details["obeying"] = [each.node for each in results if each.result == "obeys"]
-        details["ignoring"] = [each.node for each in results if each.result == "ignores"]
-        details["not_probed"] = [each.node for each in results if each.result == "not probed"]
-    return sorted(results)
+                reason = obstacles[node["ID"]] or unplaced
+                responds = node["Status"] == "ready" and node["ID"] not in silent
+                found.append(Probed(node["Name"], node["ID"], "not probed", reason, responds, node["Status"]))
+        return sorted(found)
+
+    if len(silent) == len(ready):  # such as the clients of a served snapshot
+        return results({}, "it has just registered")
+    with journal.step(STEP) as details:
+        seconds = min(max(timeout, WAIT[0]), WAIT[1])
+        probes = results(*_run_probe(client, targets, seconds)) if targets else results({}, "")
+        details["obeying"] = [each.node for each in probes if each.result == "obeys"]
+        details["ignoring"] = [each.node for each in probes if each.result == "ignores"]
+        details["not_probed"] = [each.node for each in probes if each.result == "not probed"]
+    return probes
+
+
+def accepts_allocations(client: Client, node_id: str) -> bool:
+    """Whether the scheduler would place a tiny allocation on a node. This is a dry run, which writes nothing."""
+    nodes = [node for node in client.nodes() if node["ID"] == node_id and not _obstacle(node, ())]
+    if not nodes:
+        return False
+    job = _job(f"{PREFIX}plan", nodes) | {"Type": "batch"}
+    try:
+        planned = client.put(f"/v1/job/{job['ID']}/plan", {"Job": job}, namespace=NAMESPACE).value
+    except ServerError:
+        return False
+    return not planned.get("FailedTGAllocs")
 
 
 def _obstacle(node: Stub, silent: Collection[str]) -> str:
@@ -143,7 +169,7 @@ def _run_probe(client: Client, nodes: Sequence[Stub], seconds: float) -> tuple[d
         is_stuck = poll(is_pending, seconds)
         poll(unreported, seconds)
     finally:
-        purge_probes(client)
+        _purge_probes(client)
     if is_stuck:
         return reported, "the scheduler did not process the probe"
     return reported, "the scheduler placed nothing there, as on a full node"
@@ -182,19 +208,16 @@ def _group(driver: str, nodes: Iterable[str]) -> dict[str, Any]:
     }
 
 
-def purge_probes(client: Client) -> None:
+def settle_probe(client: Client, journal: Journal) -> None:
+    """Purge the probe of a process that was killed."""
+    entry = journal.last(STEP)
+    if entry is not None and entry.event == "begun":
+        _purge_probes(client)
+        journal.write(STEP, "failed", words="The process was interrupted. Its probe is purged.")
+
+
+def _purge_probes(client: Client) -> None:
     """Purge the probe, and any that a killed process has left."""
     for job in client.get("/v1/jobs", namespace=NAMESPACE, prefix=PREFIX).value or ():
         if job["Type"] == "sysbatch" and re.fullmatch(f"{PREFIX}[0-9a-f]{{8}}", job["ID"]):
-            client._request("DELETE", f"/v1/job/{job['ID']}", {"namespace": NAMESPACE, "purge": "true"})
-
-
-def probe_findings(results: Iterable[Probed]) -> Iterator[Finding]:
-    """Report the clients that are not proven to obey."""
-    for each in results:
-        place = f"node {each.node}"
-        if each.result == "ignores":
-            yield CHECKS["check.client-ignores"].finding(place, f"The client {each.name} ignored its probe.")
-        elif each.result == "not probed":
-            message = f"The client {each.name} was not probed: {each.reason}."
-            yield CHECKS["check.client-not-probed"].finding(place, message)
+            client.delete(f"/v1/job/{job['ID']}", namespace=NAMESPACE, purge="true")

@@ -10,17 +10,22 @@ from urllib.parse import quote
 
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ServerError
-from snapkit.restore.clients.workloads import Allocation, Stub, list_allocations, should_run
+from snapkit.progress import phase
+from snapkit.restore.clients.stubs import Stub, list_allocations, should_run
+from snapkit.restore.clients.workloads import Allocation
 from snapkit.restore.journal import Journal
 
 
 def dead_addresses(client: Client, allocations: Iterable[Allocation]) -> list[Stub]:
     """Return the registrations of allocations that have ended, or that are among these with the state `lost`."""
-    registrations: list[Stub] = []
+    services = []
     for namespace in client.get("/v1/services", namespace="*").value or ():
-        for service in namespace["Services"] or ():
-            path = f"/v1/service/{quote(service['ServiceName'], safe='')}"
-            registrations += client.get(path, namespace=namespace["Namespace"]).value or ()
+        services += [(namespace["Namespace"], service["ServiceName"]) for service in namespace["Services"] or ()]
+    registrations: list[Stub] = []
+    with phase("Reading the service addresses") as progress:
+        for number, (namespace, name) in enumerate(services, 1):
+            registrations += client.get(f"/v1/service/{quote(name, safe='')}", namespace=namespace).value or ()
+            progress(number, len(services))
     if not registrations:
         return []
     # The allocations are listed last, so that the list has the one of each registration.
@@ -29,6 +34,7 @@ def dead_addresses(client: Client, allocations: Iterable[Allocation]) -> list[St
     return [registration for registration in registrations if registration["AllocID"] not in alive]
 
 
+@phase("Deleting dead service addresses")
 def delete_addresses(client: Client, journal: Journal, registrations: Sequence[Stub]) -> None:
     """Delete service registrations. A client may have deleted some of them in the meantime."""
     if not registrations:
@@ -38,7 +44,7 @@ def delete_addresses(client: Client, journal: Journal, registrations: Sequence[S
             name = quote(registration["ServiceName"], safe="")
             path = f"/v1/service/{name}/{quote(registration['ID'], safe='')}"
             try:
-                client._request("DELETE", path, {"namespace": registration["Namespace"]})
+                client.delete(path, namespace=registration["Namespace"])
             except ServerError as error:
                 if "service registration not found" not in error.body:
                     raise

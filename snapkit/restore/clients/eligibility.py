@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Set
 from contextlib import contextmanager
 from urllib.parse import quote
 
@@ -13,14 +13,14 @@ STEP = "ineligible"
 
 
 @contextmanager
-def excluding_nodes(client: Client, journal: Journal, nodes: Collection[str]) -> Iterator[Callable[[set[str]], None]]:
+def excluding_nodes(client: Client, journal: Journal, nodes: Collection[str]) -> Iterator[Callable[[Set[str]], None]]:
     """Yield a function that sets which of these eligible nodes are ineligible. Afterwards, all are eligible again."""
     excluded: set[str] = set()
 
-    def exclude(wanted: set[str]) -> None:
+    def exclude(wanted: Set[str]) -> None:
         for node in sorted(wanted - excluded):
             _set_eligibility(client, node, "ineligible")
-        for node in sorted(excluded - wanted):
+        for node in sorted(excluded.difference(wanted)):
             _set_eligibility(client, node, "eligible")
         excluded.clear()
         excluded.update(wanted)

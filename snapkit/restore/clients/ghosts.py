@@ -1,93 +1,197 @@
 """Replaces ghosts: allocations that the restored state lists as running, although their clients have finished them.
 
-`nomad alloc stop` is not enough. A replacement on another node waits until Nomad lists its predecessor as terminal,
-and a client does not report an allocation twice. So the client is first asked to collect the ghost. Some releases
-report it then, and an evaluation of the job is enough. Each other ghost is stopped. The first matching row applies:
+A client does not report an allocation twice. So a stopped ghost stays a *leftover*: Nomad lists it as running, and
+reserves its ports and memory, until the client has collected it and its agent is restarted. Some releases report a
+ghost when they collect it, and an evaluation of the job is then enough. For other ghosts, `nomad alloc stop` is not:
+a replacement on another node waits for the report, and one on the same node gets the ghost's static port, after which
+Nomad places nothing there. The first matching row applies:
 
-| the ghost                     | nodes that are ineligible during the stop | why its replacement starts             |
-| ----------------------------- | ----------------------------------------- | -------------------------------------- |
-| its client has forgotten it   | none                                      | the client reports the stop            |
-| it belongs to a system job    | none                                      | on the same node, it does not wait     |
-| it has ports, no sticky disk  | all that the job may use                  | it is placed later, without the link   |
-| anything else                 | the others that the job may use           | on the same node, it does not wait     |
+| the ghost                        | ineligible during the stop      | its replacement                               |
+| -------------------------------- | ------------------------------- | --------------------------------------------- |
+| its client has forgotten it      | no node                         | starts anywhere: the client reports the stop  |
+| it belongs to a system job       | no node                         | starts on its node, once the port is free     |
+| sticky data, and a static port   | it is not stopped               | is left to the operator                       |
+| sticky data                      | no node                         | prefers its node, and takes the data          |
+| a static port                    | all that the job may use        | is placed later, wherever the port is free    |
+| a newer version has failed       | all that the job may use        | is not placed until the job is reverted       |
+| one of many, see `MAX_ROUNDS`    | all that the job may use        | is placed later, wherever there is room       |
+| anything else                    | the others that the job may use | starts on its node, where it does not wait    |
 
-Except in the first case, Nomad lists the ghost as running until the client restarts, and so forgets what it collected.
-A replacement in the same plan as the stop could get the ghost's port. Nomad then places nothing more on that node.
-The directory of a batch job or of a sticky disk has data, and is never collected.
+To collect an allocation deletes its directory. That of a batch job, or with sticky data, is never collected.
 Source: destroyImpl in Nomad's client/allocrunner/alloc_runner.go, and client/allocwatcher.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from fnmatch import fnmatchcase
+from functools import cache
 from urllib.parse import quote
 
 from snapkit.client.client import Client
-from snapkit.client.cluster_errors import ServerError
+from snapkit.client.cluster_errors import ClusterError
 from snapkit.client.polling import poll
 from snapkit.progress import phase
+from snapkit.restore.clients.client_probe import accepts_allocations
 from snapkit.restore.clients.eligibility import excluding_nodes
-from snapkit.restore.clients.job_goals import LONG_RUNNING_TYPES, JobKey
-from snapkit.restore.clients.workloads import Allocation, Stub, is_forgotten, list_allocations, should_run
+from snapkit.restore.clients.job_goals import LONG_RUNNING_TYPES
+from snapkit.restore.clients.liveness import has_data_directory, impatient
+from snapkit.restore.clients.stubs import Stub, job_of, list_allocations
+from snapkit.restore.clients.workloads import Allocation
 from snapkit.restore.journal import Journal
-from snapkit.restore.options import Tell
-from snapkit.restore.wording import nomad_command
 
-REPORT_TIMEOUT = 5.0  # seconds for a client to report a collected allocation, if its release does that
+REPORT_TIMEOUT = 5.0  # seconds for a client to report an allocation, if it does that
+MAX_ROUNDS = 100  # More would keep the nodes ineligible for minutes. So large a cluster has room on other nodes
 SCHEDULER_TIMEOUT = 30.0  # seconds for the scheduler to process an evaluation
-RESTART_TIMEOUT = 60.0  # seconds for replacements to run
 
 
-def restart_command(allocations: Sequence[Allocation]) -> str:
-    """Return the shell command that restarts allocations of one job."""
-    namespace, job = allocations[0].job
-    commands = [nomad_command("alloc stop", a.id, namespace=namespace) for a in allocations if a.state != "failed"]
-    if _is_system(allocations[0]):  # Nomad places a system job again only when it is evaluated
-        commands.append(nomad_command("job eval", job, namespace=namespace))
-    elif any(a.state == "failed" for a in allocations):
-        commands.append(nomad_command("job eval", job, namespace=namespace, force_reschedule=True))
-    return " && ".join(commands)
+@dataclass(frozen=True, slots=True)
+class Ghost:
+    """A ghost or a leftover, with the facts from its job that decide how it is treated."""
+
+    allocation: Allocation
+    pool: str
+    datacenters: tuple[str, ...]  # patterns
+    is_distinct: bool  # whether its job allows only some allocations on each node, and counts a leftover
+    is_sticky: bool
+    has_sticky_data: bool
+
+    @property
+    def is_disposable(self) -> bool:
+        """Whether nothing needs its directory."""
+        return self.allocation.job_type in LONG_RUNNING_TYPES and not self.has_sticky_data
+
+    @property
+    def must_stay(self) -> bool:
+        """Whether its data would be left behind if the scheduler chose another node."""
+        return self.has_sticky_data and not is_system(self.allocation)
+
+    @property
+    def is_forgotten(self) -> bool:
+        return self.allocation.sign == "forgotten"
+
+
+def read_ghosts(client: Client, allocations: Sequence[Allocation]) -> list[Ghost]:
+    ghosts = []
+    with phase("Reading the allocations without a process") as progress:
+        for allocation in allocations:
+            record = client.find(f"/v1/{_path(allocation)}", namespace=allocation.job[0])
+            if record is None:  # The servers have collected it since.
+                continue
+            job = record.value.get("Job") or {}
+            pool = job.get("NodePool") or "all"  # Nomad has node pools since 1.6
+            datacenters = tuple(job.get("Datacenters") or "*")
+            is_sticky = _is_sticky(job, allocation.group)
+            has_data = is_sticky and (allocation.sign == "silent" or has_data_directory(client, allocation.id))
+            ghosts.append(Ghost(allocation, pool, datacenters, _is_distinct(job), is_sticky, has_data))
+            progress(len(ghosts), len(allocations))
+    return ghosts
+
+
+def _is_distinct(job: Stub) -> bool:
+    for block in (job, *(job.get("TaskGroups") or ())):
+        if any(each["Operand"] in ("distinct_hosts", "distinct_property") for each in block.get("Constraints") or ()):
+            return True
+    return False
+
+
+def _is_sticky(job: Stub, group_name: str) -> bool:
+    disks = [group.get("EphemeralDisk") or {} for group in job.get("TaskGroups") or () if group["Name"] == group_name]
+    return any(disk.get("Sticky") or disk.get("Migrate") for disk in disks)
 
 
 @phase("Restarting jobs")
-def restart(client: Client, journal: Journal, allocations: Sequence[Allocation], tell: Tell = lambda _: None) -> None:
-    """Have Nomad replace lost and failed allocations. This does not wait for the replacements to run."""
-    with journal.step("restart-lost", allocations=[allocation.id for allocation in allocations]):
-        ghosts = [allocation for allocation in allocations if allocation.state != "failed"]
-        records = {ghost.id: _read(client, ghost) for ghost in ghosts}
-        collected = _collect(client, [ghost for ghost in ghosts if _is_disposable(ghost, records[ghost.id])])
-        remaining = [ghost for ghost in ghosts if ghost.id not in collected]
+def replace_allocations(client: Client, journal: Journal, allocations: Sequence[Allocation]) -> list[Allocation]:
+    """Have Nomad replace lost and failed allocations. Return them, without those that are left to the operator."""
+    with journal.step("restart-lost", allocations=[allocation.id for allocation in allocations]) as details:
+        ghosts = read_ghosts(client, [each for each in allocations if each.state != "failed"])
+        # These come first: a later stop can fill their nodes, and their replacements would start elsewhere, empty.
+        sticky = [ghost for ghost in ghosts if ghost.must_stay]
+        left = {ghost.allocation.id for ghost in sticky if not _stop_sticky(client, ghost)}
+        details["left"] = sorted(left)
 
-        nodes = client.nodes()
-        to_exclude = {ghost: _nodes_to_exclude(client, ghost, records[ghost.id], nodes) for ghost in remaining}
-        _stop(client, [ghost for ghost in remaining if not to_exclude[ghost]])
-        ended = [each for each in allocations if each.state == "failed" or each.id in collected or _is_system(each)]
-        _evaluate_jobs(client, ended)
-        _stop_with_exclusions(client, journal, {ghost: nodes for ghost, nodes in to_exclude.items() if nodes})
-        for ghost in ghosts:
-            tell(f"Stopped allocation {ghost.id[:8]} of {'/'.join(ghost.job)}.")
+        others = [ghost for ghost in ghosts if not ghost.must_stay]
+        collected = collect(client, others)
+        reported = _wait_for_reports(client, collected)
+        free: list[Ghost] = []  # Their replacements need no help.
+        bound: list[Ghost] = []
+        for ghost in others:
+            if ghost.allocation.id not in reported:
+                is_free = is_system(ghost.allocation) or (ghost.is_forgotten and not ghost.allocation.is_superseded)
+                (free if is_free else bound).append(ghost)
+        stop(client, [ghost.allocation for ghost in free])
+        _wait_for_reports(client, {ghost.allocation.id for ghost in free if ghost.is_forgotten})
+        _stop_in_rounds(client, journal, bound)
+
+        # No stop has placed the replacements of these.
+        unplaced = [each for each in allocations if each.state == "failed" or each.id in reported or is_system(each)]
+        if bound:
+            blocked = {job_of(each) for each in _evaluations(client, "blocked")}
+            unplaced += [ghost.allocation for ghost in bound if ghost.allocation.job in blocked]
+        _evaluate_jobs(client, unplaced)
+    return [allocation for allocation in allocations if allocation.id not in left]
 
 
-def _stop_with_exclusions(client: Client, journal: Journal, to_exclude: Mapping[Allocation, set[str]]) -> None:
-    """Stop each ghost while its nodes are ineligible. Those whose replacement stays on its node come first."""
-    rounds = defaultdict(list)
-    unlinked = []
-    for ghost, nodes in to_exclude.items():
-        if ghost.node in nodes:
-            unlinked.append(ghost)
+def _stop_sticky(client: Client, ghost: Ghost) -> bool:
+    """Stop a ghost if its replacement will get its node and its data, and will not share a port with it for long."""
+    allocation = ghost.allocation
+    if allocation.static_ports and not ghost.is_forgotten:
+        return False
+    if not accepts_allocations(client, allocation.node):
+        return False
+    stop(client, [allocation])
+    if ghost.is_forgotten:  # Until the report, a shared port blocks the node for the next one.
+        _wait_for_reports(client, {allocation.id})
+    return True
+
+
+def _stop_in_rounds(client: Client, journal: Journal, ghosts: Sequence[Ghost]) -> None:
+    """Stop the ghosts of one node at a time, while the other nodes that their jobs may use are ineligible."""
+    if not ghosts:
+        return
+    eligible = [node for node in client.nodes() if _is_eligible(node)]
+
+    @cache
+    def usable(pool: str, datacenters: tuple[str, ...]) -> frozenset[str]:
+        return frozenset(node["ID"] for node in eligible if _may_use(node, pool, datacenters))
+
+    groups = defaultdict(list)  # by the node that stays eligible, or else by the nodes that the job may use
+    is_large = len({ghost.allocation.node for ghost in ghosts}) > MAX_ROUNDS
+    for ghost in ghosts:
+        if ghost.allocation.static_ports or ghost.allocation.is_superseded or (is_large and not ghost.is_distinct):
+            groups["", usable(ghost.pool, ghost.datacenters)].append(ghost)
         else:
-            rounds[ghost.node].append(ghost)
-    with excluding_nodes(client, journal, set().union(*to_exclude.values())) as exclude:
-        for ghosts in filter(None, [*rounds.values(), unlinked]):
-            exclude(set().union(*(to_exclude[ghost] for ghost in ghosts)))
-            _stop(client, ghosts)
-    _evaluate_jobs(client, unlinked)
+            groups[ghost.allocation.node, frozenset[str]()].append(ghost)
+    # Rounds with the same nodes follow each other, so that only two nodes change between them.
+    rounds: defaultdict[frozenset[str], list[tuple[str, list[Ghost]]]] = defaultdict(list)
+    for (open_node, _), group in sorted(groups.items(), key=lambda item: item[0][0], reverse=True):
+        nodes = frozenset[str]().union(*(usable(ghost.pool, ghost.datacenters) for ghost in group))
+        rounds[nodes].append((open_node, group))
+
+    done = 0
+    all_nodes = frozenset[str]().union(*rounds)
+    with phase("Replacing allocations") as progress, excluding_nodes(client, journal, all_nodes) as exclude:
+        for nodes, of_nodes in rounds.items():
+            for open_node, group in of_nodes:
+                exclude(nodes - {open_node})
+                stop(client, [ghost.allocation for ghost in group])
+                done += len(group)
+                progress(done, len(ghosts))
 
 
-def _is_system(allocation: Allocation) -> bool:
+def _is_eligible(node: Stub) -> bool:
+    return bool(node["Status"] == "ready" and node["SchedulingEligibility"] == "eligible")
+
+
+def _may_use(node: Stub, pool: str, datacenters: Iterable[str]) -> bool:
+    is_in_datacenter = any(fnmatchcase(node["Datacenter"], pattern) for pattern in datacenters)
+    return is_in_datacenter and pool in ("all", node.get("NodePool"))
+
+
+def is_system(allocation: Allocation) -> bool:
     return allocation.job_type in ("system", "sysbatch")
 
 
@@ -95,63 +199,33 @@ def _path(allocation: Allocation) -> str:
     return f"allocation/{quote(allocation.id, safe='')}"
 
 
-def _read(client: Client, allocation: Allocation) -> Stub:
-    return dict(client.get(f"/v1/{_path(allocation)}", namespace=allocation.job[0]).value)
+def collect(client: Client, ghosts: Sequence[Ghost]) -> set[str]:
+    """Have the clients delete the directories that nothing needs. Return the IDs of the allocations that they did."""
+    collected = set()
+    with phase("Collecting allocations without a process") as progress:
+        for number, ghost in enumerate(ghosts, 1):
+            allocation = ghost.allocation
+            if ghost.is_disposable and allocation.sign not in ("forgotten", "silent"):
+                with suppress(ClusterError):  # A client refuses one that is running, unknown, or already collected.
+                    impatient(client).put(f"/v1/client/{_path(allocation)}/gc", {}, namespace=allocation.job[0])
+                    collected.add(allocation.id)
+            progress(number, len(ghosts))
+    return collected
 
 
-def _is_disposable(ghost: Allocation, record: Stub) -> bool:
-    """Whether nothing needs the directory of an allocation."""
-    return ghost.job_type in LONG_RUNNING_TYPES and not _is_sticky(record)
+def _wait_for_reports(client: Client, allocations: set[str]) -> set[str]:
+    """Return those of these IDs that Nomad lists as ended after a short wait."""
+
+    def unreported() -> set[str]:
+        listed = {stub["ID"] for stub in list_allocations(client) if stub["ClientStatus"] in ("running", "pending")}
+        return allocations & listed
+
+    return allocations - poll(unreported, REPORT_TIMEOUT) if allocations else set()
 
 
-def _is_sticky(record: Stub) -> bool:
-    groups = (record.get("Job") or {}).get("TaskGroups") or ()
-    disks = [group.get("EphemeralDisk") or {} for group in groups if group["Name"] == record["TaskGroup"]]
-    return any(disk.get("Sticky") or disk.get("Migrate") for disk in disks)
-
-
-def _has_ports(record: Stub) -> bool:
-    resources = record.get("AllocatedResources") or {}
-    tasks = (resources.get("Tasks") or {}).values()
-    shared = resources.get("Shared") or {}
-    return bool(shared.get("Ports")) or any(task.get("Networks") for task in tasks)
-
-
-def _collect(client: Client, ghosts: Iterable[Allocation]) -> set[str]:
-    """Have clients collect allocations, and return the IDs of those that Nomad lists as terminal afterwards."""
-    accepted = set()
-    for ghost in ghosts:
-        with suppress(ServerError):  # A client refuses one that is running, unknown, or already collected.
-            client.put(f"/v1/client/{_path(ghost)}/gc", {}, namespace=ghost.job[0])
-            accepted.add(ghost.id)
-    if not accepted:
-        return accepted
-
-    def still_listed() -> set[str]:
-        return accepted & {stub["ID"] for stub in list_allocations(client) if should_run(stub)}
-
-    return accepted - poll(still_listed, REPORT_TIMEOUT)
-
-
-def _nodes_to_exclude(client: Client, ghost: Allocation, record: Stub, nodes: Iterable[Stub]) -> set[str]:
-    """Return the eligible nodes that must not get the replacement of a ghost while it is stopped."""
-    if _is_system(ghost) or is_forgotten(client, record):
-        return set()
-    job = record.get("Job") or {}
-    pool = job.get("NodePool") or "all"  # Nomad has node pools since 1.6
-    usable = set()
-    for node in nodes:
-        is_eligible = node["Status"] == "ready" and node["SchedulingEligibility"] == "eligible"
-        is_in_datacenter = any(fnmatchcase(node["Datacenter"], pattern) for pattern in job.get("Datacenters") or "*")
-        if is_eligible and is_in_datacenter and pool in ("all", node.get("NodePool")):
-            usable.add(node["ID"])
-    if _has_ports(record) and not _is_sticky(record):
-        return usable
-    return usable - {ghost.node}
-
-
-def _stop(client: Client, ghosts: Iterable[Allocation]) -> None:
-    responses = [client.put(f"/v1/{_path(ghost)}/stop", {}, namespace=ghost.job[0]) for ghost in ghosts]
+def stop(client: Client, allocations: Iterable[Allocation]) -> None:
+    """Stop allocations, and wait until the scheduler has placed their replacements, or has given up."""
+    responses = [client.put(f"/v1/{_path(each)}/stop", {}, namespace=each.job[0]) for each in allocations]
     _wait_for_scheduler(client, [response.value["EvalID"] for response in responses])
 
 
@@ -163,43 +237,17 @@ def _evaluate_jobs(client: Client, allocations: Iterable[Allocation]) -> None:
 def _evaluate(client: Client, allocation: Allocation) -> str:
     """Evaluate the job of an allocation, and return the ID of the evaluation."""
     namespace, name = allocation.job
-    body = {"JobID": name, "Namespace": namespace, "EvalOptions": {"ForceReschedule": not _is_system(allocation)}}
+    body = {"JobID": name, "Namespace": namespace, "EvalOptions": {"ForceReschedule": not is_system(allocation)}}
     return str(client.put(f"/v1/job/{quote(name, safe='')}/evaluate", body, namespace=namespace).value["EvalID"])
+
+
+def _evaluations(client: Client, status: str) -> list[Stub]:
+    return list(client.get("/v1/evaluations", namespace="*", status=status).value or ())
 
 
 def _wait_for_scheduler(client: Client, evaluations: Collection[str]) -> None:
     def pending() -> set[str]:
-        listed = client.get("/v1/evaluations", namespace="*", status="pending").value or ()
-        return {evaluation["ID"] for evaluation in listed}.intersection(evaluations)
+        return {evaluation["ID"] for evaluation in _evaluations(client, "pending")}.intersection(evaluations)
 
     if evaluations:
-        poll(pending, SCHEDULER_TIMEOUT)
-
-
-def unreported(client: Client, replaced: Collection[str]) -> list[str]:
-    """Return the client's name for each of these stopped allocations that Nomad still lists as running."""
-    stubs = list_allocations(client) if replaced else ()
-    stopped = (stub for stub in stubs if (stub["DesiredStatus"], stub["ClientStatus"]) == ("stop", "running"))
-    return [stub["NodeName"] for stub in stopped if stub["ID"] in replaced]
-
-
-@phase("Waiting for the replacements")
-def wait_for_replacements(client: Client, replaced: Sequence[Allocation], tell: Tell) -> None:
-    """Wait until Nomad lists a running successor for each allocation."""
-    waiting: dict[JobKey, set[str]] = defaultdict(set)
-    for allocation in replaced:
-        waiting[allocation.job].add(allocation.id)
-
-    def not_running() -> list[JobKey]:
-        for job, old in list(waiting.items()):
-            stubs = client.get(f"/v1/job/{quote(job[1], safe='')}/allocations", namespace=job[0]).value or ()
-            newest = max((stub["CreateIndex"] for stub in stubs if stub["ID"] in old), default=0)
-            running = [stub for stub in stubs if stub["CreateIndex"] > newest and stub["ClientStatus"] == "running"]
-            if len(running) >= len(old):
-                tell(f"{'/'.join(job)} is running again.")
-                del waiting[job]
-        return list(waiting)
-
-    for namespace, name in poll(not_running, RESTART_TIMEOUT):
-        status = nomad_command("job status", name, namespace=namespace)
-        tell(f"{namespace}/{name} is not running yet. Run `{status}` to see why.")
+        poll(pending, SCHEDULER_TIMEOUT, pause=0.1)

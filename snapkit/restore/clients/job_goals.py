@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, NamedTuple, TypeAlias
 
 from snapkit.analysis.health.evidence import Evidence
@@ -12,6 +12,7 @@ from snapkit.analysis.health.records import Alloc, Job, read
 from snapkit.analysis.health.schedule import is_parent
 from snapkit.analysis.health.slots import slots
 from snapkit.client.result import last_writes
+from snapkit.restore.planning.deployments import unfinished_deployments
 from snapkit.snapshot import Snapshot
 
 #: The job types that are restarted by default. A batch job that has finished since would run a second time.
@@ -45,6 +46,8 @@ class JobGoal:
     is_system: bool
     places: tuple[Place, ...]  # one for each desired allocation
     ran: int  # how many ran in the snapshot
+    unproven: int = 0  # how many of these their deployment had not found healthy
+    failed_version: int | None = None  # this version, if its deployment has failed and each replacement would run it
 
     def count(self, existing: Iterable[Place], running: Sequence[Place], ready_nodes: Collection[str]) -> JobCount:
         """Count the running allocations. `existing` has all that should run, whether they do or not."""
@@ -75,6 +78,11 @@ class Goals:
         for job in read(snapshot, "jobs", Job):
             if job.Type in LONG_RUNNING_TYPES and not job.Stop and not is_parent(job):
                 self.jobs[job.key] = _goal(evidence, job, indexes.get(job.key, 0))
+        for deployment in unfinished_deployments(snapshot):
+            # Until canaries are promoted, Nomad replaces the other allocations with their own version.
+            is_halted = deployment.status == "failed" and not deployment.has_canaries
+            if is_halted and deployment.stable_version is not None and deployment.job in self.jobs:
+                self.jobs[deployment.job] = replace(self.jobs[deployment.job], failed_version=deployment.version)
         self.started = {alloc.ID: last_event_time(alloc, "Started") for alloc in evidence.allocs if alloc.is_live}
         self.ended = {alloc.ID for alloc in evidence.allocs if not alloc.is_live}
 
@@ -84,7 +92,8 @@ class Goals:
         groups = [group for group in job["TaskGroups"] or () if group["Count"] > 0]
         is_system = job["Type"] == "system"
         places = [(group["Name"], "") for group in groups for _ in range(1 if is_system else group["Count"])]
-        return JobGoal(job["JobModifyIndex"], is_system, tuple(places), earlier.ran if earlier else 0)
+        ran, unproven = (earlier.ran, earlier.unproven) if earlier else (0, 0)
+        return JobGoal(job["JobModifyIndex"], is_system, tuple(places), ran, unproven)
 
 
 def _goal(evidence: Evidence, job: Job, index: int) -> JobGoal:
@@ -92,7 +101,9 @@ def _goal(evidence: Evidence, job: Job, index: int) -> JobGoal:
     groups = [group for group in job.TaskGroups or () if group.Count > 0]
     job_slots = [slot for group in groups for slot in slots(evidence, job, group, allocs)]
     places = tuple((slot.group, slot.alloc.NodeID if slot.alloc and job.is_system else "") for slot in job_slots)
-    return JobGoal(index, job.is_system, places, sum(slot.works for slot in job_slots))
+    working = [slot.alloc for slot in job_slots if slot.works and slot.alloc is not None]
+    unproven = [alloc for alloc in working if alloc.DeploymentID and not alloc.was_healthy]
+    return JobGoal(index, job.is_system, places, len(working), len(unproven))
 
 
 def last_event_time(alloc: Alloc, event_type: str) -> int:

@@ -15,12 +15,14 @@ from pathlib import Path
 
 from snapkit.archive.model import STATE
 from snapkit.archive.writing import write_to
-from snapkit.client.result import grew_from, wait_for_snapshot
+from snapkit.client.client import Client
+from snapkit.client.result import grew_from, raft_index, wait_for_snapshot
 from snapkit.progress import phase
 from snapkit.raftlog.continuity import MIN_RAISE
 from snapkit.remedies import remedy
 from snapkit.report.text import key_text, listed
 from snapkit.restore.journal import Journal
+from snapkit.restore.planning.deployments import unfinished_deployments
 from snapkit.restore.planning.impact import effects
 from snapkit.restore.planning.plan import Plan, RestoreError
 from snapkit.restore.planning.preflight_inputs import release
@@ -68,6 +70,17 @@ def about_raise(journal: Journal) -> str:
         return ""
     index = entry.about.get("raised_to")
     return f"Clients ignored the new servers, so the backup was restored once more, with the Raft index {index}."
+
+
+def settle_raise(client: Client, journal: Journal) -> None:
+    """Record the result of a raise that a killed process did not see."""
+    entry = journal.last(STEP)
+    if entry is None or entry.event == "done":
+        return
+    begun = journal.last(STEP, "begun")
+    index = begun.about.get("raised_to") if begun is not None else None
+    if isinstance(index, int) and raft_index(client) >= index:
+        journal.write(STEP, "done", raised_to=index)
 
 
 def _newest_series(servers: Iterable[str]) -> tuple[int, ...]:
@@ -138,11 +151,13 @@ def _require_no_writes(replacement: Replacement, live: Snapshot) -> None:
     if replacement.run.options.get("allow_changes"):
         return
     expires = backup.table("acl_tokens", ["ExpirationTime"])["ExpirationTime"]
-    expired = {("acl_tokens", (accessor,)) for accessor in expires.index[expires <= datetime.now(UTC)]}
+    by_nomad: set[tuple[str, tuple[str, ...]]] = set()
+    by_nomad.update(("acl_tokens", (accessor,)) for accessor in expires.index[expires <= datetime.now(UTC)])
+    by_nomad.update(("jobs", each.job) for each in unfinished_deployments(backup) if each.will_revert)
     written = []
     for effect in effects(live, backup):
         is_written = effect.happens == "comes back" or (effect.live or 0) > replacement.index_before
-        if is_written and effect.table not in _SELF_WRITTEN and (effect.table, effect.key) not in expired:
+        if is_written and effect.table not in _SELF_WRITTEN and (effect.table, effect.key) not in by_nomad:
             written.append(f"{effect.table} {key_text(effect.key)}")
     if written:
         message = f"A second restore would revert these changes since the first: {listed(written, 10)}."

@@ -14,12 +14,11 @@ from typing import TYPE_CHECKING, Any, Unpack
 import msgspec
 
 from snapkit.archive import RereadableSource, Source
-from snapkit.arguments import check_arguments
 from snapkit.client.client import Client
 from snapkit.errors import SnapshotError, SourceError, as_sentence
 from snapkit.files import atomic
 from snapkit.formats import PLAN
-from snapkit.parameters import normalize_arguments
+from snapkit.parameters import check_arguments, normalize_arguments
 from snapkit.progress import phase
 from snapkit.remedies import remedy
 from snapkit.report.findings import Finding, Report, fragment
@@ -29,6 +28,7 @@ from snapkit.report.html import page, plain, render
 from snapkit.report.text import format_time, listed
 from snapkit.restore.options import PreflightOptions, RestoreOptions
 from snapkit.restore.planning.impact import MANAGED, Effect, effects
+from snapkit.restore.planning.node_effects import NODE_CHECKS
 from snapkit.restore.planning.preflight import are_new_servers, run_checks
 from snapkit.restore.planning.preflight_inputs import PreflightInputs, collect_inputs
 from snapkit.snapshot import Snapshot
@@ -270,11 +270,15 @@ def _counted(count: int, happens: str) -> str:
 
 
 def _grouped(findings: Iterable[Finding]) -> Iterator[str]:
-    """Return one line for each check, with its first locations."""
+    """Return one line for each check, with its first locations. Effects on the nodes get a line each."""
     groups: dict[tuple[str, str], list[Finding]] = {}
     for finding in findings:
         groups.setdefault((finding.check, finding.advice), []).append(finding)
     for (check, advice), group in groups.items():
+        if check in NODE_CHECKS and len(group) > 1:
+            yield f"  {check}: {as_sentence(advice)}"
+            yield from (f"    {finding.located}" for finding in group)
+            continue
         locations = [finding.located.removesuffix(".") for finding in group[:MAX_LISTED]]
         if len(group) > MAX_LISTED:
             locations.append(f"and {len(group) - MAX_LISTED:,} more")

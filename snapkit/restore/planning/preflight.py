@@ -10,18 +10,20 @@ from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Unpack
 
-from snapkit.analysis.health.records import Alloc, Node, Periodic, read
+from snapkit.analysis.health.records import Periodic
 from snapkit.analysis.health.schedule import next_run
 from snapkit.archive import RereadableSource, Source
-from snapkit.arguments import check_arguments
 from snapkit.client.client import Client
 from snapkit.client.result import last_writes
+from snapkit.parameters import check_arguments
 from snapkit.progress import phase
 from snapkit.raftlog.continuity import RAISED_INDEX
+from snapkit.remedies import remedy
 from snapkit.report.findings import MORE_FINDINGS, SEVERITIES, Finding, Report, Severity, by_kind
 from snapkit.report.text import counted, duration_text, format_time
 from snapkit.restore.options import PreflightOptions, RestoreOptions
 from snapkit.restore.planning.impact import MANAGED, ChangeKind, Effect, effects
+from snapkit.restore.planning.node_effects import node_effects
 from snapkit.restore.planning.preflight_inputs import PreflightInputs, collect_inputs, release, settings_text
 from snapkit.restore.wording import CHECKS
 from snapkit.snapshot import Snapshot
@@ -33,10 +35,6 @@ if TYPE_CHECKING:
     import pandas as pd
 
 MAX_FINDINGS = 20  # per check
-WHAT_STOPS = (
-    "Tasks that were started since the backup will stop: those of newer jobs, and of newer versions of a job. "
-    "Jobs that were stopped since will be listed as running."
-)
 
 
 @check_arguments(RestoreOptions)
@@ -62,19 +60,21 @@ def run_checks(inputs: PreflightInputs, changes: Iterable[Effect] | None = None)
     if is_ok and backup is not None and (kind := backup.archive.kind) != "archive":
         findings.append(CHECKS["preflight.not-an-archive"].finding(inputs.source.name, f"This is a {kind}."))
     findings += [*_token(inputs), *_disk(live, Path(options.get("folder") or "."))]
+    on_nodes: list[Finding] = []  # Only these findings name them, so none is left out.
     if backup is not None:
         jobs = backup.table("jobs", ["Region", "Stop"])
         findings += [*_keys(backup, live, options.get("keystore")), *_region(inputs, jobs)]
         findings += _periodic(backup, jobs, inputs.now)
         if live is not None:
-            findings += [*_recovery_point(inputs, live, backup), *_clients(live, backup), *_allocations(live, backup)]
-            findings += [*_new_servers(live, backup), *_watchers(live, backup), *_unsaved(inputs)]
+            findings += [*_recovery_point(inputs, live, backup), *_clients(live, backup)]
+            findings += [*_watchers(live, backup), *_unsaved(inputs)]
+            on_nodes += node_effects(live, backup, are_new_servers=are_new_servers(live, backup))
             if changes is None:
                 changes = effects(live, backup)
             findings += _effects(changes)
     # The preflight key checks replace these, because they also consider the keys of the live servers.
     merged = [finding for finding in verified if finding.check not in ("refs.variable-key", "refs.identity-key")]
-    merged += limit_findings(findings, "The plan's table lists all of them.")
+    merged += [*on_nodes, *limit_findings(findings, "The plan's table lists all of them.")]
     merged.sort(key=lambda finding: SEVERITIES.index(finding.severity))
     return replace(
         inputs.verified,
@@ -140,6 +140,8 @@ def _token_after(inputs: PreflightInputs, backup: Snapshot) -> Finding:
     # Nomad finds a token by its secret. `nomad acl bootstrap FILE` gives an old secret a new accessor.
     if (valid["SecretID"] == token.get("SecretID")).any():
         return token_stays.finding("the token", "Your token is a management token in the backup, too.")
+    if valid.empty and accessor and is_in_state:
+        return token_lost.finding("the token", "The backup has no valid management token.", _bootstrap_advice(backup))
     if token_after:
         successors = valid.index[valid["SecretID"] == token_after]
         if successors.empty:
@@ -155,6 +157,14 @@ def _token_after(inputs: PreflightInputs, backup: Snapshot) -> Finding:
     if accessor in tokens.index:
         message = "In the backup, this token has a different secret or different permissions, or it has expired."
     return token_lost.finding(f"token {accessor}", message)
+
+
+def _bootstrap_advice(backup: Snapshot) -> str:
+    """Return how to get access to a state without a management token, as from a cluster without ACLs."""
+    bootstrap = "run `nomad acl bootstrap FILE`, with the secret of your token in FILE"
+    if ("acl_token_bootstrap",) in backup.records("indexes"):
+        bootstrap = f"reset the ACL bootstrap as the runbook lost-token does, {bootstrap}"
+    return f"Accept this error. After the restore, {bootstrap}, and {remedy('check_again')}."
 
 
 def _disk(live: Snapshot | None, directory: Path) -> Iterator[Finding]:
@@ -284,12 +294,6 @@ def are_new_servers(live: Snapshot, backup: Snapshot) -> bool:
     return are_others and not is_raised and (live.meta.term or 0) <= (backup.meta.term or 0)
 
 
-def _new_servers(live: Snapshot, backup: Snapshot) -> Iterator[Finding]:
-    """Say what will stop. Unlike the old servers, new ones can't name the allocations."""
-    if are_new_servers(live, backup) and any(node.Status == "ready" for node in _nodes_by_id(backup).values()):
-        yield CHECKS["preflight.new-servers"].finding("the clients", WHAT_STOPS)
-
-
 def decreased_indexes(before: Snapshot, after: Snapshot) -> list[tuple[str, int, int]]:
     """Return the tables whose index is lower after a restore, with both indexes: `("jobs", 205, 150)`."""
     old_indexes, new_indexes = (last_writes(side, "indexes", "Value") for side in (before, after))
@@ -340,36 +344,6 @@ def _clients(live: Snapshot, backup: Snapshot) -> Iterator[Finding]:
 def _nodes_by_id(snapshot: Snapshot) -> dict[Any, Any]:
     nodes = snapshot.table("nodes", ["Name", "Status", "SecretID"], reveal=True)
     return {node.Index: node for node in nodes.itertuples()}
-
-
-def stopped_by(live: Snapshot, restored: Snapshot) -> Counter[tuple[str, str]]:
-    """Count, by job, the running allocations that a restored state lacks. Their clients stop them."""
-    known = restored.records("allocs")
-    running = (alloc for alloc in read(live, "allocs", Alloc) if _is_listed(alloc) and alloc.DesiredStatus == "run")
-    return Counter((alloc.Namespace, alloc.JobID) for alloc in running if (alloc.ID,) not in known)
-
-
-def _ghosts(live: Snapshot, restored: Snapshot) -> Counter[tuple[str, str]]:
-    """Count, by job, the allocations that a restored state lists as running, and that have stopped since."""
-    running = {alloc.ID for alloc in read(live, "allocs", Alloc) if _is_listed(alloc)}
-    # The other clients can't report.
-    connected = {node.ID for node in read(live, "nodes", Node) if node.Status in ("ready", "initializing")}
-    listed = (alloc for alloc in read(restored, "allocs", Alloc) if _is_listed(alloc) and alloc.DesiredStatus == "run")
-    stopped = (alloc for alloc in listed if alloc.ID not in running and alloc.NodeID in connected)
-    return Counter((alloc.Namespace, alloc.JobID) for alloc in stopped)
-
-
-def _is_listed(alloc: Alloc) -> bool:
-    return alloc.ClientStatus in ("running", "pending")
-
-
-def _allocations(live: Snapshot, backup: Snapshot) -> Iterator[Finding]:
-    checks = {"preflight.allocs-stop": (stopped_by(live, backup), "will be stopped.")}
-    if not are_new_servers(live, backup):  # these have no record of what the clients run
-        checks["preflight.allocs-ghost"] = (_ghosts(live, backup), "will not run, but Nomad will list them as running.")
-    for check, (counts, message) in checks.items():
-        for (namespace, job), count in counts.items():
-            yield CHECKS[check].finding(f"job {namespace}/{job}", f"{counted(count, 'allocation')} {message}")
 
 
 _MESSAGES: Mapping[ChangeKind, str] = {

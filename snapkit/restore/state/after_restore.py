@@ -6,11 +6,11 @@ is the state that was replaced.
 
 from __future__ import annotations
 
-import shlex
 import time
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import cache, partial
 from math import inf
@@ -21,24 +21,26 @@ from snapkit.analysis.diff.compare import compare
 from snapkit.analysis.diff.result import Changes
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, NoLeaderError, PermissionDeniedError, ServerError
+from snapkit.client.polling import poll
 from snapkit.client.result import last_writes
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.progress import phase
 from snapkit.remedies import remedy
-from snapkit.report.findings import JOB_FAILED, JOB_IDLE, JOB_LOST, SEVERITIES, Finding, Report
+from snapkit.report.findings import SEVERITIES, Finding, Report
 from snapkit.report.text import counted, format_time
-from snapkit.restore.clients.client_probe import is_connected, wait_for_connections
-from snapkit.restore.clients.ghosts import restart_command
-from snapkit.restore.clients.job_goals import LONG_RUNNING_TYPES, Goals
-from snapkit.restore.clients.workloads import Allocation, ClientWork, JobWatch, Workloads
+from snapkit.restore.clients.client_probe import Probed, wait_for_connections
+from snapkit.restore.clients.job_findings import job_findings
+from snapkit.restore.clients.job_goals import Goals
+from snapkit.restore.clients.last_reports import ClientWork, last_reports
+from snapkit.restore.clients.repair import Repair
+from snapkit.restore.clients.workloads import JobWatch, Workloads
 from snapkit.restore.options import TIMEOUT
 from snapkit.restore.planning.impact import MANAGED
 from snapkit.restore.planning.preflight import decreased_indexes
 from snapkit.restore.planning.preflight_inputs import AUTOPILOT, autopilot_settings, settings_text
-from snapkit.restore.wording import CHECKS, nomad_command
+from snapkit.restore.wording import CHECKS
 from snapkit.snapshot import Snapshot
 
-PAUSE = 0.5  # seconds between two requests
 MAX_VARIABLES = 50  # variables read after a restore; at least one for each root key
 
 #: The index of the objects that each server creates at startup: the default namespace, and the built-in node pools.
@@ -49,11 +51,20 @@ _CONVERTED = {"vault_accessors", "si_token_accessors", "root_key_meta", "time_ta
 
 @dataclass(frozen=True, slots=True)
 class Checked:
-    """The result of checking a cluster after a restore."""
+    """What the steps after an upload have found so far."""
 
     report: Report  # the findings
     drift: Changes | None  # the differences from the backup; None if the live state can't be read
     workloads: Workloads | None  # the actual state of each job; None if the live state can't be read
+    watch: JobWatch  # looks at the jobs again
+    probes: Sequence[Probed] | None = None  # the result for each client, once they were woken
+    repair: Repair | None = None  # what was done about the jobs
+
+    def with_findings(self, findings: Iterable[Finding], *, instead_of: Collection[str] = ()) -> Checked:
+        """Return a copy with more findings, and without the earlier ones of some checks."""
+        kept = [finding for finding in self.report.finding_list if finding.check not in instead_of]
+        ordered = sorted([*kept, *findings], key=lambda finding: SEVERITIES.index(finding.severity))
+        return replace(self, report=replace(self.report, finding_list=tuple(ordered)))
 
 
 def check_cluster(
@@ -61,6 +72,7 @@ def check_cluster(
     expected: Snapshot,
     *,
     before: Snapshot | None = None,
+    replaced: Snapshot | None = None,
     work: ClientWork | None = None,
     autopilot: Mapping[str, Any] | None = None,
     timeout: float = TIMEOUT,
@@ -69,9 +81,9 @@ def check_cluster(
 ) -> Checked:
     """Wait for the cluster to stabilize, and compare its state with the expected one.
 
-    `work` has each client's running allocations from just before the restore, if known. `autopilot` has the Autopilot
-    settings from that time. They are reapplied, because a restore resets them. `on_live` receives the live state,
-    so that other checks need no download.
+    `replaced` is the state that a rollback has replaced. `work` has each client's running allocations from just before
+    the upload, if known. `autopilot` has the Autopilot settings from that time. They are reapplied, because a restore
+    resets them. `on_live` receives the live state, so that other checks need no download.
     """
     deadline = time.monotonic() + timeout
     now = now or datetime.now(UTC)
@@ -82,10 +94,13 @@ def check_cluster(
     if autopilot:
         findings += _set_autopilot(client, autopilot)
     _wait_for_clients(client, before, deadline)
-    if before is not None and before.meta.cluster_id != expected.meta.cluster_id:
+    silent: set[str] = set()
+    if before is not None:
         # New servers have not seen the clients of the backup. Nomad lists them as ready before they connect.
-        wait_for_connections(client, ready_nodes(expected), deadline)
+        are_new = before.meta.cluster_id != expected.meta.cluster_id
+        silent = wait_for_connections(client, ready_nodes(expected) - ready_nodes(before), deadline if are_new else 0)
     drift = workloads = None
+    watch = JobWatch(client, Goals(expected), last_reports(work, replaced or before))
     try:
         with client.snapshot() as live:
             on_live(live)
@@ -94,14 +109,17 @@ def check_cluster(
             findings += _objects(drift, live, expected, now)
             findings += _counts(drift, live, expected)
             findings += _variables(client, expected, live)
-            findings += _nodes(client, live, expected, before)
+            findings += _nodes(live, expected, before, silent)
             findings += _evaluations(live, expected, now)
-        workloads = JobWatch(client, Goals(expected), work).look()
+        workloads = watch.look()
         findings += job_findings(workloads)
     except SnapshotError as error:
         advice = ""
         if isinstance(error, PermissionDeniedError):
-            advice = f"Set NOMAD_TOKEN to a management token from the restored state, then {remedy('check_again')}"
+            access = "Set NOMAD_TOKEN to a management token from the restored state"
+            if not expected.records("acl_tokens"):
+                access = "Run `nomad acl bootstrap FILE`, with the secret of your token in FILE"
+            advice = f"{access}, then {remedy('check_again')}"
         findings.append(CHECKS["check.unreadable"].finding(client.address, error.message, advice))
     findings.sort(key=lambda finding: SEVERITIES.index(finding.severity))
     report = Report(
@@ -112,24 +130,24 @@ def check_cluster(
         levels=("check",),
         checks=tuple(name for name in CHECKS if name.startswith("check.")),
     )
-    return Checked(report, drift, workloads)
+    return Checked(report, drift, workloads, watch)
 
 
 @phase("Waiting for a leader")
 def has_leader(client: Client, deadline: float) -> bool:
     """Whether there is a leader that serves consistent reads, or that rejects the token."""
-    while True:
+    is_denied = False
+
+    def is_missing() -> bool:
+        nonlocal is_denied
         is_denied = False
         try:
-            if client.leader() and client.get("/v1/jobs", namespace="*").known_leader is not False:
-                return True
-        except PermissionDeniedError:
-            is_denied = True
-        except ClusterError:
-            pass
-        if time.monotonic() >= deadline:
-            return is_denied
-        time.sleep(PAUSE)
+            return not client.leader() or client.get("/v1/jobs", namespace="*").known_leader is False
+        except ClusterError as error:
+            is_denied = isinstance(error, PermissionDeniedError)
+            return True
+
+    return not poll(is_missing, deadline - time.monotonic()) or is_denied
 
 
 def _set_autopilot(client: Client, settings: Mapping[str, Any]) -> Iterator[Finding]:
@@ -148,17 +166,19 @@ def _wait_for_clients(client: Client, before: Snapshot | None, deadline: float) 
     expected = set()
     if before is not None:
         expected = ready_nodes(before)
-    while time.monotonic() < deadline:
-        try:
+
+    def is_unsettled() -> bool:
+        with suppress(ClusterError):
             ready = {node["ID"] for node in client.nodes() if node["Status"] == "ready"}
             pending = client.get("/v1/evaluations", namespace="*", status="pending").value or []
             # Some are deliberately delayed. Others have no time, or `0001-01-01T00:00:00Z`.
             now = f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%S}Z"
-            if expected <= ready and not [e for e in pending if str(e.get("WaitUntil") or "") < now]:
-                return
-        except ClusterError:
-            pass
-        time.sleep(min(PAUSE, max(deadline - time.monotonic(), 0)))
+            due = [each for each in pending if str(each.get("WaitUntil") or "") < now]
+            return bool(due or expected - ready)
+        return True
+
+    if time.monotonic() < deadline:
+        poll(is_unsettled, deadline - time.monotonic())
 
 
 def ready_nodes(snapshot: Snapshot) -> set[str]:
@@ -248,7 +268,7 @@ def _variables(client: Client, expected: Snapshot, live: Snapshot) -> Iterator[F
             yield CHECKS["check.variable"].finding(place, error.message)
 
 
-def _nodes(client: Client, live: Snapshot, expected: Snapshot, before: Snapshot | None) -> Iterator[Finding]:
+def _nodes(live: Snapshot, expected: Snapshot, before: Snapshot | None, silent: Collection[str]) -> Iterator[Finding]:
     """Report clients that are not connected as in the backup, if the restore can be the reason.
 
     A client has vanished if it was connected right before the restore, and Nomad does not list it any more. It is a
@@ -262,9 +282,8 @@ def _nodes(client: Client, live: Snapshot, expected: Snapshot, before: Snapshot 
         for node in earlier.index[earlier["Status"] != "down"].difference(nodes.index, sort=False):
             message = f"The client {earlier['Name'][node]} was {earlier['Status'][node]} before."
             yield CHECKS["check.node-vanished"].finding(f"node {node}", message)
-        only_in_backup = should_be_ready - was_ready
         for node in nodes.index[nodes["Status"] == "ready"]:
-            if node in only_in_backup and not is_connected(client, node):
+            if node in silent:
                 message = f"The client {nodes['Name'][node]} is listed as ready."
                 yield CHECKS["check.node-ghost"].finding(f"node {node}", message)
         should_be_ready &= was_ready
@@ -296,61 +315,3 @@ def _blocked(snapshot: Snapshot) -> set[tuple[str, str]]:
     """Return the namespaces and IDs of the jobs with a blocked evaluation."""
     evals = snapshot.table("evals", ["Namespace", "JobID", "Status"])
     return set(evals[evals["Status"] == "blocked"][["Namespace", "JobID"]].itertuples(index=False, name=None))
-
-
-def job_findings(workloads: Workloads) -> Iterator[Finding]:
-    """Report the jobs that are not running, with the commands that restart them."""
-    by_job_and_state = defaultdict(list)
-    for allocation in workloads.allocations:
-        by_job_and_state[allocation.job, allocation.state].append(allocation)
-    for job, state in workloads.jobs.items():
-        affected = by_job_and_state[job, state]
-        listed = counted(len(affected), "allocation")
-        place = f"job {'/'.join(job)}"
-        if state == "lost":
-            message = f"Nomad lists {listed} as running, but nothing runs."
-            yield CHECKS[JOB_LOST].finding(place, message, _how_to_restart(affected))
-        elif state == "failed":
-            message = f"{listed} failed, and Nomad starts no replacement."
-            yield CHECKS[JOB_FAILED].finding(place, message, _how_to_restart(affected))
-        elif state == "unknown":
-            yield CHECKS["check.job-unknown"].finding(
-                place, f"{listed} may or may not be running.", _how_to_probe(affected)
-            )
-        elif state == "degraded":
-            yield CHECKS[JOB_IDLE].finding(place, f"Only {workloads.counts[job]} allocations run.")
-        elif state == "starting" and affected:
-            advice = (
-                "See `nomad alloc status`. If an allocation stays pending without task events, restart the Nomad "
-                "agents of its client and of the client of its previous allocation"
-            )
-            yield CHECKS[JOB_IDLE].finding(place, f"It is starting ({listed}).", advice)
-        elif state == "starting":
-            yield CHECKS[JOB_IDLE].finding(place, "The job has no running allocation.")
-
-
-def _how_to_restart(allocations: Sequence[Allocation]) -> str:
-    """Return the advice for allocations of one job that Nomad lists as running although nothing runs."""
-    first = allocations[0]
-    command = restart_command(allocations)
-    if first.job_type in LONG_RUNNING_TYPES:
-        return f"To restart it: `{command}`"
-    namespace, job = first.job
-    if first.job_type == "sysbatch":  # Nomad runs each version only once on a node
-        purge = nomad_command("job stop", job, namespace=namespace, purge=True)
-        return f"If it has not finished its work, purge it, and run its file again: `{purge}`"
-    advice = f"If it has not finished its work, restart it: `{command}`"
-    if "/periodic-" in job:  # with prohibit_overlap, Nomad waits for it to end
-        stop = nomad_command("job stop", job, namespace=namespace)
-        advice += f". If it has, stop it, so that Nomad starts the next one in time: `{stop}`"
-    return advice
-
-
-def _how_to_probe(allocations: Sequence[Allocation]) -> str:
-    """Return the advice for allocations of one job whose clients gave no conclusive response."""
-    first = allocations[0]
-    command = nomad_command("alloc exec", first.id, "true", namespace=first.job[0])
-    return (
-        f"Probe the tasks: `{command}`. If Nomad reports that the task is not running, restart the job: "
-        f"{remedy('restart_job', job=shlex.quote('/'.join(first.job)))}"
-    )

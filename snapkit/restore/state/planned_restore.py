@@ -1,7 +1,4 @@
-"""Restores a backup as planned: confirms that nothing has changed, saves the current state, uploads, and checks.
-
-An interrupted restore continues from the state in its journal.
-"""
+"""The steps before the upload of a backup: confirms that nothing has changed since the plan, and saves the state."""
 
 from __future__ import annotations
 
@@ -19,14 +16,14 @@ from snapkit.remedies import remedy
 from snapkit.report.findings import Finding, Report
 from snapkit.report.html import plain
 from snapkit.report.text import listed
-from snapkit.restore.clients.raised_index import about_raise
 from snapkit.restore.options import RestoreOptions
 from snapkit.restore.planning.impact import effects
+from snapkit.restore.planning.node_effects import DATA_LOST
 from snapkit.restore.planning.plan import Plan, PlanChangedError, RestoreError, plan_from
 from snapkit.restore.planning.preflight_inputs import collect_inputs
-from snapkit.restore.run import Outcome, RestoreRun
-from snapkit.restore.state.final_check import check_replacement
-from snapkit.restore.state.replacement import Replacement
+from snapkit.restore.run import RestoreRun
+from snapkit.restore.state.after_restore import Checked
+from snapkit.restore.state.replacement import NextStep, Replacement
 from snapkit.restore.state.safety_save import details_of
 from snapkit.snapshot import Snapshot, open_snapshot
 
@@ -38,48 +35,37 @@ class PreflightError(RestoreError):
     errors: tuple[Finding, ...]  #: The errors that were not accepted
 
 
-def restore_as_planned(run: RestoreRun, backup: RereadableSource) -> Outcome:
-    """Start or resume the restore, and check the cluster."""
-    if backup.sha256 != run.begun.archive:
-        message = "The plan was created for a different file."
-        raise PlanChangedError(message, backup.name, "Use that file, or create a new plan.")
-    with Replacement(run, backup) as replacement:
-        return _restore(run, replacement)
-
-
-def _restore(run: RestoreRun, replacement: Replacement) -> Outcome:
+def next_step(replacement: Replacement) -> NextStep:
+    """Return where a restore starts or continues, from the state of its journal."""
+    run = replacement.run
     match run.journal.state:
         case "preparing":
-            replacement.send(_prepare(run, replacement))
+            return "upload"
         case "uploading":  # a process was killed, or the outcome of its upload is unknown
-            if not replacement.was_applied():
-                with run.find_client().snapshot() as state:
-                    live = _require_planned_effects(run, state, replacement.sent)
-                replacement.send(live)
+            return "check" if replacement.was_applied() else "upload"
         case "unchanged":  # Nomad rejected the backup, but someone else may have restored it since
             cluster_state, error = replacement.identify_state()
             if cluster_state == "unreadable":
                 advice = f"When the cluster responds, {remedy('resume', journal=run.journal.path)}."
                 raise RestoreError(f"The state of the cluster can't be read. {error}", run.clients[0].address, advice)
-            if cluster_state != "sent":
-                return run.outcome()
-        case _:  # the cluster has the backup, so it is only checked
-            pass
-    checked = check_replacement(replacement)
-    action = "Restored"
-    if checked.drift is not None:
-        action = "Restored and checked"
+            return "check" if cluster_state == "sent" else "nothing"
+        case _:
+            return "check"
+
+
+def describe_result(replacement: Replacement, checked: Checked) -> str:
+    """Return the message of the outcome."""
+    action = "Restored" if checked.drift is None else "Restored and checked"
     name = replacement.target.name.rpartition("/")[2]
-    message = f"{action} {name}. {_verdict(run, checked.report)}"
-    if any(finding.check == "check.restart-clients" for finding in checked.report.finding_list):
-        message += " The servers are new, so restart the Nomad agent of each client now."
-    if raised := about_raise(run.journal):
-        message += f" {raised}"
-    return run.end("restored", message, checked)
+    return f"{action} {name}. {_verdict(replacement.run, checked.report)}"
 
 
-def _prepare(run: RestoreRun, replacement: Replacement) -> dict[str, Any]:
+def confirm_plan_and_save(replacement: Replacement) -> dict[str, Any]:
     """Repeat the preflight checks, and save the current state. Return its details for the journal."""
+    run = replacement.run
+    if run.journal.state == "uploading":  # An earlier process has done both.
+        with run.find_client().snapshot() as state:
+            return _require_planned_effects(run, state, replacement.sent)
     if not run.safety:
         live = _repeat_preflight(run, replacement.target)
         run.journal.write("safety-save", "done", refused=run.begun.refused_safety)
@@ -126,7 +112,8 @@ def _repeat_preflight(
         is_same_cluster = current_plan.live["cluster_id"] == run.plan.live["cluster_id"]
         if current_plan.id != run.plan.id and not (is_same_cluster and run.options.get("allow_changes")):
             raise _plan_changed(run, current_plan)
-        if errors := current_plan.errors(run.begun.accepted):
+        accepted = (*run.begun.accepted, DATA_LOST) if run.is_resumed else run.begun.accepted
+        if errors := current_plan.errors(accepted):
             raise _preflight_error(current_plan.report, errors)
     return live
 

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from contextlib import ExitStack
 from functools import cached_property, partial
 from pathlib import Path
-from typing import Any, Self
+from typing import Any, Literal, Self, TypeAlias
 
 from snapkit.archive import RereadableSource
 from snapkit.client.cluster_errors import RestoreUnclearError, ServerError
@@ -27,6 +27,8 @@ from snapkit.restore.state.safety_save import SafetySave
 from snapkit.snapshot import Snapshot, open_snapshot
 
 REPLICATION_TIMEOUT = 5.0  # seconds for a follower to receive the restored state from the leader
+#: Where a restore or a rollback starts or continues. `nothing`: the cluster is unchanged, and the journal says so.
+NextStep: TypeAlias = Literal["upload", "check", "nothing"]
 
 
 class Replacement:
@@ -38,9 +40,12 @@ class Replacement:
     | a rollback | the pre-restore state | the pre-rollback state |
     """
 
-    def __init__(self, run: RestoreRun, target: RereadableSource, *, is_rollback: bool = False) -> None:
+    def __init__(
+        self, run: RestoreRun, target: RereadableSource, opened: Snapshot | None = None, *, is_rollback: bool = False
+    ) -> None:
         self.run = run
         self.target = target
+        self._opened = opened  # the target, if the caller keeps it open
         self.is_rollback = is_rollback
         self.prefix = "rollback-" if is_rollback else ""  # for step names in the journal
         self.saved = SafetySave(run.journal, is_rollback=is_rollback)
@@ -197,6 +202,8 @@ class Replacement:
     @cached_property
     def sent(self) -> Snapshot:
         """The snapshot to be sent."""
+        if self._opened is not None:
+            return self._opened
         return self._stack.enter_context(open_snapshot(self.target.source, identity=self._identity))
 
     @property

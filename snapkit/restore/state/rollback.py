@@ -1,4 +1,4 @@
-"""Rolls back a restore by restoring the state that was saved before it."""
+"""The steps before the upload of a rollback, which restores the state that was saved before a restore."""
 
 from __future__ import annotations
 
@@ -13,24 +13,26 @@ from snapkit.errors import SnapshotError
 from snapkit.remedies import remedy
 from snapkit.report.text import counted, listed
 from snapkit.restore.clients.client_probe import wait_for_connections
-from snapkit.restore.clients.workloads import list_allocations, should_run
+from snapkit.restore.clients.stubs import list_allocations, should_run
 from snapkit.restore.confirmation import confirms_rollback
 from snapkit.restore.journal import newest_restore
 from snapkit.restore.planning.impact import effects
+from snapkit.restore.planning.node_effects import about_data_loss, data_at_risk
 from snapkit.restore.planning.plan import ConfirmationError, Plan, RestoreError
 from snapkit.restore.planning.same_cluster import require_cluster_of_journal
-from snapkit.restore.run import Outcome, RestoreRun
-from snapkit.restore.state.final_check import check_replacement, compare_named_servers
-from snapkit.restore.state.replacement import Replacement
+from snapkit.restore.run import RestoreRun
+from snapkit.restore.state.after_restore import Checked
+from snapkit.restore.state.replacement import NextStep, Replacement
 from snapkit.restore.state.safety_save import details_of, unused_path
+from snapkit.restore.state.state_check import compare_named_servers
 from snapkit.snapshot import Snapshot, open_snapshot
 
 MAX_LISTED = 10  # objects named in an error message
 HAS_OLD_STATE = "The cluster has the state from before the restore."
 
 
-def roll_back(run: RestoreRun, confirm: str | None) -> Outcome:
-    """Start or resume the rollback to the pre-restore state, depending on the journal's state.
+def next_step(replacement: Replacement) -> NextStep:
+    """Return where a rollback starts or continues, from the state of its journal.
 
     - `rolling back`: an earlier process has sent the old state. If it was applied, only check the cluster.
     - `uploading`: the cluster may still apply the backup. If it keeps the old state, there is nothing to undo.
@@ -38,42 +40,45 @@ def roll_back(run: RestoreRun, confirm: str | None) -> Outcome:
     - `unchanged` or `rolled back`: the cluster has the old state, and a rollback is an error. But if someone has
       restored another backup since, send the old state.
     """
-    if run.journal.last("upload") is None:
-        return run.end("unchanged", "Nothing was sent, so there is nothing to undo.")
-    _require_old_state(run)
-    with RereadableSource(run.safety) as before, Replacement(run, before, is_rollback=True) as replacement:
-        match run.journal.state:
-            case "rolling back":
-                if replacement.was_applied():
-                    return finish_rollback(run, replacement)
-            case "uploading":
-                # A server that can't be compared may have received the backup.
-                if _has_old_state(replacement, run.time_left("upload"), compare_all=True):
-                    return run.end("unchanged", f"{HAS_OLD_STATE} There is nothing to undo.")
-            case "uploaded" | "restored":
-                pass
-            case _:
-                if _has_old_state(replacement):
-                    raise RestoreError(HAS_OLD_STATE, str(run.journal.path), "There is nothing to undo.")
-        saved = unused_path(Path(run.safety).with_name(f"{Path(run.safety).stem}-rolled-back.snap"))
-        # `resume()` has checked this too, but the cluster may not have responded then.
-        require_cluster_of_journal(run.find_client(), run.plan, run.journal.path, run.safety)
-        refuse_empty_state(run.find_client(), run.plan, replacement.sent)
-        _begin(run, confirm, saved)
-        replacement.send(_save_current_state(run, replacement, saved))
-        return finish_rollback(run, replacement)
+    run = replacement.run
+    match run.journal.state:
+        case "rolling back":
+            if replacement.was_applied():
+                return "check"
+        case "uploading":
+            # A server that can't be compared may have received the backup.
+            if _has_old_state(replacement, run.time_left("upload"), compare_all=True):
+                run.end("unchanged", f"{HAS_OLD_STATE} There is nothing to undo.")
+                return "nothing"
+        case "uploaded" | "restored":
+            pass
+        case _:
+            if _has_old_state(replacement):
+                raise RestoreError(HAS_OLD_STATE, str(run.journal.path), "There is nothing to undo.")
+    return "upload"
 
 
-def finish_rollback(run: RestoreRun, replacement: Replacement) -> Outcome:
-    """Check the cluster after a rollback, and end the restore."""
-    checked = check_replacement(replacement)
+def confirm_and_save(replacement: Replacement, confirm: str | None) -> dict[str, Any]:
+    """Require a confirmation, and save the state that the rollback replaces. Return its details for the journal."""
+    run = replacement.run
+    saved = unused_path(Path(run.safety).with_name(f"{Path(run.safety).stem}-rolled-back.snap"))
+    # This was checked when the journal was opened, but the cluster may not have responded then.
+    require_cluster_of_journal(run.find_client(), run.plan, run.journal.path, run.safety)
+    refuse_empty_state(run.find_client(), run.plan, replacement.sent)
+    _begin(replacement, confirm, saved)
+    return _save_current_state(run, replacement, saved)
+
+
+def describe_result(replacement: Replacement, checked: Checked) -> str:
+    """Return the message of the outcome."""
+    journal = replacement.run.journal
     message = f"Rolled back to the state from before the restore. {checked.report.verdict}"
-    saved = run.journal.last("rollback-save", "begun")
-    newest = run.journal.last("rollback-save")
+    saved = journal.last("rollback-save", "begun")
+    newest = journal.last("rollback-save")
     is_saved = newest is not None and newest.event == "done"  # a file that failed verification would not restore
     if saved is not None and is_saved and Path(saved.about["path"]).exists():
         message += f" Changes since the restore are saved in {saved.about['path']}."
-    return run.end("rolled back", message, checked)
+    return message
 
 
 def refuse_empty_state(client: Client, plan: Plan, before: Snapshot) -> None:
@@ -95,7 +100,7 @@ def refuse_empty_state(client: Client, plan: Plan, before: Snapshot) -> None:
         raise RestoreError(message, "", "If this was the wrong backup, restore another one.")
 
 
-def _require_old_state(run: RestoreRun) -> None:
+def require_old_state(run: RestoreRun) -> None:
     """Raise an error if the pre-restore state was not saved, or if its file was modified."""
     # If there were writes during the upload, there are several saves. The file is the newest, or the one before it if
     # the process was killed in between.
@@ -119,8 +124,9 @@ def _has_old_state(replacement: Replacement, seconds: float = 0, *, compare_all:
     return not any(compare_all or finding.severity == "error" for finding in findings)
 
 
-def _begin(run: RestoreRun, confirm: str | None, saved: Path) -> None:
+def _begin(replacement: Replacement, confirm: str | None, saved: Path) -> None:
     """Record the start of a rollback in the journal. Rolling back a finished restore requires confirmation."""
+    run = replacement.run
     newest = [line.step for line in run.journal.entries if line.step in ("begin", "end", "rollback")][-1]
     if newest == "rollback":  # an earlier process has started it
         return
@@ -129,23 +135,29 @@ def _begin(run: RestoreRun, confirm: str | None, saved: Path) -> None:
         message = "A rollback of this restore has to be confirmed."
         if confirm is not None:
             message = f"The confirmation {confirm!r:.40} is wrong."
-        if lost := _newer_objects(run):
-            message += f" It reverts these changes since the restore: {listed(lost, MAX_LISTED)}."
+        message = " ".join([message, *_losses(replacement)])
         message += f" The current state will be saved to {saved} first."
         raise ConfirmationError(message, "", remedy("confirm", text=run.plan.confirmation))
     run.journal.write("rollback", "begun", confirmed=run.plan.confirmation)
 
 
-def _newer_objects(run: RestoreRun) -> list[str]:
-    """Return the live objects that users wrote after the restore. Empty if the cluster does not respond."""
+def _losses(replacement: Replacement) -> list[str]:
+    """Return sentences about what a rollback destroys. There are none if the cluster does not respond."""
+    run = replacement.run
     # Raft continues from the higher index.
     restored = max(int(run.plan.archive["index"] or 0), int(run.plan.live["index"] or 0))
     try:
-        with run.find_client().snapshot() as live, open_snapshot(run.safety) as before:
-            changes = effects(live, before)
+        with run.find_client().snapshot() as live:
+            changes = effects(live, replacement.sent)
+            disks = list(data_at_risk(live, replacement.sent))
     except SnapshotError:
         return []
-    return [f"{effect.table} {'/'.join(effect.key)}" for effect in changes if (effect.live or 0) > restored]
+    sentences = []
+    if newer := [f"{effect.table} {'/'.join(effect.key)}" for effect in changes if (effect.live or 0) > restored]:
+        sentences.append(f"It reverts these changes since the restore: {listed(newer, MAX_LISTED)}.")
+    if disks:
+        sentences.append(about_data_loss(disks))
+    return sentences
 
 
 def _save_current_state(run: RestoreRun, replacement: Replacement, path: Path) -> dict[str, Any]:

@@ -21,7 +21,7 @@ from snapkit.errors import SnapshotError, as_sentence
 from snapkit.files import publish, temporary_name
 from snapkit.progress import phase
 from snapkit.remedies import remedy
-from snapkit.restore.clients.workloads import client_work
+from snapkit.restore.clients.last_reports import client_work
 from snapkit.restore.journal import Journal, not_seen_running
 from snapkit.restore.planning.plan import PlanChangedError, RestoreError
 from snapkit.snapshot import Snapshot, open_snapshot

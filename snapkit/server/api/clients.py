@@ -1,7 +1,7 @@
 """The endpoints that a server forwards to its clients: logs, files, shells and statistics.
 
-They validate the request and then reject it, because a backup has no clients. After a practice restore, the statistics
-endpoint reports which allocations would still be running.
+They validate the request and then reject it, because a backup has no clients. After a practice restore, the
+statistics and the listing of a task's secrets show which allocations would still be running.
 """
 
 from __future__ import annotations
@@ -32,8 +32,11 @@ def files(api: Api, request: Request) -> Response:
         capabilities.append("read-logs")
         if not request.query.get("task"):
             raise ApiError(400, "must provide task name")
-    _require_allocation(api, request, *capabilities)
-    raise ApiError(404, NO_PATH)
+    alloc = _require_allocation(api, request, *capabilities)
+    if request.path["action"] != "ls" or not request.query.get("path", "").endswith("/secrets"):
+        raise ApiError(404, NO_PATH) if api.server.ended is None or _still_runs(api, alloc) else _unknown(alloc["ID"])
+    _require_running(api, alloc)
+    return Response([{"Name": "api.sock", "IsDir": False, "Size": 0, "FileMode": "Srw-rw-rw-"}])
 
 
 #: The capability for each action on an allocation. All others need `read-job`.
@@ -42,13 +45,23 @@ _CAPABILITIES = {"gc": "submit-job", **dict.fromkeys(("restart", "signal", "paus
 
 @route("/client/allocation/{id}/{action}", "GET", "PUT", "POST", "DELETE", bodiless=True)
 def allocation(api: Api, request: Request) -> Response:
-    action, ended = request.path["action"], api.server.ended
+    action = request.path["action"]
     alloc = _require_allocation(api, request, _CAPABILITIES.get(action, "read-job"))
-    if action != "stats" or ended is None:  # only after a restore is it known which allocations still run
+    if action not in ("stats", "checks"):
         raise ApiError(404, NO_PATH)
-    if alloc["ID"] in ended or alloc["ClientStatus"] != "running":
+    _require_running(api, alloc)
+    return Response({**_STATS, "Timestamp": time.time_ns()} if action == "stats" else {})
+
+
+def _still_runs(api: Api, alloc: Object) -> bool:
+    return alloc["ID"] not in (api.server.ended or ()) and alloc["ClientStatus"] == "running"
+
+
+def _require_running(api: Api, alloc: Object) -> None:
+    if api.server.ended is None:  # only after a restore is it known which allocations still run
+        raise ApiError(404, NO_PATH)
+    if not _still_runs(api, alloc):
         raise _unknown(alloc["ID"])
-    return Response({**_STATS, "Timestamp": time.time_ns()})
 
 
 @route("/allocation/{id}/checks")

@@ -1,9 +1,9 @@
-"""Checks a cluster at the end of a restore or a rollback, using the facts that the journal recorded before it."""
+"""Checks the state of a cluster after a restore or a rollback, using the facts that the journal recorded before it."""
 
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any
@@ -12,45 +12,62 @@ from snapkit.client.cluster_errors import ClusterError
 from snapkit.client.result import StateOrigin, detect_state, origin_of
 from snapkit.progress import phase
 from snapkit.remedies import remedy
-from snapkit.report.findings import SEVERITIES, Finding, Report
-from snapkit.restore.clients.dead_addresses import dead_addresses, delete_addresses
-from snapkit.restore.clients.eligibility import restore_eligibility
-from snapkit.restore.clients.ghosts import restart, wait_for_replacements
-from snapkit.restore.clients.obedience import advice_to_restart, make_clients_obey
-from snapkit.restore.clients.workloads import ClientWork, Workloads
+from snapkit.report.findings import Finding
+from snapkit.restore.clients.last_reports import ClientWork
+from snapkit.restore.clients.waking import advice_to_restart
 from snapkit.restore.objects.selection import TABLES
 from snapkit.restore.planning.impact import Effect, effects
+from snapkit.restore.planning.node_effects import DATA_LOST, data_at_risk
 from snapkit.restore.planning.preflight import limit_findings
 from snapkit.restore.planning.preflight_inputs import RegionServer, region_servers
-from snapkit.restore.run import Outcome, RestoreRun
-from snapkit.restore.state.after_restore import Checked, check_cluster, job_findings
+from snapkit.restore.state.after_restore import Checked, check_cluster
 from snapkit.restore.state.replacement import Replacement
 from snapkit.restore.state.safety_save import SafetySave
 from snapkit.restore.wording import CHECKS
 
 
 @phase("Checking the cluster")
-def check_replacement(replacement: Replacement) -> Checked:
-    """Check the cluster. The options `raise_index` and `restart_lost` also have it probe clients, and restart jobs."""
+def compare_state(replacement: Replacement) -> Checked:
+    """Compare the cluster with the snapshot that was sent, and record the findings in the journal."""
     run = replacement.run
-    with suppress(ClusterError):  # the check reports a cluster that does not respond
-        restore_eligibility(run.find_client(), run.journal)
-    about_clients = make_clients_obey(replacement) if run.options.get("raise_index") else None
-    checked = _check_once(replacement, about_clients)
-    jobs = run.options.get("restart_lost")
-    if not jobs or checked.workloads is None:
-        return checked
-    client = run.find_client()
-    tell = run.options.get("tell") or (lambda _: None)
-    allocations = checked.workloads.to_restart(() if jobs is True else jobs)
-    if allocations:
-        restart(client, run.journal, allocations, tell)
-    addresses = dead_addresses(client, checked.workloads.allocations)
-    delete_addresses(client, run.journal, addresses)
-    if not allocations:
-        return checked
-    wait_for_replacements(client, allocations, tell)
-    return _check_once(replacement, about_clients)
+    origins: list[StateOrigin] = []
+    autopilot = _autopilot_to_reapply(replacement)
+    with run.journal.step(f"{replacement.prefix}check") as details:
+        states = replacement.states
+        checked = check_cluster(
+            run.find_client(),
+            states["sent"],
+            before=None if replacement.is_rollback else states.get("before"),  # a rollback is meant to revert it
+            replaced=states.get("before"),
+            work=work_before(replacement.saved),
+            autopilot=autopilot,
+            timeout=run.timeout,
+            now=run.options.get("now"),
+            on_live=lambda live: origins.append(origin_of(live, states, replacement.index_before)),
+        )
+        if mismatch := _describe_mismatch(origins[0] if origins else "unreadable", replacement):
+            # All other differences are a consequence.
+            other = CHECKS["check.other-restore"].finding(run.clients[0].address, f"The cluster has {mismatch} now.")
+            checked = replace(checked, report=replace(checked.report, finding_list=(other,)))
+        else:
+            findings = [*compare_named_servers(replacement), *_deleted_data(replacement)]
+            checked = checked.with_findings([*findings, *advice_to_restart(replacement)])
+        checked = checked.with_findings(_unsaved_writes(replacement))
+        details |= journal_details(checked)
+    return checked
+
+
+def _autopilot_to_reapply(replacement: Replacement) -> dict[str, Any] | None:
+    """Return the settings that the upload has reset. None once a check has passed: they may have been changed since."""
+    journal = replacement.run.journal
+    end = journal.last("end")
+    upload = journal.last(f"{replacement.prefix}upload")
+    if end is not None and upload is not None and end.number > upload.number and end.about.get("state_ok"):
+        raised = journal.last("raise-index")
+        if raised is None or raised.number < end.number:
+            return None
+    preflight = journal.last("preflight", "done")
+    return preflight.about.get("autopilot") if preflight else None
 
 
 def work_before(saved: SafetySave) -> ClientWork | None:
@@ -59,55 +76,13 @@ def work_before(saved: SafetySave) -> ClientWork | None:
     return work if saved.latest("unsaved") == 0 else None
 
 
-def _check_once(replacement: Replacement, about_clients: Sequence[Finding] | None) -> Checked:
-    """Compare the cluster with the snapshot that was sent, and record the findings in the journal.
-
-    `about_clients` has the findings of the probe, if there was one.
-    """
-    run = replacement.run
-    preflight = run.journal.last("preflight", "done")
-    origins: list[StateOrigin] = []
-    with run.journal.step(f"{replacement.prefix}check") as details:
-        states = replacement.states
-        checked = check_cluster(
-            run.find_client(),
-            states["sent"],
-            before=None if replacement.is_rollback else states.get("before"),  # a rollback is meant to revert it
-            work=work_before(replacement.saved),
-            autopilot=preflight.about.get("autopilot") if preflight else None,  # a restore resets this configuration
-            timeout=run.timeout,
-            now=run.options.get("now"),
-            on_live=lambda live: origins.append(origin_of(live, states, replacement.index_before)),
-        )
-        if mismatch := _describe_mismatch(origins[0] if origins else "unreadable", replacement):
-            # All other differences are a consequence.
-            findings = [
-                CHECKS["check.other-restore"].finding(run.clients[0].address, f"The cluster has {mismatch} now.")
-            ]
-            findings += _unsaved_writes(replacement)
-        else:
-            findings = [*compare_named_servers(replacement), *_unsaved_writes(replacement)]
-            findings += advice_to_restart(replacement) if about_clients is None else about_clients
-            findings += checked.report.finding_list
-        checked = replace(checked, report=_with_findings(checked.report, findings))
-        details |= _journal_details(checked)
-    return checked
-
-
-def record_jobs(run: RestoreRun, earlier: Outcome, workloads: Workloads) -> Outcome:
-    """Return the result of an earlier check with a newer state of the jobs, and record it in the journal."""
-    assert earlier.report is not None
-    findings = [finding for finding in earlier.report.finding_list if not finding.check.startswith("check.job-")]
-    report = _with_findings(earlier.report, [*findings, *job_findings(workloads)])
-    checked = Checked(report, earlier.drift, workloads)
-    step = "rollback-check" if earlier.status == "rolled back" else "check"
-    run.journal.write(step, "done", **_journal_details(checked))
-    return run.end(earlier.status, earlier.message.replace(earlier.report.verdict, report.verdict), checked)
-
-
-def _with_findings(report: Report, findings: Iterable[Finding]) -> Report:
-    ordered = sorted(findings, key=lambda finding: SEVERITIES.index(finding.severity))
-    return replace(report, finding_list=tuple(ordered))
+def _deleted_data(replacement: Replacement) -> Iterator[Finding]:
+    """Name the sticky disks that a rollback or a resumed restore deletes. Neither asks the operator to accept that."""
+    before = replacement.states.get("before")
+    is_accepted = DATA_LOST in replacement.run.begun.accepted and not replacement.is_rollback
+    if before is not None and not is_accepted:
+        for finding in data_at_risk(before, replacement.sent):
+            yield CHECKS["check.data-lost"].finding(finding.place, finding.message)
 
 
 def _unsaved_writes(replacement: Replacement) -> Iterator[Finding]:
@@ -118,7 +93,7 @@ def _unsaved_writes(replacement: Replacement) -> Iterator[Finding]:
         yield from _unsaved_entries(saved)
 
 
-def _journal_details(checked: Checked) -> dict[str, Any]:
+def journal_details(checked: Checked) -> dict[str, Any]:
     """Return a check's result as journal details. The next restore reads `lost` and `unknown`."""
     report = checked.report
     workloads = checked.workloads

@@ -1,0 +1,51 @@
+"""What the clients had reported to the servers right before a restore. It decides where a client shows no signal."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field
+from typing import TypeAlias
+
+from snapkit.analysis.health.records import Alloc, Node, read
+from snapkit.restore.clients.job_goals import last_event_time
+from snapkit.snapshot import Snapshot
+
+#: The clients that were connected right before a restore, with the IDs of the allocations that each of them ran.
+ClientWork: TypeAlias = Mapping[str, Collection[str]]
+
+
+@dataclass(frozen=True, slots=True)
+class LastReports:
+    running: Collection[str] = ()  # the IDs of allocations
+    ended: Mapping[str, int] = field(default_factory=dict)  # by ID: when the end was reported, in Unix nanoseconds
+
+
+def last_reports(work: ClientWork | None, replaced: Snapshot | None) -> LastReports:
+    """Combine the work that the journal recorded with the state that the restore replaced. Either can be unknown."""
+    running: set[str] = set()
+    for allocations in (work or {}).values():
+        running.update(allocations)
+    ended = {}
+    for alloc in read(replaced, "allocs", Alloc) if replaced is not None else ():
+        if alloc.ClientStatus in ("complete", "failed"):
+            ended[alloc.ID] = alloc.ModifyTime
+    return LastReports(running, ended)
+
+
+def client_work(snapshot: Snapshot, seen_idle: Mapping[str, int]) -> ClientWork:
+    """Return each client's running allocations at the time of a snapshot.
+
+    After an earlier restore, Nomad may list an allocation as running that never started again. So one counts only if it
+    started after its client received it, and after the last check that did not find it running. `seen_idle` has the
+    times of these checks.
+    """
+    nodes = read(snapshot, "nodes", Node)
+    work: dict[str, list[str]] = {node.ID: [] for node in nodes if node.Status in ("ready", "initializing")}
+    for alloc in read(snapshot, "allocs", Alloc):
+        if not alloc.is_live or alloc.ClientStatus != "running" or alloc.NodeID not in work:
+            continue
+        last_idle = max(seen_idle.get(alloc.ID, 0), last_event_time(alloc, "Received"))
+        started = last_event_time(alloc, "Started")
+        if started >= last_idle or started == 0:  # 0: clients keep only the last 10 events, so it started long ago
+            work[alloc.NodeID].append(alloc.ID)
+    return work

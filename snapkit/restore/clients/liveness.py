@@ -1,0 +1,235 @@
+"""Asks clients whether their allocations have processes, and whether their checks pass. It only reads.
+
+| signal                                  | running | ended          | where it works                        |
+| --------------------------------------- | ------- | -------------- | ------------------------------------- |
+| the socket TASK/secrets/api.sock        | listed  | missing        | since Nomad 1.5, if its path is short |
+| the task's statistics                   | current | old, or reset  | if the client collects them           |
+| the results of Nomad's checks           | listed  | no information | if the job has such checks            |
+
+The first signal that works decides. Never use `fs/stat`, which opens files and can hang on a FIFO, or `exec`, which
+can leave a task of the exec driver unstoppable.
+Source: client/allocrunner/taskrunner/api_hook.go in Nomad.
+"""
+
+from __future__ import annotations
+
+import copy
+import re
+import time
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from typing import Any, Literal, NamedTuple, TypeAlias, TypeVar
+from urllib.parse import quote
+
+from snapkit.client.allocation_files import list_files
+from snapkit.client.client import Client
+from snapkit.client.cluster_errors import ClusterError, ServerError
+from snapkit.progress import phase
+from snapkit.restore.clients.stubs import Stub, main_tasks, task_states, was_received_again
+from snapkit.restore.planning.preflight_inputs import release
+
+CLIENT_TIMEOUT = 10.0  # seconds for a client to respond
+MAX_CONCURRENT = 32  # clients that are asked at the same time. A server accepts 100 connections from one address
+PAUSE = 1.5  # seconds before a sign of an end is read again. A restarted agent needs a moment to create its sockets
+SOCKET = "api.sock"
+FIRST_WITH_SOCKET = (1, 5)
+MAX_SOCKET_PATH = {"darwin": 103, "freebsd": 103}  # bytes. Other systems allow 107
+STATS_DELAY = 3 * 10**9  # nanoseconds by which the statistics of a running task can lag behind those of its host
+
+#: `forgotten`: it has ended, and the client has no record of that. `silent`: the client does not respond.
+Sign: TypeAlias = Literal["alive", "ended", "forgotten", "unknown", "silent"]
+T = TypeVar("T")
+
+
+class Observation(NamedTuple):
+    """What a client shows of an allocation."""
+
+    sign: Sign
+    checks: Mapping[str, str] | None = None  # the status of each check that does not pass. None: unreadable
+
+
+class _SilentError(Exception):
+    """The client does not respond."""
+
+
+def impatient(client: Client) -> Client:
+    """Return a copy that waits only briefly for a response, as a request to a Nomad client should."""
+    copied = copy.copy(client)
+    copied.timeout = client.timeout or CLIENT_TIMEOUT
+    return copied
+
+
+def for_each_node(title: str, function: Callable[[str], T], nodes: Iterable[str]) -> dict[str, T]:
+    """Call a function for several nodes at the same time, and show the progress."""
+    nodes = list(nodes)
+    results = {}
+    pool = ThreadPoolExecutor(MAX_CONCURRENT)
+    try:
+        with phase(title) as progress:
+            for node, result in zip(nodes, pool.map(function, nodes), strict=True):
+                results[node] = result
+                progress(len(results), len(nodes))
+    finally:
+        pool.shutdown(wait=False, cancel_futures=True)  # After Ctrl-C, the other nodes are not asked.
+    return results
+
+
+def observe(client: Client, allocations: Iterable[Stub], ready_nodes: Mapping[str, Stub]) -> dict[str, Observation]:
+    """Return an observation for the ID of each allocation. A client that does not respond is asked only once."""
+    by_node = defaultdict(list)
+    for allocation in allocations:
+        by_node[allocation["NodeID"]].append(allocation)
+    client = impatient(client)
+
+    def ask(node: str) -> dict[str, Observation]:
+        if node in ready_nodes:
+            with suppress(_SilentError):
+                return _NomadClient(client, ready_nodes[node]).observe(by_node[node])
+        return {allocation["ID"]: Observation("silent") for allocation in by_node[node]}
+
+    observations: dict[str, Observation] = {}
+    for of_node in for_each_node("Querying the clients", ask, by_node).values():
+        observations |= of_node
+    return observations
+
+
+def has_data_directory(client: Client, allocation: str) -> bool:
+    """Whether `alloc/data` of an allocation may still exist. Nomad moves it into the replacement of a sticky disk."""
+    try:
+        list_files(impatient(client), allocation, "alloc/data")
+    except ClusterError as error:
+        return not (isinstance(error, ServerError) and (_is_missing(error) or _is_forgotten(error)))
+    return True
+
+
+def _is_forgotten(error: ServerError) -> bool:
+    return "Unknown allocation" in error.body
+
+
+@contextmanager
+def _noticing_silence() -> Iterator[None]:
+    """Raise `_SilentError` in place of an error that does not come from the client."""
+    try:
+        yield
+    except ClusterError as error:
+        if not isinstance(error, ServerError) or error.status > 500 or "No path to node" in error.body:
+            raise _SilentError from error
+        raise
+
+
+def _is_missing(error: ServerError) -> bool:
+    return "no such file or directory" in error.body
+
+
+class _NomadClient:
+    """The agent of one node. Each method raises `_SilentError` if it does not respond."""
+
+    def __init__(self, client: Client, node: Stub) -> None:
+        self._client = client
+        self._node = node
+
+    def observe(self, allocations: Sequence[Stub]) -> dict[str, Observation]:
+        signs = {each["ID"]: self._socket_sign(each) for each in allocations}
+        ended = [each for each in allocations if signs[each["ID"]] == "ended"]
+        without_socket = [each for each in allocations if signs[each["ID"]] == "unknown"]
+        if ended or without_socket:
+            host_before = self._host_time() if without_socket else 0
+            time.sleep(PAUSE)
+            host_now = self._host_time() if without_socket else 0
+            for allocation in ended:
+                signs[allocation["ID"]] = self._socket_sign(allocation)
+            for allocation in without_socket:
+                signs[allocation["ID"]] = self._statistics_sign(allocation, host_before, host_now)
+        return {allocation: self._with_checks(allocation, sign) for allocation, sign in signs.items()}
+
+    @_noticing_silence()
+    def _get(self, path: str, **query: str) -> Any:
+        return self._client.get(path, **query).value
+
+    @_noticing_silence()
+    def _list(self, allocation: Stub, directory: str) -> list[str]:
+        return list_files(self._client, allocation["ID"], directory)
+
+    def _socket_sign(self, allocation: Stub) -> Sign:
+        states = task_states(allocation)
+        signs: dict[str, Sign] = {}
+        for task, state in states.items():
+            if state == "dead":
+                continue
+            signs[task] = self._task_sign(allocation, task)
+            if signs[task] in ("alive", "forgotten"):
+                return signs[task]
+        if was_received_again(allocation):
+            return "forgotten"
+        # One task of a batch job can end before the others.
+        is_batch = allocation.get("JobType") in ("batch", "sysbatch")
+        decisive = [task for task in main_tasks(allocation) if states[task] == "running" and not is_batch]
+        if set(signs.values()) == {"ended"} or any(signs[task] == "ended" for task in decisive):
+            return "ended"
+        return "unknown"
+
+    def _task_sign(self, allocation: Stub, task: str) -> Sign:
+        try:
+            if SOCKET in self._list(allocation, f"{task}/secrets"):
+                return "alive"
+        except ServerError as error:
+            if _is_forgotten(error):
+                return "forgotten"
+            return "ended" if _is_missing(error) else "unknown"
+        return "ended" if self._had_socket(allocation, task) else "unknown"
+
+    def _had_socket(self, allocation: Stub, task: str) -> bool:
+        """Whether the client could create the socket of a task. The error for a missing file has its full path."""
+        version = release(self._node.get("Version") or "")
+        if version and version < FIRST_WITH_SOCKET:
+            return False
+        try:
+            self._list(allocation, f"{task}/secrets/{SOCKET}")
+        except ServerError as error:
+            path = re.search(r" (/.*): no such file or directory", error.body)
+            system = (self._node.get("Attributes") or {}).get("os.name", "")
+            return path is not None and len(path[1].encode()) <= MAX_SOCKET_PATH.get(system, 107)
+        return False
+
+    def _host_time(self) -> int:
+        """Return when the client last measured its host, by its own clock; 0 if that is unknown."""
+        with suppress(ServerError):
+            return int(self._get("/v1/client/stats", node_id=self._node["ID"]).get("Timestamp") or 0)
+        return 0
+
+    def _statistics_sign(self, allocation: Stub, host_before: int, host_now: int) -> Sign:
+        """Compare a task's last measurement with two of its host. The client measures both at the same interval."""
+        try:
+            stats = self._get(f"/v1/client/allocation/{quote(allocation['ID'], safe='')}/stats") or {}
+        except ServerError:
+            return "unknown"
+        measured = int(stats.get("Timestamp") or 0)
+        if not measured:
+            running = {task for task, state in task_states(allocation).items() if state == "running"}
+            is_reset = bool(running) and running <= set(stats.get("Tasks") or ())
+            return "ended" if is_reset else "unknown"
+        if not host_now:
+            return "unknown"
+        if measured > host_now - STATS_DELAY:
+            return "alive"
+        max_interval = host_now - host_before
+        if max_interval > 0 and measured < host_now - 2 * max_interval - STATS_DELAY:
+            return "ended"
+        return "unknown"
+
+    def _with_checks(self, allocation: str, sign: Sign) -> Observation:
+        if sign not in ("alive", "unknown"):
+            return Observation(sign)
+        try:
+            results = self._get(f"/v1/client/allocation/{quote(allocation, safe='')}/checks") or {}
+        except ServerError:
+            return Observation(sign)
+        not_passing = {}
+        for result in results.values():
+            if result["Status"] != "success" and result.get("Mode") != "readiness":
+                # Nomad calls a check without a name `service: "web" check`.
+                name = re.sub(r'^service: (".*") check$', r"of the service \1", result.get("Check") or "")
+                not_passing[name] = result["Status"]
+        return Observation("alive" if results else sign, not_passing)

@@ -1,0 +1,150 @@
+"""Restarts the jobs that have no processes after a restore, and waits for jobs to run."""
+
+from __future__ import annotations
+
+import time
+from collections import Counter
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass, field
+from typing import TypeAlias
+
+from snapkit.client.client import Client
+from snapkit.progress import phase
+from snapkit.report.text import key_text
+from snapkit.restore.clients import ghosts
+from snapkit.restore.clients.dead_addresses import dead_addresses, delete_addresses
+from snapkit.restore.clients.job_goals import JobKey
+from snapkit.restore.clients.stubs import Stub
+from snapkit.restore.clients.workloads import Allocation, JobWatch, Workloads
+from snapkit.restore.journal import Journal
+from snapkit.restore.options import Tell
+
+POLL_INTERVAL = 2.0  # seconds between two looks at the jobs
+MIN_START_TIMEOUT = 60.0  # seconds for a replacement to start, which may have to pull an image
+REPORT_DELAY = 6.0  # seconds in which a restarted client reports, and Nomad places what waited for that
+#: How often a job is restarted. A replacement can fail because a newer task, which is being killed, has its port.
+MAX_ATTEMPTS = 3
+
+#: Is called before a write, with the allocations to replace and the addresses to delete. It raises an error to refuse.
+ConfirmRepair: TypeAlias = Callable[[Sequence[Allocation], Sequence[Stub]], object]
+
+
+@dataclass(slots=True)
+class Repair:
+    """What a repair has done."""
+
+    restarted: dict[JobKey, int] = field(default_factory=dict)  # with the index of its newest allocation before that
+    left: list[Allocation] = field(default_factory=list)  # the ghosts that only the operator can replace
+    deleted_addresses: int = 0
+
+
+class Repairer:
+    """Replaces each dead allocation once, and looks at the jobs until they run or waiting can't help."""
+
+    def __init__(self, client: Client, journal: Journal, watch: JobWatch, confirm: ConfirmRepair, tell: Tell) -> None:
+        self._client = client
+        self._journal = journal
+        self._watch = watch
+        self._confirm = confirm
+        self._tell = tell
+        self._repair = Repair()
+        self._handled: set[str] = set()  # the IDs of allocations
+        self._attempts: Counter[JobKey] = Counter()
+        self._is_confirmed = False
+
+    def run(self, named: Collection[str], timeout: float) -> tuple[Repair, Workloads]:
+        """Return what was done, and the last look. `named` has more jobs to restart, as in `Workloads.to_restart()`."""
+        workloads = self._watch.look()
+        while True:
+            workloads = self._replace_all(workloads, named)
+            started = time.monotonic()
+            with phase("Waiting for the jobs") as progress:
+                while not self._due(workloads, named) and (waiting := self._waiting(workloads, started, timeout)):
+                    progress(len(workloads.jobs) - len(waiting), len(workloads.jobs))
+                    time.sleep(POLL_INTERVAL)
+                    workloads = self._watch.look()
+            if not self._due(workloads, named):
+                break
+        self._clean_up(workloads)
+        for job in self._repair.restarted:
+            is_running = workloads.jobs.get(job) in ("running", "degraded") and job not in workloads.down
+            self._tell(f"{key_text(job)} is running again." if is_running else f"{key_text(job)} is not running yet.")
+        return self._repair, workloads
+
+    def _due(self, workloads: Workloads, named: Collection[str]) -> list[Allocation]:
+        """Return the allocations to replace now."""
+        due = workloads.to_restart(named)
+        for allocation, leftover in workloads.shared_ports():
+            # By chance, a replacement can get the dynamic port of its ghost. The next one gets another.
+            if allocation.state == "running" and not allocation.static_ports & leftover.ports:
+                due.append(allocation)
+        return [each for each in due if each.id not in self._handled and self._attempts[each.job] < MAX_ATTEMPTS]
+
+    def _replace_all(self, workloads: Workloads, named: Collection[str]) -> Workloads:
+        due = self._due(workloads, named)
+        if not due:
+            return workloads
+        is_new = any(allocation.job not in self._attempts for allocation in due)
+        addresses = dead_addresses(self._client, workloads.allocations) if is_new else []
+        if is_new:
+            self._confirm(due, addresses)
+            self._is_confirmed = True
+        self._delete(addresses)
+        self._handled.update(allocation.id for allocation in due)
+        self._attempts.update({allocation.job for allocation in due})
+        alive = [allocation for allocation in due if allocation.state == "running"]
+        ended = [allocation for allocation in due if allocation.state != "running"]
+        ghosts.stop(self._client, alive)
+        replaced = ghosts.replace_allocations(self._client, self._journal, ended) if ended else []
+        self._repair.left += [allocation for allocation in ended if allocation not in replaced]
+        for allocation in replaced:
+            self._repair.restarted.setdefault(allocation.job, workloads.newest[allocation.job])
+            if allocation.state != "failed":
+                self._tell(f"Stopped allocation {allocation.id[:8]} of {key_text(allocation.job)}.")
+        return self._watch.look()
+
+    def _waiting(self, workloads: Workloads, started: float, timeout: float) -> set[JobKey]:
+        elapsed = time.monotonic() - started
+        starting = {each.job for each in workloads.allocations if each.state == "starting"}
+        restarting = (starting & self._repair.restarted.keys()) - workloads.halted
+        if elapsed >= timeout:
+            return restarting if elapsed < MIN_START_TIMEOUT else set()
+        return restarting | may_recover(workloads, elapsed)
+
+    def _clean_up(self, workloads: Workloads) -> None:
+        """Delete dead addresses, and have the clients collect leftovers, so that a restart of the agent ends them."""
+        addresses = dead_addresses(self._client, workloads.allocations)
+        leftovers = [leftover for leftover in workloads.leftovers if leftover.sign != "forgotten"]
+        if addresses and not self._is_confirmed:
+            self._confirm([], addresses)
+        self._delete(addresses)
+        # `replace_allocations()` has collected the others, but not those whose sticky data has moved since.
+        uncollected = ghosts.read_ghosts(self._client, leftovers)
+        uncollected = [each for each in uncollected if each.is_sticky or each.allocation.id not in self._handled]
+        ghosts.collect(self._client, uncollected)
+
+    def _delete(self, addresses: Sequence[Stub]) -> None:
+        delete_addresses(self._client, self._journal, addresses)
+        self._repair.deleted_addresses += len(addresses)
+
+
+def may_recover(workloads: Workloads, elapsed: float) -> set[JobKey]:
+    """Return the jobs that are down, and that are worth waiting for after `elapsed` seconds."""
+    down = set(workloads.down) - workloads.halted
+    lost = {each.job for each in workloads.allocations if each.state in ("lost", "failed")}
+    if elapsed < REPORT_DELAY:
+        return down - lost
+    starting = {each.job for each in workloads.allocations if each.state == "starting"}
+    blocked = {leftover.job for leftover in workloads.leftovers} - starting
+    return down - lost - blocked
+
+
+@phase("Waiting for the jobs")
+def wait_for_jobs(watch: JobWatch, timeout: float) -> Workloads:
+    """Look at the jobs until all run that may do so without help, or until the timeout."""
+    started = time.monotonic()
+    workloads = watch.look()
+    while (elapsed := time.monotonic() - started) < timeout and may_recover(workloads, elapsed):
+        time.sleep(POLL_INTERVAL)
+        workloads = watch.look()
+    return workloads

@@ -1,0 +1,84 @@
+"""Reads allocations as the API returns them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any, TypeAlias
+
+from snapkit.analysis.health.records import Alloc
+from snapkit.client.client import Client
+from snapkit.restore.clients.job_goals import JobKey
+
+Stub: TypeAlias = Mapping[str, Any]  # an object as a list of the API has it
+
+
+def list_allocations(client: Client) -> list[Stub]:
+    """List the allocations of all namespaces, without their task states."""
+    return list(client.get("/v1/allocations", namespace="*", task_states="false").value or ())
+
+
+def list_details(client: Client) -> list[Stub]:
+    """List the allocations that have not ended, with their task states and resources."""
+    has_not_ended = 'ClientStatus == "running" or ClientStatus == "pending" or ClientStatus == "unknown"'
+    return list(client.get("/v1/allocations", namespace="*", filter=has_not_ended, resources="true").value or ())
+
+
+def job_of(allocation: Stub) -> JobKey:
+    return allocation["Namespace"], allocation["JobID"]
+
+
+def should_run(allocation: Stub) -> bool:
+    """Whether Nomad lists an allocation as running, or as about to start."""
+    return Alloc(ClientStatus=allocation["ClientStatus"], DesiredStatus=allocation["DesiredStatus"]).is_live
+
+
+def is_stopping(allocation: Stub) -> bool:
+    """Whether Nomad has stopped an allocation, and waits for its client to report the end."""
+    return allocation["DesiredStatus"] != "run" and allocation["ClientStatus"] in ("running", "pending")
+
+
+def task_states(allocation: Stub) -> dict[str, str]:
+    """Return the state of each task: `pending`, `running` or `dead`."""
+    return {name: task["State"] for name, task in (allocation.get("TaskStates") or {}).items()}
+
+
+def main_tasks(allocation: Stub) -> list[str]:
+    """Return the names of the tasks without a lifecycle hook."""
+    lifecycles = (allocation.get("AllocatedResources") or {}).get("TaskLifecycles") or {}
+    return [name for name in task_states(allocation) if not lifecycles.get(name)]
+
+
+def ports(allocation: Stub, *, only_static: bool = False) -> frozenset[tuple[str, int]]:
+    """Return the addresses and ports of the node that an allocation reserves."""
+    resources = allocation.get("AllocatedResources") or {}
+    shared = resources.get("Shared") or {}
+    found = set()
+    static = set()
+    for network in _networks(resources):
+        static |= {port["Value"] for port in network.get("ReservedPorts") or ()}
+        if not shared.get("Ports"):  # a network of a task, which is deprecated
+            for port in (*(network.get("ReservedPorts") or ()), *(network.get("DynamicPorts") or ())):
+                found.add((network.get("IP") or "", port["Value"]))
+    for port in shared.get("Ports") or ():
+        found.add((port.get("HostIP") or "", port["Value"]))
+    return frozenset(port for port in found if port[1] in static or not only_static)
+
+
+def _networks(resources: Stub) -> Iterator[Stub]:
+    for part in (resources.get("Shared"), *(resources.get("Tasks") or {}).values()):
+        yield from (part or {}).get("Networks") or ()
+
+
+def was_received_again(allocation: Stub) -> bool:
+    """Whether a client that had forgotten an allocation received it again. It then never starts the tasks."""
+    return last_event_time(allocation, "Received") > last_event_time(allocation, "Started")
+
+
+def last_event_time(allocation: Stub, event_type: str = "") -> int:
+    """Return when a task last had an event of this type, or of any, in Unix nanoseconds; 0 for never."""
+    latest = 0
+    for task in (allocation.get("TaskStates") or {}).values():
+        for event in task.get("Events") or ():
+            if event_type in ("", event["Type"]):
+                latest = max(latest, event["Time"])
+    return latest

@@ -1,0 +1,138 @@
+"""Opens a restore for the steps of `procedure`: begins its journal, or continues one."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from snapkit.archive import RereadableSource, Source
+from snapkit.client.client import Client
+from snapkit.errors import SnapshotError
+from snapkit.files import refuse_existing
+from snapkit.remedies import remedy
+from snapkit.restore.clients.raised_index import require_raisable
+from snapkit.restore.confirmation import confirms_restore
+from snapkit.restore.journal import CHANGED_NOTHING, Journal, changed_nothing
+from snapkit.restore.options import RestoreOptions
+from snapkit.restore.planning.plan import CONFIRMATION_LENGTH, ConfirmationError, Plan, PlanChangedError, RestoreError
+from snapkit.restore.planning.same_cluster import require_cluster_of_journal, require_cluster_of_plan
+from snapkit.restore.run import RestoreRun
+from snapkit.restore.state.replacement import Replacement
+from snapkit.restore.state.rollback import require_old_state
+from snapkit.restore.state.safety_save import unused_path
+from snapkit.snapshot import Snapshot
+
+
+@contextmanager
+def begin(
+    client: Client,
+    plan: Plan,
+    src: Source,
+    options: RestoreOptions,
+    *,
+    journal: str | os.PathLike[str],
+    confirm: str,
+    safety: str | os.PathLike[str] | None = None,
+    skip_safety_save: bool = False,
+    accept: Collection[str] = (),
+) -> Iterator[Replacement]:
+    """Begin a restore, with the arguments of `apply()`. If the block fails before the upload, its files are deleted."""
+    if not confirms_restore(confirm, plan):
+        message = f"The confirmation {confirm!r:.40} is not the beginning of the live cluster's ID. Nothing was sent."
+        raise ConfirmationError(message, "", f"Type the {CONFIRMATION_LENGTH} characters that the plan shows.")
+    if options.get("raise_index"):
+        require_raisable(plan)
+    require_cluster_of_plan(client, plan)
+    with RereadableSource(src) as source:
+        if source.sha256 != plan.archive["sha256"]:
+            raise PlanChangedError(
+                "The plan was created for a different file. Nothing was sent.", source.name, remedy("new_plan")
+            )
+        with _open_journal(Path(journal), options.get("who")) as log:
+            is_new = not log.entries
+            before: Path | None = None
+            try:
+                if not skip_safety_save:
+                    before = _safety_save_path(log, safety)
+                log.write(
+                    "begin",
+                    "done",
+                    plan_id=plan.id,
+                    archive=source.sha256,
+                    source=source.path,
+                    snapshot=plan.archive["id"],
+                    address=client.address,
+                    cluster=plan.live["cluster_id"],
+                    confirmed=plan.confirmation,
+                    accepted=sorted(accept),
+                    safety=str(before.absolute()) if before is not None else "",
+                    refused_safety="yes" if skip_safety_save else "",
+                    plan=plan.to_json(),
+                    **({"allow_changes": True} if options.get("allow_changes") else {}),
+                )
+                with Replacement(RestoreRun(client, log, options, is_resumed=False), source) as replacement:
+                    yield replacement
+            except SnapshotError:
+                if log.last("upload") is None:  # nothing was sent, so remove the files that would block a retry
+                    if before is not None and log.last("safety-save", "begun"):
+                        before.unlink(missing_ok=True)
+                    if is_new:
+                        log.discard()
+                raise
+
+
+def _open_journal(path: Path, who: str | None) -> Journal:
+    """Create a journal, or open that of a restore that changed nothing."""
+    if not changed_nothing(path):
+        return Journal(path, new=True, who=who)
+    journal = Journal(path, new=False, who=who)
+    if journal.state not in CHANGED_NOTHING:  # another process has just resumed it
+        journal.close()
+        return Journal(path, new=True, who=who)  # raises TargetExistsError
+    return journal
+
+
+def _safety_save_path(journal: Journal, safety: str | os.PathLike[str] | None) -> Path:
+    """Return the path of the safety save. It never overwrites a file, such as the save of an earlier restore."""
+    path = Path(safety or journal.path.with_name(f"{journal.path.stem}-before.snap"))
+    if journal.entries and safety is None:
+        path = unused_path(path)
+    refuse_existing(path, False)
+    return path
+
+
+@contextmanager
+def reopen(
+    client: Client, journal: str | os.PathLike[str], options: RestoreOptions, *, rollback: bool = False
+) -> Iterator[RestoreRun]:
+    """Open the journal of a restore, on the cluster that it was written for."""
+    with Journal(journal, new=False, who=options.get("who")) as log:
+        run = RestoreRun(client, log, options)
+        run.wants_rollback = rollback or log.state == "rolling back"
+        require_cluster_of_journal(run.find_client(), run.plan, log.path, run.safety)
+        yield run
+
+
+@contextmanager
+def replacement_of(run: RestoreRun, src: Source | None = None, opened: Snapshot | None = None) -> Iterator[Replacement]:
+    """Open the snapshot that a reopened restore is about.
+
+    `src` is the backup, if it has moved. `opened` is the snapshot, if the caller has it open.
+    """
+    if run.wants_rollback or run.journal.state == "rolled back":
+        if run.wants_rollback:
+            require_old_state(run)
+        with RereadableSource(run.safety) as before, Replacement(run, before, opened, is_rollback=True) as replacement:
+            yield replacement
+        return
+    if src is None and not run.begun.source:
+        message = "The journal does not contain the path of the backup."
+        raise RestoreError(message, "", "Pass it again, as FILE or `src=`.")
+    with RereadableSource(run.begun.source if src is None else src) as backup:
+        if backup.sha256 != run.begun.archive:
+            message = "The plan was created for a different file."
+            raise PlanChangedError(message, backup.name, "Use that file, or create a new plan.")
+        with Replacement(run, backup, opened) as replacement:
+            yield replacement

@@ -1,0 +1,218 @@
+"""The steps of a restore and of a rollback, in their order.
+
+`carry_out()` calls them all, for the command, `apply_restore()`, the wizard and a rollback. A runbook calls them one
+cell at a time. Each step takes the `Replacement`, which has the cluster, the journal, the options and both states.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Collection, Sequence
+from contextlib import suppress
+from dataclasses import replace
+
+from snapkit.client.cluster_errors import ClusterError
+from snapkit.errors import SnapshotError
+from snapkit.report.findings import Finding
+from snapkit.report.text import key_text, listed
+from snapkit.restore.clients import client_probe, raised_index, waking
+from snapkit.restore.clients.client_probe import Probed
+from snapkit.restore.clients.eligibility import restore_eligibility
+from snapkit.restore.clients.job_findings import JOB_CHECKS, crowded_jobs, job_findings
+from snapkit.restore.clients.operator_steps import operator_steps
+from snapkit.restore.clients.repair import ConfirmRepair, Repairer, wait_for_jobs
+from snapkit.restore.journal import Status
+from snapkit.restore.planning.plan import RestoreError
+from snapkit.restore.run import Outcome
+from snapkit.restore.state import planned_restore, rollback
+from snapkit.restore.state.after_restore import Checked, has_leader
+from snapkit.restore.state.replacement import NextStep, Replacement
+from snapkit.restore.state.state_check import compare_named_servers, compare_state, journal_details
+from snapkit.restore.wording import CHECKS
+from snapkit.snapshot import Snapshot
+
+BLOCKED = "check.blocked"  # The jobs may have been placed since the check of the state.
+
+
+def carry_out(replacement: Replacement, confirm: str | None = None) -> Outcome:
+    """Confirm the plan, save, upload, check the state, wake the clients, repair the jobs, and check the goal.
+
+    An interrupted restore continues where its journal ends. A finished one is only looked at, unless an option asks
+    for more. `confirm` confirms a rollback.
+    """
+    run = replacement.run
+    restart = run.options.get("restart_lost") or ()
+    named = () if restart is True else restart
+    require_known_jobs(replacement.sent, named)
+
+    if replace_state(replacement, confirm) == "nothing":
+        return run.outcome()
+    is_unfinished = run.journal.entries[-1].step != "end"
+    checked = check_state(replacement)
+    # New servers are probed only on request: without a raised index, scripts restart the clients next.
+    if restart or run.options.get("raise_index") or (is_unfinished and not run.plan.has_new_servers):
+        checked = wake_clients(replacement, checked)
+    if restart:
+        checked = repair_jobs(replacement, checked, named)
+    checked = check_goal(replacement, checked)
+    return finish(replacement, checked)
+
+
+def replace_state(replacement: Replacement, confirm: str | None = None) -> NextStep:
+    """Confirm that the plan still holds, save the current state, and upload, unless the journal shows that as done."""
+    if replacement.is_rollback:
+        step = rollback.next_step(replacement) if replacement.run.wants_rollback else "check"
+    else:
+        step = planned_restore.next_step(replacement)
+    if step != "upload":
+        return step
+    if replacement.is_rollback:
+        saved = rollback.confirm_and_save(replacement, confirm)
+    else:
+        saved = planned_restore.confirm_plan_and_save(replacement)
+    replacement.send(saved)
+    return "check"
+
+
+def check_state(replacement: Replacement) -> Checked:
+    """Tidy up after a killed process, and compare the cluster with the snapshot that was sent."""
+    run = replacement.run
+    with suppress(ClusterError):  # The comparison reports a cluster that does not respond.
+        client = run.find_client()
+        restore_eligibility(client, run.journal)
+        client_probe.settle_probe(client, run.journal)
+        raised_index.settle_raise(client, run.journal)
+    return compare_state(replacement)
+
+
+def wake_clients(
+    replacement: Replacement,
+    checked: Checked,
+    confirm_raise: Callable[[Sequence[Probed]], bool] | None = None,
+    connect_timeout: float = 0,
+) -> Checked:
+    """Probe each client, so that it acts on the restored state. If one ignores new servers, raise the Raft index.
+
+    Args:
+        replacement: The restore.
+        checked: The result of `check_state()`.
+        confirm_raise: Decides on the raise, given the clients that need it. Default: the option `raise_index`.
+        connect_timeout: Seconds to wait for clients that do not respond. `check_state()` has waited for new ones.
+    """
+    run = replacement.run
+    if not _has_expected_state(checked):
+        return checked
+    findings: list[Finding] = []
+    try:
+        probes = client_probe.probe_clients(run.find_client(), run.journal, run.timeout, connect_timeout)
+        ignoring = waking.ignoring(probes)
+        if ignoring and (confirm_raise(ignoring) if confirm_raise else run.options.get("raise_index")):
+            findings = _raise_index(replacement)
+            if not findings:
+                checked = compare_state(replacement)
+                probes = client_probe.probe_clients(run.find_client(), run.journal, run.timeout, run.timeout)
+    except ClusterError as error:
+        return checked.with_findings([CHECKS[waking.NOT_PROBED].finding("the clients", f"The probe failed. {error}")])
+    findings += waking.client_findings(replacement, probes)
+    return replace(checked, probes=probes).with_findings(findings, instead_of=waking.CLIENT_CHECKS)
+
+
+def _raise_index(replacement: Replacement) -> list[Finding]:
+    """Restore the backup once more with a higher index. Return a finding if that is refused or fails."""
+    run = replacement.run
+    reason = raised_index.refusal(run.plan, run.journal)
+    if replacement.is_rollback:
+        reason = "The index is never raised after a rollback."
+    if reason:
+        return [CHECKS[waking.NOT_RAISED].finding("Raft", reason)]
+    try:
+        raised_index.raise_index(replacement)
+    except SnapshotError as error:
+        return [CHECKS[waking.NOT_RAISED].finding("Raft", error.message, error.advice)]
+    has_leader(run.find_client(), time.monotonic() + run.timeout)
+    return []
+
+
+def repair_jobs(
+    replacement: Replacement, checked: Checked, named: Collection[str] = (), confirm: ConfirmRepair | None = None
+) -> Checked:
+    """Restart the service and system jobs without processes, and the named jobs, as far as that is safe."""
+    run = replacement.run
+    if not _has_expected_state(checked):
+        return checked
+    client = run.find_client()
+    restore_eligibility(client, run.journal)
+    tell = run.options.get("tell") or (lambda _: None)
+    repairer = Repairer(client, run.journal, checked.watch, confirm or (lambda *_: None), tell)
+    repair, workloads = repairer.run(named, run.timeout)
+    return replace(checked, repair=repair, workloads=workloads)
+
+
+def check_goal(replacement: Replacement, checked: Checked) -> Checked:
+    """Check that each job works that worked in the snapshot, and work out what is left to the operator."""
+    run = replacement.run
+    if not _has_expected_state(checked):
+        return checked
+    assert checked.workloads is not None
+    workloads = checked.workloads
+    are_clients_ready = not _has_finding(checked, waking.RESTART_CLIENTS)
+    repair = checked.repair
+    if repair is not None or any(each.result == "obeys" for each in checked.probes or ()):
+        checked.watch.start_over()  # A check can begin to fail because another job has stopped.
+        workloads = wait_for_jobs(checked.watch, run.timeout if repair is None else 0)
+    findings: list[Finding] = []
+    if repair is not None:
+        client = run.find_client()
+        steps = operator_steps(client, workloads, repair.left, replacement.index_before)
+        workloads = replace(workloads, steps=tuple(steps))
+        if sum(node["Status"] == "ready" for node in client.nodes()) > 1:
+            findings += crowded_jobs(workloads, repair.restarted)
+    findings += job_findings(workloads, is_final=are_clients_ready)
+    running = {f"job {key_text(job)}" for job, state in workloads.jobs.items() if state == "running"}
+    findings += [each for each in checked.report.finding_list if each.check == BLOCKED and each.place not in running]
+    return replace(checked, workloads=workloads).with_findings(findings, instead_of=(*JOB_CHECKS, BLOCKED))
+
+
+def compare_servers(replacement: Replacement) -> list[Finding]:
+    """Compare the servers in the option `servers` once more. `check_state()` does this too."""
+    servers = list(replacement.run.options.get("servers") or ())
+    with replacement.run.journal.step("compare-servers", servers=servers) as details:
+        findings = list(compare_named_servers(replacement))
+        details["findings"] = [str(finding) for finding in findings]
+    return findings
+
+
+def finish(replacement: Replacement, checked: Checked) -> Outcome:
+    """Record the findings and the result in the journal."""
+    run = replacement.run
+    step = f"{replacement.prefix}check"
+    details = journal_details(checked)
+    recorded = run.journal.last(step, "done")
+    if recorded is None or not details.items() <= recorded.about.items():
+        run.journal.write(step, "done", **details)
+    status: Status = "rolled back" if replacement.is_rollback else "restored"
+    sentences = [(rollback if replacement.is_rollback else planned_restore).describe_result(replacement, checked)]
+    if _has_finding(checked, waking.RESTART_CLIENTS):
+        sentences.append("The servers are new, so restart the Nomad agent of each client now.")
+    if not replacement.is_rollback:
+        sentences.append(raised_index.about_raise(run.journal))
+    return run.end(status, " ".join(filter(None, sentences)), checked)
+
+
+def require_known_jobs(snapshot: Snapshot, names: Collection[str]) -> None:
+    """Raise an error unless a snapshot has these jobs to restart, each named as `web` or `shop/web`."""
+    known: set[str] = set()
+    for key in snapshot.records("jobs") if names else ():
+        known.update((key[1], key_text(key)))
+    if unknown := [name for name in names if name not in known]:
+        message = f"The restored state lacks these jobs to restart: {listed(unknown, 10)}. Nothing was sent."
+        raise RestoreError(message, "", "Name each job as NAMESPACE/JOB.")
+
+
+def _has_finding(checked: Checked, check: str) -> bool:
+    return any(finding.check == check for finding in checked.report.finding_list)
+
+
+def _has_expected_state(checked: Checked) -> bool:
+    """Whether the cluster can be read, and nobody has restored another snapshot."""
+    return checked.workloads is not None and not _has_finding(checked, "check.other-restore")

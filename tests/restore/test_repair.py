@@ -1,0 +1,200 @@
+"""Looking at jobs after a restore, and repairing them, on a mock. `tests/containers` does this with real processes."""
+
+import time
+from dataclasses import replace
+
+import pytest
+
+from snapkit import progress
+from snapkit.restore.clients.client_probe import probe_clients
+from snapkit.restore.clients.job_findings import crowded_jobs, job_findings
+from snapkit.restore.clients.last_reports import LastReports
+from snapkit.restore.clients.operator_steps import operator_steps
+from snapkit.restore.clients.repair import Repairer
+from snapkit.restore.clients.workloads import JobWatch
+from snapkit.restore.journal import Journal
+from tests.restore.mock_cluster import MockCluster, large_cluster, simulate_clock
+
+
+@pytest.fixture(autouse=True)
+def _clock(monkeypatch):
+    simulate_clock(monkeypatch)
+
+
+@pytest.fixture
+def journal(tmp_path):
+    with Journal(tmp_path / "restore.jsonl", new=True) as opened:
+        opened.write("begin", "done")
+        yield opened
+
+
+def states(cluster, reports=None):
+    workloads = JobWatch(cluster, cluster.goals(), reports).look()
+    return {job: state for (_, job), state in workloads.jobs.items()}
+
+
+def severities(workloads):
+    return {finding.check: finding.severity for finding in job_findings(workloads, is_final=True)}
+
+
+def repaired(cluster, journal, named=()):
+    watch = JobWatch(cluster, cluster.goals())
+    repair, workloads = Repairer(cluster, journal, watch, lambda *_: None, lambda _: None).run(named, 120)
+    return repair, replace(workloads, steps=tuple(operator_steps(cluster, workloads, repair.left, 0)))
+
+
+# -- looking
+
+
+def test_a_look_only_lists_files_and_reads_checks():
+    cluster = MockCluster()
+    cluster.add_job("alive", ["n0"])
+    cluster.ended.update(cluster.add_job("ghost", ["n0"]))
+    cluster.add_job("silent", ["n1", "n1"])
+    cluster.silent.add("n1")
+    assert states(cluster) == {"alive": "running", "ghost": "lost", "silent": "unknown"}
+    assert (cluster.writes, cluster.paths) == ([], {"client/fs/ls", "client/allocation/checks"})
+    assert cluster.timeouts == {"n1": 1}
+
+
+def test_without_a_socket_other_evidence_decides_or_none():
+    cluster = MockCluster()
+    cluster.data_dir = "/a/directory/whose/name/leaves/no/room/for/a/socket"
+    ids = {name: cluster.add_job(name, ["n0"])[0] for name in ("no-signal", "checked", "reported", "ended", "reset")}
+    cluster.checks["checked"] = "success"
+    cluster.statistics[ids["reset"]] = lambda: {"Timestamp": 0, "Tasks": {"t": None}}
+    reports = LastReports(running={ids["reported"]}, ended={ids["ended"]: 3})
+    expected = {"no-signal": "unknown", "checked": "running", "reported": "running", "ended": "lost", "reset": "lost"}
+    assert states(cluster, reports) == expected
+
+
+def test_clients_before_the_socket_are_judged_by_the_age_of_their_statistics():
+    cluster = MockCluster(1)
+    cluster.node_stubs["n0"]["Version"] = "1.4.9"
+    for name, age in {"fresh": 1, "late": 4, "stale": 60}.items():
+        (alloc,) = cluster.add_job(name, ["n0"])
+        cluster.ended.add(alloc)  # It has no socket.
+        cluster.statistics[alloc] = lambda age=age: {"Timestamp": int(time.monotonic() + 1000 - age) * 10**9}
+    assert states(cluster) == {"fresh": "running", "late": "unknown", "stale": "lost"}
+
+
+def test_a_job_whose_main_task_or_check_does_not_work_is_down():
+    cluster = MockCluster()
+    cluster.add_job("orders", ["n0"], tasks={"sidecar": "running", "server": "pending"})
+    cluster.add_job("schema", ["n0"])
+    cluster.add_job("logs", ["n0"], tasks={"sidecar": "dead", "server": "running"})
+    cluster.checks["schema"] = "failure"
+    workloads = JobWatch(cluster, cluster.goals()).look()
+    findings = {each.place: each for each in job_findings(workloads, is_final=True)}
+    assert {(each.check, each.severity) for each in findings.values()} == {("check.job-down", "error")}
+    assert "task server" in findings["job default/orders"].message
+    assert "check up" in findings["job default/schema"].message
+    assert "job default/logs" not in findings
+
+
+def test_a_check_that_never_passed_in_a_deployment_is_only_a_warning():
+    cluster = MockCluster()
+    cluster.add_job("schema", ["n0"])
+    cluster.checks["schema"] = "failure"
+    assert severities(JobWatch(cluster, cluster.goals(unproven=1)).look()) == {"check.job-idle": "warning"}
+
+
+# -- repairing
+
+
+@pytest.mark.parametrize("port", [None, 0], ids=["no port", "dynamic port"])
+def test_each_replacement_starts_on_the_node_of_its_ghost(journal, port):
+    cluster = MockCluster(4)
+    cluster.ended.update(cluster.add_job("web", ["n1", "n2", "n3"], port=port))
+    _, workloads = repaired(cluster, journal)
+    assert cluster.nodes_of("web") == ["n1", "n2", "n3"]
+    assert {node["SchedulingEligibility"] for node in cluster.nodes()} == {"eligible"}
+    assert (severities(workloads), workloads.steps) == ({"check.job-leftovers": "warning"}, ())
+    assert set(cluster.addresses["web"]).isdisjoint(cluster.ended)
+
+
+def test_a_static_port_moves_to_another_node_or_waits_for_one_restart(journal):
+    cluster = MockCluster(3)
+    cluster.ended.update(cluster.add_job("proxy", ["n2"], port=80))
+    cluster.ended.update(cluster.add_job("ingress", ["n0", "n1"], kind="system", port=443))
+    _, workloads = repaired(cluster, journal)
+    assert cluster.nodes_of("proxy") == ["n0"]
+    assert (workloads.shared_ports(), workloads.down) == ([], (("default", "ingress"),))
+    assert [step.restart_nodes for step in workloads.steps] == [("n0", "n1")]
+
+
+def test_sticky_data_is_collected_only_after_it_has_moved(journal):
+    cluster = MockCluster()
+    (cache,) = cluster.add_job("cache", ["n1"], sticky=True)
+    (db,) = cluster.add_job("db", ["n1"], sticky=True, port=5432)
+    (report,) = cluster.add_job("report", ["n1"], kind="batch")
+    cluster.ended.update((cache, db, report))
+    repaired(cluster, journal, ["report"])
+    assert cluster.collected == {cache}
+    assert (cluster.nodes_of("cache"), cluster.nodes_of("report")) == (["n1"], ["n1"])
+    assert cluster.allocs[db]["DesiredStatus"] == "run"
+
+
+def test_sticky_jobs_with_static_ports_are_handed_over_one_at_a_time(journal):
+    cluster = MockCluster()
+    ghosts = [cluster.add_job(name, ["n0"], sticky=True, port=port)[0] for name, port in (("a", 1), ("b", 2))]
+    cluster.ended.update([*ghosts, *cluster.add_job("ingress", ["n0", "n1"], kind="system", port=443)])
+    _, workloads = repaired(cluster, journal)
+    order = [step.restart_nodes or step.job for step in workloads.steps if step.restart_nodes or step.job]
+    assert order == [("default", "a"), ("n0",), ("default", "b"), ("n0",), ("n1",)]
+    assert cluster.collected.isdisjoint(ghosts)
+
+
+def test_a_shared_port_is_an_error_and_the_node_is_restarted(journal):
+    """Nomad does this by itself if it reverts the job."""
+    cluster = MockCluster()
+    (ghost,) = cluster.add_job("db", ["n0"], port=5432)
+    goals = cluster.goals()
+    cluster.goals = lambda: goals
+    cluster.ended.add(ghost)
+    cluster.put(f"/v1/allocation/{ghost}/stop", {})
+    _, workloads = repaired(cluster, journal)
+    assert severities(workloads)["check.node-blocked"] == "error"
+    assert (cluster.collected, [step.restart_nodes for step in workloads.steps]) == ({ghost}, [("n0",)])
+
+
+def test_a_version_whose_deployment_has_failed_replaces_no_older_one(journal):
+    cluster = MockCluster()
+    cluster.ended.update(cluster.add_job("web", ["n0", "n1"]))
+    goals = cluster.goals()
+    goals.jobs["default", "web"] = replace(goals.jobs["default", "web"], failed_version=1)
+    cluster.goals = lambda: goals
+    cluster.places_missing = False
+    started = time.monotonic()
+    _, workloads = repaired(cluster, journal)
+    assert (len(cluster.allocs), workloads.down) == (2, (("default", "web"),))
+    assert time.monotonic() - started < 30
+
+
+def test_replicas_on_one_node_are_reported(journal):
+    cluster = MockCluster()
+    cluster.ended.update([*cluster.add_job("web", ["n0", "n0"]), *cluster.add_job("api", ["n0", "n1"])])
+    repair, workloads = repaired(cluster, journal)
+    assert [finding.place for finding in crowded_jobs(workloads, repair.restarted)] == ["job default/web"]
+
+
+def test_a_large_cluster_needs_few_writes_and_one_timeout_for_each_look(journal, monkeypatch):
+    cluster = large_cluster()
+    bars = set()
+    monkeypatch.setattr(progress.Phase, "__call__", lambda self, *_: bars.add(self.title))
+    watch = JobWatch(cluster, cluster.goals())
+    looks = []
+    look = watch.look
+    watch.look = lambda: looks.append(look()) or looks[-1]
+
+    probe_clients(cluster, journal, 20, 0)
+    assert cluster.timeouts == dict.fromkeys(cluster.silent, 1)
+    _, workloads = Repairer(cluster, journal, watch, lambda *_: None, lambda _: None).run((), 120)
+
+    assert sum(each.state == "lost" for each in looks[0].allocations) > 400
+    assert {each.state for each in workloads.allocations} == {"running", "unknown"}
+    assert len(cluster.writes) <= 5000
+    assert cluster.timeouts == dict.fromkeys(cluster.silent, 1 + len(looks))
+    assert len(looks) <= 2
+    long_steps = {"Waiting for clients to connect", "Querying the clients", "Replacing allocations"}
+    assert bars >= {*long_steps, "Reading the service addresses", "Collecting allocations without a process"}
