@@ -19,7 +19,7 @@ from snapkit.restore.clients import client_probe, raised_index, waking
 from snapkit.restore.clients.client_probe import Probed
 from snapkit.restore.clients.eligibility import restore_eligibility
 from snapkit.restore.clients.job_findings import JOB_CHECKS, crowded_jobs, job_findings
-from snapkit.restore.clients.operator_steps import operator_steps
+from snapkit.restore.clients.operator_steps import operator_steps, restart_step
 from snapkit.restore.clients.repair import ConfirmRepair, Repairer, wait_for_jobs
 from snapkit.restore.journal import Status
 from snapkit.restore.planning.plan import RestoreError
@@ -144,7 +144,8 @@ def repair_jobs(
     restore_eligibility(client, run.journal)
     tell = run.options.get("tell") or (lambda _: None)
     repairer = Repairer(client, run.journal, checked.watch, confirm or (lambda *_: None), tell)
-    repair, workloads = repairer.run(named, run.timeout)
+    ignoring = {each.node for each in waking.ignoring(checked.probes or ())}
+    repair, workloads = repairer.run(named, run.timeout, ignoring)
     return replace(checked, repair=repair, workloads=workloads)
 
 
@@ -163,7 +164,10 @@ def check_goal(replacement: Replacement, checked: Checked) -> Checked:
     findings: list[Finding] = []
     if repair is not None:
         client = run.find_client()
-        steps = operator_steps(client, workloads, repair.left, replacement.index_before)
+        if ignoring := waking.ignoring(checked.probes or ()):  # No other step works before that.
+            steps = [restart_step([each.name for each in ignoring])]
+        else:
+            steps = operator_steps(client, workloads, repair.left, replacement.index_before)
         workloads = replace(workloads, steps=tuple(steps))
         if sum(node["Status"] == "ready" for node in client.nodes()) > 1:
             findings += crowded_jobs(workloads, repair.restarted)

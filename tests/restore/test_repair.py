@@ -171,6 +171,16 @@ def test_a_version_whose_deployment_has_failed_replaces_no_older_one(journal):
     assert time.monotonic() - started < 30
 
 
+def test_a_client_that_ignores_the_scheduler_gets_no_shared_port_and_is_not_waited_for(journal, monkeypatch):
+    cluster = MockCluster(1)
+    cluster.ended.update(cluster.add_job("db", ["n0"], port=5432))
+    monkeypatch.setattr("snapkit.restore.clients.liveness._NomadClient._socket_sign", lambda *_: "forgotten")
+    watch = JobWatch(cluster, cluster.goals())
+    _, workloads = Repairer(cluster, journal, watch, lambda *_: None, lambda _: None).run((), 120, {"n0"})
+    assert (len(cluster.allocs), len(workloads.leftovers)) == (1, 1)
+    assert time.monotonic() < 10
+
+
 def test_replicas_on_one_node_are_reported(journal):
     cluster = MockCluster()
     cluster.ended.update([*cluster.add_job("web", ["n0", "n0"]), *cluster.add_job("api", ["n0", "n1"])])

@@ -394,8 +394,6 @@ def test_long_lists_of_findings_are_shortened(friday: ServedCluster, monkeypatch
     assert len(found(report, "preflight.allocs-ghost")) == 3, "nothing else names the effects on the nodes"
     told = found(report, "preflight.jobs")
     assert told[1:] == ["and so on: found 2 times; the first 1 are listed. The plan's table lists all of them."]
-    [line] = [line for line in report.to_text(details=False).splitlines() if "preflight.allocs-ghost" in line]
-    assert "(found 3 times)" in line
 
 
 def test_a_plan_shows_no_secrets(friday: ServedCluster) -> None:

@@ -40,7 +40,7 @@ def operator_steps(
     full = {ghost.node for ghost in left if not accepts_allocations(client, ghost.node)}
     restarted = {leftover.node for leftover in workloads.leftovers} & full
     if restarted:
-        steps.append(_restart([names[node] for node in restarted]))
+        steps.append(restart_step([names[node] for node in restarted]))
         steps.append(_wait_for_reports([each for each in blocking if each.node in restarted]))
     steps += _make_eligible(client, full)
     for ghost in left:
@@ -48,7 +48,7 @@ def operator_steps(
         restarted.add(ghost.node)
 
     if remaining := {leftover.node for leftover in blocking} - restarted:
-        steps.append(_restart([names[node] for node in remaining]))
+        steps.append(restart_step([names[node] for node in remaining]))
     for deployment in deployments:
         steps.append(_end_deployment(deployment, restored_index))
     return [step for step in steps if step.text]
@@ -67,7 +67,7 @@ def _blocking_leftovers(workloads: Workloads, explained: set[JobKey]) -> list[Al
     return [leftover for leftover in workloads.leftovers if leftover.job in down or leftover in colliding]
 
 
-def _restart(nodes: Sequence[str]) -> OperatorStep:
+def restart_step(nodes: Sequence[str]) -> OperatorStep:
     names = tuple(sorted(nodes))
     text = f"Restart the Nomad agent of {listed(names, len(names))}. Running tasks keep running."
     return OperatorStep(text, restart_nodes=names)
@@ -103,7 +103,7 @@ def _replace_sticky(ghost: Allocation) -> Iterator[OperatorStep]:
         "sticky data, and then deletes the old directory. If it does not end, do not go on: see `nomad job status`."
     )
     yield OperatorStep(text, f"{stop} && {wait} && {_collect_command(ghost)}", job=ghost.job)
-    yield _restart([ghost.node_name])
+    yield restart_step([ghost.node_name])
     yield _wait_for_reports([ghost])
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections import Counter
 from collections.abc import Callable, Collection, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TypeAlias
 
 from snapkit.client.client import Client
@@ -51,9 +51,17 @@ class Repairer:
         self._handled: set[str] = set()  # the IDs of allocations
         self._attempts: Counter[JobKey] = Counter()
         self._is_confirmed = False
+        self._ignoring: Collection[str] = ()
 
-    def run(self, named: Collection[str], timeout: float) -> tuple[Repair, Workloads]:
-        """Return what was done, and the last look. `named` has more jobs to restart, as in `Workloads.to_restart()`."""
+    def run(self, named: Collection[str], timeout: float, ignoring: Collection[str] = ()) -> tuple[Repair, Workloads]:
+        """Return what was done, and the last look.
+
+        Args:
+            named: More jobs to restart, as in `Workloads.to_restart()`.
+            timeout: Seconds to wait for the jobs.
+            ignoring: The IDs of nodes that ignore the scheduler. Replacements start when their agents are restarted.
+        """
+        self._ignoring = ignoring
         workloads = self._watch.look()
         while True:
             workloads = self._replace_all(workloads, named)
@@ -93,7 +101,7 @@ class Repairer:
         self._handled.update(allocation.id for allocation in due)
         self._attempts.update({allocation.job for allocation in due})
         alive = [allocation for allocation in due if allocation.state == "running"]
-        ended = [allocation for allocation in due if allocation.state != "running"]
+        ended = [self._as_its_client_acts(allocation) for allocation in due if allocation.state != "running"]
         ghosts.stop(self._client, alive)
         replaced = ghosts.replace_allocations(self._client, self._journal, ended) if ended else []
         self._repair.left += [allocation for allocation in ended if allocation not in replaced]
@@ -103,7 +111,15 @@ class Repairer:
                 self._tell(f"Stopped allocation {allocation.id[:8]} of {key_text(allocation.job)}.")
         return self._watch.look()
 
+    def _as_its_client_acts(self, allocation: Allocation) -> Allocation:
+        """Treat a ghost as remembered if its client ignores the scheduler, and so would not report the stop."""
+        if allocation.sign == "forgotten" and allocation.node in self._ignoring:
+            return replace(allocation, sign="ended")
+        return allocation
+
     def _waiting(self, workloads: Workloads, started: float, timeout: float) -> set[JobKey]:
+        if self._ignoring:
+            return set()
         elapsed = time.monotonic() - started
         starting = {each.job for each in workloads.allocations if each.state == "starting"}
         restarting = (starting & self._repair.restarted.keys()) - workloads.halted
