@@ -14,7 +14,7 @@ from snapkit.parameters import as_flag, as_number, as_text, expand_home
 from snapkit.report.text import counted, duration_text, listed
 from snapkit.restore.planning.preflight_inputs import RegionServer, live_server_ids, oldest_release
 from snapkit.restore.rehearse import Rehearsal, run_rehearsal
-from snapkit.runbooks.backups import filter_by_cluster
+from snapkit.runbooks.backups import filter_by_cluster, why_uncertain
 from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.summary import Goal
 from snapkit.runbooks.verdict import Table, Verdict
@@ -62,10 +62,10 @@ class RestoreDrill(Runbook):
         text = self.about(self.chosen)
         if max_age_hours is not None and age / timedelta(hours=1) > as_number("max_age_hours", max_age_hours):
             self.fail(f"{text} The limit is {max_age_hours} hours.", "Check the job that saves the backups.")
-        todo = ""
+        todo = [why_uncertain(self.chosen, backups, self.identity)]
         if max_age_hours is None and age > DAILY:
-            todo = "Check the job that saves the backups: the newest one is not last night's."
-        return self.ok(text, self.other_files, warn=todo, outcome=text, todo=todo)
+            todo.append("Check the job that saves the backups: the newest one is not last night's.")
+        return self.ok(text, self.other_files, warn=any(todo), outcome=text, todo=todo)
 
     @step("Verify", after="Fetch the backup")
     def verify(self, nomad: str = "") -> Verdict:

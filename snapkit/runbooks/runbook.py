@@ -41,7 +41,7 @@ from snapkit.report.text import counted, duration_text, format_time
 from snapkit.restore.confirmation import confirms
 from snapkit.restore.planning.plan import CONFIRMATION_LENGTH, ConfirmationError
 from snapkit.restore.planning.preflight_inputs import live_server_ids, oldest_release, region_servers
-from snapkit.runbooks.backups import ListedBackup, filter_by_cluster, newest_first
+from snapkit.runbooks.backups import ListedBackup, filter_by_cluster, newest_first, why_uncertain
 from snapkit.runbooks.inputs import ask, ask_secret, remembered
 from snapkit.runbooks.mode import REAL_PARAMETERS, papermill_parameters, refuse_practice, signs_of_real_run
 from snapkit.runbooks.practice import sample
@@ -483,6 +483,7 @@ class Runbook:
     def newest_good(self, backups: Iterable[ListedBackup], target: str = "") -> tuple[ListedBackup, Report, Table]:
         """Return the first backup that passes `verify`, its report, and a table of those that were skipped."""
         self._check_keystore()
+        backups = list(backups)
         rows = []
         for backup in backups:
             try:
@@ -498,6 +499,8 @@ class Runbook:
                 continue
             errors = [finding for finding in report.finding_list if self.rules_out(finding)]
             if not errors:
+                if doubt := why_uncertain(backup, backups, self.identity):
+                    self.fail(doubt)
                 return backup, report, Table("Newer backups that were skipped", ("Backup", "Reason"), rows)
             rows.append((backup.name, why_not_checked(backup.location) or str(errors[0])))
         name, reason = rows[0]
