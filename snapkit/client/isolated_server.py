@@ -22,7 +22,6 @@ from __future__ import annotations
 import os
 import shutil
 import subprocess
-import time
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from pathlib import Path
@@ -31,6 +30,7 @@ from typing import Self
 from snapkit.client.agents import Agents, gossip_key, mutual_tls
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError
+from snapkit.client.polling import poll
 from snapkit.errors import SnapshotError
 from snapkit.files import temporary_folder
 from snapkit.parameters import normalize_arguments
@@ -130,12 +130,8 @@ class IsolatedServer:
 
     def wait_for(self, condition: Callable[[], object], timeout: float = START_TIMEOUT) -> bool:
         """Wait until the condition is true. Return False on timeout, or if the server exits first."""
-        deadline = time.monotonic() + timeout
-        while time.monotonic() < deadline and self.process.poll() is None:
-            if condition():
-                return True
-            time.sleep(0.2)
-        return False
+        is_unmet = poll(lambda: self.process.poll() is None and not condition(), timeout, pause=0.2)
+        return not is_unmet and self.process.poll() is None
 
     def has_leader(self) -> bool:
         """Whether the server is the leader of its cluster, and serves reads."""

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import re
-import time
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeAlias
 
 from snapkit.analysis.records.packed import index_of
 from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError, ServerError
+from snapkit.client.polling import poll
 from snapkit.errors import SnapshotError
 from snapkit.schema.types import index_row
 
@@ -89,20 +89,24 @@ def wait_for_snapshot(client: ClusterReader, index: int, seconds: float) -> int 
     A server creates one for each restore, at the next free index, but also for each save. Return None on timeout, or if
     the server does not report the index or is in another region.
     """
-    deadline = time.monotonic() + seconds
-    while True:
-        try:
-            agent = client.get("/v1/agent/self").value  # an agent never forwards this to another region
-            if client.region and client.region != agent["config"]["Region"]:
-                return None
-            newest = int(agent["stats"]["raft"]["last_snapshot_index"])
-        except (ClusterError, KeyError, TypeError, ValueError):
-            return None  # such as a client agent
-        if newest > index:
-            return newest
-        if time.monotonic() >= deadline:
+    newest: int | None = None
+
+    def is_older() -> bool:
+        nonlocal newest
+        newest = _last_snapshot_index(client)
+        return newest is not None and newest <= index
+
+    return None if poll(is_older, seconds, PAUSE) else newest
+
+
+def _last_snapshot_index(client: ClusterReader) -> int | None:
+    try:
+        agent = client.get("/v1/agent/self").value  # an agent never forwards this to another region
+        if client.region and client.region != agent["config"]["Region"]:
             return None
-        time.sleep(PAUSE)
+        return int(agent["stats"]["raft"]["last_snapshot_index"])
+    except (ClusterError, KeyError, TypeError, ValueError):
+        return None  # such as a client agent
 
 
 def grew_from(live: Snapshot, origin: Snapshot, index: int) -> bool:
@@ -157,12 +161,14 @@ def detect_state(
     size = max(state.meta.size for state in states.values())
     if seconds:
         seconds += size / BYTES_PER_SECOND
-    deadline = time.monotonic() + seconds
-    while True:
-        state, message = _detect_once(clients, states, index, stale)
-        if state in until or time.monotonic() >= deadline:
-            return state, message
-        time.sleep(min(PAUSE, max(deadline - time.monotonic(), 0)))
+    attempts: list[tuple[StateOrigin, str]] = []
+
+    def is_pending() -> bool:
+        attempts.append(_detect_once(clients, states, index, stale))
+        return attempts[-1][0] not in until
+
+    poll(is_pending, seconds, PAUSE)
+    return attempts[-1]
 
 
 def _detect_once(

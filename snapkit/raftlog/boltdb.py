@@ -36,7 +36,6 @@ MAX_PAGE = 128 << 20  # bytes of a page with its overflow pages. A leaf has a fe
 TIMEOUT = 10.0  # seconds to retry while the server keeps writing
 #: The first bytes of gzip, xz, bzip2, zstd and zip.
 COMPRESSED = (b"\x1f\x8b", b"\xfd7zXZ", b"BZh", b"\x28\xb5\x2f\xfd", b"PK\3\4")
-TOO_BUSY = "The file changes faster than it can be read."
 NO_META = "This is not a BoltDB file, or both of its meta pages are damaged."
 
 # A page is its header, a table with an entry for each element, and then the keys and values. Positions count from the
@@ -52,6 +51,10 @@ Pair: TypeAlias = tuple[bytes, memoryview]  # a key and its value
 #: An element to write: its key, its value (empty in a branch), and its flags or, in a branch, its child page.
 _Element: TypeAlias = tuple[bytes, bytes, int]
 _Result = TypeVar("_Result")
+
+
+class BusyFileError(ArchiveError):
+    """A running server writes to the file too often for a consistent copy."""
 
 
 class MetaPage(NamedTuple):
@@ -125,7 +128,7 @@ def read_consistently(path: Path, read: Callable[[BoltFile], _Result]) -> _Resul
                     if not file.has_changed():
                         return result
         advice = "Copy the server's data directory, and read the copy."
-        raise ArchiveError(TOO_BUSY, "", advice)
+        raise BusyFileError("The file changes faster than it can be read.", "", advice)
     except ArchiveError as error:
         raise error.at(str(path)) from error.__cause__
 

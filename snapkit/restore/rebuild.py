@@ -31,7 +31,7 @@ from snapkit.errors import ArchiveError, RecordError, SnapshotError, SourceError
 from snapkit.files import refuse_existing, temporary_folder
 from snapkit.parameters import normalize_arguments
 from snapkit.progress import with_progress
-from snapkit.raftlog.boltdb import TOO_BUSY
+from snapkit.raftlog.boltdb import BusyFileError
 from snapkit.raftlog.continuity import Continuity, continuity, is_jump, runs_of
 from snapkit.raftlog.entries import RAFT_DB, Entries, Entry, OutsideLogError, read_entries, write_entries
 from snapkit.remedies import remedy
@@ -141,7 +141,7 @@ def _read_log(source: Path) -> tuple[Entries, list[str]]:
         directory = find_data_directory(source)
         if directory is None or not copies(directory.raft / "snapshots"):
             raise
-        if directory.logs and (isinstance(error, SourceError) or error.message == TOO_BUSY):
+        if directory.logs and isinstance(error, SourceError | BusyFileError):
             raise  # the log may be intact
         return Entries(directory.raft / RAFT_DB, (), lost_end=0), [error.message]
     notes = list(log.damage[:MAX_NOTES])

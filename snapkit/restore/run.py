@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
-from typing import Any
+from typing import Any, cast
 
 import msgspec
 import pandas as pd
@@ -118,14 +118,14 @@ class RestoreRun:
         end = self.journal.last("end")
         upload = self.journal.last("upload")
         assert end is not None
-        status = end.about["status"]
-        ok = end.about.get("ok", status != "unchanged")  # earlier versions did not write this
+        status = cast("Status", end.details["status"])
+        ok = end.details.get("ok", status != "unchanged")  # earlier versions did not write this
         server_error = ""
         if status == "restored" and upload is not None and upload.event == "failed":
-            server_error = str(upload.about["words"])
+            server_error = str(upload.details["words"])
         return Outcome(
             status,
-            end.about["message"],
+            end.details["message"],
             report=None,
             drift=None,
             journal=str(self.journal.path),
@@ -133,6 +133,6 @@ class RestoreRun:
             safety=self.safety,
             confirmation=self.plan.confirmation,
             ok=ok,
-            state_ok=end.about.get("state_ok", ok),
+            state_ok=end.details.get("state_ok", ok),
             server_error=server_error,
         )

@@ -55,7 +55,7 @@ def files(folder: Path) -> list[str]:
 def test_plan_apply_and_rollback(friday: ServedCluster, tmp_path: Path) -> None:
     said = fine("restore", THURSDAY, "--plan", "-o", "plan.json")
     assert said.startswith("Plan: restore ")
-    assert "jobs: 1 comes back (payments/payments)" in said
+    assert "jobs: 1 restored (payments/payments)" in said
     assert f"To confirm, type {CONFIRM}" in said
     assert said.endswith(f"To restore: snapkit restore {THURSDAY} --apply plan.json --confirm {CONFIRM}\n")
     assert is_(friday, FRIDAY)
@@ -203,7 +203,7 @@ def at_a_terminal(typed: str, *arguments: object) -> subprocess.CompletedProcess
 @pytest.mark.parametrize("typed", [CONFIRM, "yes"])
 def test_a_terminal_shows_the_plan_and_asks_for_confirmation(typed: str, friday: ServedCluster) -> None:
     done = at_a_terminal(typed, THURSDAY, "--journal", "j.jsonl")
-    assert "jobs: 1 comes back (payments/payments)" in done.stderr, "the plan is shown first"
+    assert "jobs: 1 restored (payments/payments)" in done.stderr, "the plan is shown first"
     assert f"This replaces the whole state of {friday.address}, ACL tokens included." in done.stderr
     assert done.returncode == (1 if typed == CONFIRM else 2)
     assert is_(friday, THURSDAY if typed == CONFIRM else FRIDAY)

@@ -119,7 +119,7 @@ def test_interrupted_restores_go_on(stored: Path) -> None:
 )
 def test_plans_open(name: str, report: str, stored: Path) -> None:
     plan = Plan.load(name)
-    assert (plan.summary, plan.report.summary) == ("2 change", report)
+    assert (plan.summary, plan.report.summary) == ("2 objects will be changed", report)
     assert has(plan.to_json(), json.loads(Path(name).read_bytes()))
 
 

@@ -70,7 +70,7 @@ def test_continued_evidence_is_intact_and_continues(monkeypatch):
 
 def test_the_plan_opens():
     plan = Plan.load("plan.json")
-    assert plan.summary == "2 change"
+    assert plan.summary == "2 objects will be changed"
     assert has(plan.to_json(), json.loads(Path("plan.json").read_bytes()))
 
 

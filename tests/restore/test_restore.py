@@ -426,13 +426,13 @@ def test_a_plan_is_a_table_a_text_and_a_file(friday: ServedCluster, tmp_path: Pa
     assert planned.confirmation == CONFIRM
     assert re.fullmatch("[0-9a-f]{64}", planned.id)
     text = planned.to_text()
-    assert "  jobs: 1 comes back (payments/payments)\n" in text
+    assert "  jobs: 1 restored (payments/payments)\n" in text
     assert planned.id not in text
     assert text.index("Warnings:") < text.index("What changes"), "what to do comes before facts"
     text = planned.to_text(details=True)
     assert planned.id in text
     assert planned.archive["sha256"] in text
-    assert "comes back: table jobs, payments/payments" in text
+    assert "restored: table jobs, payments/payments" in text
     assert planned._repr_html_().count(">comes back</b>") == 2
     planned.save(tmp_path / "plan.json")
     assert Plan.load(tmp_path / "plan.json") == planned
@@ -662,7 +662,8 @@ def test_after_an_unclear_answer_the_state_decides(status: int, runs: Runs) -> N
     outcome = runs.apply(client=failing(runs, error, True))
     event = "returned an error during the restore" if status else "did not respond"
     result = (
-        f"Restored and checked thursday.snap. The server {event}, but the state is correct. 3 jobs are not running."
+        f"Restored and checked thursday.snap. The server {event}, but the backup was applied. "
+        "The state is correct, but 3 jobs are not running."
     )
     assert (outcome.status, outcome.message, outcome.state_ok, outcome.ok) == ("restored", result, True, False)
     assert "nonexistent namespace" in outcome.server_error
@@ -1416,7 +1417,7 @@ def test_a_500_answer_after_a_replaced_state_is_recognised(tmp_path: Path) -> No
         outcome = apply(first, planned, odd, journal=tmp_path / "j", **options)
         assert outcome.status == "restored"
         # This server keeps failing to establish its leadership, so it serves reads only now and then.
-        assert "returned an error during the restore, but the state is correct" in outcome.message or errors(
+        assert "returned an error during the restore, but the backup was applied" in outcome.message or errors(
             outcome.report
         ) == ["check.unreadable"]
         steps = [f"{e.step} {e.event}" for e in read(tmp_path / "j")]

@@ -5,11 +5,11 @@ from __future__ import annotations
 import json
 import os
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Unpack
+from typing import TYPE_CHECKING, Any, TypedDict, Unpack
 
 import msgspec
 
@@ -25,7 +25,7 @@ from snapkit.report.findings import Finding, Report, fragment
 from snapkit.report.frames import typed_frame
 from snapkit.report.hash_chain import canonical, digest
 from snapkit.report.html import page, plain, render
-from snapkit.report.text import format_time, listed
+from snapkit.report.text import counted, format_time, listed
 from snapkit.restore.options import PreflightOptions, RestoreOptions
 from snapkit.restore.planning.impact import MANAGED, Effect, effects
 from snapkit.restore.planning.node_effects import NODE_CHECKS
@@ -40,7 +40,8 @@ if TYPE_CHECKING:
 CONFIRMATION_LENGTH = 8  # characters of the live ClusterID that the user types to confirm a restore
 MAX_ROWS = 30  # rows of a plan shown in a notebook cell
 MAX_LISTED = 5  # objects or locations listed in one line of text
-_PLURALS = {"comes back": "come back", "goes away": "go away", "changes": "change"}
+#: The value of `Effect.happens` -> its word in a sentence.
+_PARTICIPLES = {"comes back": "restored", "goes away": "deleted", "changes": "changed"}
 
 
 class RestoreError(SnapshotError):
@@ -55,16 +56,40 @@ class ConfirmationError(RestoreError):
     """The confirmation is not the first eight characters of the live cluster's ID. Nothing was sent."""
 
 
+class PlannedArchive(TypedDict, total=False):
+    """What a plan records of the backup. Plans of earlier versions lack `server_ids`."""
+
+    source: str  #: Its path or URL
+    sha256: str  #: Of the file
+    id: str | None
+    index: int | None
+    created: str | None
+    cluster_id: str | None
+    server_ids: list[str]
+    keystore: str  #: Only if one was given
+
+
+class PlannedCluster(TypedDict, total=False):
+    """What a plan records of the live cluster. Plans of earlier versions lack the last four keys."""
+
+    address: str
+    region: str
+    cluster_id: str | None
+    index: int | None
+    taken: str
+    servers: list[str]  #: Each as `NAME RELEASE STATUS`
+    autopilot: dict[str, Any]
+    server_ids: list[str]
+    new_servers: bool
+    empty: bool  #: Whether it has no jobs and no variables
+
+
 @dataclass(frozen=True, slots=True)
 class Plan:
     """The planned effects of a restore."""
 
-    #: The backup: `source`, `sha256` (of the file), `id`, `index`, `created`, `cluster_id`, `server_ids`, and
-    #: `keystore` if given
-    archive: Mapping[str, Any]
-    #: The cluster: `address`, `region`, `cluster_id`, `index`, `taken`, `servers` (names with releases), `autopilot`,
-    #: `server_ids`, `new_servers`, `empty` (whether it has no jobs and no variables)
-    live: Mapping[str, Any]
+    archive: PlannedArchive  #: The backup
+    live: PlannedCluster  #: The cluster
     effects: tuple[Effect, ...]  #: The user-managed objects that are restored, deleted or changed
     #: For each table that servers and clients write: its name, and its record counts live and in the backup
     counts: tuple[tuple[str, int, int], ...]
@@ -105,10 +130,14 @@ class Plan:
 
     @property
     def summary(self) -> str:
-        """Such as `3 come back, 1 goes away, 2 change`."""
+        """Such as `3 objects will be restored, 1 deleted, 2 changed`."""
         counts = Counter(str(effect.happens) for effect in self.effects)
-        parts = [_counted(counts[happens], happens) for happens in _PLURALS if counts[happens]]
-        return ", ".join(parts) or "no user-managed object changes"
+        parts: list[str] = []
+        for happens, participle in _PARTICIPLES.items():
+            if counts[happens]:
+                subject = f"{counts[happens]:,}" if parts else f"{counted(counts[happens], 'object')} will be"
+                parts.append(f"{subject} {participle}")
+        return ", ".join(parts) or "0 objects will be changed"
 
     def __repr__(self) -> str:
         return plain(f"<Plan {self.id[:12]}: {self.archive['source']} into {self.live['address']}: {self.summary}>")
@@ -139,7 +168,7 @@ class Plan:
             groups.setdefault((effect.table, effect.happens), []).append(effect)
         for (name, happens), group in groups.items():
             keys = ["/".join(effect.key) + effect.label for effect in group]
-            line = f"  {name}: {_counted(len(keys), happens)}"
+            line = f"  {name}: {len(keys):,} {_PARTICIPLES[happens]}"
             if any(keys):  # the single record of cluster_metadata has none
                 line += f" ({listed(keys, MAX_LISTED)})"
             yield line
@@ -153,7 +182,7 @@ class Plan:
             yield f"{name}: {value}"
         yield "All changed objects:"
         for effect in self.effects:
-            line = f"  {effect.happens}: {effect.place}{effect.label}"
+            line = f"  {_PARTICIPLES[effect.happens]}: {effect.place}{effect.label}"
             if effect.text:
                 line += f": {effect.text}"
             yield line
@@ -262,13 +291,6 @@ class Plan:
         return self.table
 
 
-def _counted(count: int, happens: str) -> str:
-    """Return `1 comes back` or `3 go away`."""
-    if count != 1:
-        happens = _PLURALS[happens]
-    return f"{count:,} {happens}"
-
-
 def _grouped(findings: Iterable[Finding]) -> Iterator[str]:
     """Return one line for each check, with its first locations. Effects on the nodes get a line each."""
     groups: dict[tuple[str, str], list[Finding]] = {}
@@ -326,7 +348,7 @@ def plan_from(inputs: PreflightInputs) -> Plan:
             message = "The restore can't be planned, because the backup can't be read."
             raise RestoreError(message, "", f"Run `snapkit verify {source.name}` to see why.")
         raise RestoreError(first.message, first.place, first.advice)
-    archive_facts = {
+    archive_facts: PlannedArchive = {
         "source": source.path or source.name,
         "sha256": source.sha256,
         "id": backup.meta.id,
@@ -337,7 +359,7 @@ def plan_from(inputs: PreflightInputs) -> Plan:
     }
     if keystore := inputs.options.get("keystore"):
         archive_facts["keystore"] = str(Path(keystore).absolute())
-    live_facts = {
+    live_facts: PlannedCluster = {
         "address": inputs.client.address,
         "region": inputs.region,
         "cluster_id": live.meta.cluster_id,

@@ -136,13 +136,11 @@ def _verdict(run: RestoreRun, report: Report) -> str:
     if upload is None or "answer" not in upload.about or not report.state_ok:  # only recorded if ambiguous
         return report.verdict
     event = "The server returned an error during the restore"
-    if upload.about["answer"].startswith("<"):  # an HTML page
+    if upload.details["answer"].startswith("<"):  # an HTML page
         event = "A proxy responded instead of the server"
-    elif not upload.about["status"]:
+    elif not upload.details["status"]:
         event = "The server did not respond"
-    # The verdict may be `The state is correct, but 1 job is not running.`
-    exception = as_sentence(report.verdict.partition(", but ")[2])
-    return f"{event}, but the state is correct. {exception}".strip()
+    return f"{event}, but the backup was applied. {report.verdict}"
 
 
 def _preflight_error(report: Report, errors: Sequence[Finding]) -> PreflightError:

@@ -76,8 +76,8 @@ def describe_result(replacement: Replacement, checked: Checked) -> str:
     saved = journal.last("rollback-save", "begun")
     newest = journal.last("rollback-save")
     is_saved = newest is not None and newest.event == "done"  # a file that failed verification would not restore
-    if saved is not None and is_saved and Path(saved.about["path"]).exists():
-        message += f" Changes since the restore are saved in {saved.about['path']}."
+    if saved is not None and is_saved and Path(saved.details["path"]).exists():
+        message += f" Changes since the restore are saved in {saved.details['path']}."
     return message
 
 
@@ -107,7 +107,7 @@ def require_old_state(run: RestoreRun) -> None:
     steps = [line for line in newest_restore(run.journal.entries) if (line.step, line.event) == ("safety-save", "done")]
     if not run.safety or not steps:
         raise RestoreError("The pre-restore state was not saved, so there is nothing to roll back to.")
-    hashes = [line.about["sha256"] for line in steps]
+    hashes = [line.details["sha256"] for line in steps]
     if RereadableSource(run.safety).sha256 not in hashes:
         advice = f"Find the copy with the SHA-256 {hashes[-1]}."
         raise RestoreError("The file was altered after it was saved.", run.safety, advice)

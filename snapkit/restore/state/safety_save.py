@@ -88,7 +88,7 @@ class SafetySave:
         begun = self._journal.last(self._step, "begun")
         if begun is None:
             return ""
-        return self._journal.find(begun.about["path"])
+        return self._journal.find(begun.details["path"])
 
     @property
     def details(self) -> Mapping[str, Any]:

@@ -62,12 +62,12 @@ def _autopilot_to_reapply(replacement: Replacement) -> dict[str, Any] | None:
     journal = replacement.run.journal
     end = journal.last("end")
     upload = journal.last(f"{replacement.prefix}upload")
-    if end is not None and upload is not None and end.number > upload.number and end.about.get("state_ok"):
+    if end is not None and upload is not None and end.number > upload.number and end.details.get("state_ok"):
         raised = journal.last("raise-index")
         if raised is None or raised.number < end.number:
             return None
     preflight = journal.last("preflight", "done")
-    return preflight.about.get("autopilot") if preflight else None
+    return preflight.details.get("autopilot") if preflight else None
 
 
 def work_before(saved: SafetySave) -> ClientWork | None:
