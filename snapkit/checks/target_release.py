@@ -95,15 +95,17 @@ def dropped(subject: CheckInput) -> Iterator[PlaceAndMessage]:
 
 
 JOB_SETTING = "target.job-setting"
-_JOB_COLUMNS = ("ParentID", "Type", "Constraints", "TaskGroups")
+_JOB_COLUMNS = ("ParentID", "Type", "Version", "Constraints", "TaskGroups")
 
 
-@check(JOB_SETTING, {"jobs": _JOB_COLUMNS}, level="records")
+@check(JOB_SETTING, {"jobs": _JOB_COLUMNS, "job_submissions": ("Source",)}, level="records")
 def job_setting(subject: CheckInput) -> Iterator[PlaceAndMessage]:
     if subject.target is None:
         return
+    sources = dict(subject.keyed("job_submissions", ["Source"]))
     for key, *values in subject.keyed("jobs", _JOB_COLUMNS):
         job = dict(zip(_JOB_COLUMNS, values, strict=True))
+        job["Source"] = sources.get((*key, job["Version"]))
         if not job["ParentID"]:  # a child has the settings of its parent
             for group, setting in retired_settings(job, subject.target):
                 yield f"job {name_of(key)}, group {group}", str(setting)

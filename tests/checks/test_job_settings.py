@@ -56,3 +56,13 @@ def test_a_retired_setting_is_a_warning_from_its_release_on(setting, groups):
 def test_a_file_that_nomad_redacted_has_one_finding_and_is_no_backup():
     report = snapkit.verify(Path(__file__).with_name("nomad-redacted.snap").read_bytes())
     assert [(each.check, each.severity) for each in report.finding_list] == [("state.redacted", "error")]
+
+
+def test_a_reschedule_block_without_attempts_is_found_in_the_source_of_a_job():
+    sources = {"zero": "group {\n  reschedule {\n attempts = 0 } }", "plain": "group {\n  # reschedule {\n}"}
+    job = {"Namespace": "default", "Version": 1, "Type": "sysbatch", "TaskGroups": [{"Name": "g"}]}
+    jobs = [job | {"ID": name} for name in sources]
+    submissions = [{"Namespace": "default", "JobID": name, "Version": 1, "Source": sources[name]} for name in sources]
+    report = snapkit.verify(samples.archive({"jobs": jobs, "job_submissions": submissions}), "1.11.3")
+    places = [each.place for each in report.finding_list if each.check == "target.job-setting"]
+    assert places == ["job default/zero, group g"]
