@@ -98,6 +98,9 @@ class RestoreLesson:
         elif not self.backup:
             raise SnapshotError("The parameter archive is empty.", "", "Set it to a backup of your cluster.")
 
+    def __repr__(self) -> str:
+        return f"<RestoreLesson of {self.backup!r} on {self._address or 'the demo cluster'}>"
+
     def start(self) -> None:
         """Start the demo cluster for the lesson.
 
