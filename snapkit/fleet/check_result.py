@@ -145,7 +145,9 @@ class FleetCheck:
             if self.pruned:
                 outcome = "removed"
             files = listed([backup.file for backup in reported], LISTED)
-            text += f" Retention: {len(self.decisions) - len(to_remove):,} kept, {len(reported):,} {outcome}: {files}."
+            backups = {backup.path for cluster in self.clusters for backup in cluster.listed}  # without copies
+            kept = sum(decision.keep and decision.backup.path in backups for decision in self.decisions)
+            text += f" Retention: {kept:,} kept, {len(reported):,} {outcome}: {files}."
         return text
 
     def to_json(self) -> dict[str, Any]:

@@ -141,7 +141,7 @@ def names_by_id(backups: Collection[Backup], names: Mapping[str, str], *, shared
 
 def _concurrent_names(backups: Iterable[Backup], names: Mapping[str, str]) -> set[str]:
     """Return the names under which several ClusterIDs have backups of overlapping periods."""
-    times = defaultdict(list)
+    times: dict[str, list[int]] = defaultdict(list)
     for backup in backups:
         if backup.cluster_id and backup.created:
             times[backup.cluster_id] += [backup.created, backup.since or backup.created]

@@ -12,8 +12,8 @@ import pandas as pd
 from snapkit.errors import SnapshotError
 from snapkit.fleet.backup import Backup, created_at, day_in_name, day_of
 from snapkit.fleet.retention import Keep, reasons
+from snapkit.fleet.schedule import Schedule
 
-MIN_GAP = 1.5  # in usual intervals; a longer period without a backup is a gap
 MAX_TIMES = 10_000  # maximum expected times per gap, so that a wrong clock can't exhaust the memory
 
 
@@ -43,7 +43,7 @@ def parse_interval(text: str, name: str) -> timedelta:
 
 
 def find_gaps(
-    dated: Sequence[Backup], undated: Sequence[Backup], interval: timedelta, now: datetime, keep: Keep | None
+    dated: Sequence[Backup], undated: Sequence[Backup], schedule: Schedule, now: datetime, keep: Keep | None
 ) -> list[Gap]:
     """Return the periods without backups. Backups that the retention rule has removed don't count as missing.
 
@@ -52,13 +52,13 @@ def find_gaps(
     """
     pairs = list(pairwise(dated))
     if keep is None:  # the oldest backups may have been pruned, so start where the intervals become regular
-        pairs = list(dropwhile(lambda pair: created_at(pair[1]) - created_at(pair[0]) > MIN_GAP * interval, pairs))
+        pairs = list(dropwhile(lambda pair: created_at(pair[1]) - created_at(pair[0]) > schedule.max_step, pairs))
     gaps = []
     for before, after in [*pairs, (dated[-1], None)]:
         end = now if after is None else created_at(after)
-        if end - created_at(before) > MIN_GAP * interval:
+        if end - created_at(before) > schedule.max_step:
             inside = [backup for backup in undated if _is_between(backup, before, after)]
-            gaps.append(_gap(created_at(before), end, interval, inside, is_open=after is None))
+            gaps.append(_gap(created_at(before), end, schedule.interval, inside, is_open=after is None))
     if keep is not None:
         gaps = _without_removed(gaps, [created_at(backup) for backup in dated], keep)
     return [gap for gap in gaps if gap.missing > 0]

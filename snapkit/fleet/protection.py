@@ -7,14 +7,14 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from functools import cached_property
-from itertools import combinations
+from itertools import combinations, dropwhile
 from typing import NamedTuple
 
 from snapkit.fleet.backup import Backup, created_at, from_future
-from snapkit.fleet.gaps import MIN_GAP, Gap, find_gaps
+from snapkit.fleet.gaps import Gap, find_gaps
 from snapkit.fleet.retention import Keep, reasons
 from snapkit.fleet.safeguards import Safeguards
-from snapkit.fleet.schedule import usual_interval
+from snapkit.fleet.schedule import MIN_GAP, Schedule, find_schedule, usual_interval
 from snapkit.report.html import plain
 from snapkit.report.text import counted
 from snapkit.snapshot.lineages import words_of
@@ -103,14 +103,22 @@ class Cluster:
         return None
 
     @cached_property
-    def interval(self) -> timedelta | None:
-        """The usual time from one backup to the next; None if there is no schedule."""
-        times = [created_at(backup) for backup in self.regular]
+    def schedule(self) -> Schedule | None:
+        """The schedule of the backups, without the oldest ones if pruning may have left them as safeguards."""
+        backups = list(dropwhile(lambda backup: backup.path in self.safeguards.needed, self.regular))
+        if len(backups) < MIN_SERIES:
+            backups = self.regular
+        times = [created_at(backup) for backup in backups]
         days = (self.keep or {}).get("daily", 0)
         if days >= MIN_SERIES:  # before these days, the rule has left only weekly or monthly backups
             recent_days = sorted({time.date() for time in times})[-days:]
             times = [time for time in times if time.date() >= recent_days[0]]
-        return usual_interval(times)
+        return find_schedule(times)
+
+    @property
+    def interval(self) -> timedelta | None:
+        """The usual time from one backup to the next; None if there is no schedule."""
+        return None if self.schedule is None else self.schedule.interval
 
     @property
     def default_max_age(self) -> timedelta | None:
@@ -139,10 +147,10 @@ class Cluster:
     @cached_property
     def gaps(self) -> list[Gap]:
         """The periods without backups."""
-        if self.interval is None:
+        if self.schedule is None:
             return []
         undated = [backup for backup in self.listed if not self.is_dated(backup)]
-        return find_gaps(self.regular, undated, self.interval, self.now, self.keep)
+        return find_gaps(self.regular, undated, self.schedule, self.now, self.keep)
 
 
 def _overlap(one: Cluster, other: Cluster) -> bool:

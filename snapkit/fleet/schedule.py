@@ -7,9 +7,12 @@ from collections.abc import Iterable, Sequence
 from datetime import datetime, timedelta
 from itertools import pairwise
 from statistics import median_high, median_low
+from typing import NamedTuple
 
 RECENT_INTERVALS = 10  # the usual interval between backups is the median of this many
 MIN_INTERVAL = timedelta(minutes=5)  # backups at shorter intervals count as one
+MIN_GAP = 1.5  # in intervals; a longer time without a backup is a gap
+MIN_GAP_OF_ROUNDS = 1.15  # the same for writers at offsets, whose backups are less than an interval apart
 MAX_WRITERS = 7  # the largest number of servers that Nomad recommends
 MIN_PAUSE = 1.4  # in steps within a round. With a shorter pause between rounds, several writers look like one
 HOUR, DAY = timedelta(hours=1), timedelta(days=1)
@@ -17,8 +20,19 @@ HOUR, DAY = timedelta(hours=1), timedelta(days=1)
 _PERIODS = (*(HOUR / n for n in (4, 3, 2)), *(HOUR * n for n in (1, 2, 3, 4, 6, 8, 12, 24)))
 
 
+class Schedule(NamedTuple):
+    interval: timedelta  # from one backup, or one round of all writers, to the next
+    max_step: timedelta  # if two backups are further apart, one is missing
+
+
 def usual_interval(times: Iterable[datetime], recent: int = RECENT_INTERVALS) -> timedelta | None:
-    """Return the time from one backup, or one round of all writers, to the next. None if there are too few."""
+    """Return the interval of `find_schedule()`."""
+    schedule = find_schedule(times, recent)
+    return None if schedule is None else schedule.interval
+
+
+def find_schedule(times: Iterable[datetime], recent: int = RECENT_INTERVALS) -> Schedule | None:
+    """Return the schedule of the most recent backups. None if there are too few."""
     ordered = sorted(times)
     distinct = ordered[:1] + [after for before, after in pairwise(ordered) if after - before >= MIN_INTERVAL]
     steps = [after - before for before, after in pairwise(distinct)][-recent:]
@@ -27,8 +41,9 @@ def usual_interval(times: Iterable[datetime], recent: int = RECENT_INTERVALS) ->
     pauses = {period: _pause_between_rounds(distinct[-4 * MAX_WRITERS :], period) for period in _PERIODS}
     longest = max(pauses.values())
     if not longest:
-        return median_high(steps)
-    return next(period for period, pause in pauses.items() if pause > 0.9 * longest)  # its multiples have it too
+        return Schedule(median_high(steps), MIN_GAP * median_high(steps))
+    period = next(period for period, pause in pauses.items() if pause > 0.9 * longest)  # its multiples have it too
+    return Schedule(period, MIN_GAP_OF_ROUNDS * period)
 
 
 def _pause_between_rounds(times: Sequence[datetime], period: timedelta) -> timedelta:

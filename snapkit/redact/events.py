@@ -80,7 +80,7 @@ class EventRedactor:
         return bytes(alloc).replace(states, pack(tasks)) if is_changed else alloc
 
 
-def _messages(tasks: object) -> Iterator[tuple[dict[Any, Any], Any]]:
+def _messages(tasks: object) -> Iterator[tuple[Any, Any]]:
     """Yield each event or map of details in unpacked task states, with each key that has a message."""
     for state in tasks.values() if isinstance(tasks, dict) else ():
         for event in maps(state, b"Events") if isinstance(state, dict) else ():

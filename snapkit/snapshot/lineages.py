@@ -16,8 +16,9 @@ from functools import cached_property
 from itertools import combinations, product
 from typing import TypeAlias
 
-_CALENDAR = re.compile(
-    r"(mon|tues?|wed(nes)?|thu(rs)?|fri|sat(ur)?|sun)(day)?|jan(uary)?|feb(ruary)?|mar(ch)?|apr(il)?|may|june?|july?"
+#: Days, months, and the parts of a UUID that happen to have no digit.
+_NUMBERING = re.compile(
+    r"[a-f]{4,}|(mon|tues?|wed(nes)?|thu(rs)?|fri|sat(ur)?|sun)(day)?|jan(uary)?|feb(ruary)?|mar(ch)?|apr(il)?|may|june?|july?"
     r"|aug(ust)?|sep(tember)?|oct(ober)?|nov(ember)?|dec(ember)?"
 )
 _PERIOD = re.compile(r"\d{1,3}[hdwmy]")  # such as the directories `1h` and `30d`
@@ -47,7 +48,7 @@ class Generation:
 
     @cached_property
     def start(self) -> int:
-        return min(moment.since or moment.time for moment in self.moments)
+        return min(self.moments[0].time, *(moment.since or moment.time for moment in self.moments))
 
     @property
     def end(self) -> int:
@@ -70,7 +71,7 @@ def words_of(path: str) -> tuple[str, ...]:
     """Return the words of a path, without what numbers hosts or dates: `prod` for `prod/s1`, `prod/b` or `prod/Dec`."""
     words = []
     for token in re.findall(r"[^\W_]+", path.lower()):
-        is_word = len(token) > 1 and token.isalpha() and not _CALENDAR.fullmatch(token)
+        is_word = len(token) > 1 and token.isalpha() and not _NUMBERING.fullmatch(token)
         if is_word or _PERIOD.fullmatch(token):
             words.append(token)
     return tuple(words)

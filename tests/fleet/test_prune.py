@@ -17,6 +17,7 @@ from snapkit.fleet.check import check
 from snapkit.fleet.clusters import clusters_of
 from snapkit.fleet.gaps import find_gaps
 from snapkit.fleet.protection import decide
+from snapkit.fleet.schedule import Schedule
 from tests.cli import run
 from tests.conftest import DATA
 
@@ -161,10 +162,8 @@ def test_a_damaged_file_with_nomads_default_name_fills_its_gap():
         seconds = int(datetime(2026, 12, day, tzinfo=UTC).timestamp())
         return Backup(f"/nomad-state-202612{day}-{seconds}.snap", "", created=seconds * 1000)
 
+    schedule = Schedule(timedelta(days=1), timedelta(hours=36))
     dated = [named(day) for day in (6, 7, 8, 10, 11, 12)]
     assert (
-        find_gaps(
-            dated, [replace(named(9), created=None)], timedelta(days=1), datetime(2026, 12, 12, 1, tzinfo=UTC), None
-        )
-        == []
+        find_gaps(dated, [replace(named(9), created=None)], schedule, datetime(2026, 12, 12, 1, tzinfo=UTC), None) == []
     )

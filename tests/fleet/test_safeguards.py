@@ -1,17 +1,19 @@
 """What `--prune` never deletes, and what does not count as a backup."""
 
 import gzip
+import json
 import shutil
 from datetime import timedelta
+from pathlib import Path
 
 import pytest
 
-from snapkit import Catalog, SnapshotError
+from snapkit import Catalog, RestoreDrill, SnapshotError
 from snapkit import open as open_snapshot
 from snapkit.fleet.check import check
 from snapkit.fleet.schedule import usual_interval
 from snapkit.redact.redactor import redact
-from snapkit.restore.journal import Journal
+from snapkit.restore.journal import Journal, read
 from snapkit.runbooks.backups import newest_first, why_uncertain
 from snapkit.snapshot.lineages import Moment, lineages
 from snapkit.snapshot.salvage import write_salvaged
@@ -100,6 +102,22 @@ def test_writers_at_fixed_offsets_have_one_interval(period, offsets, rounds):
     assert abs(usual_interval(times) - period) < MINUTE
 
 
+@pytest.mark.parametrize(("skipped", "missing"), [([], 0), ([(3, 48)], 0), ([(3, 5), (3, 8), (3, 48)], 1)])
+def test_a_backup_is_missing_if_all_writers_miss_a_round(skipped, missing, tmp_path):
+    for hour in range(7):
+        for minute in (5, 8, 48):
+            if (hour, minute) not in skipped:
+                save(tmp_path, f"core-{minute}/{hour}.snap", (hour + minute / 60) / 24)
+    result = check(Catalog(tmp_path), now=START + 7 * HOUR)
+    assert (result.status, result.clusters[0].missing) == (missing, missing)
+
+
+def test_the_last_backups_of_replaced_servers_do_not_loosen_the_default_age_limit(tmp_path):
+    for day, servers in {6: "a", 13: "b", 19: "c", 20: "c", 21: "c"}.items():
+        save(tmp_path, f"prod/{day}.snap", day, servers)
+    assert alarms(check(Catalog(tmp_path), now=START + 23 * DAY)) == [("too-old", "prod")]
+
+
 def test_the_headline_says_if_the_age_was_not_checked(tmp_path):
     save(tmp_path, "prod/1.snap", 1)
     result = check(Catalog(tmp_path), now=START + 50 * DAY)
@@ -163,8 +181,9 @@ def test_unmarked_files_with_one_id_stay_and_are_not_chosen(tmp_path):
         state = b"".join(snapshot.chunks()) + forge.record(64, {"Name": "other"})
         meta = forge.meta_json(len(state), **{k: v for k, v in snapshot.archive.meta.items() if k != "Size"})
     written(tmp_path, "shared.snap", forge.archive(state, meta))
-    backups = newest_first(str(tmp_path), None)
-    assert all("same snapshot ID" in why_uncertain(backup, backups, None) for backup in backups)
+    drill = RestoreDrill(backup=tmp_path, practice=True)
+    with pytest.raises(SnapshotError, match="same snapshot ID"):
+        drill.newest_good(drill.list_backups())
     save(tmp_path, "2.snap", 2)
     assert night(tmp_path, 2).status == 0
     assert left(tmp_path) == ["1.snap", "1.snap.gz", "2.snap", "shared.snap"]
@@ -187,3 +206,13 @@ def test_an_identical_copy_does_not_replace_the_dated_file(tmp_path):
         shutil.copyfile(save(tmp_path, f"{day}.snap", day), tmp_path / "latest.snap")
         night(tmp_path, day, {"daily": 2})
     assert left(tmp_path) == ["1.snap", "2.snap", "latest.snap"]
+
+
+def test_a_journal_of_format_1_continues_in_format_2(tmp_path):
+    path = shutil.copy(Path(__file__).parents[1] / "released/stored/restore.jsonl", tmp_path)
+    before = read(path)
+    with Journal(path, new=False) as journal:
+        journal.write("ineligible", "begun", nodes=["n1"])
+    schemas = [json.loads(line)["schema"] for line in Path(path).read_text().splitlines()]
+    assert schemas == ["snapkit.journal/1"] * len(before) + ["snapkit.journal/2"]
+    assert read(path)[:-1] == before

@@ -14,10 +14,10 @@ import pandas as pd
 from snapkit.fleet.backup import Backup, created_at
 from snapkit.fleet.catalog import Catalog
 from snapkit.fleet.check import check
-from snapkit.fleet.gaps import MAX_TIMES, MIN_GAP, parse_interval
+from snapkit.fleet.gaps import MAX_TIMES, parse_interval
 from snapkit.fleet.protection import Decision, decide
 from snapkit.fleet.retention import Keep, parse_rule, reasons
-from snapkit.fleet.schedule import RECENT_INTERVALS
+from snapkit.fleet.schedule import MIN_GAP, RECENT_INTERVALS, usual_interval
 from snapkit.report.dataframe import STR
 from snapkit.report.frames import TIME, typed_frame
 from snapkit.version import __version__
@@ -203,7 +203,8 @@ def _not_removed(
 
 def _interval(dated: Sequence[Backup]) -> timedelta | None:
     steps = [after - before for before, after in pairwise(sorted(set(map(created_at, dated))))][-RECENT_INTERVALS:]
-    return median_high(steps) if len(steps) > 1 else None
+    median = median_high(steps) if len(steps) > 1 else None  # the first release also accepted seconds as an interval
+    return usual_interval(map(created_at, dated)) or median
 
 
 def _utc(now: datetime | None) -> datetime:
