@@ -1,0 +1,59 @@
+"""Which steps a restore takes after the upload, and what it settles when it is resumed."""
+
+import pytest
+
+from snapkit.restore.clients import client_probe
+from snapkit.restore.clients.client_probe import Probed
+from snapkit.restore.journal import Journal
+from tests.restore.restoring import found
+
+
+@pytest.fixture
+def probes(monkeypatch):
+    """Record each probe. A served snapshot has no clients, so the first node stands for an ineligible one."""
+    calls = []
+
+    def probe(client, journal, *_):
+        calls.append(journal.write("probe", "done", obeying=[], ignoring=[]))
+        return [Probed(node["Name"], node["ID"], "not probed", "it is ineligible") for node in client.nodes()]
+
+    monkeypatch.setattr(client_probe, "probe_clients", probe)
+    return calls
+
+
+def test_a_restore_and_its_rollback_wake_the_clients_and_a_second_look_does_not(runs, probes):
+    outcome = runs.apply()
+    writes = runs.cluster.changes
+    runs.resume()
+    assert (len(probes), runs.cluster.changes) == (1, writes)
+    runs.resume(rollback=True, confirm=outcome.confirmation)
+    assert len(probes) == 2
+
+
+@pytest.mark.usefixtures("probes")
+def test_a_client_with_removed_tasks_that_gets_no_probe_fails_the_first_check(runs):
+    def severities(outcome):
+        return {each.severity for each in outcome.report.finding_list if each.check == "check.client-asleep"}
+
+    assert severities(runs.apply()) == {"error"}
+    assert severities(runs.resume(restart_lost=True)) == {"warning"}
+
+
+def test_the_probe_of_a_killed_process_is_purged(runs):
+    runs.apply()
+    (node, *_) = runs.client.nodes()
+    job = client_probe._job("snapkit-probe-0123abcd", [node | {"Drivers": {"docker": {"Healthy": True}}}])
+    runs.client.put("/v1/jobs", {"Job": job})
+    with Journal(runs.journal, new=False) as journal:
+        journal.write("probe", "begun")
+    outcome = runs.resume()
+    assert job["ID"] not in [each["ID"] for each in runs.client.jobs()]
+    assert job["ID"] not in str(found(outcome.report, "check.job-idle"))
+
+
+@pytest.mark.parametrize(("index", "is_raised"), [(2, True), (10**12, False)])
+def test_the_index_shows_whether_a_killed_process_has_raised_it(runs, index, is_raised):
+    runs.apply()
+    with Journal(runs.journal, new=False) as journal:
+        journal.write("raise-index", "begun", raised_to=index)
+    assert ("restored once more" in runs.resume().message) is is_raised
