@@ -10,7 +10,7 @@ from functools import cached_property
 from itertools import combinations, dropwhile
 from typing import NamedTuple
 
-from snapkit.fleet.backup import Backup, created_at, from_future
+from snapkit.fleet.backup import Backup, by_time, created_at, from_future
 from snapkit.fleet.gaps import Gap, find_gaps
 from snapkit.fleet.retention import Keep, reasons
 from snapkit.fleet.safeguards import Safeguards
@@ -150,7 +150,10 @@ class Cluster:
         if self.schedule is None:
             return []
         undated = [backup for backup in self.listed if not self.is_dated(backup)]
-        return find_gaps(self.regular, undated, self.schedule, self.now, self.keep)
+        first, last = created_at(self.regular[0]), created_at(self.regular[-1])
+        within = [backup for backup in undated if first < created_at(backup) < last]  # the index may be what is wrong
+        undated = [backup for backup in undated if backup not in within]
+        return find_gaps(sorted([*self.regular, *within], key=by_time), undated, self.schedule, self.now, self.keep)
 
 
 def _overlap(one: Cluster, other: Cluster) -> bool:

@@ -96,7 +96,7 @@ def _add_old_keys(lists: dict[str, list[dict[str, Any]]], result: FleetCheck) ->
 
 
 def _gap_rows(cluster: Cluster) -> Iterator[tuple[Any, ...]]:
-    files = {created_at(backup): backup.file for backup in cluster.dated}
+    files = {created_at(backup): backup.file for backup in cluster.backups}
     for gap in (gap for gap in cluster.gaps if not gap.open):
         lengths = gap.end - gap.start, cluster.interval
         ends = files.get(gap.start, ""), files.get(gap.end, "")
