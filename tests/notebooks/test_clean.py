@@ -1,5 +1,6 @@
 """Stored notebooks: their outputs come from a single complete run, and contain no secrets."""
 
+import ast
 import json
 import re
 from pathlib import Path
@@ -55,3 +56,16 @@ def test_links_lead_to_files_that_the_lab_has(path: Path) -> None:
         target = (path.parent / link).resolve()
         assert target.exists(), link
         assert any(target.is_relative_to(folder) for folder in shared), link
+
+
+@pytest.mark.parametrize("path", sorted((ROOT / "notebooks").glob("*.ipynb")), ids=lambda p: p.stem)
+def test_a_notebook_uses_only_documented_names(path: Path) -> None:
+    listed = re.findall(r"(?m)^\.\. names:: (\S+) (.+)$", (ROOT / "docs/api.md").read_text("utf-8"))
+    documented = {f"{module}.{name}" for module, names in listed for name in names.split()}
+    code = "\n".join(cell.source for cell in nbformat.read(path, 4).cells if cell.cell_type == "code")
+    used = set(re.findall(r"\bsnapkit\.\w+(?=\()", code))
+    for node in ast.walk(ast.parse(code)):
+        if isinstance(node, ast.ImportFrom) and node.module.startswith("snapkit"):
+            used.update(f"{node.module}.{alias.name}" for alias in node.names)
+    assert used
+    assert used <= documented
