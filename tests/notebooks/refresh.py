@@ -19,6 +19,7 @@ ROOT = Path(__file__).parents[2]
 NOTEBOOKS = sorted(path for path in (ROOT / "notebooks").rglob("*.ipynb") if ".ipynb_checkpoints" not in path.parts)
 RANDOM = re.compile(r'"model_id": "\w+"|masked:[0-9a-f]+')  # widget IDs and masks differ in each run
 TEMPORARY = re.compile(re.escape(tempfile.gettempdir()) + r"/\.snapkit-\w+\.tmp")  # a demo's work directory
+COPY = re.compile(re.escape(tempfile.gettempdir()) + r"/tmp\w+/notebooks/")  # where a notebook runs
 
 
 def executed(path: Path) -> nbformat.NotebookNode:
@@ -37,7 +38,8 @@ def executed(path: Path) -> nbformat.NotebookNode:
 
 def refresh(path: Path) -> str:
     """Store the new outputs of a notebook. Return `updated` or `unchanged`."""
-    text = TEMPORARY.sub("WORK", nbformat.writes(executed(path))) + "\n"
+    text = nbformat.writes(executed(path)) + "\n"
+    text = COPY.sub("", TEMPORARY.sub("WORK", text))
     if RANDOM.sub("", text) == RANDOM.sub("", path.read_text("utf-8")):
         return "unchanged"
     path.write_text(text, "utf-8")
