@@ -13,7 +13,7 @@ from snapkit.client.result import is_unwritten_since
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.parameters import as_flag, as_list, as_text, expand_home, normalize_arguments
 from snapkit.remedies import remedy
-from snapkit.report.text import key_text, listed
+from snapkit.report.text import counted, format_time, key_text, listed
 from snapkit.restore.clients import raised_index
 from snapkit.restore.clients.client_probe import Probed
 from snapkit.restore.journal import CHANGED_NOTHING, read, state_of
@@ -28,16 +28,19 @@ from snapkit.restore.state.replacement import Replacement
 from snapkit.runbooks.backups import ListedBackup
 from snapkit.runbooks.practice import delete, objects_to_delete
 from snapkit.runbooks.replacing import (
+    AFTER_REPLACE,
     REPLACE,
     RESTART_CLIENTS,
     Replacing,
     begin_entry,
     clients_table,
+    deleted_objects,
     effects_table,
     newest_journal,
     nodes_table,
 )
 from snapkit.runbooks.runbook import step
+from snapkit.runbooks.summary import Goal
 from snapkit.runbooks.verdict import Verdict
 from snapkit.snapshot import Snapshot
 
@@ -53,6 +56,7 @@ _EXPECTED_IF_EMPTY = (
 class RestoreCluster(Replacing):
     """Restore a whole cluster from its newest valid backup."""
 
+    _goal = Goal(("Connect", "Choose the backup", "Plan", REPLACE, *AFTER_REPLACE, "Save a new backup"))
     planned: Plan  #: The plan, after `plan()`
     _accept: Sequence[str] = ()
     _first: Snapshot | None = None  # the state that `connect()` read, until a step has used it
@@ -216,10 +220,20 @@ class RestoreCluster(Replacing):
         if self._raises_index:
             raised_index.require_raisable(self.planned)
         text = f"Nothing prevents the restore. Objects: {self.planned.summary}."
+        deleted = deleted_objects(self.planned.effects)
+        if deleted and not self.planned.live["empty"]:
+            text = f"The restore will delete {listed(deleted, 5)}. Objects: {self.planned.summary}."
+            note += " If you only need some objects back, stop here, and use the runbook recover-objects."
         if self.planned.errors(self._accept):
             text = f"Copy the sticky data before you go on: the first table shows how. Objects: {self.planned.summary}."
         return self.ok(
-            f"{text} {self._on_nodes()}".strip(), note, token_note, nodes, objects, table, warn=table.rows or nodes.rows
+            f"{text} {self._on_nodes()}".strip(),
+            note.strip(),
+            token_note,
+            nodes,
+            objects,
+            table,
+            warn=table.rows or nodes.rows,
         )
 
     def _on_nodes(self) -> str:
@@ -266,12 +280,32 @@ class RestoreCluster(Replacing):
 
     def _change(self) -> str:
         """Describe the restore for its confirmation."""
-        deleted = [f"{e.table} {key_text(e.key)}" for e in self.planned.effects if e.happens == "goes away"]
+        deleted = deleted_objects(self.planned.effects)
         sentences = [f"This replaces its whole state with {self.chosen.name}.", f"Objects: {self.planned.summary}."]
         if deleted:
             sentences.append(f"It removes {listed(deleted, 5)}.")
         sentences.append(self._on_nodes())
         return " ".join(filter(None, sentences))
+
+    def _note_replacement(self) -> str:
+        text = f"The cluster was restored to the backup of {format_time(self.chosen.time)} UTC."
+        self._open_tasks = []
+        if self.planned.live["empty"]:
+            return f"{text} Changes since then are lost."
+        text += f" Objects: {self.planned.summary}."
+        deleted = deleted_objects(self.planned.effects)
+        if deleted:
+            text += f" It deleted {listed(deleted, 5)}."
+        if lost := [effect for effect in self.planned.effects if effect.happens != "comes back"]:
+            self._open_tasks.append(
+                f"Decide about the {counted(len(lost), 'object')} that the restore deleted or reverted. To get some "
+                f"back, use the runbook recover-objects with the backup `{self.outcome.safety}`. "
+                "To get all back, use undo-restore."
+            )
+        findings = self.planned.report.finding_list
+        if groups := [finding.place for finding in findings if finding.check == DATA_LOST]:
+            self._open_tasks.append(f"Check the sticky disks of {listed(groups, 10)}: the restore deletes their data.")
+        return text
 
     def _resume(self, journal: Path, options: Mapping[str, Any]) -> Verdict:
         self.journal = journal

@@ -13,7 +13,7 @@ import textwrap
 import threading
 import uuid
 import weakref
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, suppress
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -141,6 +141,7 @@ class Runbook:
     #: The parameter that makes a run real, unless `practice` is set
     target_parameter = "address"
     _goal = Goal()
+    _open_tasks: Sequence[str] = ()  # They keep the incident open, although their step has no warning.
     keeps_files = True  #: Whether the runbook uses the work directory
     chosen: ListedBackup  #: The backup that `choose_backup()` chose
     other_files = ""  #: A sentence about the files that `list_backups()` passed over
@@ -656,8 +657,8 @@ class Runbook:
         """
         if "served" in vars(self) and self.served_backup.encrypted:  # The work directory has decrypted states.
             self._stack.close()
-        summary = summarize(self._goal, self.verdicts, self._about_writes(), practice=self.practice)
-        summary = replace(summary, details=(self._timeline.table(self._name),))
+        summary = summarize(self._goal, self.verdicts, self._about_writes(), self._open_tasks, practice=self.practice)
+        summary = replace(summary, details=(*summary.details, self._timeline.table(self._name)))
         if summary.status == "failed":
             show(summary)
             raise _failure("Summary", summary)

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from snapkit.report.text import counted
-from snapkit.runbooks.verdict import Status, Verdict
+from snapkit.runbooks.verdict import Detail, Status, Table, Verdict
 
 
 @dataclass(frozen=True, slots=True)
@@ -18,13 +18,16 @@ class Goal:
     missed: str = "The incident is not over"
 
 
-def summarize(goal: Goal, verdicts: Mapping[str, Verdict], writes: str, *, practice: bool) -> Verdict:
+def summarize(
+    goal: Goal, verdicts: Mapping[str, Verdict], writes: str, tasks: Iterable[str], *, practice: bool
+) -> Verdict:
     """Return the state of a run.
 
     Args:
         goal: The runbook's goal.
         verdicts: The latest verdict of each step that has run, by its title.
         writes: A sentence about what was written, or "".
+        tasks: Open tasks that belong to no verdict.
         practice: Whether this is a practice run.
     """
     failed = [title for title, verdict in verdicts.items() if verdict.status == "failed"]
@@ -35,6 +38,7 @@ def summarize(goal: Goal, verdicts: Mapping[str, Verdict], writes: str, *, pract
     for title in warned:
         is_own_step = title not in goal.steps and not verdicts[title].todo
         todo += [f"{title}: {verdicts[title].text}"] if is_own_step else verdicts[title].todo
+    todo += tasks
     open_tasks = len(set(todo))
     if not_run:
         todo.append(f"Run the steps that did not run: {_quoted(not_run)}.")
@@ -64,9 +68,14 @@ def summarize(goal: Goal, verdicts: Mapping[str, Verdict], writes: str, *, pract
     status: Status = "ok"
     if failed or not verdicts:
         status = "failed"
-    elif warned or not_run:
+    elif warned or not_run or open_tasks:
         status = "warning"
-    return Verdict(status, " ".join(filter(None, sentences)), (), practice, todo=tuple(dict.fromkeys(todo)))
+    instructions: list[Detail] = []
+    for title in failed:
+        instructions += [detail for detail in verdicts[title].details if not isinstance(detail, Table)]
+    return Verdict(
+        status, " ".join(filter(None, sentences)), tuple(instructions), practice, todo=tuple(dict.fromkeys(todo))
+    )
 
 
 def _quoted(titles: Iterable[str]) -> str:

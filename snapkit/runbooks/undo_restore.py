@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Sequence
+from datetime import datetime
 from pathlib import Path
 from typing import Any
 
 from snapkit.parameters import check_arguments
-from snapkit.report.text import counted, key_text, listed
+from snapkit.report.text import counted, format_time, key_text, listed
 from snapkit.restore.journal import CHANGED_NOTHING, read, state_of
 from snapkit.restore.planning.impact import effects
 from snapkit.restore.planning.node_effects import about_data_loss, data_at_risk, stopped_by
@@ -15,15 +17,18 @@ from snapkit.restore.restore import apply, plan
 from snapkit.restore.state.rollback import refuse_empty_state
 from snapkit.runbooks.practice import delete, objects_to_delete
 from snapkit.runbooks.replacing import (
+    AFTER_REPLACE,
     REPLACE,
     Replacing,
     begin_entry,
+    deleted_objects,
     effects_table,
     moved_with,
     newest_journal,
     nodes_table,
 )
 from snapkit.runbooks.runbook import INCIDENTS, Runbook, step
+from snapkit.runbooks.summary import Goal
 from snapkit.runbooks.verdict import Verdict
 from snapkit.snapshot import Snapshot, open_snapshot
 
@@ -31,6 +36,9 @@ from snapkit.snapshot import Snapshot, open_snapshot
 class UndoRestore(Replacing):
     """Roll back a restore, using its journal."""
 
+    _goal = Goal(("Connect", "Plan", REPLACE, *AFTER_REPLACE))
+    _deleted: Sequence[str] = ()  # the objects that the rollback deletes
+    _sticky: Sequence[str] = ()  # the groups whose sticky data it deletes
     _change = ""  # the description of the rollback, for the confirmation
 
     @check_arguments(Runbook)
@@ -80,7 +88,11 @@ class UndoRestore(Replacing):
             self._stage_restore()
         journal = self.journal = self.find_journal()
         if journal is None:
-            self.fail("There is no journal of a restore.", "Set `work` to the directory of that run, or set `journal`.")
+            advice = (
+                "Set `work` to the directory of that run, or set `journal`. If nobody has restored the cluster, use "
+                "the runbook recover-objects for deleted objects, or restore-cluster for new servers."
+            )
+            self.fail("There is no journal of a restore.", advice)
         begun = begin_entry(journal)
         state = state_of(read(journal))
         self.require_same_cluster(journal)
@@ -100,7 +112,8 @@ class UndoRestore(Replacing):
             changes = effects(live, self._wanted)
             stopping = [key_text(job) for job in sorted(stopped_by(live, self._wanted))]
             disks = list(data_at_risk(live, self._wanted))
-        deleted = [f"{effect.table} {key_text(effect.key)}" for effect in changes if effect.happens == "goes away"]
+        deleted = self._deleted = deleted_objects(changes)
+        self._sticky = [finding.place for finding in disks]
         text = f"A rollback changes {counted(len(changes), 'object')}, and removes {len(deleted):,} of them."
         if stopping:
             text += f" Running tasks of {listed(stopping, 5)} will stop."
@@ -117,6 +130,18 @@ class UndoRestore(Replacing):
             nodes_table(disks),
             warn=deleted or stopping or disks,
         )
+
+    def _note_replacement(self) -> str:
+        assert self.journal is not None
+        started = datetime.fromisoformat(begin_entry(self.journal).time)
+        when = "" if self.practice else f" of {format_time(started)} UTC"
+        text = f"The cluster has the state from before the restore{when}."
+        if self._deleted:
+            text += f" The rollback deleted {listed(self._deleted, 5)}."
+        self._open_tasks = []
+        if self._sticky:
+            self._open_tasks.append(f"Check the sticky disks of {listed(self._sticky, 10)}: the rollback deletes data.")
+        return text
 
     @step(REPLACE, after="Plan")
     def roll_back(self) -> Verdict:

@@ -97,14 +97,10 @@ def test_a_total_loss_is_restored_with_the_printed_commands_alone(tmp_path: Path
 
         def paste(block: str) -> str:
             """Run commands as in one shell. The clients of the practice cluster have neither ssh nor systemd."""
-            output = ""
-            for number, part in enumerate(
-                re.split(r"^for host in .* systemctl restart nomad; done$", block, flags=re.M)
-            ):
-                if number:
-                    cluster.restart_clients()
-                output += shell(f'{part}\nprintf %s "$NOMAD_TOKEN" > token', tmp_path, nomad, **variables)
-                variables["NOMAD_TOKEN"] = (tmp_path / "token").read_text()
+            if "systemctl restart nomad" in block:
+                return repr(cluster.restart_clients())
+            output = shell(f'{block.strip()} &&\nprintf %s "$NOMAD_TOKEN" > token', tmp_path, nomad, **variables)
+            variables["NOMAD_TOKEN"] = (tmp_path / "token").read_text()
             return output
 
         for title in ("Connect", "Choose the backup", "Plan", "Restore"):
@@ -112,9 +108,8 @@ def test_a_total_loss_is_restored_with_the_printed_commands_alone(tmp_path: Path
         restart, respond = steps.pop("Wait for the clients")
         paste(restart)
         until(lambda: "no response" not in paste(respond))
-        find, replace = steps.pop("Restart jobs")
-        paste(find)
-        paste(replace)
+        for block in steps.pop("Restart jobs"):
+            paste(block)
         situation = cluster.check(timeout=120)
         assert situation, situation.problems
         assert survivors == {process.pid for process in cluster.processes() if process.job == "logs"}

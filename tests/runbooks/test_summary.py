@@ -13,7 +13,7 @@ from snapkit.server.cluster import Faults
 from snapkit.server.server import ServedCluster
 from tests.ports import closed_address
 from tests.restore.restoring import CONFIRM, FRIDAY, THURSDAY
-from tests.runbooks.running import run_cells
+from tests.runbooks.running import RUNBOOKS, run_cells
 
 VARIABLE = "variables/payments/psp/credentials"
 
@@ -136,3 +136,25 @@ def test_lost_quorum_does_not_close_another_incident(cluster: ServedCluster) -> 
     summary = run_cells("lost-quorum", address=cluster.address).finish()
     assert summary.text.startswith("The incident is not over")
     assert "server-will-not-start" in summary.todo[0]
+
+
+def test_a_restore_that_deleted_data_says_so_and_names_the_way_back(cluster: ServedCluster) -> None:
+    snapkit.Client(cluster.address, token=cluster.token).put("/v1/var/orders", {"Items": {"count": "7"}})
+    run = snapkit.RestoreCluster(address=cluster.address, backup=THURSDAY, confirm=CONFIRM, timeout=0)
+    run.connect(), run.choose_backup()
+    assert run.finish().status == "warning"
+    assert "recover-objects" in repr(run.plan())
+    run.restore()
+    summary = run.finish()
+    assert summary.text.startswith("The incident is not over")
+    assert "variables default/orders" in summary.text
+    assert [task for task in summary.todo if str(run.outcome.safety) in task and "undo-restore" in task]
+    statuses = [status for _, step, status, _ in summary.details[-1].rows if step == "Replace the state"]
+    assert statuses[:2] == ["confirmed", "written"]
+
+
+@pytest.mark.usefixtures("operator")
+@pytest.mark.parametrize("name", sorted(path.stem for path in RUNBOOKS.glob("*.ipynb")))
+def test_the_summary_knows_the_steps_of_the_notebook(name: str) -> None:
+    run = run_cells(name)
+    assert list(run.verdicts) == list(type(run)._goal.steps)

@@ -1,0 +1,76 @@
+"""What somebody who chooses Run All in a runbook has on the screen."""
+
+import json
+
+import nbformat
+import pytest
+from playwright.sync_api import Page, expect
+
+import snapkit
+from tests.browser.driving import PANEL, Lab, picture, start_run_all, wait_until_idle
+from tests.restore.restoring import FRIDAY, THURSDAY
+from tests.runbooks.running import RUNBOOKS
+
+ON_CALL_SCREEN = {"width": 1440, "height": 900}
+
+
+def copy_of(lab: Lab, runbook: str, name: str, parameters: str, *, with_extension: bool) -> str:
+    """Write a runbook with more lines of parameters. Without its metadata, the extension ignores it."""
+    notebook = nbformat.read(RUNBOOKS / f"{runbook}.ipynb", 4)
+    notebook.cells[1].source += f"\n{parameters}"
+    if not with_extension:
+        del notebook.metadata["snapkit"]
+    nbformat.write(notebook, lab.folder / f"{name}.ipynb")
+    return f"{name}.ipynb"
+
+
+def saved(page: Page) -> str:
+    return json.dumps(page.evaluate("() => window.jupyterapp.shell.currentWidget.context.model.toJSON()"))
+
+
+def test_each_runbook_begins_with_its_parameters(lab: Lab, browser: object) -> None:
+    for path in sorted(RUNBOOKS.glob("*.ipynb")):
+        with lab.page(browser, f"notebooks/runbooks/{path.name}") as page:
+            size = page.viewport_size
+            page.set_viewport_size(ON_CALL_SCREEN)
+            page.evaluate("() => window.jupyterapp.shell.expandLeft()")
+            expect(page.locator(PANEL).get_by_text("# Rarely needed:")).to_be_in_viewport()
+            picture(page, f"first-screen-{path.stem}")
+            window = page.locator(f"{PANEL} .jp-WindowedPanel-outer").bounding_box()
+            first_call = page.locator(f"{PANEL} .jp-CodeCell").nth(2).bounding_box()
+            assert first_call["y"] + first_call["height"] < window["y"] + 2 * window["height"], path.stem
+            page.set_viewport_size(size)
+
+
+def test_the_extension_shows_an_error_in_the_parameters(lab: Lab, browser: object) -> None:
+    path = copy_of(lab, "recover-objects", "typo", "address = https://nomad", with_extension=True)
+    with lab.page(browser, path) as page:
+        start_run_all(page)
+        error = page.locator(PANEL).get_by_text("SyntaxError")
+        expect(error).to_be_attached()
+        expect(error).to_be_in_viewport()
+
+
+@pytest.mark.parametrize("with_extension", [True, False])
+def test_a_failed_step_is_on_the_screen(lab: Lab, browser: object, with_extension: bool) -> None:
+    parameters = "backup = 'missing.snap'"
+    path = copy_of(lab, "recover-objects", f"failing-{with_extension}", parameters, with_extension=with_extension)
+    with lab.page(browser, path) as page:
+        start_run_all(page)
+        expect(page.locator(PANEL).get_by_text("The run has stopped here.")).to_be_in_viewport()
+        wait_until_idle(page)
+        assert "scrollIntoView" not in saved(page)
+
+
+def test_a_token_at_the_confirmation_is_not_saved(lab: Lab, browser: object) -> None:
+    with snapkit.serve(FRIDAY) as cluster:
+        parameters = f"address, backup, work = '{cluster.address}', '{THURSDAY}', 'work'\nobjects = 'jobs/payments/*'"
+        with lab.page(browser, copy_of(lab, "recover-objects", "prompts", parameters, with_extension=False)) as page:
+            start_run_all(page)
+            for question in ("Secret ID", "To confirm"):
+                prompt = page.locator(".jp-Stdin").filter(has_text=question).locator("input")
+                prompt.fill(cluster.token)
+                prompt.press("Enter")
+            expect(page.locator(PANEL).get_by_text("The run has stopped here.")).to_be_in_viewport()
+            wait_until_idle(page)
+            assert cluster.token not in saved(page)
