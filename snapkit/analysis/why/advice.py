@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from itertools import groupby
 
 from snapkit.analysis.actions import Action, time_text
+from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.records import Job, decoded
 from snapkit.analysis.why.outage import Outage
@@ -80,7 +81,7 @@ def _command_line(words: Sequence[str]) -> str:
 def _has_masked_values(outage: Outage, suspect: Suspect) -> bool:
     action, mask = suspect.action, outage.evidence.snapshot.mask
     is_hidden = any(change.is_hidden(mask) for change in action.changes if change.path in suspect.fields)
-    return not outage.series.reveal and (is_hidden or (action.table, action.action) == ("variables", "changed"))
+    return not outage.series.reveal and (is_hidden or (action.table, action.action) == ("variables", Verb.CHANGED))
 
 
 def _history_notes(outage: Outage) -> Iterator[str]:
@@ -88,7 +89,7 @@ def _history_notes(outage: Outage) -> Iterator[str]:
     health_notes = outage.now.health.notes
     yield from (note.detail or note.summary for note in health_notes)
     if len(outage.observations) > 1 and all(note.kind != Kind.ROLLED_BACK for note in health_notes):
-        reverts = [edit for edit in outage.edits if edit.action.action == "rolled back"]
+        reverts = [edit for edit in outage.edits if edit.action.action == Verb.ROLLED_BACK]
         reverts = [edit for edit in reverts if edit.version > outage.observations[0].index]
         if reverts:
             yield f"Nomad rolled it back {reverts[-1].action.detail}."
@@ -134,7 +135,7 @@ def _versions_ruled_out(outage: Outage, suspects: Sequence[Suspect], *, is_expla
             return "came after the failure"
         return "routine, or unrelated to the fault"
 
-    edits = [edit for edit in outage.edits if edit.version > good_index and edit.action.action != "rolled back"]
+    edits = [edit for edit in outage.edits if edit.version > good_index and edit.action.action != Verb.ROLLED_BACK]
     parts = [f"{_version_range(list(same))} ({text})" for text, same in groupby(edits, reason) if text]
     if parts:
         yield f"Not listed: {listed(parts, MAX_RANGES)}."
@@ -216,7 +217,7 @@ def _undo(outage: Outage, action: Action) -> Step:
         return Step("Nomad has already reverted it. Correct this change before the next release.")
     if action.table == "jobs" and (revert := _revert(outage, action)):
         return revert
-    if action.table == "acl_policies" and action.action == "created":
+    if action.table == "acl_policies" and action.action == Verb.CREATED:
         return Step("Correct the policy, or delete it:", ("nomad", "acl", "policy", "delete", "--", *action.key))
     earlier = outage.series.snapshots[: outage.series.position(action)]
     if action.table in _RECOVERABLE and earlier and action.key in earlier[-1].records(action.table):

@@ -9,6 +9,7 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from snapkit.analysis.actions import Action
+from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.health.constraints import constraints_of, is_in_datacenter, is_in_pool
 from snapkit.analysis.health.evidence import JobKey
 from snapkit.analysis.health.records import Alloc, Job, JobGroup, Node, decoded, read
@@ -19,7 +20,7 @@ from snapkit.analysis.why.series import JobEdit, is_off
 from snapkit.snapshot.ids import job_of_run
 
 PREEMPTION_MARGIN = 10  # by which a priority has to be higher to preempt
-_LAUNCHES = ("dispatched", "forced a run of")
+_LAUNCHES = (Verb.DISPATCHED, Verb.FORCED_RUN)
 
 
 class Holder(NamedTuple):
@@ -45,6 +46,7 @@ class Capacity:
         self._job = job
         self._resources = outage.evidence.resources
         self._holders: dict[str, list[Holder]] = {}
+        self._held_by_group: dict[object, Counter[str]] = {}
 
     def holders(self, node: Node) -> list[Holder]:
         if node.ID in self._holders:
@@ -54,8 +56,16 @@ class Capacity:
             # A new version replaces the old allocations, and gets their resources. A canary runs beside them.
             is_outdated = (alloc.Namespace, alloc.JobID) == self._job.key and alloc.version != self._job.version
             if not is_outdated or self._outage.update.Canary:
-                holders.append(Holder(alloc, self._resources.held(alloc)))
+                holders.append(Holder(alloc, self._held(alloc)))
         return holders
+
+    def _held(self, alloc: Alloc) -> Counter[str]:
+        """Return what an allocation holds. Those of one version and task group differ only in their ports."""
+        key = alloc.Namespace, alloc.JobID, alloc.version, alloc.TaskGroup
+        ports = Counter(f"port {port}" for port in alloc.ports)
+        if key not in self._held_by_group:
+            self._held_by_group[key] = self._resources.held(alloc) - ports
+        return self._held_by_group[key] + ports
 
     def shortages(self, group: JobGroup, node: Node) -> dict[str, int]:
         """Return by how much a node is short of each resource for one more allocation."""

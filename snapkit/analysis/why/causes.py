@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.health.faults import Kind
 from snapkit.analysis.why import turned_off
 from snapkit.analysis.why.hosts import HostComparison
@@ -118,7 +119,7 @@ def _merge_removals(outage: Outage, suspects: Sequence[Suspect]) -> list[Suspect
     merged: dict[object, list[Suspect]] = {}
     for suspect in suspects:
         action = suspect.action
-        is_removal = action.table == "nodes" and action.action in ("removed", "lost contact with")
+        is_removal = action.table == "nodes" and action.action in (Verb.REMOVED, Verb.LOST_CONTACT)
         key = outage.series.position(action) if is_removal else action
         merged.setdefault(key, []).append(suspect)
     result = []
@@ -165,7 +166,7 @@ def _with_trigger(suspects: list[Suspect], trigger: Suspect | None) -> list[Susp
 def _releases(outage: Outage, failure: Attempt) -> Iterator[Suspect]:
     for edit in outage.edits if not outage.spec.is_batch else ():
         is_new = outage.passed_version < edit.version <= (failure.version or edit.version)
-        if is_new and edit.action.action == "registered" and replaces_allocations(edit):
+        if is_new and edit.action.action == Verb.REGISTERED and replaces_allocations(edit):
             yield Suspect(edit.action, Rank.TRIGGER, "this version needed new allocations")
 
 

@@ -94,7 +94,8 @@ class Explanation:
         if first is not None and first is not now:
             yield "First failed", f"{first.state}: {first.why} ({_named(first)})"
         if len(self.moments) > 1:
-            runs = [(state, len(list(same))) for state, same in groupby(moment.state for moment in self.moments)]
+            states = [moment.state for moment in self.moments]
+            runs = [(state, len(list(same))) for state, same in groupby(states)]
             yield "By snapshot", ", ".join(state if count == 1 else f"{state} ({count}x)" for state, count in runs)
 
     def _ending(self) -> list[str]:

@@ -9,11 +9,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from dataclasses import replace
 from functools import cached_property
 
 import msgspec
 
 from snapkit.analysis.actions import Action
+from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.health.faults import Kind
 from snapkit.analysis.health.records import Job, Variable, decoded
 from snapkit.analysis.why.job_fields import BEFORE_START, reads_templates
@@ -51,7 +53,7 @@ def may_explain(outage: Outage, action: Action, task: TaskKey, failure: Attempt,
     starts = [each.started for each in outage.successes if each.task == task]
     if outage.last_rollout is not None and (is_routine or outage.fails_at_once):
         starts.append(outage.last_rollout.action.time or 0)
-    is_change = action.latest_index > outage.baseline or (action.time is not None and action.action == "changed")
+    is_change = action.latest_index > outage.baseline or (action.time is not None and action.action == Verb.CHANGED)
     is_untested = outage.has_worked and is_change and outage.follows(action, max(starts, default=0))
     return is_untested and outage.precedes(action, failure)
 
@@ -110,7 +112,7 @@ class InputComparison:
         variable: Variable = decoded(self._record(read.key) or b"", Variable) or Variable()
         key = (variable.KeyID,)
         actions = [*self._outage.actions("root_keys", key), *self._outage.actions("root_key_meta", key)]
-        return [action for action in actions if action.action == "deleted"]
+        return [action for action in actions if action.action == Verb.DELETED]
 
     def _blocked_by(self, read: Read) -> Iterator[tuple[Action, str]]:
         def fails(job: Job) -> bool:
@@ -129,7 +131,7 @@ class InputComparison:
             for action in self._key_deletions(read):
                 yield action, f"this key encrypts its variable {read.path}"
         else:
-            deletions = [each for each in self._outage.actions("variables", read.key) if each.action == "deleted"]
+            deletions = [each for each in self._outage.actions("variables", read.key) if each.action == Verb.DELETED]
             for action in deletions[-1:]:
                 yield action, "it reads this variable"
         for action in self._revocations(read):
@@ -142,7 +144,7 @@ class InputComparison:
             return
         for key, actions in self._outage.series.table("acl_policies").items():
             for action in reversed(actions):
-                if action.before is not None or action.action == "created":
+                if action.before is not None or action.action == Verb.CREATED:
                     is_guilty = may_read(self._spec, read, (policies | {key: action.before}).values())
                 else:  # no snapshot has its earlier rules
                     is_guilty = rules_for(action.after, self._spec, read.group, read.task) is not None
@@ -168,19 +170,21 @@ class InputComparison:
         return may_explain(self._outage, action, task, self._failure, is_routine=is_routine)
 
     def _changed_variables(self) -> Iterator[Suspect]:
-        for key, actions in self._outage.series.table("variables").items() if self._reads else ():
-            for read in self._reads:
-                for action in actions if read.covers(key) else ():
-                    suspect = self._changed_variable(action, read)
-                    is_routine = suspect is not None and suspect.rank == Rank.ROUTINE
-                    if suspect and self._may_explain(action, (read.group, read.task), is_routine=is_routine):
-                        yield suspect
+        for read in self._reads:
+            for action in self._outage.all_actions("variables"):
+                suspect = self._changed_variable(action, read) if read.covers(action.key) else None
+                if suspect is None:
+                    continue
+                # A snapshot has only the time of the last write. An earlier one may have removed the item.
+                dated = replace(action, time=None) if suspect.rank == Rank.FITS else action
+                if self._may_explain(dated, (read.group, read.task), is_routine=suspect.rank == Rank.ROUTINE):
+                    yield suspect
 
     def _changed_variable(self, action: Action, read: Read) -> Suspect | None:
         link = "it can read this variable" if read.kind == "possible" else "it reads this variable"
         was, new = self._variables.items(action.before), self._variables.items(action.after)
         if was is None or new is None:
-            return Suspect(action, Rank.UNUSUAL if action.action == "deleted" else Rank.ROUTINE, link)
+            return Suspect(action, Rank.UNUSUAL if action.action == Verb.DELETED else Rank.ROUTINE, link)
         now = self._variables.items(self._record(action.key)) or {}
         # An item that has its old value again can't be why the job still fails.
         items = [name for name in {*was, *new} if was.get(name) not in (new.get(name), now.get(name))]
@@ -230,7 +234,7 @@ class InputComparison:
                     continue
                 task, place = secrets.pop(token.SecretID)
                 for action, subject in self._token_changes(key, token):
-                    if action.action != "created" and self._may_explain(action, task):
+                    if action.action != Verb.CREATED and self._may_explain(action, task):
                         yield Suspect(action, Rank.FITS, f"{subject} in {place}")
 
     def _possible_secrets(self) -> dict[str, tuple[TaskKey, str]]:

@@ -7,13 +7,14 @@ joined at about the same time.
 from __future__ import annotations
 
 import re
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
 from itertools import product
 from typing import NamedTuple
 
 from snapkit.analysis.actions import Action, mask_of
+from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.health.constraints import constraints_of
 from snapkit.analysis.health.records import Job, Node, decoded
 from snapkit.analysis.health.resources import CPU, MEMORY, UNLIMITED, capacity
@@ -23,7 +24,7 @@ from snapkit.report.text import counted, listed
 from snapkit.schema.credentials import mask_credentials
 
 #: The actions after which the allocations of a node move elsewhere.
-EVACUATIONS = ("drained", "lost contact with", "removed")
+EVACUATIONS = (Verb.DRAINED, Verb.LOST_CONTACT, Verb.REMOVED)
 #: The attributes that differ between equal nodes, or repeat another property.
 _INCIDENTAL = (
     "unique.",
@@ -85,11 +86,11 @@ class NodeHistory:
             return None
         actions: list[Action] = []
         for action in self.actions(node_id):
-            if action.action == "made eligible":
-                actions = [each for each in actions if each.action not in ("drained", "made ineligible")]
-            elif action.action == "regained contact with":
-                actions = [each for each in actions if each.action != "lost contact with"]
-            elif action.action in (*EVACUATIONS, "made ineligible"):
+            if action.action == Verb.MADE_ELIGIBLE:
+                actions = [each for each in actions if each.action not in (Verb.DRAINED, Verb.MADE_INELIGIBLE)]
+            elif action.action == Verb.REGAINED_CONTACT:
+                actions = [each for each in actions if each.action != Verb.LOST_CONTACT]
+            elif action.action in (*EVACUATIONS, Verb.MADE_INELIGIBLE):
                 actions.append(action)
         evacuations = [action for action in actions if action.action in EVACUATIONS]
         return next(iter(evacuations or actions), None)
@@ -100,7 +101,7 @@ class NodeHistory:
         while node.ID not in seen:
             seen.add(node.ID)
             for action in reversed(self.actions(node.ID)):
-                if action.action == "changed" and action.before is not None and action.after is not None:
+                if action.action == Verb.CHANGED and action.before is not None and action.after is not None:
                     before, after = (decoded(each, Node) or node for each in (action.before, action.after))
                     yield NodeChange(action, before, after)
             if replacement := self._replacement_by_new.get(node.ID):
@@ -117,7 +118,7 @@ class NodeHistory:
 
     def joined(self, node_id: str) -> Action | None:
         """Return the action that added a node during the series, or None."""
-        return next((action for action in self.actions(node_id) if action.action == "added"), None)
+        return next((action for action in self.actions(node_id) if action.action == Verb.ADDED), None)
 
     def as_of(self, node: Node, index: int) -> Node:
         """Return a node without the changes that may have come after a Raft index."""
@@ -139,7 +140,7 @@ class NodeHistory:
             actions = self.actions(node.ID)
             if departure := self.departure(node.ID):
                 left[self._series.position(departure)].append(node)
-                departures[node.ID] = next((each for each in actions if each.action == "removed"), departure)
+                departures[node.ID] = next((each for each in actions if each.action == Verb.REMOVED), departure)
             if arrival := self.joined(node.ID):
                 joined[self._series.position(arrival)].append(decoded(arrival.after or b"", Node) or node)
         pairs: dict[str, Node] = {}
@@ -156,7 +157,8 @@ class NodeHistory:
 
     def _pairs(self, old: Sequence[Node], new: Sequence[Node], *, any_group: bool) -> dict[str, Node]:
         """Pair nodes, the most similar first. Return the new ones by the ID of the old ones."""
-        old_kinds, new_kinds = _by_properties(old), _by_properties(new)
+        individual = _individual_properties([*old, *new]) if old and new else set()
+        old_kinds, new_kinds = _by_properties(old, individual), _by_properties(new, individual)
         pairs = {}
         for was, now in sorted(product(old_kinds, new_kinds), key=lambda kinds: _distance(*kinds)):
             changes_group, _ = _distance(was, now)
@@ -177,11 +179,11 @@ class NodeHistory:
     def suspect(self, change: NodeChange, rank: Rank, need: str, job: Job, first: Collection[str] = ()) -> Suspect:
         """Return the row for a change or replacement. `first` are the properties that matter to the job."""
         names = differing(properties(change.before), properties(change.after))
-        main = [name for name in names if any(each.endswith(name) for each in first)]
+        main = [name for name in names if name in first or f"writable {name}" in first]
         if not change.is_replacement:
             link = f"{need}; this node now {self.describe(change, main, job)}" if main else need
             return Suspect(change.action, rank, link, _paths(change.action, first), repair_step(change))
-        count = sum(self._batch(other) == self._batch(change) for other in self.replacements.values())
+        count = self._batch_sizes[self._batch(change)]
         link = f"{need}; it was replaced by {change.after.Name}"
         if count > 1:
             link = f"{need}; {counted(count, 'node')} were replaced, this one by {change.after.Name}"
@@ -194,6 +196,10 @@ class NodeHistory:
         elif not first:
             link += ", which has the same attributes and metadata"
         return Suspect(change.action, rank, link, step=repair_step(change))
+
+    @cached_property
+    def _batch_sizes(self) -> Counter[tuple[int, str, str]]:
+        return Counter(map(self._batch, self.replacements.values()))
 
     def _batch(self, replacement: NodeChange) -> tuple[int, str, str]:
         """Return what the nodes that were replaced together have in common."""
@@ -233,7 +239,11 @@ class NodeHistory:
 def _paths(action: Action, names: Collection[str]) -> tuple[str, ...]:
     """Return the changed fields of a node that have the last word of a property's name."""
     words = [re.split(r"[. ]", name)[-1].lower() for name in names]
-    return tuple(change.path for change in action.changes if any(word in change.path.lower() for word in words))
+    paths = []
+    for change in action.changes:
+        if any(word in change.path.lower() for word in words):
+            paths.append(change.path)
+    return tuple(paths)
 
 
 def _distance(was: frozenset[tuple[str, str]], now: frozenset[tuple[str, str]]) -> tuple[bool, int]:
@@ -242,10 +252,20 @@ def _distance(was: frozenset[tuple[str, str]], now: frozenset[tuple[str, str]]) 
     return not names.isdisjoint(_GROUP), len(names)
 
 
-def _by_properties(nodes: Iterable[Node]) -> dict[frozenset[tuple[str, str]], list[Node]]:
+def _individual_properties(nodes: Sequence[Node]) -> set[str]:
+    """Return the properties of which each node has its own value, such as the ID of an instance."""
+    values = defaultdict(set)
+    for node in nodes:
+        for name, value in properties(node).items():
+            values[name].add(value)
+    return {name for name in values if len(values[name]) == len(nodes) and name not in _GROUP}
+
+
+def _by_properties(nodes: Iterable[Node], ignored: Collection[str]) -> dict[frozenset[tuple[str, str]], list[Node]]:
     kinds = defaultdict(list)
     for node in nodes:
-        kinds[frozenset(properties(node).items())].append(node)
+        kind = frozenset(item for item in properties(node).items() if item[0] not in ignored)
+        kinds[kind].append(node)
     return kinds
 
 

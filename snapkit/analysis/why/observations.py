@@ -14,7 +14,7 @@ from snapkit.analysis.health.schedule import is_parent
 from snapkit.analysis.health.slots import DRAINED, slots
 from snapkit.analysis.health.tasks import task_fault
 from snapkit.analysis.health.words import JobHealth
-from snapkit.analysis.health.workload import Workload
+from snapkit.analysis.health.workload import ClusterHealth
 from snapkit.snapshot import Snapshot
 
 ABSENT = JobHealth("absent", "it does not exist", works=False)
@@ -72,15 +72,15 @@ class Observation:
         return {fault.kind for fault in self.health.faults}
 
 
-def observe(workload: Workload, key: JobKey) -> Observation:
+def observe(cluster: ClusterHealth, key: JobKey) -> Observation:
     """Return what a snapshot shows of a job."""
-    snapshot, evidence = workload.snapshot, workload.evidence
+    snapshot, evidence = cluster.snapshot, cluster.evidence
     seen = Observation(snapshot.meta.source, snapshot.meta.index or 0, evidence.now)
     family = _family(snapshot, key)
     seen.spec = next((job for job in family if job.key == key), None)
     if seen.spec is None:
         return seen
-    health = workload.health_of(family)
+    health = cluster.health_of(family)
     seen.health = health[key]
     seen.versions = _versions(snapshot, seen.spec)
     runs = [job for job in family if not is_parent(job)]

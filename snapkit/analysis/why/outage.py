@@ -8,6 +8,7 @@ from functools import cached_property
 import msgspec
 
 from snapkit.analysis.actions import Action
+from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.health.evidence import JobKey
 from snapkit.analysis.health.faults import Fault
 from snapkit.analysis.health.records import Job, decoded
@@ -133,20 +134,20 @@ class Outage:
         for seen in self.observations:
             stable.update(version for version, is_stable in seen.versions.items() if is_stable)
         # These copy the flag from the version before.
-        return stable - {edit.version for edit in self.edits if edit.action.action in ("scaled", "stopped")}
+        return stable - {edit.version for edit in self.edits if edit.action.action in (Verb.SCALED, Verb.STOPPED)}
 
     @cached_property
     def reverted(self) -> list[JobEdit]:
         """The releases since the last successful one, if Nomad has reverted them and the old version does not fail."""
-        edits = [edit for edit in self.edits if edit.action.action != "scaled"]
-        if not edits or edits[-1].action.action != "rolled back" or self.now.unplaced:
+        edits = [edit for edit in self.edits if edit.action.action != Verb.SCALED]
+        if not edits or edits[-1].action.action != Verb.ROLLED_BACK or self.now.unplaced:
             return []
         fails_again = any(each.fault and each.version >= edits[-1].version for each in self.now.attempts)
         if self.now.works is False and (fails_again or edits[-1].version not in self.stable_versions):
             return []
         releases: list[JobEdit] = []
         for edit in reversed(edits):
-            if edit.action.action == "rolled back":
+            if edit.action.action == Verb.ROLLED_BACK:
                 continue
             if edit.version in self.stable_versions or edit.is_first:
                 break
@@ -190,7 +191,7 @@ class Outage:
     def last_rollout(self) -> JobEdit | None:
         """The last version whose new allocations passed a deployment. Nomad may have deleted them since."""
         passed = [edit for edit in self.edits if edit.version in self.stable_versions and replaces_allocations(edit)]
-        return next((edit for edit in reversed(passed) if edit.action.action == "registered"), None)
+        return next((edit for edit in reversed(passed) if edit.action.action == Verb.REGISTERED), None)
 
     def introduced(self, has_fault: Callable[[Job], bool]) -> JobEdit | None:
         """Return the last change of the job that introduced a fault which it still has. Its creation is no change."""

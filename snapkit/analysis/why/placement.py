@@ -12,6 +12,7 @@ from functools import cached_property
 from typing import NamedTuple
 
 from snapkit.analysis.actions import Action
+from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.health.records import HostVolume, Job, JobGroup, Node, decoded
 from snapkit.analysis.health.resources import capacity
 from snapkit.analysis.why.capacity import Taker
@@ -80,7 +81,7 @@ class PlacementComparison:
             return False
         if self._losses:
             # A node that dies is never harmless. And without a good snapshot, the others may never have had room.
-            return not outage.last_good or any(each.action.action == "lost contact with" for each in self._losses)
+            return not outage.last_good or any(each.action.action == Verb.LOST_CONTACT for each in self._losses)
         if not self._growth:
             return False
         grown = self._growth[0].action.latest_index
@@ -101,7 +102,9 @@ class PlacementComparison:
 
     def departures(self) -> Iterator[Suspect]:
         """Yield the changes after which a system job no longer runs on some eligible nodes."""
-        ever = {node for seen in self._outage.observations for node in seen.allocs.values()}
+        ever: set[str] = set()
+        for seen in self._outage.observations:
+            ever.update(seen.allocs.values())
         occupied = {node.ID for node in self._obstacles.occupied} | set(self._outage.now.allocs.values())
         for node in self._history.current.values():
             if node.is_eligible and node.ID not in occupied and not ever.isdisjoint(self._history.lineage(node)):
@@ -233,7 +236,7 @@ class PlacementComparison:
     def _deleted_volume(self, obstacle: Obstacle, node: Node) -> Action | None:
         """Return the deletion of the dynamic host volume that a node lacks."""
         for action in self._outage.all_actions("host_volumes"):
-            volume = decoded(action.before, HostVolume) if action.action == "deleted" and action.before else None
+            volume = decoded(action.before, HostVolume) if action.action == Verb.DELETED and action.before else None
             if volume is None or (volume.NodeID, volume.Namespace) != (node.ID, self._job.Namespace):
                 continue
             if obstacle.name.endswith(f"host volume {volume.Name.removesuffix('[0]')}"):
@@ -290,7 +293,9 @@ class PlacementComparison:
         outage = self._outage
         if not outage.has_worked:
             return
-        blockers = [name for fault in outage.faults for name in fault.blockers]
+        blockers: set[str] = set()
+        for fault in outage.faults:
+            blockers.update(fault.blockers)
         for edit in outage.edits:
             if edit.action in self._new_versions and (paths := _placement_paths(edit)):
                 link = "it has had no node since this version changed what it needs"
@@ -301,7 +306,7 @@ class PlacementComparison:
             for change in self._history.changes(node):
                 names = differing(properties(change.before), properties(change.after))
                 if names and change.action.latest_index > outage.last_placement:
-                    is_blocker = not set(names).isdisjoint(blockers)
+                    is_blocker = not blockers.isdisjoint(names)
                     if blockers and not is_blocker:
                         continue
                     rank = Rank.FITS if is_blocker else Rank.WEAK

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import NamedTuple
 
+from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.health.evidence import JobKey
 from snapkit.analysis.health.records import CsiVolume, Job, JobGroup, decoded
 from snapkit.analysis.why.inputs import may_explain
@@ -99,7 +100,7 @@ class ProviderComparison:
                 yield Suspect(edit.action, Rank.FITS, f"this version of it mounts the volume {request.Source}")
             record = outage.evidence.snapshot.records("csi_volumes").get(key)
             if record is None:
-                deletions = [each for each in outage.actions("csi_volumes", key) if each.action == "deleted"]
+                deletions = [each for each in outage.actions("csi_volumes", key) if each.action == Verb.DELETED]
                 yield from (Suspect(each, Rank.PROVEN, "it mounts this volume") for each in deletions[-1:])
                 continue
             volume: CsiVolume = decoded(record, CsiVolume) or CsiVolume()

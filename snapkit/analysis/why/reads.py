@@ -58,7 +58,9 @@ class Read(NamedTuple):
 
 def tasks_of(job: Job) -> Iterator[tuple[str, Task]]:
     """Yield each task with the name of its group."""
-    return ((group.Name, task) for group in job.TaskGroups or () for task in group.tasks)
+    for group in job.TaskGroups or ():
+        for task in group.tasks:
+            yield group.Name, task
 
 
 def variables_read(job: Job, messages: Iterable[str] = ()) -> Iterator[Read]:
@@ -93,7 +95,8 @@ def _kind(template: str, name: str) -> str:
 
 def named_in(messages: Iterable[str]) -> list[tuple[str, str]]:
     """Return the keys of the variables that task events name."""
-    return sorted({(namespace, path) for message in messages for path, namespace in _IN_EVENT.findall(message)})
+    found = _IN_EVENT.findall("\n".join(messages))
+    return sorted({(namespace, path) for path, namespace in found})
 
 
 def has_token(task: Task) -> bool:
@@ -110,7 +113,9 @@ def own_paths(job: Job, group: str, task: str) -> list[str]:
 def services_read(job: Job) -> Iterator[tuple[tuple[str, str], str]]:
     """Yield each group and task with the service that it reads: `db`, or with a tag `primary.db`."""
     for group in job.TaskGroups or ():
-        upstreams = [name for service in group.services for name in service.upstreams]
+        upstreams = []
+        for service in group.services:
+            upstreams += service.upstreams
         for task in group.tasks:
             names = list(upstreams)
             for template in task.Templates or ():
@@ -119,7 +124,7 @@ def services_read(job: Job) -> Iterator[tuple[tuple[str, str], str]]:
             yield from (((group.Name, task.Name), name) for name in names)
 
 
-class Workloads(msgspec.Struct, gc=False):
+class AttachedTasks(msgspec.Struct, gc=False):
     """The tasks that a policy is attached to. An empty field matches all."""
 
     Namespace: str = ""
@@ -130,7 +135,7 @@ class Workloads(msgspec.Struct, gc=False):
 
 class Policy(msgspec.Struct, gc=False):
     Rules: str = ""
-    JobACL: Workloads | None = None
+    JobACL: AttachedTasks | None = None
 
 
 def rules_for(packed: Buffer | None, job: Job, group: str, task: str) -> str | None:

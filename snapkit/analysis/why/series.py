@@ -10,9 +10,10 @@ from typing import TYPE_CHECKING, NamedTuple
 from snapkit.analysis.actions import Action
 from snapkit.analysis.actions.ledger import ledger
 from snapkit.analysis.actions.selection import Selection
+from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.health.evidence import JobKey
 from snapkit.analysis.health.records import Job, Periodic, decoded, read
-from snapkit.analysis.health.workload import Workload
+from snapkit.analysis.health.workload import ClusterHealth
 from snapkit.analysis.records.packed import Key
 from snapkit.analysis.why.observations import Observation, observe
 from snapkit.snapshot import Snapshot
@@ -22,7 +23,7 @@ from snapkit.snapshot.keyring import VariableReader
 if TYPE_CHECKING:
     from snapkit.analysis.log import Log
 
-_JOB_WRITES = ("registered", "scaled", "stopped", "rolled back", "purged", "collected")
+_JOB_WRITES = (Verb.REGISTERED, Verb.SCALED, Verb.STOPPED, Verb.ROLLED_BACK, Verb.PURGED, Verb.COLLECTED)
 
 
 class JobEdit(NamedTuple):
@@ -35,13 +36,13 @@ class JobEdit(NamedTuple):
     @property
     def is_first(self) -> bool:
         """Whether it created the job."""
-        return self.action.action == "registered" and self.action.version == 0
+        return self.action.action == Verb.REGISTERED and self.action.version == 0
 
     @property
     def version(self) -> int:
         """The Raft index of the version that it wrote. That of a scaling event is a little higher."""
-        if self.after is not None and self.after.JobModifyIndex:
-            return self.after.JobModifyIndex
+        if self.action.action == Verb.SCALED and self.after is not None:
+            return self.after.JobModifyIndex or self.action.latest_index
         return self.action.latest_index
 
 
@@ -54,7 +55,7 @@ class SnapshotSeries:
     def __init__(self, snapshots: Sequence[Snapshot], log: Log | None, *, reveal: bool) -> None:
         self.snapshots = snapshots
         self.reveal = reveal
-        self.latest = Workload(snapshots[-1])
+        self.latest = ClusterHealth(snapshots[-1])
         self.variables = VariableReader(snapshots)
         self._indexes = [snapshot.meta.index or 0 for snapshot in snapshots]
         self._log = log
@@ -81,7 +82,7 @@ class SnapshotSeries:
         until = self._indexes[-1] or 2**63  # a log can go on after the last snapshot
         by_key = defaultdict(list)
         for action in actions:
-            is_relevant = action.action == "collected" or not action.is_routine
+            is_relevant = action.action == Verb.COLLECTED or not action.is_routine
             if is_relevant and action.limits[0] <= until and selection.has(action.table, action.key):
                 by_key[action.key].append(action)
         return dict(by_key)
@@ -94,7 +95,7 @@ class SnapshotSeries:
         table = self._select(Selection("jobs", lambda key: key == job)) if is_only_job else self.table("jobs")
         edits = self._edits[job] = []
         for action in table.get(job, ()):
-            has_no_version = action.action == "scaled" and action.after is None
+            has_no_version = action.action == Verb.SCALED and action.after is None
             if action.action in _JOB_WRITES and not has_no_version:
                 edits.append(JobEdit(action, _job(action.before), _job(action.after)))
         return edits
@@ -110,7 +111,7 @@ class SnapshotSeries:
     def observations(self, job: JobKey) -> list[Observation]:
         """Return what each snapshot shows of a job."""
         if job not in self._observations:
-            earlier = [observe(Workload(snapshot), job) for snapshot in self.snapshots[:-1]]
+            earlier = [observe(ClusterHealth(snapshot), job) for snapshot in self.snapshots[:-1]]
             self._observations[job] = [*earlier, observe(self.latest, job)]
         return self._observations[job]
 

@@ -8,6 +8,7 @@ from itertools import takewhile
 
 import msgspec
 
+from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.health.records import Job, decoded
 from snapkit.analysis.health.schedule import is_parent
 from snapkit.analysis.why.job_fields import is_in
@@ -34,7 +35,7 @@ def stops(outage: Outage) -> list[Suspect]:
     if not edits or edits[-1].is_first:
         return []
     stop = Suspect(edits[-1].action, Rank.PROVEN, "this is the job itself")
-    purges = [stop._replace(action=edit.action) for edit in edits[:-1] if edit.action.action == "purged"]
+    purges = [stop._replace(action=edit.action) for edit in edits[:-1] if edit.action.action == Verb.PURGED]
     for action in reversed(outage.actions("namespaces", (outage.spec.Namespace,))):
         banned = _banned(action.after, outage.spec)
         if not banned:

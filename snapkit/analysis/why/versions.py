@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from functools import cached_property
 
+from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.health.faults import Kind
 from snapkit.analysis.records.changed_fields import changes_of
 from snapkit.analysis.records.field_diff import FieldChange
@@ -50,7 +51,7 @@ class VersionComparison:
         unusual: list[Suspect] = []
         routine = []
         for edit in self._outage.edits:
-            if edit.action.action == "rolled back" or not self._came_before_failure(edit):
+            if edit.action.action == Verb.ROLLED_BACK or not self._came_before_failure(edit):
                 continue
             changes = self._open_changes(edit)
             if not changes:
@@ -74,13 +75,14 @@ class VersionComparison:
     def _first_failed_version(self) -> int:
         """The Raft index of the first version that is known to have failed. Later ones only inherit the fault."""
         outage = self._outage
-        if not outage.has_worked and outage.spec.Type == "service" and any(edit.is_first for edit in outage.edits):
-            return 0
+        has_always_failed = len(outage.observations) > 1 and outage.observations[0].works is False
+        if not outage.has_worked and (has_always_failed or outage.spec.Type == "service"):
+            return 0  # Nomad retains the last version of a service that passed a deployment
         first = self._failure.version or 2**64
-        for edit in self._outage.edits:
+        for edit in outage.edits:
             # Nomad deletes old allocations. But a version that only had to wait for running ones must have passed.
-            is_in_place = edit.action.action == "registered" and edit.action.changes and not replaces_allocations(edit)
-            if is_in_place and self._failed_deployment(edit, MARGIN):
+            is_release = edit.action.action == Verb.REGISTERED and edit.action.changes
+            if is_release and not replaces_allocations(edit) and self._failed_deployment(edit, MARGIN):
                 return min(first, edit.version)
         return first
 
