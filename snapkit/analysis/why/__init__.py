@@ -12,11 +12,11 @@ from contextlib import ExitStack, suppress
 from difflib import get_close_matches
 from functools import partial
 from os import PathLike
-from typing import TYPE_CHECKING
 
 from snapkit.analysis.actions import ActionTimes, Describer, describe_actions, frame_of, mask_of, names_of_tokens
 from snapkit.analysis.health.evidence import JobKey
 from snapkit.analysis.health.workload import ranked
+from snapkit.analysis.log import Log, open_log
 from snapkit.analysis.records.one_cluster import require_one_cluster
 from snapkit.analysis.records.packed import Key
 from snapkit.analysis.why.advice import evidence, notes
@@ -33,9 +33,6 @@ from snapkit.report.text import key_text, listed
 from snapkit.schema.credentials import mask_credentials
 from snapkit.snapshot import Snapshot, enter_series
 from snapkit.snapshot.ids import job_of_run, key_named, split_key
-
-if TYPE_CHECKING:
-    from snapkit.analysis.log import Log
 
 MAX_CHANGES = 5
 
@@ -66,8 +63,6 @@ def why(
         opened = enter_series(stack, snapshots)
         opened.sort(key=lambda snapshot: snapshot.meta.index or 0)
         if isinstance(log, str | PathLike):
-            from snapkit.analysis.log import open_log
-
             log = stack.enter_context(open_log(log, *opened))
         require_one_cluster(opened, log)
         series = SnapshotSeries(opened, log, reveal=reveal)

@@ -153,8 +153,11 @@ def _nodes_ruled_out(outage: Outage) -> Iterator[str]:
         return
     if any(each.node == node.ID for each in outage.successes):
         yield f"It first failed on {node.Name}, where it had worked."
-    else:
-        yield f"It first failed on {node.Name}. In what the job uses, this node is like those on which it worked."
+    elif outage.successes:
+        yield (
+            f"It first failed on {node.Name}. No snapshot shows it working there, and none shows the files on a node: "
+            "compare it with the earlier nodes."
+        )
 
 
 # -- the next step

@@ -20,6 +20,8 @@ from snapkit.analysis.why.suspects import Rank, Step, Suspect, ranked
 from snapkit.analysis.why.versions import VersionComparison, awaiting_promotion
 from snapkit.report.text import counted
 
+_RESUME = Step("Resume the scheduler:", ("nomad", "operator", "scheduler", "set-config", "-pause-eval-broker=false"))
+
 
 def suspects_of(outage: Outage) -> list[Suspect]:
     """Return the changes that can explain why a job does not work, the most likely first."""
@@ -94,11 +96,8 @@ def _placement(outage: Outage) -> Iterator[Suspect]:
     is_queued = any(each.ID in evidence.backlog for each in evidence.evals_of.get(job.key, ()))
     if not now.works and evidence.is_paused and (is_queued or now.unplaced):
         action = outage.switched("PauseEvalBroker", to=True)
-        step = Step(
-            "Resume the scheduler:", ("nomad", "operator", "scheduler", "set-config", "-pause-eval-broker=false")
-        )
         if action is not None:
-            yield Suspect(action, Rank.PROVEN if is_queued else Rank.LATE, "it needs the scheduler", step=step)
+            yield Suspect(action, Rank.PROVEN if is_queued else Rank.LATE, "it needs the scheduler", step=_RESUME)
     lacks_evidence = not now.kinds.isdisjoint((Kind.COLLECTED, Kind.NEVER_RAN))
     for group in job.TaskGroups or ():
         if group.Name in now.unplaced or (lacks_evidence and group.Count > 0):
@@ -115,7 +114,7 @@ def _restores(outage: Outage) -> Iterator[Suspect]:
 
 
 def _merge_removals(outage: Outage, suspects: Sequence[Suspect]) -> list[Suspect]:
-    """Keep one row for the nodes that left between two snapshots for the same effect."""
+    """Keep one row for the nodes that left between the same two snapshots."""
     merged: dict[object, list[Suspect]] = {}
     for suspect in suspects:
         action = suspect.action
@@ -124,11 +123,10 @@ def _merge_removals(outage: Outage, suspects: Sequence[Suspect]) -> list[Suspect
         merged.setdefault(key, []).append(suspect)
     result = []
     for first, *others in merged.values():
+        link = first.link
         if others and first.action.key[0] not in outage.node_history.replacements:
-            first = first._replace(
-                link=f"{first.link}; {counted(len(others), 'more node')} that it could use left, too"
-            )
-        result.append(first)
+            link += f"; {counted(len(others), 'more node')} left at about the same time"
+        result.append(first._replace(link=link))
     return result
 
 
@@ -157,10 +155,9 @@ def _with_trigger(suspects: list[Suspect], trigger: Suspect | None) -> list[Susp
     if trigger is None:
         return suspects
     is_explained = bool(suspects) and suspects[0].rank <= Rank.FITS
-    others = [
-        each for each in suspects if each.action != trigger.action or each.rank < Rank.ROUTINE or not is_explained
-    ]
-    return ranked([*others, trigger])
+    if is_explained:
+        suspects = [each for each in suspects if each.action != trigger.action or each.rank < Rank.ROUTINE]
+    return ranked([*suspects, trigger])
 
 
 def _releases(outage: Outage, failure: Attempt) -> Iterator[Suspect]:

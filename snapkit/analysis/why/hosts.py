@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from functools import cached_property
 
 from snapkit.analysis.health.faults import Kind
@@ -29,6 +29,17 @@ _USED_BY_STEP = {
 }
 
 
+class NodeValues:
+    """The properties of several nodes."""
+
+    def __init__(self, nodes: Iterable[Node]) -> None:
+        self._properties = [properties(node) for node in nodes]
+
+    def of(self, name: str) -> set[str | None]:
+        """Return the values of a property. None stands for the nodes that lack it."""
+        return {each.get(name) for each in self._properties}
+
+
 class HostComparison:
     """The nodes of a job, as suspects for one failure."""
 
@@ -44,9 +55,10 @@ class HostComparison:
             return
         for node in self._failing_nodes:
             names = differing(properties(self._good_nodes[-1]), properties(node))
-            names = [name for name in names if self._rank(name) is not None and self._separates(name)]
-            for name in sorted(names, key=lambda name: self._rank(name) or Rank.WEAK):
-                yield from self._blame(node, name)
+            for name in names:
+                rank = self._rank(name)
+                if rank is not None and self._good.of(name).isdisjoint(self._failing.of(name)):
+                    yield from self._blame(node, name, rank)
 
     @cached_property
     def _good_nodes(self) -> list[Node]:
@@ -72,13 +84,13 @@ class HostComparison:
                     ids.append(node.ID)
         return list(filter(None, map(self._history.node, dict.fromkeys(ids))))
 
-    def _separates(self, name: str) -> bool:
-        """Whether it has never failed with a value of a property with which it has worked."""
-        return self._values(self._good_nodes, name).isdisjoint(self._values(self._failing_nodes, name))
+    @cached_property
+    def _good(self) -> NodeValues:
+        return NodeValues(self._good_nodes)
 
-    @staticmethod
-    def _values(nodes: list[Node], name: str) -> set[str | None]:
-        return {properties(node).get(name) for node in nodes}
+    @cached_property
+    def _failing(self) -> NodeValues:
+        return NodeValues(self._failing_nodes)
 
     @cached_property
     def _interpolated(self) -> set[str]:
@@ -91,7 +103,8 @@ class HostComparison:
         if group is None:
             return None
         if name in self._interpolated and reads_templates(self._outage.record, fault):
-            return Rank.FITS
+            is_individual = len(self._good.of(name)) > 1  # such as the ID of an instance
+            return None if is_individual and None not in self._failing.of(name) else Rank.FITS
         if fault in _USED_BY_STEP:
             return Rank.UNUSUAL if name.startswith(_USED_BY_STEP[fault]) else None
         if any(name == f"host volume {request.first_source}" for request in group.volumes):
@@ -107,12 +120,11 @@ class HostComparison:
             return Rank.FITS if may_not_start else Rank.UNUSUAL
         return Rank.UNUSUAL if name.startswith(_PLATFORM) else None
 
-    def _blame(self, node: Node, name: str) -> Iterator[Suspect]:
+    def _blame(self, node: Node, name: str, rank: Rank) -> Iterator[Suspect]:
         """Yield the action that gave a node its value of a property, or that moved the job to this node."""
         outage, history = self._outage, self._history
-        rank = self._rank(name) or Rank.WEAK
         uses = f"it reads {name}" if name in self._interpolated else f"its task depends on {name}"
-        good_values = self._values(self._good_nodes, name)
+        good_values = self._good.of(name)
         for change in history.changes(node):
             if properties(change.before).get(name) not in good_values:
                 continue
@@ -120,7 +132,8 @@ class HostComparison:
             since = arrival or change.action
             # A deployment may have passed on an old node. So it only clears what the job does not use directly.
             has_passed = outage.last_rollout is not None and outage.last_rollout.version > since.latest_index
-            if outage.precedes(since, self._failure) and not (has_passed and rank > Rank.FITS):
+            is_cleared = (has_passed and rank > Rank.FITS) or outage.has_survived(since, self._failure)
+            if outage.precedes(since, self._failure) and not is_cleared:
                 yield history.suspect(change, rank, uses, outage.spec, [name])
             return
         last_good = self._good_nodes[-1]

@@ -47,9 +47,8 @@ class Role(msgspec.Struct, gc=False):
 
 def may_explain(outage: Outage, action: Action, task: TaskKey, failure: Attempt, *, is_routine: bool = False) -> bool:
     """Whether an action came after a task last started well, and before a failure."""
-    good = outage.last_good
-    if good is not None and 0 < failure.started < good.time and action.latest_index <= good.index:
-        return False  # the process that failed first had survived it
+    if outage.has_survived(action, failure):
+        return False
     starts = [each.started for each in outage.successes if each.task == task]
     if outage.last_rollout is not None and (is_routine or outage.fails_at_once):
         starts.append(outage.last_rollout.action.time or 0)

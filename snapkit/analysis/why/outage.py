@@ -315,6 +315,11 @@ class Outage:
         first_seen = next((seen for seen in self.observations if failure in seen.attempts), self.first_bad)
         return min(since + 1, until) <= first_seen.index
 
+    def has_survived(self, action: Action, failure: Attempt) -> bool:
+        """Whether the process that failed still worked in a snapshot after an action."""
+        good = self.last_good
+        return good is not None and 0 < failure.started < good.time and action.latest_index <= good.index
+
     def follows(self, action: Action, time: int) -> bool:
         """Whether an action may have come after a time."""
         if action.time is not None:

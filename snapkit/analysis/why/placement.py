@@ -145,7 +145,12 @@ class PlacementComparison:
         if edit is None or edit.action not in self._new_versions or self._job.is_system or not running:
             return []
         link = f"its count is {self._group.Count:,}, and its nodes have room for {running:,}"
-        step = Step("Add nodes, or lower the count:", self._outage.command("scale", self._group.Name, str(running)))
+        step: Step | None = Step(
+            "Add nodes, or lower the count:", self._outage.command("scale", self._group.Name, str(running))
+        )
+        deployment = self._outage.evidence.deployments.get(self._job.key)
+        if deployment is not None and deployment.is_active:  # Nomad refuses to scale then
+            step = None
         return [Suspect(edit.action, Rank.PROVEN, link, _placement_paths(edit), step)]
 
     @cached_property

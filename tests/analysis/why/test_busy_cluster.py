@@ -79,7 +79,7 @@ def test_an_earlier_snapshot_has_the_first_failure(explain):
     ("job", "command"),
     [
         ("check", "nomad job revert -namespace=default check 4"),
-        ("grown", "nomad job scale -namespace=default grown app 3"),
+        ("grown", "nomad job revert -namespace=default grown 4"),  # Nomad refuses to scale during its deployment
         ("hung", "nomad job stop -namespace=default hung/periodic-"),
         ("large", "nomad node status -verbose "),
         ("outside", "nomad alloc logs -stderr -namespace=default "),

@@ -147,6 +147,17 @@ def test_a_harmful_replacement_is_found_behind_a_later_one_and_a_release():
     assert cluster.rows()[0] == ("likely cause", "removed node old")
 
 
+@pytest.mark.parametrize(("meta", "role"), [({"host": "c"}, "trigger"), ({}, "likely cause")])
+def test_metadata_that_differs_on_every_node_matters_only_if_it_is_missing(meta, role):
+    cluster = Cluster(meta={"host": "a"}, Env={"HOST": "${meta.host}"})
+    cluster.replace_node(MOUNTS, {"host": "b"})
+    cluster.run()
+    cluster.save()
+    cluster.replace_node(MOUNTS, meta)
+    cluster.run(EXIT)
+    assert [change.role for change in cluster.why().changes] == [role]
+
+
 def test_a_replacement_after_which_it_worked_is_no_row():
     cluster = Cluster()
     cluster.replace_node({"kernel.version": "7"})
