@@ -138,10 +138,12 @@ def _trigger(outage: Outage, failure: Attempt, suspects: Sequence[Suspect]) -> S
     if outage.last_good is None or any(each.alloc == failure.alloc for each in outage.successes):
         return None
     cause = suspects[0].action if suspects and suspects[0].rank < Rank.LATE else None
-    if cause is not None and (cause.table, cause.key) == ("jobs", outage.owner) and not outage.now.unplaced:
-        return None  # a version replaces the allocations itself
+    is_own_version = cause is not None and (cause.table, cause.key) == ("jobs", outage.owner)
+    is_new_version = cause is not None and is_own_version and cause.latest_index > outage.confirmed_version
+    if is_new_version and not outage.now.unplaced:
+        return None  # it replaced the allocations itself
     triggers = [*_moves(outage), *_alloc_stops(outage)]
-    if cause is None or (cause.table, cause.key) != ("jobs", outage.owner):
+    if not is_own_version:
         triggers += _releases(outage, failure)
     since = 0 if cause is None else cause.limits[0]
     triggers = [each for each in triggers if each.action.latest_index > since and outage.precedes(each.action, failure)]

@@ -24,6 +24,7 @@ from snapkit.analysis.why.observations import Attempt
 from snapkit.analysis.why.outage import MARGIN, SECOND, SKEW, Outage
 from snapkit.analysis.why.series import JobEdit
 from snapkit.analysis.why.suspects import Rank, Suspect
+from snapkit.schema.codec import pack
 
 START_TIME = 30 * SECOND  # in which a new allocation usually starts
 #: A fault -> the evidence against a version that changed a field which the fault points to.
@@ -130,7 +131,11 @@ class VersionComparison:
         """Yield a version that worked at first, unless that clears it. A deployment only watches the first seconds."""
         outage, failure = self._outage, self._failure
         reported = [change for change in changes if is_reported(change, failure)]
-        if failure.fault == Kind.OUT_OF_MEMORY and reported:  # memory can take days to fill up
+        # Memory can take days to fill up, and credentials are not used for an image that the node has.
+        is_dormant = failure.fault == Kind.OUT_OF_MEMORY or (
+            failure.fault == Kind.REGISTRY_AUTH and self._was_cached(edit)
+        )
+        if reported and is_dormant:
             yield self._reported(edit, reported).at_best(Rank.FITS)
             return
         if failure.fault in BEFORE_START or edit.version <= outage.confirmed_version:
@@ -143,6 +148,17 @@ class VersionComparison:
         elif unusual := [change for change in changes if not self._routine.has(change)]:
             link = "it started with this version, but no snapshot shows it working since"
             yield Suspect(edit.action, Rank.WEAK if outage.fails_at_once else Rank.UNUSUAL, link, _paths(unusual))
+
+    def _was_cached(self, edit: JobEdit) -> bool:
+        """Whether the job may have worked since a version without pulling its image."""
+        outage = self._outage
+        for later in outage.edits:
+            has_worked = edit.version <= later.version <= outage.passed_version
+            if has_worked and any(is_in(change, ("Config.image",)) for change in later.action.changes):
+                return False
+        old_nodes = {each.node for each in outage.successes if each.placed < edit.version}
+        has_moved = any(each.node not in old_nodes for each in outage.successes)
+        return not has_moved and pack("force_pull") + pack(True) not in outage.record
 
     def _unusual(self, edit: JobEdit, changes: Sequence[FieldChange]) -> Suspect | None:
         """Return a version that has never worked, unless it is a routine release."""

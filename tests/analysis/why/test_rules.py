@@ -187,6 +187,18 @@ def test_a_lower_memory_limit_stays_a_suspect_while_the_job_works():
     assert cluster.rows() == [("likely cause", version(1))]
 
 
+@pytest.mark.parametrize(("force_pull", "expected"), [(False, ["likely cause", "trigger"]), (True, ["trigger"])])
+def test_wrong_credentials_are_dormant_while_the_node_has_the_image(force_pull, expected):
+    config = {"image": "r/web:1", "force_pull": force_pull}
+    cluster = Cluster(Config=config | {"auth": [{"password": "right"}]})
+    cluster.release(Config=config | {"auth": [{"password": "wrong"}]})
+    cluster.run()
+    cluster.save()
+    cluster.replace_node(MOUNTS)
+    cluster.run(REFUSED)
+    assert [change.role for change in cluster.why().changes] == expected
+
+
 def test_a_release_is_innocent_if_the_old_version_fails_too():
     cluster = Cluster()
     for image in ("r/web:2", "r/web:1"):
