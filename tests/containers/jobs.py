@@ -24,14 +24,21 @@ class Job:
     count: int = 1  #: A system job runs on every node instead
     node: str = ""  #: The only node that it may run on
     pool: str = "default"
+    namespace: str = "default"
     port: int = 0  #: A static port. Default: a dynamic one
     bridge: bool = False  #: Whether the group has a network namespace, which takes a second container
+    memory: int = 32  #: MB for each task
     sticky: bool = False
     sidecar: bool = False
+    prestart: bool = False  #: Whether a task has to finish first
     check: bool = False  #: Whether Nomad checks /health, which an unhealthy release lacks
     distinct_hosts: bool = False
     reschedule: bool = True
     update: dict = field(default_factory=dict)  #: Settings of the block `update`
+
+    def path(self, below=""):
+        """Return its path in the API, such as `job/web/allocations?namespace=default`."""
+        return f"job/{self.name}{below}?namespace={self.namespace}"
 
     def spec(self, release=1, *, healthy=True):
         """Return the job for Nomad's API. With raw_exec, the file /run/healthy-NAME cures an unhealthy release."""
@@ -43,6 +50,8 @@ class Job:
         if self.sidecar:
             sidecar = self._task("sidecar", "exec /bin/busybox sleep 365d")
             tasks.append(sidecar | {"Lifecycle": {"Hook": "prestart", "Sidecar": True}})
+        if self.prestart:
+            tasks.append(self._task("prepare", "true") | {"Lifecycle": {"Hook": "prestart"}})
 
         network = {"Mode": "bridge" if self.bridge else "host"}
         network["ReservedPorts" if self.port else "DynamicPorts"] = [{"Label": "http", "Value": self.port}]
@@ -69,7 +78,7 @@ class Job:
             constraints.append({"LTarget": "${node.unique.name}", "Operand": "=", "RTarget": self.node})
         if self.distinct_hosts:
             constraints.append({"Operand": "distinct_hosts"})
-        job = {"ID": self.name, "Type": self.type, "NodePool": self.pool}
+        job = {"ID": self.name, "Type": self.type, "Namespace": self.namespace, "NodePool": self.pool}
         return {"Job": job | {"Constraints": constraints, "TaskGroups": [group]}}
 
     def _task(self, name, script):
@@ -81,6 +90,6 @@ class Job:
             "Driver": self.driver,
             "Config": config,
             "KillTimeout": SECOND,  # The first process of a container ignores the signal.
-            "Resources": {"CPU": 20, "MemoryMB": 32},
+            "Resources": {"CPU": 20, "MemoryMB": self.memory},
             "LogConfig": {"Disabled": True, "MaxFiles": 1, "MaxFileSizeMB": 1},  # Saves two processes for each task.
         }

@@ -130,13 +130,14 @@ class Judge:
         newest = {}  # A move to another node leaves an older copy behind. A purge has deleted the data already.
         for each in sorted(end.allocs.values(), key=lambda each: each["CreateIndex"]):
             if each["ID"] in end.rows:
-                newest[each["JobID"]] = each["ID"]
-        for job, alloc in newest.items():
-            rows = end.rows[alloc]
-            if tasks := world.servers(job):
-                is_kept = all(world.rows.get(task.alloc) == rows for task in tasks)
+                newest[_slot(each)] = each["ID"]
+        for slot, alloc in newest.items():
+            job = end.allocs[alloc]["JobID"]
+            holders = {each["ID"] for each in world.allocs.values() if _slot(each) == slot}
+            if running := holders & {task.alloc for task in world.servers(job)}:
+                is_kept = all(world.rows.get(holder) == end.rows[alloc] for holder in running)
             else:
-                is_kept = any(world.rows.get(each["ID"]) == rows for each in _allocs_of(world, job))
+                is_kept = any(world.rows.get(holder) == end.rows[alloc] for holder in holders)
             if is_kept:
                 continue
             if alloc in self.day.at_backup.allocs:
@@ -147,8 +148,9 @@ class Judge:
                 yield f"{job}: its sticky data is lost, and the plan did not name it"
 
 
-def _allocs_of(world, job):
-    return [alloc for alloc in world.allocs.values() if alloc["JobID"] == job]
+def _slot(alloc):
+    """Return what an allocation has in common with its replacements."""
+    return alloc["Name"], alloc["NodeID"] if alloc["JobType"] == "system" else ""
 
 
 def _should_run(alloc):

@@ -17,6 +17,7 @@ WAYS = ("in-place", "raise-index", "restart-clients")
 #: The operator copies the data of these jobs as the plan advises, and accepts the loss of the others.
 COPIED = frozenset({"released-sticky", "released-sticky-db"})
 ON_NODES = f"export DATA_DIR={DATA_DIR} SAVE_DIR=/var/lib/saved; mkdir -p $SAVE_DIR"
+EVIDENCE = ("jobs", "allocations", "evaluations", "deployments", "nodes")
 PATIENCE = 120  # seconds in which a fault may still go away by itself
 TIMEOUT = 30  # seconds for snapkit to wait for the cluster
 
@@ -169,7 +170,7 @@ class Recovery:
     def look(self, stage, find_faults):
         faults = self.settle(lambda: find_faults(observe(self.cluster)))
         self.say(f"The nodes {stage}", observe(self.cluster).table())
-        evidence = {name: self.cluster.get(name) for name in ("jobs", "allocations", "evaluations", "deployments")}
+        evidence = {name: self.cluster.get(f"{name}?namespace=*") for name in EVIDENCE}
         (self.cluster.folder / f"{stage.replace(' ', '-')}.json").write_text(json.dumps(evidence, indent=1))
         self.complain(stage, faults)
 
@@ -188,8 +189,8 @@ class Recovery:
         self.cluster.delete(f"job/{job.name}?purge=true")
 
     def stop_all_jobs(self):
-        for job in self.cluster.get("jobs"):
-            self.cluster.delete(f"job/{job['ID']}")
+        for job in self.cluster.get("jobs?namespace=*"):
+            self.cluster.delete(f"job/{job['ID']}?namespace={job['Namespace']}")
         faults = self.settle(
             lambda: [f"{task.job}: {task.alloc[:8]} can't be stopped" for task in sorted(self.tasks())]
         )

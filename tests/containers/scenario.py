@@ -1,7 +1,7 @@
 """A busy day on four nodes: the jobs at the time of the backup, and what happens to them afterwards."""
 
 import time
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from tests.containers.cluster import DATA_DIR, until
@@ -12,7 +12,7 @@ WORKERS = ("node-a", "node-b", "node-c")
 #: The only node of the pool `quiet`. It has no job to repair, so nothing wakes its client by chance.
 QUIET = "node-d"
 NODES = (*WORKERS, QUIET)
-DEADLINE = 30  # seconds in which the deployment of `rolling-finished` has to make progress
+DEADLINE = 45  # seconds in which the deployment of `rolling-finished` has to make progress
 #: Writes after the backup. They keep the index of new servers below the one that the clients have seen.
 WRITES = 1000
 
@@ -25,7 +25,7 @@ CANARY = {"Canary": 1, "AutoRevert": True}
 KEPT = (
     Job("kept-docker", count=2, bridge=True, sidecar=True, check=True),
     Job("kept-exec", "exec", check=True),
-    Job("kept-raw", "raw_exec", reschedule=False),
+    Job("kept-raw", "raw_exec", prestart=True, reschedule=False),
     Job("kept-quiet", "exec", pool="quiet"),
     Job("kept-system", "raw_exec", "system", port=9100),
     Job("kept-sticky-db", sticky=True, port=3300, node="node-a"),
@@ -38,7 +38,11 @@ STOPPED = (
     Job("stopped-no-reschedule", "raw_exec", reschedule=False),
     Job("stopped-system", "raw_exec", "system"),
     Job("stopped-sticky", "exec", sticky=True),
-    Job("stopped-sticky-db", sticky=True, port=3301, node="node-b"),
+    Job("stopped-sticky-db", sticky=True, port=3301, node="node-b", namespace="shop"),
+    Job("stopped-sticky-pair", "raw_exec", count=2, sticky=True, port=3303),
+    Job("stopped-sticky-system", "raw_exec", "system", sticky=True),
+    Job("stopped-prestart", "raw_exec", prestart=True, namespace="shop"),
+    Job("stopped-large", "raw_exec", memory=5000, node="node-c"),
     Job("canary-stopped", "raw_exec", check=True, update=CANARY),
 )
 #: A purge deletes the allocations, so that the clients forget them too.
@@ -61,12 +65,14 @@ RELEASED = (
     Job("released-sticky-db", "raw_exec", sticky=True, port=3302, node="node-b", check=True),
     Job("failed-released", "raw_exec", count=3, check=True, update=ONE_BY_ONE),
 )
+#: These get one allocation more. Nomad updates the others in place, so that their processes stay.
+SCALED = (Job("scaled-up", "raw_exec", count=2),)
 #: Their deployments succeed after the backup. At the restore, the deadline in the backup has passed for the first.
 FINISHED = (
-    Job("rolling-finished", "raw_exec", count=2, check=True, update=HURRIED),
+    Job("rolling-finished", "raw_exec", count=2, check=True, update=REVERTING),
     Job("canary-promoted", count=2, check=True, update=CANARY),
 )
-JOBS = {job.name: job for job in (*KEPT, *STOPPED, *PURGED, *RELEASED, *FINISHED)}
+JOBS = {job.name: job for job in (*KEPT, *STOPPED, *PURGED, *RELEASED, *SCALED, *FINISHED)}
 
 #: The jobs whose second release is in such a deployment at the time of the backup.
 ROLLING = ("rolling-kept", "rolling-finished")
@@ -82,6 +88,7 @@ ADDED = (
     Job("added-quiet", pool="quiet"),
     Job("added-system", "raw_exec", "system"),
 )
+ALL = JOBS | {job.name: job for job in ADDED}
 
 
 @dataclass(frozen=True)
@@ -99,6 +106,7 @@ def desired(job):
 def stage(cluster):
     """Start the nodes and the jobs, save the backup, and go on with the day."""
     cluster.add_nodes({name: {} for name in WORKERS} | {QUIET: {"node_pool": "quiet"}})
+    cluster.put("namespace/shop", {"Name": "shop"})
     _release(cluster, JOBS.values(), 1)
     _write_row(cluster, "before")
     _begin_deployments(cluster)
@@ -111,8 +119,9 @@ def stage(cluster):
         cluster.put("var/counter", {"Items": {"value": str(number)}})
     _stop(cluster, (*STOPPED, *PURGED))  # A client can miss the purge of a job that runs.
     for job in PURGED:
-        cluster.delete(f"job/{job.name}?purge=true")
+        cluster.delete(f"{job.path()}&purge=true")
     _release(cluster, (*RELEASED, *ADDED), 3)
+    _release(cluster, [replace(job, count=job.count + 1) for job in SCALED], 1)
     _write_row(cluster, "after")
     for task in at_backup.servers("released-collected"):  # as a client does when its disk fills up
         until(lambda task=task: cluster.request("PUT", f"client/allocation/{task.alloc}/gc").ok, "the collection")
@@ -121,18 +130,18 @@ def stage(cluster):
 
 
 def _deployment(cluster, name):
-    return cluster.get(f"job/{name}/deployment") or {}
+    return cluster.get(ALL[name].path("/deployment")) or {}
 
 
 def _listed(cluster, name):
     """Return the allocations of a job that Nomad does not list as ended."""
-    allocs = cluster.get(f"job/{name}/allocations?all=true")
+    allocs = cluster.get(ALL[name].path("/allocations"))
     return [alloc for alloc in allocs if alloc["ClientStatus"] in ("pending", "running")]
 
 
 def _wait_for_success(cluster, job):
     def is_done():
-        version = cluster.get(f"job/{job.name}")["Version"]
+        version = cluster.get(job.path())["Version"]
         deployment = _deployment(cluster, job.name)
         is_deployed = (deployment.get("JobVersion"), deployment.get("Status")) == (version, "successful")
         needs_none = job.type == "system" and not deployment  # before Nomad 1.11
@@ -158,9 +167,6 @@ def _release(cluster, jobs, release):
 def _begin_deployments(cluster):
     """Leave each job of `DEPLOYING` with one allocation of release 2. Only those of canaries are healthy."""
 
-    def begin(name):
-        cluster.put("jobs", JOBS[name].spec(2, healthy=name in CANARIES))
-
     def has_begun(name):
         allocs = _listed(cluster, name)
         has_new = any(alloc["JobVersion"] == 1 for alloc in allocs)
@@ -171,12 +177,12 @@ def _begin_deployments(cluster):
     hurried = "rolling-finished"
     patient = [name for name in DEPLOYING if name != hurried]
     for name in patient:
-        begin(name)
+        cluster.put("jobs", JOBS[name].spec(2, healthy=name in CANARIES))
     for name in patient:
         until(lambda name=name: has_begun(name), f"the deployment of {name}")
     for name in FAILED:
         cluster.put(f"deployment/fail/{_deployment(cluster, name)['ID']}", {})
-    begin(hurried)
+    cluster.put("jobs", replace(JOBS[hurried], update=HURRIED).spec(2, healthy=False))
     until(lambda: has_begun(hurried), f"the deployment of {hurried}")
 
 
@@ -191,13 +197,13 @@ def _finish_deployments(cluster):
 
 def _stop(cluster, jobs):
     for job in jobs:
-        cluster.delete(f"job/{job.name}")
+        cluster.delete(job.path())
     for job in jobs:
         until(lambda job=job: not _listed(cluster, job.name), f"the end of {job.name}")
 
 
 def _write_row(cluster, row):
     """Append a line to the sticky disk of each job that runs."""
-    for job in (*JOBS.values(), *ADDED):
+    for job in ALL.values():
         for alloc in _listed(cluster, job.name) if job.sticky else ():
             cluster.nodes[alloc["NodeName"]].sh(f"echo {row} >> {DATA_DIR}/alloc/{alloc['ID']}/{ROWS}")

@@ -15,7 +15,6 @@ class Task:
     """The first process of a task."""
 
     job: str
-    slot: str  #: Such as `web.app[0]`. A system job has the same one on every node
     name: str
     node: str
     alloc: str
@@ -79,11 +78,11 @@ def observe(cluster):
             with suppress(OSError):
                 rows[file.parents[2].name] = file.read_text().split()
     answering = {task for task in tasks if task.name == "server" and _answers(cluster, task)}
-    allocs = {alloc["ID"]: alloc for alloc in cluster.get("allocations?task_states=false")}
+    allocs = {alloc["ID"]: alloc for alloc in cluster.get("allocations?namespace=*&task_states=false")}
     addresses = []
-    for namespace in cluster.get("services"):
+    for namespace in cluster.get("services?namespace=*"):
         for service in namespace["Services"]:
-            addresses += cluster.get(f"service/{service['ServiceName']}")
+            addresses += cluster.get(f"service/{service['ServiceName']}?namespace={namespace['Namespace']}")
     nodes = tuple(cluster.get("nodes"))
     return World(frozenset(tasks), frozenset(answering), frozenset(containers), rows, allocs, tuple(addresses), nodes)
 
@@ -102,7 +101,7 @@ def tasks_on(node):
                 continue
             pid = int(process.name)
             parents[pid] = int((process / "stat").read_text().rpartition(")")[2].split()[1])
-            names = env["NOMAD_JOB_ID"], env["NOMAD_ALLOC_NAME"], env["NOMAD_TASK_NAME"]
+            names = env["NOMAD_JOB_ID"], env["NOMAD_TASK_NAME"]
             numbers = int(env.get("RELEASE", 0)), int(env.get("NOMAD_HOST_PORT_http", 0))
             found[pid] = Task(*names, node.name, env["NOMAD_ALLOC_ID"], pid, *numbers)
     return [task for pid, task in found.items() if parents[pid] not in found]  # httpd forks for each request
