@@ -12,6 +12,7 @@ echo $NOMAD_JOB_ID $RELEASE $NOMAD_ALLOC_ID > index.html
 if [ $HEALTHY = yes ]; then echo ok > health; else /bin/busybox ln -sf /run/healthy-$NOMAD_JOB_ID health; fi
 exec /bin/busybox httpd -f -p $NOMAD_PORT_http -h .
 """
+PREPARE = "while [ -e /run/block-$NOMAD_JOB_ID ]; do /bin/busybox sleep 1; done"
 
 
 @dataclass(frozen=True)
@@ -30,7 +31,7 @@ class Job:
     memory: int = 32  #: MB for each task
     sticky: bool = False
     sidecar: bool = False
-    prestart: bool = False  #: Whether a task has to finish first
+    prestart: bool = False  #: Whether a task has to finish first. With raw_exec, the file /run/block-NAME holds it
     check: bool = False  #: Whether Nomad checks /health, which an unhealthy release lacks
     distinct_hosts: bool = False
     reschedule: bool = True
@@ -51,7 +52,7 @@ class Job:
             sidecar = self._task("sidecar", "exec /bin/busybox sleep 365d")
             tasks.append(sidecar | {"Lifecycle": {"Hook": "prestart", "Sidecar": True}})
         if self.prestart:
-            tasks.append(self._task("prepare", "true") | {"Lifecycle": {"Hook": "prestart"}})
+            tasks.append(self._task("prepare", PREPARE) | {"Lifecycle": {"Hook": "prestart"}})
 
         network = {"Mode": "bridge" if self.bridge else "host"}
         network["ReservedPorts" if self.port else "DynamicPorts"] = [{"Label": "http", "Value": self.port}]

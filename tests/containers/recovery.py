@@ -15,7 +15,7 @@ from tests.containers.world import observe, tasks_on
 #: `in-place` keeps the server. The others lose it, and differ in what makes the clients obey the new one.
 WAYS = ("in-place", "raise-index", "restart-clients")
 #: The operator copies the data of these jobs as the plan advises, and accepts the loss of the others.
-COPIED = frozenset({"released-sticky", "released-sticky-db"})
+COPIED = frozenset({"released-sticky", "released-sticky-db", "released-sticky-system"})
 ON_NODES = f"export DATA_DIR={DATA_DIR} SAVE_DIR=/var/lib/saved; mkdir -p $SAVE_DIR"
 EVIDENCE = ("jobs", "allocations", "evaluations", "deployments", "nodes")
 PATIENCE = 120  # seconds in which a fault may still go away by itself
@@ -111,11 +111,11 @@ class Recovery:
 
     def copy_data(self, judge):
         for job in sorted(COPIED):
-            (task,) = judge.day.at_end.servers(job)
+            newer = {task.node: task.alloc for task in judge.day.at_end.servers(job)}
             advice = " ".join(each.advice for each in judge.findings(DATA_LOST) if is_named(job, [each]))
             for node, command in re.findall(r"On (\S+): `(.*?)`", advice):
                 self.say(f"{node}$ {command}")
-                self.cluster.nodes[node].sh(f"{ON_NODES}; NEWER_ID={task.alloc}; {command}")
+                self.cluster.nodes[node].sh(f"{ON_NODES}; NEWER_ID={newer[node]}; {command}")
 
     def resume(self):
         client = snapkit.Client(self.cluster.address, token=self.cluster.token)

@@ -63,6 +63,7 @@ RELEASED = (
     Job("released-sticky", sticky=True, node="node-c"),
     Job("released-sticky-cache", "raw_exec", sticky=True),
     Job("released-sticky-db", "raw_exec", sticky=True, port=3302, node="node-b", check=True),
+    Job("released-sticky-system", "raw_exec", "system", sticky=True, port=3304),
     Job("failed-released", "raw_exec", count=3, check=True, update=ONE_BY_ONE),
 )
 #: These get one allocation more. Nomad updates the others in place, so that their processes stay.
