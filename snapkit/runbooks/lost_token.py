@@ -18,7 +18,8 @@ from snapkit.report.text import counted, format_time
 from snapkit.restore.planning.preflight_inputs import oldest_release, region_servers, release
 from snapkit.restore.wording import nomad_command
 from snapkit.runbooks.inputs import ask_secret
-from snapkit.runbooks.runbook import NO_LEADER, Runbook, step
+from snapkit.runbooks.next_runbook import NO_LEADER
+from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.summary import Goal
 from snapkit.runbooks.tokens import Token, has_management_rights, management_tokens
 from snapkit.runbooks.verdict import UNKNOWN_SERVER_DIRECTORY, Code, Detail, Table, Verdict

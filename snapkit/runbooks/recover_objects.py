@@ -15,6 +15,8 @@ from snapkit.report.findings import Finding
 from snapkit.report.html import brief
 from snapkit.report.text import counted, format_time, key_text, listed
 from snapkit.restore.clients.job_goals import Goals, JobKey
+from snapkit.restore.clients.last_reports import LastReports
+from snapkit.restore.clients.stubs import list_allocations
 from snapkit.restore.clients.workloads import JobWatch, Workloads
 from snapkit.restore.objects.selection import TABLES, TableAndKey, finished_jobs, is_pattern, matching, parse
 from snapkit.restore.planning.impact import effects
@@ -238,7 +240,8 @@ class RecoverObjects(Runbook):
         if not expected:
             return self.ok("No service or system job was selected that ran at the time of the backup.")
         skipped = set(jobs["Target"][jobs["Action"] == "skip"])
-        watch = JobWatch(self.client, goals)
+        reported = {each["ID"] for each in list_allocations(self.client)}  # Without a restore, Nomad's status is true.
+        watch = JobWatch(self.client, goals, LastReports(running=reported))
         should_run = watch.look(expected).counts
         stopped = [key_text(job) for job in expected if job in skipped and job not in should_run]
         if stopped:

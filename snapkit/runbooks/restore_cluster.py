@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
 from pathlib import Path
@@ -219,13 +220,13 @@ class RestoreCluster(Replacing):
             self.fail(f"{errors[0].check}: {errors[0].located}", errors[0].advice, nodes, table, objects)
         if self._raises_index:
             raised_index.require_raisable(self.planned)
-        text = f"Nothing prevents the restore. Objects: {self.planned.summary}."
+        text = f"Nothing prevents the restore. {self.planned.summary}."
         deleted = deleted_objects(self.planned.effects)
         if deleted and not self.planned.live["empty"]:
-            text = f"The restore will delete {listed(deleted, 5)}. Objects: {self.planned.summary}."
+            text = f"The restore will delete {listed(deleted, 5)}. {self.planned.summary}."
             note += " If you only need some objects back, stop here, and use the runbook recover-objects."
         if self.planned.errors(self._accept):
-            text = f"Copy the sticky data before you go on: the first table shows how. Objects: {self.planned.summary}."
+            text = f"Copy the sticky data before you go on: the first table shows how. {self.planned.summary}."
         return self.ok(
             f"{text} {self._on_nodes()}".strip(),
             note.strip(),
@@ -281,7 +282,7 @@ class RestoreCluster(Replacing):
     def _change(self) -> str:
         """Describe the restore for its confirmation."""
         deleted = deleted_objects(self.planned.effects)
-        sentences = [f"This replaces its whole state with {self.chosen.name}.", f"Objects: {self.planned.summary}."]
+        sentences = [f"This replaces its whole state with {self.chosen.name}.", f"{self.planned.summary}."]
         if deleted:
             sentences.append(f"It removes {listed(deleted, 5)}.")
         sentences.append(self._on_nodes())
@@ -292,9 +293,9 @@ class RestoreCluster(Replacing):
         self._open_tasks = []
         if self.planned.live["empty"]:
             return f"{text} Changes since then are lost."
-        text += f" Objects: {self.planned.summary}."
-        deleted = deleted_objects(self.planned.effects)
-        if deleted:
+        counts = Counter(effect.happens for effect in self.planned.effects)
+        text += f" It brought back {counted(counts['comes back'], 'object')}, and reverted {counts['changes']:,}."
+        if deleted := deleted_objects(self.planned.effects):
             text += f" It deleted {listed(deleted, 5)}."
         if lost := [effect for effect in self.planned.effects if effect.happens != "comes back"]:
             self._open_tasks.append(

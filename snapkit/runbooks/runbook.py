@@ -27,7 +27,7 @@ from snapkit.archive.age import IdentityError, IdentityMissingError
 from snapkit.archive.finding import why_not_checked
 from snapkit.checks import verify
 from snapkit.client.client import Client
-from snapkit.client.cluster_errors import ClusterError, ClusterTimeoutError, NoLeaderError, NoRouteError, TLSError
+from snapkit.client.cluster_errors import ClusterError, TLSError
 from snapkit.client.connection import parse_address
 from snapkit.client.polling import poll
 from snapkit.errors import SnapshotError, SourceError, as_sentence, suggest
@@ -44,6 +44,7 @@ from snapkit.restore.planning.preflight_inputs import live_server_ids, oldest_re
 from snapkit.runbooks.backups import ListedBackup, filter_by_cluster, newest_first, why_uncertain
 from snapkit.runbooks.inputs import ask, ask_secret, remembered
 from snapkit.runbooks.mode import REAL_PARAMETERS, papermill_parameters, refuse_practice, signs_of_real_run
+from snapkit.runbooks.next_runbook import NO_LEADER, with_next_runbook
 from snapkit.runbooks.practice import sample
 from snapkit.runbooks.screen import clear_cell, scroll_here, show
 from snapkit.runbooks.summary import Goal, summarize
@@ -63,14 +64,6 @@ TLS_VARIABLES = {
     "client_key": "NOMAD_CLIENT_KEY",
     "server_name": "NOMAD_TLS_SERVER_NAME",
 }
-NO_LEADER = (
-    "An election takes less than a minute. If half of the servers or more are permanently lost, use the runbook "
-    "lost-quorum. If the servers are new, start all of them."
-)
-NO_SERVER = (
-    "Check `address`, or try another server. If Nomad exits at startup, use the runbook server-will-not-start. "
-    "If all servers have lost their disks, start new ones as the runbook restore-cluster describes."
-)
 
 R = TypeVar("R", bound="Runbook")
 T = TypeVar("T")
@@ -117,17 +110,6 @@ def _failure(title: str, verdict: Verdict) -> StepFailedError:
     error = StepFailedError(verdict.text, title)
     error.verdict = verdict
     return error
-
-
-def _with_next_runbook(error: SnapshotError) -> str:
-    """Return the text of an error. If it points to another kind of incident, the advice names that runbook."""
-    if isinstance(error, NoLeaderError):
-        return str(SnapshotError(error.message, error.place, NO_LEADER))
-    if isinstance(error, NoRouteError):
-        return str(SnapshotError(error.message, error.place, NO_SERVER))
-    if isinstance(error, ClusterTimeoutError):
-        return f"{error} If the server is down, use the runbook lost-quorum, or restore-cluster if all disks are lost."
-    return str(error)
 
 
 class Runbook:
@@ -285,7 +267,7 @@ class Runbook:
                 result = function()
         except SnapshotError as error:
             failed = error.verdict if isinstance(error, StepFailedError) else None
-            verdict = record(failed or Verdict("failed", _with_next_runbook(error)))
+            verdict = record(failed or Verdict("failed", with_next_runbook(error)))
             if not isinstance(error, _OutOfOrderError):  # The earlier step stays on the screen.
                 self._show_stop(verdict)
             raise _failure(title, verdict) from error
