@@ -14,7 +14,7 @@ from snapkit.client.cluster_errors import PermissionDeniedError, ServerError
 from snapkit.errors import NotInSnapshotError, SnapshotError
 from snapkit.files import atomic, read_errors
 from snapkit.parameters import as_text, is_number_of
-from snapkit.report.text import counted, format_time
+from snapkit.report.text import counted, format_time, listed
 from snapkit.restore.planning.preflight_inputs import oldest_release, region_servers, release
 from snapkit.restore.wording import nomad_command
 from snapkit.runbooks.inputs import ask_secret
@@ -166,7 +166,8 @@ class LostToken(Runbook):
             return self.ok("Nobody has said whether the token has leaked.", *newer, warn=True, todo=_SAY_IF_LEAKED)
         todo = []
         if to_review := _counts(rows, "review"):
-            todo.append(f'Review {to_review}{newer_than}, because an intruder may have written them. See "{_LIST}".')
+            names = listed(list(rows["Name"][rows["Step"] == "review"]), 5)
+            todo.append(f"Review {to_review}{newer_than}, because an intruder may have written them: {names}.")
         if to_rotate := _counts(rows, "rotate"):
             todo.append(f'Rotate {to_rotate}, in the order of "{_LIST}".')
         if (rows["Kind"] == "token").any():
@@ -223,9 +224,10 @@ class LostToken(Runbook):
         """
         name = as_text(name)
         export_command = Code(f"export NOMAD_TOKEN=$(cat {shlex.quote(str(self._token_file))})")
+        todo = f"Move the secret in `{self._token_file}` to your password manager, and delete the file."
         if not self._borrowed and not self._uses_leaked():
-            details = [export_command] if self._token_file.exists() else []
-            return self.ok("You have a management token, so none was created.", *details)
+            text = "You have a management token, so none was created."
+            return self.ok(text, export_command, todo=todo) if self._token_file.exists() else self.ok(text)
         self.require_confirmation(f'This creates the management token "{name}".')
         with atomic(self._token_file, overwrite=True) as file:  # first, so that no token is created that can't be saved
             token = self.client.put("/v1/acl/token", {"Name": name, "Type": "management"}).value
@@ -244,7 +246,7 @@ class LostToken(Runbook):
             "To use it in a shell:",
             export_command,
             outcome=f"{created}.",
-            todo=f"Move the secret in `{self._token_file}` to your password manager, and delete the file.",
+            todo=todo,
         )
 
     def _uses_leaked(self) -> bool:

@@ -39,7 +39,7 @@ def summarize(
         is_own_step = title not in goal.steps and not verdicts[title].todo
         todo += [f"{title}: {verdicts[title].text}"] if is_own_step else verdicts[title].todo
     todo += tasks
-    open_tasks = len(set(todo))
+    has_open_tasks = bool(todo)
     if not_run:
         todo.append(f"Run the steps that did not run: {_quoted(not_run)}.")
     for verdict in verdicts.values():
@@ -55,8 +55,8 @@ def summarize(
         headline = f"{missed}: {counted(len(not_run), 'step')} did not run."
     elif practice:
         headline = "The practice run is complete."
-    elif open_tasks:
-        headline = f"{missed}: all steps have run, but you still have {counted(open_tasks, 'task')}."
+    elif has_open_tasks:
+        headline = f"{missed}: all steps have run, but work is left to you."
     else:
         headline = f"{goal.reached}."
     sentences = [headline, *(verdict.outcome for verdict in verdicts.values()), writes]
@@ -68,7 +68,7 @@ def summarize(
     status: Status = "ok"
     if failed or not verdicts:
         status = "failed"
-    elif warned or not_run or open_tasks:
+    elif warned or not_run or has_open_tasks:
         status = "warning"
     instructions: list[Detail] = []
     for title in failed:

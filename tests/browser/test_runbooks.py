@@ -49,6 +49,7 @@ def test_the_extension_shows_an_error_in_the_parameters(lab: Lab, browser: objec
         error = page.locator(PANEL).get_by_text("SyntaxError")
         expect(error).to_be_attached()
         expect(error).to_be_in_viewport()
+        expect(page.locator(f"{PANEL} .cm-focused")).to_have_count(0)
 
 
 @pytest.mark.parametrize("with_extension", [True, False])

@@ -390,7 +390,8 @@
       if (!error?.errorName || !notebook.model?.getMetadata("snapkit")?.scroll_to_errors) return;
       if (!running.delete(notebook)) return; // On a busy machine, later cells can run and fail too.
       notebook.activeCellIndex = notebook.widgets.indexOf(cell);
-      notebook.scrollToCell(cell, "start");
+      // scrollToCell() would put the cursor into the cell, where a pasted token would be saved.
+      notebook.scrollToItem(notebook.activeCellIndex, "start").catch(() => {});
     }
 
     return {
