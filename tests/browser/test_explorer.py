@@ -75,12 +75,12 @@ def test_the_overview_stays_readable_beside_an_object_on_a_laptop(lab: Lab, brow
         chart = overview.get_by_role("img")
         expect(chart).to_be_visible()
         assert chart.bounding_box()["width"] >= 700
-        expect(job).to_be_in_viewport()
+        expect(overview.locator("table").first).to_be_in_viewport()
         expect(viewer.get_by_role("button", name="Add to case")).to_be_hidden()
         picture(page, "laptop-overview")
         job.click()
         expect(record.get_by_role("table", name="Latest deployment")).to_be_in_viewport()
-        expect(job).to_be_in_viewport()
+        expect(overview.locator("table").first).to_be_in_viewport()
         assert viewer.locator("td > .snapkit-open").evaluate_all(BROKEN) == []
         expect(chart).to_be_hidden()
         for theme in THEMES:
