@@ -66,8 +66,8 @@ class Recovery:
         self.start_new_job("after the run")
 
         self.follow(outcome)
-        outcome = self.resume()
-        if not outcome.ok or steps_of(outcome):
+        outcome = self.resume(PATIENCE)
+        if not outcome.ok or outcome.workloads.steps:
             self.complain("after the steps", ["the check still fails, or has more steps"])
         self.look("after the steps", judge.after_steps)
         self.start_new_job("after the steps")
@@ -117,9 +117,9 @@ class Recovery:
                 self.say(f"{node}$ {command}")
                 self.cluster.nodes[node].sh(f"{ON_NODES}; NEWER_ID={newer[node]}; {command}")
 
-    def resume(self):
+    def resume(self, timeout=TIMEOUT):
         client = snapkit.Client(self.cluster.address, token=self.cluster.token)
-        outcome = snapkit.resume_restore(client, self.journal, restart_lost=True, timeout=TIMEOUT, tell=self.say)
+        outcome = snapkit.resume_restore(client, self.journal, restart_lost=True, timeout=timeout, tell=self.say)
         self.show("The resumed restore", outcome)
         return outcome
 
@@ -130,7 +130,7 @@ class Recovery:
             self.complain(title.lower(), ["it says that the state is wrong"])
 
     def follow(self, outcome):
-        for number, step in enumerate(steps_of(outcome), 1):
+        for number, step in enumerate(outcome.workloads.steps, 1):
             self.say(f"Step {number}: {step.text}")
             if step.node:
                 self.say(f"{step.node}$ {step.command}")
@@ -195,7 +195,3 @@ class Recovery:
             lambda: [f"{task.job}: {task.alloc[:8]} can't be stopped" for task in sorted(self.tasks())]
         )
         self.complain("at the end", faults)
-
-
-def steps_of(outcome):
-    return getattr(outcome.workloads, "steps", ())

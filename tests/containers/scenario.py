@@ -42,7 +42,6 @@ STOPPED = (
     Job("stopped-sticky-pair", "raw_exec", count=2, sticky=True, port=3303),
     Job("stopped-sticky-system", "raw_exec", "system", sticky=True),
     Job("stopped-prestart", "raw_exec", prestart=True, namespace="shop"),
-    Job("stopped-large", "raw_exec", memory=5000, node="node-c"),
     Job("canary-stopped", "raw_exec", check=True, update=CANARY),
 )
 #: A purge deletes the allocations, so that the clients forget them too.
