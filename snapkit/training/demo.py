@@ -74,7 +74,6 @@ class RestoreLesson:
 
     client: Client
     journal: Path
-    wizard: RestoreWizard | None = None
 
     def __init__(self, parameters: Mapping[str, Any]) -> None:
         """Read the parameters from the variables of the notebook. Nothing is contacted yet.
@@ -82,6 +81,7 @@ class RestoreLesson:
         Raises:
             SnapshotError: A parameter is invalid, or there is an address without a backup.
         """
+        self.wizard: RestoreWizard | None = None
         self._address = as_target("address", parameters.get("address"))
         self._work = as_text(parameters.get("work"))
         confirm = parameters.get("confirm")
