@@ -20,6 +20,9 @@ RELEASED = Job("released", check=True)
 #: It has a node to itself, whose client nothing but snapkit wakes.
 ADDED = Job("added", pool="quiet")
 WAITING = Job("waiting", "raw_exec", sidecar=True, prestart=True)
+#: A node has room for it once.
+LARGE = Job("large", "raw_exec", memory=5000)
+SMALL = Job("small", "raw_exec")
 #: Only the runbook compares the servers in a step of its own, and it records a result after each cell.
 DISPLAY_STEPS = ("check", "end", "compare-servers")
 
@@ -134,3 +137,22 @@ def test_a_sidecar_without_its_main_task_fails_the_restore(cluster, tmp_path, mo
     node.sh("rm /run/block-waiting")
     until(lambda: answers(cluster) == [("waiting", 1, True)], "the main task")
     assert snapkit.resume_restore(snapkit.Client.from_env(), journal, timeout=120).ok
+
+
+def test_a_node_that_a_ghost_overbooks_fails_the_restore_until_its_restart(cluster, tmp_path):
+    (node,) = cluster.add_nodes({"one": {}})
+    deploy(cluster, [LARGE], 1)
+    backup = cluster.save(tmp_path / "backup.snap")
+    deploy(cluster, [LARGE], 2)
+
+    journal = tmp_path / "restore.jsonl"
+    outcome = restore(backup, journal, timeout=120)
+    assert answers(cluster) == [("large", 1, True)]
+    assert cluster.put(SMALL.path("/plan"), SMALL.spec())["FailedTGAllocs"]
+    errors = [(each.check, each.place) for each in outcome.report.finding_list if each.severity == "error"]
+    assert errors == [("check.node-blocked", "node one")]
+    assert [step.restart_nodes for step in outcome.workloads.steps] == [("one",)]
+
+    node.restart_agent()
+    deploy(cluster, [SMALL], 1)
+    assert snapkit.resume_restore(snapkit.Client.from_env(), journal, restart_lost=True, timeout=120).ok

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Sequence
 
 from snapkit.remedies import remedy
@@ -105,6 +105,9 @@ def _leftover_findings(workloads: Workloads) -> Iterator[Finding]:
         port = min(allocation.ports & leftover.ports)[1]
         message = f"{key_text(allocation.job)} and the stopped allocation {leftover.id[:8]} both have the port {port}."
         yield CHECKS[NODE_BLOCKED].finding(f"node {allocation.node_name}", message, advice)
+    for node, count in Counter(leftover.node_name for leftover in workloads.overbooking).items():
+        message = f"With {counted(count, 'stopped allocation')}, more CPU or memory is reserved than the node has."
+        yield CHECKS[NODE_BLOCKED].finding(f"node {node}", message, advice)
     restarted = {node for step in workloads.steps for node in step.restart_nodes}
     if others := [leftover for leftover in workloads.leftovers if leftover.node_name not in restarted]:
         nodes = listed(sorted({leftover.node_name for leftover in others}), MAX_LISTED)

@@ -64,6 +64,7 @@ def _blocking_leftovers(workloads: Workloads, explained: set[JobKey]) -> list[Al
     if any(placed[job] < workloads.counts[job].desired for job in down - explained):
         return list(workloads.leftovers)  # Any of them may hold the resources that such a job waits for.
     colliding = {leftover for _, leftover in workloads.shared_ports()}
+    colliding.update(workloads.overbooking)
     return [leftover for leftover in workloads.leftovers if leftover.job in down or leftover in colliding]
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import Any, TypeAlias
 
@@ -62,6 +63,29 @@ def ports(allocation: Stub, *, only_static: bool = False) -> frozenset[tuple[str
     for port in shared.get("Ports") or ():
         found.add((port.get("HostIP") or "", port["Value"]))
     return frozenset(port for port in found if port[1] in static or not only_static)
+
+
+def claimed(allocation: Stub) -> Counter[str]:
+    """Return the CPU and memory of an allocation. Its init tasks are left out, which Nomad counts only if larger."""
+    resources = allocation.get("AllocatedResources") or {}
+    lifecycles = resources.get("TaskLifecycles") or {}
+    total: Counter[str] = Counter()
+    for name, task in (resources.get("Tasks") or {}).items():
+        lifecycle = lifecycles.get(name)
+        if not lifecycle or lifecycle.get("Sidecar"):
+            total += _cpu_and_memory(task)
+    return total
+
+
+def capacity(node: Stub) -> Counter[str]:
+    """Return the CPU and memory that a node has for allocations. What it does not report is missing."""
+    return _cpu_and_memory(node.get("NodeResources") or {}) - _cpu_and_memory(node.get("ReservedResources") or {})
+
+
+def _cpu_and_memory(resources: Stub) -> Counter[str]:
+    cpu = (resources.get("Cpu") or {}).get("CpuShares") or 0
+    memory = (resources.get("Memory") or {}).get("MemoryMB") or 0
+    return Counter(cpu=cpu, memory=memory)
 
 
 def _networks(resources: Stub) -> Iterator[Stub]:

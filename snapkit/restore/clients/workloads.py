@@ -47,6 +47,7 @@ class Allocation:
     failing_checks: tuple[str, ...] = ()  # those of Nomad's checks that do not pass
     ports: frozenset[tuple[str, int]] = frozenset()  # with their addresses
     static_ports: frozenset[tuple[str, int]] = frozenset()
+    claimed: Counter[str] = field(default_factory=Counter, compare=False)  # its CPU and memory
     is_superseded: bool = False  # whether its replacement would run a newer version, whose deployment has failed
 
     @property
@@ -79,6 +80,8 @@ class Workloads:
     down: tuple[JobKey, ...] = ()  # the jobs that are known to have fewer working allocations than in the snapshot
     halted: frozenset[JobKey] = frozenset()  # the jobs whose deployment has failed, so that waiting does not help
     steps: tuple[OperatorStep, ...] = ()  # what a repair has left to the operator, in order
+    #: The leftovers with which a node has more CPU or memory reserved than it has. Nomad places nothing on that node.
+    overbooking: tuple[Allocation, ...] = ()
 
     @property
     def summary(self) -> str:
@@ -143,7 +146,7 @@ class JobWatch:
         if only is not None:
             jobs = {key: job for key, job in jobs.items() if key in only}
             listed_stubs = [stub for stub in listed_stubs if job_of(stub) in only]
-        all_nodes = self._client.get("/v1/nodes", os="true").value or ()
+        all_nodes = self._client.get("/v1/nodes", os="true", resources="true").value or ()
         nodes = {node["ID"]: node for node in all_nodes if node["Status"] == "ready"}
         goals = {key: self._goal(key, job) for key, job in jobs.items() if _needs_allocation(job)}
         goals = {key: goal for key, goal in goals.items() if goal.places}  # otherwise it is scaled to zero
@@ -173,7 +176,8 @@ class JobWatch:
         oldest_first = sorted(listed_stubs, key=lambda stub: stub["CreateIndex"])
         newest = {job_of(stub): stub["CreateIndex"] for stub in oldest_first}
         halted = frozenset(key for key, goal in goals.items() if goal.failed_version is not None)
-        return Workloads(allocations, job_states, counts, newest, tuple(leftovers), tuple(sorted(down)), halted)
+        workloads = Workloads(allocations, job_states, counts, newest, tuple(leftovers), tuple(sorted(down)), halted)
+        return replace(workloads, overbooking=_overbooking(workloads, nodes))
 
     def _goal(self, key: JobKey, job: Stub) -> JobGoal:
         known = self._job_goals.get(key)
@@ -212,6 +216,7 @@ class JobWatch:
             sign=sign,
             ports=stubs.ports(stub),
             static_ports=stubs.ports(stub, only_static=True),
+            claimed=stubs.claimed(stub),
             is_superseded=failed_version is not None and stub["JobVersion"] < failed_version,
         )
         if sign in ("ended", "forgotten"):
@@ -265,6 +270,18 @@ def _allocation(stub: Stub, jobs: Mapping[JobKey, Stub], state: State) -> Alloca
     job_type = jobs.get(job, {}).get("Type", "")
     place = stub["NodeID"], stub["TaskGroup"]
     return Allocation(stub["ID"], job, job_type, state, *place, stub["ModifyIndex"], stub.get("NodeName") or "")
+
+
+def _overbooking(workloads: Workloads, ready_nodes: Mapping[str, Stub]) -> tuple[Allocation, ...]:
+    """Return the leftovers of overbooked nodes. Nomad ignores a ghost only in the plan that stops and replaces it."""
+    claimed: defaultdict[str, Counter[str]] = defaultdict(Counter)
+    for allocation in (*workloads.allocations, *workloads.leftovers):
+        claimed[allocation.node] += allocation.claimed
+    overbooked = set()
+    for node_id, node in ready_nodes.items():
+        if any(claimed[node_id][kind] > amount for kind, amount in stubs.capacity(node).items()):
+            overbooked.add(node_id)
+    return tuple(leftover for leftover in workloads.leftovers if leftover.node in overbooked)
 
 
 def _count(goal: JobGoal, allocations: Sequence[Allocation], ready_nodes: Collection[str]) -> JobCount:
