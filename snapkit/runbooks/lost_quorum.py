@@ -136,12 +136,24 @@ class LostQuorum(Runbook):
             try:
                 survivors += self._query_server(client, peers)
             except PermissionDeniedError:
-                self.fail(f"{client.address} does not accept your token.", _UNKNOWN_TOKEN)
+                if client.get("/v1/status/peers", stale=True).value:  # needs no token; a new server has no peers
+                    self.fail(f"{client.address} does not accept your token.", _UNKNOWN_TOKEN)
+                self._empty = self._outside_of_raft(peers)
             except (ServerError, TLSError):  # a server is listening there
                 raise
             except ClusterError:
                 continue
         return peers, survivors
+
+    def _outside_of_raft(self, peers: Sequence[dict[str, Any]]) -> list[str]:
+        """Return the names of the gossip members that are not in the Raft configuration."""
+        ids = {peer["ID"] for peer in peers}
+        names = []
+        for member in self.client.members():
+            tags = member["Tags"]
+            if ids.isdisjoint((tags.get("id"), f"{tags.get('rpc_addr')}:{tags.get('port')}")):
+                names.append(member["Name"])
+        return names
 
     def _read_directories(self, directories: Sequence[str]) -> tuple[list[dict[str, Any]], list[Survivor]]:
         """Return the Raft configuration, and the servers that own these data directories."""
