@@ -49,7 +49,8 @@ class JobReport:
                 f"Nomad did not start these jobs again: {listed(list(map(key_text, absent)), 10)}. It runs a sysbatch "
                 "job only once on each node, so stop it with `nomad job stop -purge`, and run its file again."
             )
-        if blocked := sorted({allocation.node_name for allocation, _ in self.workloads.shared_ports()}):
+        blocking = [*self.workloads.overbooking, *(leftover for _, leftover in self.workloads.shared_ports())]
+        if blocked := sorted({leftover.node_name for leftover in blocking}):
             sentences.append(f"Nomad places nothing on {listed(blocked, 10)}.")
         return " ".join(sentences)
 

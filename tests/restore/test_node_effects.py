@@ -72,6 +72,13 @@ def test_each_newer_allocation_that_holds_sticky_data_is_named(allocs, holder):
         assert "mid" not in finding.advice
 
 
+def test_a_service_on_a_node_that_is_gone_is_named():
+    replaced = {"ID": "replaced", "Name": "replaced", "Status": "ready"} | WRITTEN
+    backup = state([alloc("old", job("web"), node="replaced")], nodes=[replaced])
+    findings = effects(state([alloc("new", job("web"))]), backup)
+    assert "replaced" in of_check(findings, "preflight.allocs-ghost")["web"].message
+
+
 def test_new_servers_warn_of_all_sticky_groups_and_static_ports():
     backup = state([alloc("old", DB), alloc("in", job("ingress", port=80, kind="system")), alloc("w", job("web"))])
     findings = effects(samples.archive({}), backup, are_new_servers=True)

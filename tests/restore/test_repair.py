@@ -92,6 +92,16 @@ def test_a_job_whose_main_task_or_check_does_not_work_is_down():
     assert "job default/logs" not in findings
 
 
+def test_a_service_on_a_node_that_was_gone_before_the_restore_is_down():
+    cluster = MockCluster()
+    cluster.add_job("moved", ["n0"])
+    cluster.add_job("quiet", ["n1"])
+    cluster.silent.update(cluster.node_stubs)
+    workloads = JobWatch(cluster, cluster.goals(), LastReports(gone={"n0"})).look()
+    assert workloads.down == (("default", "moved"),)
+    assert severities(workloads) == {"check.job-down": "error", "check.job-unknown": "warning"}
+
+
 def test_a_check_that_never_passed_in_a_deployment_is_only_a_warning():
     cluster = MockCluster()
     cluster.add_job("schema", ["n0"])

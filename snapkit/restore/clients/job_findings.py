@@ -66,6 +66,9 @@ def _reasons(allocations: Sequence[Allocation]) -> str:
         checks.update(allocation.failing_checks)
     sentences = [f"The task {task} is not running." for task in sorted(tasks)]
     sentences += [f"The check {check} does not pass." for check in sorted(checks)]
+    if silent := sorted({each.node_name or each.node for each in allocations if each.sign == "silent"}):
+        nodes = listed(silent, MAX_LISTED)
+        sentences.append(f"There is no response from {nodes}. Nomad replaces a lost node's work after about 5 minutes.")
     return " ".join(sentences)
 
 

@@ -18,9 +18,10 @@ ClientWork: TypeAlias = Mapping[str, Collection[str]]
 class LastReports:
     running: Collection[str] = ()  # the IDs of allocations
     ended: Mapping[str, int] = field(default_factory=dict)  # by ID: when the end was reported, in Unix nanoseconds
+    gone: Collection[str] = ()  # the IDs of the nodes that were down, or that the servers no longer listed
 
 
-def last_reports(work: ClientWork | None, replaced: Snapshot | None) -> LastReports:
+def last_reports(work: ClientWork | None, replaced: Snapshot | None, restored: Snapshot) -> LastReports:
     """Combine the work that the journal recorded with the state that the restore replaced. Either can be unknown."""
     running: set[str] = set()
     for allocations in (work or {}).values():
@@ -29,7 +30,11 @@ def last_reports(work: ClientWork | None, replaced: Snapshot | None) -> LastRepo
     for alloc in read(replaced, "allocs", Alloc) if replaced is not None else ():
         if alloc.ClientStatus in ("complete", "failed"):
             ended[alloc.ID] = alloc.ModifyTime
-    return LastReports(running, ended)
+    gone: set[str] = set()
+    if replaced is not None and replaced.meta.cluster_id == restored.meta.cluster_id:  # New servers know no node.
+        present = {node.ID for node in read(replaced, "nodes", Node) if node.Status != "down"}
+        gone = {node.ID for node in read(restored, "nodes", Node)} - present
+    return LastReports(running, ended, gone)
 
 
 def client_work(snapshot: Snapshot, seen_idle: Mapping[str, int]) -> ClientWork:

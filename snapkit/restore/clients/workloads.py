@@ -168,7 +168,7 @@ class JobWatch:
             count = counts[key] = _count(goal, by_job[key], nodes)
             if count.running >= count.desired:  # such as a job that was scaled down
                 by_job[key] = [each for each in by_job[key] if each.state != "failed"]
-            unknown = sum(each.state == "unknown" for each in by_job[key])
+            unknown = sum(self._may_run(each) for each in by_job[key])
             if not count._replace(running=count.running + unknown).is_recovered:
                 down.append(key)
         job_states = {key: _job_state(by_job[key], counts.get(key)) for key in {**goals, **by_job}}
@@ -178,6 +178,11 @@ class JobWatch:
         halted = frozenset(key for key, goal in goals.items() if goal.failed_version is not None)
         workloads = Workloads(allocations, job_states, counts, newest, tuple(leftovers), tuple(sorted(down)), halted)
         return replace(workloads, overbooking=_overbooking(workloads, nodes))
+
+    def _may_run(self, allocation: Allocation) -> bool:
+        """Whether its state is unknown. A service does not run on a node that was gone before, and is still silent."""
+        is_gone = allocation.sign == "silent" and allocation.node in self._reports.gone
+        return allocation.state == "unknown" and not (is_gone and allocation.job_type == "service")
 
     def _goal(self, key: JobKey, job: Stub) -> JobGoal:
         known = self._job_goals.get(key)

@@ -53,6 +53,7 @@ def node_effects(live: Snapshot, backup: Snapshot, *, are_new_servers: bool) -> 
         for job, count in Counter(map(_job_of, ghosts)).items():
             message = f"{counted(count, 'allocation')} will not run, but Nomad will list them as running."
             yield CHECKS["preflight.allocs-ghost"].finding(_place(job), message)
+        yield from _on_lost_nodes(now, restored)
         # A client forgets what the servers have collected, and then reports a stop as usual.
         remembered = [ghost for ghost in ghosts if ghost.ID in now.allocs_by_id]
         yield from _agent_restarts(remembered, restored, deployments, condition="")
@@ -155,6 +156,21 @@ def _ghosts(now: Evidence, restored: Evidence) -> list[Alloc]:
     connected = {node.ID for node in now.nodes.values() if node.Status in ("ready", "initializing")}
     listed_allocs = filter(_is_listed, restored.allocs)
     return [alloc for alloc in listed_allocs if alloc.ID not in running and alloc.NodeID in connected]
+
+
+def _on_lost_nodes(now: Evidence, restored: Evidence) -> Iterator[Finding]:
+    """Name the services that the restored state runs on nodes that are gone."""
+    present = {node.ID for node in now.nodes.values() if node.Status != "down"}
+    lost = {node.ID for node in restored.nodes.values() if node.Status == "ready"} - present
+    by_job = defaultdict(list)
+    for alloc in restored.allocs:
+        if alloc.is_live and alloc.NodeID in lost and _job(alloc).Type == "service":
+            by_job[_job_of(alloc)].append(alloc)
+    for job, allocs in by_job.items():
+        nodes = _node_names(allocs, restored)
+        message = f"{counted(len(allocs), 'allocation')} will not run, because the backup has them on {nodes}."
+        advice = "These nodes are gone. Nomad notices that after about 5 minutes, and then replaces the allocations"
+        yield CHECKS["preflight.allocs-ghost"].finding(_place(job), message, advice)
 
 
 def _lost_disks(now: Evidence, restored: Evidence) -> Iterator[Finding]:

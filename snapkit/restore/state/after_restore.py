@@ -100,7 +100,7 @@ def check_cluster(
         are_new = before.meta.cluster_id != expected.meta.cluster_id
         silent = wait_for_connections(client, ready_nodes(expected) - ready_nodes(before), deadline if are_new else 0)
     drift = workloads = None
-    watch = JobWatch(client, Goals(expected), last_reports(work, replaced or before))
+    watch = JobWatch(client, Goals(expected), last_reports(work, replaced or before, expected))
     try:
         with client.snapshot() as live:
             on_live(live)
