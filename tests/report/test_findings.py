@@ -380,7 +380,7 @@ def test_the_verdict_claims_only_what_was_checked() -> None:
     lost = Finding(JOB_LOST, "error", "p", "m", "d")
     assert Report("s", (lost, lost), levels=("check",)).verdict == "The state is correct, but 2 jobs are not running."
     idle = Finding(JOB_IDLE, "warning", "p", "m", "d")
-    assert Report("s", (lost, idle), levels=("check",)).verdict == "The state is correct, but 2 jobs are not running."
+    assert Report("s", (lost, idle), levels=("check",)).verdict == "The state is correct, but 1 job is not running."
     assert not Report("s", (lost,)).ok
 
 
