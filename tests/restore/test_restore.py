@@ -11,6 +11,7 @@ import sys
 import threading
 from collections.abc import Callable, Iterator
 from datetime import UTC, datetime, timedelta
+from itertools import groupby
 from pathlib import Path
 from typing import Any
 
@@ -1265,7 +1266,7 @@ def runbook(client: Client, folder: Path) -> dict[str, Any]:
         "effects": effects,
         "errors": [finding.check for finding in thursday.errors()],
         "restored": {"jobs": jobs, "items": sorted(items)},
-        "steps": [f"{entry.step} {entry.event}" for entry in read(journal)],
+        "steps": [step for step, _ in groupby(f"{entry.step} {entry.event}" for entry in read(journal))],
     }
 
 

@@ -172,20 +172,21 @@ def test_two_restores_at_once_notice_each_other(cluster: Cluster) -> None:
     assert errors(second.report)[0] == "check.other-restore"
 
 
-def test_a_quick_rollback_leaves_all_processes_alone(cluster: Cluster) -> None:
-    """The clients hear of the older state only after the rollback."""
+def test_a_quick_rollback_restarts_what_the_restore_has_stopped(cluster: Cluster) -> None:
+    """The restore wakes the clients, so they stop the tasks that the older state lacks."""
     before = cluster.processes()
     assert len(before) == 3
     started = time.monotonic()
     outcome = cluster.restore("empty.snap", "quick.jsonl", timeout=1)
+    until(lambda: len(cluster.processes()) < len(before))
     sentences: list[str] = []
     options: dict[str, Any] = {"timeout": 1, "restart_lost": True, "tell": sentences.append}
     back = rollback(cluster.client, cluster.folder / "quick.jsonl", confirm=outcome.confirmation, **options)
     print(f"restored and rolled back in {time.monotonic() - started:.0f} s: {back.workloads}")
-    assert sentences == []
+    assert "default/web is running again." in sentences
     assert back.workloads is not None
     assert "lost" not in back.workloads.jobs.values()
-    assert cluster.processes() == before
+    until(lambda: len(cluster.processes()) == len(before))
 
 
 def test_a_leader_that_dies_at_the_end_of_an_upload_gets_the_common_state(cluster: Cluster) -> None:
