@@ -902,7 +902,7 @@ def test_an_altered_journal_can_not_be_continued(runs: Runs) -> None:
         resume(runs.client, other.path)
     with Journal(other.path, who="a@b", new=False) as other:
         other.write("begin", "done", safety=3)  # as a restore begins, but with other details
-    with pytest.raises(ChainError, match="not a restore journal"):
+    with pytest.raises(ChainError, match="not a journal"):
         resume(runs.client, other.path)
 
 

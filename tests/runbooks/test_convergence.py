@@ -181,7 +181,7 @@ def test_a_restore_in_place_survives_a_kill_while_nodes_are_ineligible(tmp_path:
         )
         assert killed.returncode == -signal.SIGKILL, killed.stderr
         assert f"Not probed: {spare['Name']}" in killed.stdout
-        assert list(eligibility().values()).count("ineligible") == 3
+        assert list(eligibility().values()).count("ineligible") == 2, "all but the node of the first ghost"
 
         done = papermill("restore-cluster", tmp_path, cluster.environment, **given)
         assert done.status == 0, done.text

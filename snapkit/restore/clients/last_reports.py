@@ -33,7 +33,8 @@ def last_reports(work: ClientWork | None, replaced: Snapshot | None, restored: S
     gone: set[str] = set()
     if replaced is not None and replaced.meta.cluster_id == restored.meta.cluster_id:  # New servers know no node.
         present = {node.ID for node in read(replaced, "nodes", Node) if node.Status != "down"}
-        gone = {node.ID for node in read(restored, "nodes", Node)} - present
+        if present:  # Otherwise the servers were cut off.
+            gone = {node.ID for node in read(restored, "nodes", Node)} - present
     return LastReports(running, ended, gone)
 
 

@@ -161,6 +161,8 @@ def _ghosts(now: Evidence, restored: Evidence) -> list[Alloc]:
 def _on_lost_nodes(now: Evidence, restored: Evidence) -> Iterator[Finding]:
     """Name the services that the restored state runs on nodes that are gone."""
     present = {node.ID for node in now.nodes.values() if node.Status != "down"}
+    if not present:  # The servers are cut off, and the clients may still run everything.
+        return
     lost = {node.ID for node in restored.nodes.values() if node.Status == "ready"} - present
     by_job = defaultdict(list)
     for alloc in restored.allocs:
