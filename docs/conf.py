@@ -120,7 +120,8 @@ OUTSIDE = re.compile(r"\[([^\]]*)\]\(\.\./([^)#]+)\)")
 
 def link_outside(app: Sphinx, docname: str, source: list[str]) -> None:
     """Rewrite links to project files outside docs/ so that they point to copies."""
-    source[0] = OUTSIDE.sub(r'<a href="project/\2">\1</a>', source[0])
+    if "/" not in docname:  # in reference/, `../` leads to another page
+        source[0] = OUTSIDE.sub(r'<a href="project/\2">\1</a>', source[0])
 
 
 def copy_outside(app: Sphinx, error: Exception | None) -> None:

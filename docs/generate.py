@@ -49,9 +49,9 @@ def rule_tables() -> str:
 
 #: For each page, the function that returns what follows the line with `MARK`.
 PAGES: dict[str, Callable[[], str]] = {
-    "checks.md": partial(check_tables, "snapkit.checks"),
-    "preflight.md": partial(check_tables, "snapkit.restore"),
-    "triage-rules.md": rule_tables,
+    "reference/checks.md": partial(check_tables, "snapkit.checks"),
+    "reference/preflight.md": partial(check_tables, "snapkit.restore"),
+    "reference/triage-rules.md": rule_tables,
 }
 
 

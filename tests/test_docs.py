@@ -34,7 +34,7 @@ from .conftest import DATA, ROOT
 from .snippets import SHELLS, Reader, blocks
 
 DOCS = ROOT / "docs"
-PAGES = sorted(path.stem for path in DOCS.glob("*.md"))
+PAGES = sorted(path.relative_to(DOCS).with_suffix("").as_posix() for path in DOCS.rglob("*.md"))
 #: Pages whose snippets have a test of their own: tests/cli/test_redact.py.
 ELSEWHERE = ("redaction",)
 
@@ -62,7 +62,7 @@ def test_links_work_on_a_code_host(page: str) -> None:
     for link in re.findall(r"\]\(([^)\s]+)\)", re.sub(r"^```.*?^```$", "", text, flags=re.M | re.S)):
         if "://" not in link:
             name, _, anchor = link.partition("#")
-            path = DOCS / name if name else DOCS / f"{page}.md"
+            path = (DOCS / page).parent / name if name else DOCS / f"{page}.md"
             assert path.is_file(), link
             assert path.resolve().is_relative_to(ROOT)
             assert not anchor or anchor in anchors(path.read_text(encoding="utf-8")), link
@@ -151,15 +151,15 @@ def read(path: Path) -> Page:
 
 @pytest.mark.slow
 def test_every_page_is_built_and_linked_from_the_index(built: Path) -> None:
-    assert {f"{page}.html" for page in PAGES} <= {path.name for path in built.iterdir()}
-    assert {path.name for path in DOCS.iterdir() if path.is_dir()} <= {"images", "_static", "__pycache__"}
+    assert [page for page in PAGES if not (built / f"{page}.html").is_file()] == []
+    assert {path.name for path in DOCS.iterdir() if path.is_dir()} <= {"reference", "images", "_static", "__pycache__"}
     listed = read(built / "index.html").links
     assert [page for page in PAGES if f"{page}.html" not in listed and page != "index"] == []
 
 
 @pytest.mark.slow
 def test_no_page_loads_files_from_other_hosts(built: Path) -> None:
-    for path in built.glob("*.html"):
+    for path in [*built.glob("*.html"), *built.glob("reference/*.html")]:
         assert [link for link in read(path).loads if "//" in link] == [], path.name
     for path in (built / "_static").rglob("*.css"):
         text = path.read_text(encoding="utf-8")
@@ -168,11 +168,11 @@ def test_no_page_loads_files_from_other_hosts(built: Path) -> None:
 
 @pytest.mark.slow
 def test_links_between_pages_work(built: Path) -> None:
-    for path in built.glob("*.html"):
+    for path in [*built.glob("*.html"), *built.glob("reference/*.html")]:
         for link in [*read(path).links, *read(path).loads]:
             parts = urlsplit(link)
             if parts.scheme in ("", "file") and link not in ("", "#"):
-                target = built / unquote(parts.path) if parts.path else path
+                target = path.parent / unquote(parts.path) if parts.path else path
                 assert target.is_file(), f"{path.name}: {link}"
                 if parts.fragment and target.suffix == ".html":
                     assert unquote(parts.fragment) in read(target).ids, f"{path.name}: {link}"

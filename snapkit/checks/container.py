@@ -1,4 +1,4 @@
-"""Checks an archive's meta.json, digest, file permissions, age and order. `docs/checks.md` describes each check."""
+"""Checks an archive's meta.json, digest, file permissions, age and order. See `docs/reference/checks.md`."""
 
 from __future__ import annotations
 

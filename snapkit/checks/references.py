@@ -1,4 +1,4 @@
-"""Checks references: whether the objects that a record refers to exist. See `docs/checks.md`."""
+"""Checks references: whether the objects that a record refers to exist. See `docs/reference/checks.md`."""
 
 from __future__ import annotations
 

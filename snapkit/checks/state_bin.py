@@ -1,4 +1,4 @@
-"""Checks state.bin: its framing, the fields of its records, and its tables. `docs/checks.md` describes each."""
+"""Checks state.bin: its framing, the fields of its records, and its tables. See `docs/reference/checks.md`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Checks whether a given Nomad release can restore the records, and run the jobs. See `docs/checks.md`."""
+"""Checks whether a given Nomad release can restore the records, and run the jobs. See `docs/reference/checks.md`."""
 
 from __future__ import annotations
 

@@ -59,7 +59,7 @@ class Finding:
     """The result of a check: a problem, or an informational note.
 
     Attributes:
-        check: The ID of the check, such as `refs.alloc-node`. It never changes, and docs/checks.md explains it.
+        check: The ID of the check, such as `refs.alloc-node`. It never changes. See docs/reference/checks.md.
         severity: `error`: the snapshot would not restore, or data would be lost. `warning`: it would restore, but
             possibly with unexpected results. `note`: informational.
         place: The location: an archive member, an offset, a record, or a table and a key.

@@ -479,7 +479,7 @@ def test_each_check_is_documented(check: str) -> None:
 
 
 def test_each_row_of_the_documentation_is_a_check() -> None:
-    rows = re.findall(r"^\| `([^`]+)", (ROOT / "docs" / "checks.md").read_text(encoding="utf-8"), re.MULTILINE)
+    rows = re.findall(r"^\| `([^`]+)", (ROOT / "docs/reference/checks.md").read_text(encoding="utf-8"), re.MULTILINE)
     assert rows == list(CHECKS)
 
 

@@ -405,7 +405,7 @@ def test_a_plan_shows_no_secrets(friday: ServedCluster) -> None:
 
 
 def test_each_row_of_the_documentation_is_a_check() -> None:
-    rows = re.findall(r"^\| `([^`]+)", (ROOT / "docs" / "preflight.md").read_text(encoding="utf-8"), re.MULTILINE)
+    rows = re.findall(r"^\| `([^`]+)", (ROOT / "docs/reference/preflight.md").read_text(encoding="utf-8"), re.MULTILINE)
     assert rows == list(CHECKS)
     assert {*MANAGED.values()} <= {*CHECKS}
 
