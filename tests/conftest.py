@@ -19,9 +19,9 @@ from jupyter_client.connect import LocalPortCache
 
 import snapkit
 from snapkit.errors import SnapshotError
-from tests import agents
 from tests.client.raw import Raw, listening
-from tests.ports import free_port
+from tests.support import agents
+from tests.support.ports import free_port
 
 ROOT = Path(__file__).resolve().parent.parent
 DATA = ROOT / "data"

@@ -35,9 +35,10 @@ from snapkit.raftlog.requests import REQUEST, REQUESTS
 from snapkit.schema.types import LIST_NAMES, SECRETS, TYPES, Type, fields
 from snapkit.server.server import ServedCluster
 from snapkit.snapshot.export import _DATABASES, _TABLE_FORMATS, export
-from tests import failing_jobs, forge, samples
+from tests import failing_jobs
 from tests.cli import run
 from tests.conftest import ROOT
+from tests.support import forge, samples
 
 FORGED, TAG = "FORGED", "<zq>"
 CANARY = re.compile(r"zq(\d{5})qz")
@@ -148,20 +149,20 @@ def may_come_out(place: str) -> bool:
     return place == KEY or (ends_so and place not in SECRETS and "Secret" not in place.rpartition(".")[2])
 
 
-def check_secrets(said: str, where: str) -> None:
+def check_secrets(text: str, where: str) -> None:
     """Check that a text has only what may come out."""
-    words = re.findall(r"[A-Za-z0-9+/]{24,}", said)
+    words = re.findall(r"[A-Za-z0-9+/]{24,}", text)
     encoded = [base64.b64decode(word[: len(word) // 4 * 4]).decode("latin-1") for word in words]
-    shown = {places[int(number)] for number in CANARY.findall(said + "".join(encoded))}
+    shown = {places[int(number)] for number in CANARY.findall(text + "".join(encoded))}
     assert sorted(place for place in shown if not may_come_out(place)) == [], where
-    assert sorted({places[int(number)] for number in PASSWORD.findall(said)}) == [], where
+    assert sorted({places[int(number)] for number in PASSWORD.findall(text)}) == [], where
 
 
-def check(said: str, where: str) -> None:
+def check(text: str, where: str) -> None:
     """Check what a command, a page or a file says."""
-    check_secrets(said, where)
-    assert [c for c in said if not c.isprintable() and c != "\n"] == [], where
-    assert re.findall(rf"^ {{0,5}}{FORGED}.*", said, re.MULTILINE) == [], where
+    check_secrets(text, where)
+    assert [c for c in text if not c.isprintable() and c != "\n"] == [], where
+    assert re.findall(rf"^ {{0,5}}{FORGED}.*", text, re.MULTILINE) == [], where
 
 
 def check_file(path: Path) -> None:
@@ -394,9 +395,9 @@ def test_no_command_shows_a_secret_from_task_events(
 ) -> None:
     monkeypatch.chdir(failed)
     ran = run(*shlex.split(line.replace("OUT", str(tmp_path / "out.html"))))
-    said = ran.out + ran.err + "".join(path.read_text("utf-8") for path in tmp_path.iterdir())
+    text = ran.out + ran.err + "".join(path.read_text("utf-8") for path in tmp_path.iterdir())
     assert ran.status != 2, ran.err
-    assert quoted_secrets(said) == set()
+    assert quoted_secrets(text) == set()
 
 
 def test_no_function_shows_a_secret_from_task_events(failed: Path, tmp_path: Path) -> None:

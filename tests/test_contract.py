@@ -65,19 +65,19 @@ def test_the_list_of_tables_counts_as_nomad_does(archive: str, opened: Open) -> 
 
 @pytest.mark.parametrize("archive", ARCHIVES)
 def test_the_metadata_equals_nomad_s(archive: str, opened: Open) -> None:
-    said = oracle(archive, "inspect")["Meta"]
+    text = oracle(archive, "inspect")["Meta"]
     found = container.read(path_of(archive))
     assert found.kind == "archive"
-    assert {field: found.meta[field] for field in said} == said
+    assert {field: found.meta[field] for field in text} == text
     assert found.warnings == ()
     assert [m.name for m in found.members] == ["meta.json", "state.bin", "SHA256SUMS"]
 
     meta = opened(archive).meta
-    assert (meta.id, meta.index, meta.term, meta.version) == (said["ID"], said["Index"], said["Term"], said["Version"])
-    assert (meta.size, meta.configuration_index) == (said["Size"], said["ConfigurationIndex"])
-    assert list(meta.servers) == said["Configuration"]["Servers"]
+    assert (meta.id, meta.index, meta.term, meta.version) == (text["ID"], text["Index"], text["Term"], text["Version"])
+    assert (meta.size, meta.configuration_index) == (text["Size"], text["ConfigurationIndex"])
+    assert list(meta.servers) == text["Configuration"]["Servers"]
     assert meta.created is not None
-    assert f"{meta.created.value // 10**6}" == said["ID"].rpartition("-")[2]
+    assert f"{meta.created.value // 10**6}" == text["ID"].rpartition("-")[2]
     assert meta.source == str(path_of(archive))
 
 

@@ -11,8 +11,8 @@ import pytest
 
 import snapkit
 from snapkit.schema.codec import unpack
-from tests import damage as catalogue
-from tests.damage import DAMAGES, VERDICTS, Damage, damaged, valid_archive, verdict_of
+from tests.support import damage as catalogue
+from tests.support.damage import DAMAGES, VERDICTS, Damage, damaged, valid_archive, verdict_of
 
 
 def test_there_are_enough_damages_with_unique_names() -> None:
@@ -58,8 +58,8 @@ def test_rebuilding_an_archive_without_damage_gives_the_original(base: str) -> N
     """So each damage changes only what its name says."""
     data = valid_archive(base)
     files = catalogue.members(data)
-    assert gzip.decompress(catalogue.squeeze(catalogue.tarred(data, files.items()))) == gzip.decompress(data)
-    assert catalogue.squeeze(b"")[:10] == data[:10]
+    assert gzip.decompress(catalogue.gzipped(catalogue.tarred(data, files.items()))) == gzip.decompress(data)
+    assert catalogue.gzipped(b"")[:10] == data[:10]
     with snapkit.open(data) as snap, snapkit.open(catalogue.stream(list)(data)) as rebuilt:
         assert list(rebuilt.raw()) == list(snap.raw())
         assert json.loads(catalogue.dumps(snap.archive.meta)) == dict(rebuilt.archive.meta)

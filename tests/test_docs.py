@@ -27,11 +27,11 @@ import snapkit
 from snapkit import cli
 from snapkit.cli.app import app
 from snapkit.schema.types import STREAM_ORDER, TYPES
-from tests.agents import binary, bootstrap, real_client, servers, until
+from tests.support.agents import binary, bootstrap, real_client, servers, until
+from tests.support.snippets import SHELLS, Reader, blocks
 
 from .cli import environment
 from .conftest import DATA, ROOT
-from .snippets import SHELLS, Reader, blocks
 
 DOCS = ROOT / "docs"
 PAGES = sorted(path.relative_to(DOCS).with_suffix("").as_posix() for path in DOCS.rglob("*.md"))

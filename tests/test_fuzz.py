@@ -11,10 +11,11 @@ import pytest
 
 from snapkit.errors import SnapshotError
 from snapkit.schema.types import TYPES
-from tests import samples, test_hostile_forensics
+from tests import test_hostile_forensics
+from tests.support import samples
+from tests.tools.fuzz import one
 
 from .conftest import ROOT
-from .fuzz import one
 
 CORPUS = sorted((ROOT / "tests" / "corpus").iterdir())
 SHARES = 8

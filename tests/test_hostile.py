@@ -20,9 +20,9 @@ import snapkit
 from snapkit.archive import Limits
 from snapkit.errors import LimitError, SnapshotError
 from snapkit.schema.types import BY_TABLE, TYPES
-from tests import capped, forge, samples
 from tests.conftest import DATA, path_of
 from tests.snapshot.test_snapshot import all_tables
+from tests.support import capped, forge, samples
 
 SMALL = samples.archive(
     {
@@ -227,13 +227,13 @@ BOMB = """
         "2 GB of zeros in one member, in some 2 MB of gzip made as they are read."
 
         def __init__(self, name, first=b""):
-            squeeze = zlib.compressobj(9, zlib.DEFLATED, 31)
+            compressor = zlib.compressobj(9, zlib.DEFLATED, 31)
             head = forge.header(name, 2**31 - 1) + first
             if name == "state.bin":
                 head = forge.member("meta.json", forge.meta_json(2**31 - 1)) + head
-            self._ahead = squeeze.compress(head) + squeeze.flush(zlib.Z_FULL_FLUSH)
+            self._ahead = compressor.compress(head) + compressor.flush(zlib.Z_FULL_FLUSH)
             # A full flush forgets what came before it: the piece can be said again.
-            self._piece = squeeze.compress(bytes(1 << 24)) + squeeze.flush(zlib.Z_FULL_FLUSH)
+            self._piece = compressor.compress(bytes(1 << 24)) + compressor.flush(zlib.Z_FULL_FLUSH)
             self.pieces = 0
 
         def read(self, size=-1):

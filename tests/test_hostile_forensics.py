@@ -20,7 +20,7 @@ from snapkit.analysis.sizes import By, duplication, growth, sizes
 from snapkit.errors import SnapshotError
 from snapkit.redact.leaks import leaks
 from snapkit.schema.types import BY_TABLE
-from tests import forge
+from tests.support import forge
 from tests.test_hostile import SMALL, odd_records, real_state, says_what_and_where
 
 

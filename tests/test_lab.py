@@ -18,7 +18,7 @@ from snapkit.jupyter import lab_command, lab_environment, prepare_lab, shared
 from snapkit.training import is_copy
 from snapkit.training.learner import NOT_KEPT
 
-from .cli import failed, fine, run
+from .cli import failed, output_of, run
 from .conftest import DATA, ORACLES, ROOT
 
 
@@ -194,21 +194,21 @@ def test_a_folder_that_can_not_be_created_is_explained_in_one_line(tmp_path: Pat
 
 
 def test_the_demo_shows_the_recorded_week() -> None:
-    said = fine("demo")
-    assert "$ snapkit verify monday.snap\nmonday.snap: OK\n" in said
-    assert "created token svc-backup" in said
-    assert re.search(r"jobs +default/metrics-agent +\S+POOL +masked:", said)
-    assert "\nnomad job run -json recovered/payments_payments.job.json\n" in said
+    text = output_of("demo")
+    assert "$ snapkit verify monday.snap\nmonday.snap: OK\n" in text
+    assert "created token svc-backup" in text
+    assert re.search(r"jobs +default/metrics-agent +\S+POOL +masked:", text)
+    assert "\nnomad job run -json recovered/payments_payments.job.json\n" in text
 
 
 def test_the_demo_shows_no_secrets() -> None:
-    said = fine("demo")
+    text = output_of("demo")
     tokens = [
         token["SecretID"] for path in ORACLES.rglob("tokens.json") for token in json.loads(path.read_text()).values()
     ]
     tokens += [json.loads(path.read_text())["SecretID"] for path in ORACLES.rglob("bootstrap.json")]
     assert len(tokens) > 10
-    assert [token for token in tokens if token in said] == []
+    assert [token for token in tokens if token in text] == []
 
 
 def test_no_child_process_imports_from_the_working_directory() -> None:

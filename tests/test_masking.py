@@ -22,8 +22,8 @@ from snapkit.overview.page import handout
 from snapkit.redact.redactor import redact
 from snapkit.schema.types import BY_TABLE, SECRETS, TYPES, Type, fields
 from snapkit.snapshot.export import export
-from tests import forge, samples
 from tests.cli import run
+from tests.support import forge, samples
 
 #: The secrets consist of letters that no encoding changes, and that no sample value contains.
 SECRET = st.text("QXZVJKWqxzvjkw79", min_size=14, max_size=40)
@@ -94,33 +94,33 @@ def test_the_library_shows_no_secrets(
 ) -> None:
     folder = tmp_path_factory.mktemp("masking")
     archives = [samples.archive(records(secret)) for secret in secrets]
-    said: dict[str, str] = {}
+    output: dict[str, str] = {}
     with caplog.at_level(logging.DEBUG), snapkit.open(archives[0]) as one, snapkit.open(archives[1]) as other:
         assert shows(one.table("nodes", reveal=True).to_csv(), secrets[0])
-        said |= dict(snapshot_says(one))
+        output |= dict(snapshot_says(one))
         found = one.search(secrets[0])
         assert {path.rpartition(".")[2] for path in found["Path"]} >= {"SecretID", "Source"}
-        said["search"] = found.to_csv() + found.to_html()
+        output["search"] = found.to_csv() + found.to_html()
         changes = snapkit.compare(one, other)
         assert len(changes.fields)
-        said["compare"] = repr(changes) + changes.to_text() + json.dumps(changes.to_json(), default=str)
-        said["compare as html"] = changes.to_html() + changes._repr_html_()
-        said["compare as frames"] = "".join(
+        output["compare"] = repr(changes) + changes.to_text() + json.dumps(changes.to_json(), default=str)
+        output["compare as html"] = changes.to_html() + changes._repr_html_()
+        output["compare as frames"] = "".join(
             frame.to_csv()
             for frame in (changes.objects, changes.fields, changes.summary, changes.sources, changes.noise)
         )
-        said["growth"] = sizes.growth(one, other).to_csv()
+        output["growth"] = sizes.growth(one, other).to_csv()
         for form in ("csv", "jsonl", "sqlite"):
             export(one, folder / form, format=form)
-    said["exports"] = files_say(folder)
+    output["exports"] = files_say(folder)
     report = snapkit.verify(archives[0])
-    said["verify"] = (
+    output["verify"] = (
         repr(report) + report.to_text() + report.to_html() + report.to_junit() + json.dumps(report.to_json())
     )
     done = redact(archives[0], folder / "redacted.snap")
-    said["redact"] = repr(done) + done.replaced.to_csv() + done.kept.to_csv()
-    said["log"] = caplog.text
-    assert [what for what, text in said.items() if shows(text, *secrets)] == []
+    output["redact"] = repr(done) + done.replaced.to_csv() + done.kept.to_csv()
+    output["log"] = caplog.text
+    assert [what for what, text in output.items() if shows(text, *secrets)] == []
 
 
 COMMANDS: tuple[Callable[[str, Path], tuple[object, ...]], ...] = (
@@ -158,7 +158,7 @@ def test_errors_show_no_secrets(secret: str, place: str, seed: int, damage: str)
     archive = samples.archive({kind.table: [samples.struct(struct) | {name: wrong}]})
     if damage == "cut":
         archive = archive[: len(archive) * (seed + 1) // 4]
-    said = []
+    lines = []
     asked: tuple[Callable[[], object], ...] = (
         lambda: snapkit.open(archive).table(kind.table),
         lambda: snapkit.open(archive).arrow(kind.table, nested=True),
@@ -169,11 +169,11 @@ def test_errors_show_no_secrets(secret: str, place: str, seed: int, damage: str)
     for ask in asked:
         with suppress(SnapshotError):
             try:
-                said.append(str(ask()))
+                lines.append(str(ask()))
             except SnapshotError as error:
-                said.append(f"{error} {error!r} {error.__cause__!r}")
+                lines.append(f"{error} {error!r} {error.__cause__!r}")
                 raise
-    assert not shows("".join(text for text in said if damage != "map"), secret)
+    assert not shows("".join(text for text in lines if damage != "map"), secret)
 
 
 # -- secrets in other fields
@@ -203,22 +203,22 @@ def archives_with(value: str) -> list[bytes]:
 def all_displays(archives: list[bytes], folder: Path) -> dict[str, str]:
     """Return the output of every display for two archives."""
     with snapkit.open(archives[0]) as one, snapkit.open(archives[1]) as other:
-        said = dict(snapshot_says(one))
-        said["search"] = one.search("git.example").to_csv() + one.search("CANARY").to_csv()
+        text = dict(snapshot_says(one))
+        text["search"] = one.search("git.example").to_csv() + one.search("CANARY").to_csv()
         changes = snapkit.compare(one, other)
-        said["compare"] = changes.to_text() + changes.to_html() + changes.fields.to_csv()
+        text["compare"] = changes.to_text() + changes.to_html() + changes.fields.to_csv()
         for form in ("csv", "jsonl"):
             export(one, folder / form, format=form)
-    said["exports"] = files_say(folder)
-    said["report"] = handout(archives[0], archives[1]).to_html()
-    return said
+    text["exports"] = files_say(folder)
+    text["report"] = handout(archives[0], archives[1]).to_html()
+    return text
 
 
 def test_passwords_in_text_are_masked_everywhere(tmp_path: Path) -> None:
     text = f'"/bin/db --password=CANARY-c" not found; users=bob:$apr1$H6uskkkW$CANARY-dIgXLP6ewTr {URL}'
-    said = all_displays(archives_with(text), tmp_path)
-    assert [what for what, text in said.items() if "CANARY" in text] == []
-    assert "@git.example/x?ref=v1&token=masked:" in said["timeline"]
+    output = all_displays(archives_with(text), tmp_path)
+    assert [what for what, text in output.items() if "CANARY" in text] == []
+    assert "@git.example/x?ref=v1&token=masked:" in output["timeline"]
     with snapkit.open(archives_with(URL)[0]) as snap:
         assert URL in snap.get("nodes", *snap.nodes.index[:1], reveal=True)["Meta"]["db"]
 
@@ -234,16 +234,16 @@ def test_text_in_unknown_fields_and_types_is_masked(tmp_path: Path) -> None:
     records = [forge.record(12, token), forge.record(70, {"ID": "CANARY", "Count": 5}), forge.record(71, ["CANARY"])]
     archive = forge.archive(forge.state(*records))
     with snapkit.open(archive) as snap:
-        said = {}
+        data = {}
         shown = snap.get("acl_tokens", "a")
         assert shown["Nested"]["x"][1] == 7
-        said["get"] = str(shown) + "".join(str(list(snap.objects(name))) for name in ("unknown_70", "unknown_71"))
-        said["table"] = snap.table("acl_tokens").to_csv() + snap.table("unknown_70").to_csv()
-        said["nested"] = str(snap.table("acl_tokens", ["New", "Nested", "Policies"]).to_dict())
-        said["search"] = snap.search("CANARY").to_csv()
+        data["get"] = str(shown) + "".join(str(list(snap.objects(name))) for name in ("unknown_70", "unknown_71"))
+        data["table"] = snap.table("acl_tokens").to_csv() + snap.table("unknown_70").to_csv()
+        data["nested"] = str(snap.table("acl_tokens", ["New", "Nested", "Policies"]).to_dict())
+        data["search"] = snap.search("CANARY").to_csv()
         assert "CANARY" in str(snap.get("acl_tokens", "a", reveal=True))
     changed = forge.archive(
         forge.state(forge.record(12, token | {"New": "CANARY2", "Nested": {"x": ["CANARY", 8, "CANARY"]}}))
     )
-    said["compare"] = snapkit.compare(archive, changed).fields.to_csv()
-    assert [what for what, text in said.items() if "CANARY" in text] == []
+    data["compare"] = snapkit.compare(archive, changed).fields.to_csv()
+    assert [what for what, text in data.items() if "CANARY" in text] == []

@@ -10,9 +10,9 @@ import pandas as pd
 import pytest
 
 import snapkit
+from tests.support.snippets import SHELLS, Reader, blocks, commands, words_of
 
 from .conftest import ROOT
-from .snippets import SHELLS, Reader, blocks, commands, words_of
 
 README = (ROOT / "README.md").read_text(encoding="utf-8")
 BLOCKS = blocks(README)

@@ -46,7 +46,7 @@ def fields(changes: Changes, table: str, *key: str) -> dict[str, tuple[Any, Any]
     return {row["Path"]: (row["Before"], row["After"]) for row in rows}
 
 
-def said(events: pd.DataFrame, kind: str, text: str) -> pd.DataFrame:
+def events_with(events: pd.DataFrame, kind: str, text: str) -> pd.DataFrame:
     return events[(events["Kind"] == kind) & events["Message"].str.contains(text, regex=False)]
 
 
@@ -106,7 +106,7 @@ def test_on_tuesday_train_is_stopped_and_a_node_becomes_ineligible(
     changes = between(week, "tuesday")
     assert fields(changes, "jobs", "batch", "train")["Stop"] == (False, True)
     assert objects(changes, "nodes", "changed") == {"client1"}
-    assert len(said(events, "node.event", "client1 (21d5be79): Node marked as ineligible")) == 1
+    assert len(events_with(events, "node.event", "client1 (21d5be79): Node marked as ineligible")) == 1
 
 
 def test_on_tuesday_a_token_is_deleted_and_another_created(
@@ -116,8 +116,8 @@ def test_on_tuesday_a_token_is_deleted_and_another_created(
     assert objects(changes, "acl_tokens", "removed") == {"ops dashboard"}
     assert objects(changes, "acl_tokens", "added") == {"intern"}
     tuesday = made_on(events, week, "tuesday")
-    assert len(said(tuesday, "acl_token.created", "intern")) == 1
-    assert len(said(tuesday, "acl_token.deleted", "ops dashboard")) == 1
+    assert len(events_with(tuesday, "acl_token.created", "intern")) == 1
+    assert len(events_with(tuesday, "acl_token.deleted", "ops dashboard")) == 1
 
 
 def test_on_tuesday_the_policy_shop_deploy_covers_all_namespaces(week: dict[str, snapkit.Snapshot]) -> None:
@@ -167,9 +167,9 @@ def test_on_wednesday_a_token_a_policy_and_a_job_appear(
     assert objects(changes, "acl_policies", "changed") == {"anonymous"}
     assert "default/metrics-agent" in objects(changes, "jobs", "added")
     wednesday = made_on(events, week, "wednesday")
-    assert len(said(wednesday, "acl_token.created", "svc-backup (management")) == 1
-    assert len(said(wednesday, "acl_policy.changed", "anonymous")) == 1
-    assert len(said(wednesday, "job.submitted", "metrics-agent")) == 1
+    assert len(events_with(wednesday, "acl_token.created", "svc-backup (management")) == 1
+    assert len(events_with(wednesday, "acl_policy.changed", "anonymous")) == 1
+    assert len(events_with(wednesday, "job.submitted", "metrics-agent")) == 1
 
 
 def test_on_wednesday_anonymous_may_do_everything_with_jobs(week: dict[str, snapkit.Snapshot]) -> None:
@@ -208,9 +208,9 @@ def test_on_thursday_the_intruder_s_objects_are_deleted(
     assert objects(changes, "acl_policies", "changed") == {"anonymous"}
     assert objects(changes, "acl_tokens", "removed") == {"svc-backup"}
     thursday = made_on(events, week, "thursday")
-    assert len(said(thursday, "job.deleted", "metrics-agent")) == 1
-    assert len(said(thursday, "acl_token.deleted", "svc-backup")) == 1
-    assert len(said(thursday, "acl_policy.changed", "anonymous")) == 1
+    assert len(events_with(thursday, "job.deleted", "metrics-agent")) == 1
+    assert len(events_with(thursday, "acl_token.deleted", "svc-backup")) == 1
+    assert len(events_with(thursday, "acl_policy.changed", "anonymous")) == 1
 
 
 def test_on_thursday_some_traces_remain(week: dict[str, snapkit.Snapshot]) -> None:
@@ -240,9 +240,9 @@ def test_on_friday_payments_is_deleted_by_accident(week: dict[str, snapkit.Snaps
     assert "payments/payments" in objects(changes, "jobs", "removed")
     assert objects(changes, "variables", "removed") == {"payments/psp/credentials"}
     friday = made_on(events, week, "friday")
-    assert len(said(friday, "job.deleted", "payments")) == 1
-    assert len(said(friday, "variable.deleted", "psp/credentials")) == 1
-    assert len(said(friday, "node.event", "Node drain complete")) == 1
+    assert len(events_with(friday, "job.deleted", "payments")) == 1
+    assert len(events_with(friday, "variable.deleted", "psp/credentials")) == 1
+    assert len(events_with(friday, "node.event", "Node drain complete")) == 1
 
 
 def test_on_friday_web_gets_version_1_5_1_with_2_replicas(week: dict[str, snapkit.Snapshot]) -> None:

@@ -27,9 +27,9 @@ from snapkit import archive
 from snapkit.archive import age, spool
 from snapkit.archive.age import IdentityError, IdentityMissingError, RecipientError, WrongIdentityError
 from snapkit.errors import ArchiveError, LimitError, RecordError, SnapshotError, SourceError
-from tests import forge
 from tests.client.raw import large
 from tests.conftest import error_of, path_of
+from tests.support import forge
 
 IDENTITY, OTHER = (pyrage.x25519.Identity.generate() for _ in range(2))
 MINE, THEIRS = str(IDENTITY), str(OTHER)

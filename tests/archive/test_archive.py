@@ -24,8 +24,8 @@ from snapkit import archive as container
 from snapkit.archive import Archive, Limits
 from snapkit.archive.storage import GoneError, StorageError
 from snapkit.errors import ArchiveError, LimitError, SnapshotError, SourceError, as_sentence
-from tests import forge
 from tests.conftest import ARCHIVES, DATA, RAFT_DIRECTORIES, path_of
+from tests.support import forge
 
 STATE = forge.state(forge.record(2, {"Key": "jobs", "Value": 7}), forge.record(0, {"ID": "n1", "Name": "client1"}))
 META = forge.meta_json(len(STATE))
@@ -80,7 +80,7 @@ def test_a_real_archive_is_read(archive: str) -> None:
 
 @pytest.mark.parametrize("order", list(permutations(range(3))))
 def test_members_can_be_in_any_order(order: tuple[int, ...]) -> None:
-    found, state = read(forge.squeeze(forge.tar(MEMBERS[i] for i in order)))
+    found, state = read(forge.gzipped(forge.tar(MEMBERS[i] for i in order)))
     assert [m.name for m in found.members] == [MEMBERS[i][0] for i in order]
     assert (state, found.warnings) == (STATE, ())
 
@@ -101,13 +101,13 @@ SUMS = forge.sums(*MEMBERS[:2])
     ids=["meta.json first", "state.bin first", "CR LF", "one space", "no newline at the end", "upper case"],
 )
 def test_checksums_are_parsed_as_nomad_does(sums: bytes) -> None:
-    found, state = read(forge.squeeze(forge.tar([*MEMBERS[:2], ("SHA256SUMS", sums)])))
+    found, state = read(forge.gzipped(forge.tar([*MEMBERS[:2], ("SHA256SUMS", sums)])))
     assert (state, found.warnings) == (STATE, ())
 
 
 def test_a_global_pax_header_is_refused_as_a_server_does() -> None:
     header = forge.member("pax_global_header", b"16 comment=some\n", tarfile.XGLTYPE)
-    error = refused(forge.squeeze(header + forge.tar(MEMBERS)))
+    error = refused(forge.gzipped(header + forge.tar(MEMBERS)))
     assert "unexpected file 'pax_global_header'" in error.message
 
 
@@ -125,7 +125,7 @@ def test_pax_headers_and_gnu_long_names_are_read() -> None:
         + bytes(-len(sums[1]) % 512)
         + bytes(1024)
     )
-    found, got = read(forge.squeeze(data))
+    found, got = read(forge.gzipped(data))
     assert (got, found.warnings) == (STATE, ())
     assert [m.name for m in found.members] == ["meta.json", "state.bin", "SHA256SUMS"]
 
@@ -138,7 +138,7 @@ def test_an_archive_written_by_tarfile_is_read_with_a_warning_about_its_padding(
             info = tarfile.TarInfo(name)
             info.size = len(content)
             file.addfile(info, io.BytesIO(content))
-    found, state = read(forge.squeeze(out.getvalue()))
+    found, state = read(forge.gzipped(out.getvalue()))
     assert state == STATE
     (warning,) = found.warnings
     assert (warning.check, warning.refused) == ("archive.tar-trailing", True)
@@ -148,7 +148,7 @@ def test_an_archive_written_by_tarfile_is_read_with_a_warning_about_its_padding(
 
 @pytest.mark.parametrize("end", [b"", bytes(512)], ids=["no zero block", "one zero block"])
 def test_a_tar_without_end_blocks_is_read(end: bytes) -> None:
-    assert read(forge.squeeze(forge.tar(MEMBERS, end)))[1] == STATE
+    assert read(forge.gzipped(forge.tar(MEMBERS, end)))[1] == STATE
 
 
 @pytest.mark.parametrize("trailing", [b"\0", bytes(512), b"x", b"\x1f", b"hello" * 100_000], ids=len)
@@ -167,13 +167,13 @@ def test_bytes_after_the_gzip_stream_are_a_warning(trailing: bytes) -> None:
 def test_several_gzip_members_are_read_as_one_stream(cut: int) -> None:
     data = forge.tar(MEMBERS)
     pieces = [data[:cut], b"", data[cut:]]
-    found, state = read(b"".join(map(forge.squeeze, pieces)))
+    found, state = read(b"".join(map(forge.gzipped, pieces)))
     assert state == STATE
     assert [(o.check, o.refused) for o in found.warnings] == [("archive.gzip-members", False)]
 
 
 def test_an_empty_second_member_with_the_same_name_is_a_warning() -> None:
-    found, state = read(forge.squeeze(forge.tar([*MEMBERS, ("state.bin", b"")])))
+    found, state = read(forge.gzipped(forge.tar([*MEMBERS, ("state.bin", b"")])))
     assert state == STATE
     assert [(o.check, o.place) for o in found.warnings] == [("archive.member-twice", "state.bin")]
 
@@ -416,19 +416,19 @@ def test_an_extra_member_is_refused_and_never_extracted(
     for at in range(4):
         members = [*MEMBERS]
         members.insert(at, (name, b"content"))
-        error = refused(forge.squeeze(forge.tar(members)))
+        error = refused(forge.gzipped(forge.tar(members)))
         assert f"unexpected file {name!r}" in error.message
     assert list(tmp_path.iterdir()) == []
 
 
 @pytest.mark.parametrize("name", ["meta.json", "state.bin", "SHA256SUMS"])
 def test_a_missing_member_is_an_error_that_names_it(name: str) -> None:
-    error = refused(forge.squeeze(forge.tar(m for m in MEMBERS if m[0] != name)))
+    error = refused(forge.gzipped(forge.tar(m for m in MEMBERS if m[0] != name)))
     assert f"{name} is missing" in error.message
 
 
 def test_the_answer_of_a_server_names_the_missing_member() -> None:
-    error = refused(forge.squeeze(forge.tar([MEMBERS[0], ("SHA256SUMS", forge.sums(MEMBERS[0]))])))
+    error = refused(forge.gzipped(forge.tar([MEMBERS[0], ("SHA256SUMS", forge.sums(MEMBERS[0]))])))
     assert isinstance(error, ArchiveError)
     assert error.nomad.endswith('file missing for "state.bin"')
 
@@ -436,7 +436,7 @@ def test_the_answer_of_a_server_names_the_missing_member() -> None:
 @pytest.mark.parametrize("name", ["meta.json", "state.bin"])
 def test_a_repeated_member_fails_the_hash_check(name: str) -> None:
     twice = next(m for m in MEMBERS if m[0] == name)
-    error = refused(forge.squeeze(forge.tar([*MEMBERS, twice])))
+    error = refused(forge.gzipped(forge.tar([*MEMBERS, twice])))
     assert "hash check failed" in error.message
     assert name in error.place
 
@@ -444,7 +444,7 @@ def test_a_repeated_member_fails_the_hash_check(name: str) -> None:
 @pytest.mark.parametrize("name", ["meta.json", "state.bin"])
 def test_a_wrong_hash_is_refused(name: str) -> None:
     changed = [(n, c[:-1] + b" " if n == name else c) for n, c in MEMBERS]
-    error = refused(forge.squeeze(forge.tar(changed)))
+    error = refused(forge.gzipped(forge.tar(changed)))
     assert "hash check failed" in error.message
     assert hashlib.sha256(dict(changed)[name]).hexdigest() in error.message
     assert error.place.endswith(f": {name}")
@@ -464,7 +464,7 @@ def test_a_wrong_hash_is_refused(name: str) -> None:
     ],
 )
 def test_an_invalid_sha256sums_is_refused(sums: bytes, hint: str) -> None:
-    error = refused(forge.squeeze(forge.tar([*MEMBERS[:2], ("SHA256SUMS", sums)])))
+    error = refused(forge.gzipped(forge.tar([*MEMBERS[:2], ("SHA256SUMS", sums)])))
     assert hint in error.message
 
 
@@ -550,20 +550,20 @@ def test_a_damaged_tar_header_is_not_taken_for_the_end() -> None:
     bad = damaged(data, second + 100)
     with tarfile.open(fileobj=io.BytesIO(bad)) as file:
         assert file.getnames() == ["meta.json"]
-    error = refused(forge.squeeze(bad))
+    error = refused(forge.gzipped(bad))
     assert "tar header is damaged" in error.message
     assert error.place.endswith("tar byte 1,024")
 
 
 def test_an_empty_block_between_members_is_not_taken_for_the_end() -> None:
     members = [forge.member(*m) for m in MEMBERS]
-    error = refused(forge.squeeze(members[0] + bytes(512) + members[1] + members[2] + bytes(1024)))
+    error = refused(forge.gzipped(members[0] + bytes(512) + members[1] + members[2] + bytes(1024)))
     assert "empty block" in error.message
 
 
 @pytest.mark.parametrize("end", [100, 512, 600, 1024, 1100, 1536, 1540])
 def test_a_truncated_tar_in_a_complete_gzip_stream_is_refused(end: int) -> None:
-    error = refused(forge.squeeze(forge.tar(MEMBERS)[:end]))
+    error = refused(forge.gzipped(forge.tar(MEMBERS)[:end]))
     assert "tar" in error.place
 
 
@@ -572,7 +572,7 @@ def test_a_negative_size_is_refused() -> None:
     block[124:136] = b"\xff" * 12
     block[148:156] = b" " * 8
     block[148:156] = b"%06o\0 " % sum(block)
-    assert "size" in refused(forge.squeeze(bytes(block) + bytes(1024))).message
+    assert "size" in refused(forge.gzipped(bytes(block) + bytes(1024))).message
 
 
 @pytest.mark.parametrize(
@@ -605,7 +605,7 @@ def test_a_link_in_place_of_a_member_is_never_followed(kind: bytes, tmp_path: Pa
     info.type, info.linkname = kind, str(secret)
     data = forge.member(*MEMBERS[0]) + info.tobuf(tarfile.GNU_FORMAT) + forge.member(*MEMBERS[2]) + bytes(1024)
     with pytest.raises(ArchiveError):
-        read(forge.squeeze(data))
+        read(forge.gzipped(data))
 
 
 # -- limits
@@ -622,7 +622,7 @@ def test_a_link_in_place_of_a_member_is_never_followed(kind: bytes, tmp_path: Pa
         (Limits(), forge.archive(STATE, before=forge.member("x", b"5 a=\n" * 800_000, tarfile.XHDTYPE)), "headers"),
         (Limits(), forge.archive(STATE, before=forge.pax(comment="x" * 600_000) * 2), "headers"),
         (Limits(), forge.archive(STATE, before=forge.header("x", 0, tarfile.XHDTYPE) * 3_000), "headers"),
-        (Limits(), forge.squeeze(forge.tar([*MEMBERS, ("SHA256SUMS", b"a\n" * 100)])), "more than 64 lines"),
+        (Limits(), forge.gzipped(forge.tar([*MEMBERS, ("SHA256SUMS", b"a\n" * 100)])), "more than 64 lines"),
         (Limits(total=2_000), forge.archive(STATE), "more than 2,000 bytes"),
         (Limits(total=100_000), forge.archive(b"\x80" + bytes(200_000)), "more than 100,000 bytes"),
     ],
@@ -661,9 +661,9 @@ def test_read_meta_reads_only_the_beginning_of_the_archive(archive: str) -> None
         (b"", ArchiveError),
         (STATE, ArchiveError),
         (forge.archive(STATE)[:100], ArchiveError),
-        (forge.squeeze(forge.tar(MEMBERS[1:])), ArchiveError),
-        (forge.squeeze(bytes(1024)), ArchiveError),
-        (forge.squeeze(bytes(1023) + b"x"), ArchiveError),
+        (forge.gzipped(forge.tar(MEMBERS[1:])), ArchiveError),
+        (forge.gzipped(bytes(1024)), ArchiveError),
+        (forge.gzipped(bytes(1023) + b"x"), ArchiveError),
         (forge.archive(STATE, b"[]"), ArchiveError),
         (forge.archive(STATE, b"{" + b" " * (17 << 20)), LimitError),
         (forge.archive(STATE, before=forge.member("x", bytes(2 << 20), tarfile.XHDTYPE)), LimitError),

@@ -14,9 +14,9 @@ import pytest
 
 from snapkit import archive as container
 from snapkit.errors import ArchiveError, SourceError, TargetExistsError
-from tests import forge
 from tests.archive.test_archive import META, STATE, StateSink, read
 from tests.conftest import ARCHIVES, DATA, RAFT_DIRECTORIES, path_of
+from tests.support import forge
 
 
 def write(target: Path, state: bytes = STATE, **kwargs: bool) -> bytes:

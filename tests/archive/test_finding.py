@@ -20,10 +20,10 @@ from snapkit.archive.locations import BackupAccess, Location
 from snapkit.archive.sniffing import HEAD, sniff
 from snapkit.fleet.check import check
 from snapkit.runbooks.backups import newest_first
-from tests import forge
 from tests.cli import run
 from tests.conftest import path_of
 from tests.fleet.series import HERE, START, made, written
+from tests.support import forge
 
 CONSUL = forge.archive(b"\x81\xa9LastIndex\x05")
 GNUPG = b"\x8c\x0d\x04\x09\x03\x02" + random.Random(0).randbytes(300)

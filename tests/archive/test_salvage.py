@@ -24,9 +24,9 @@ from snapkit.archive.salvage.scanner import Scanner
 from snapkit.errors import ArchiveError, LimitError, RecordError, SnapshotError, SourceError
 from snapkit.schema.types import BY_BYTE, STREAM_ORDER
 from snapkit.snapshot import open_snapshot
-from tests import capped, forge
 from tests.archive.test_archive import StateSink
 from tests.conftest import ARCHIVES, DATA, RAFT_DIRECTORIES, path_of
+from tests.support import capped, forge
 
 SMALL = [name for name in ARCHIVES if name.startswith(("v0.12.12", "v1.4.14"))]
 
@@ -217,7 +217,7 @@ def test_a_state_with_a_wrong_checksum_gives_no_altered_record(
 
 def repacked(state: bytes, spoilt: bytes) -> bytes:
     meta, _, sums = forge.members(state)
-    return forge.squeeze(forge.tar([meta, ("state.bin", spoilt), sums]))
+    return forge.gzipped(forge.tar([meta, ("state.bin", spoilt), sums]))
 
 
 def raft_directory(folder: Path, state: bytes, spoilt: bytes) -> Path:
@@ -260,8 +260,8 @@ def test_unverified_records_are_returned_only_on_request() -> None:
 def test_metadata_that_the_damage_may_have_altered_is_left_out() -> None:
     """Only gzip's checksum shows the damage. It can be anywhere, also in meta.json."""
     meta, state, _ = forge.members(forge.state(*(forge.record(2, {"Key": f"t-{i}", "Value": i}) for i in range(9))))
-    altered = forge.squeeze(forge.tar([(meta[0], meta[1].replace(b'"Index":', b'"index":')), state]))
-    damaged_archive = altered[:-8] + forge.squeeze(forge.tar([meta, state]))[-8:]
+    altered = forge.gzipped(forge.tar([(meta[0], meta[1].replace(b'"Index":', b'"index":')), state]))
+    damaged_archive = altered[:-8] + forge.gzipped(forge.tar([meta, state]))[-8:]
     found, account, _ = salvaged(damaged_archive)
     assert (found.meta, account.records, account.suspect) == ({}, 0, 9)
     found, account, _ = salvaged(damaged_archive, suspect=True)
@@ -283,15 +283,15 @@ PAX_STATE = forge.pax(path="state.bin", size=str(len(STATE))) + forge.header("x"
         forge.archive(STATE)[:-8] + bytes(8),
         forge.archive(STATE)[:-3],
         forge.archive(STATE) + b"trailing",
-        forge.squeeze(forge.tar(MEMBERS[:2])),
-        forge.squeeze(forge.tar([*MEMBERS[:2], ("SHA256SUMS", b"no sums\n")])),
-        forge.squeeze(forge.tar([("meta.json", b"{"), *MEMBERS[1:]])),
-        forge.squeeze(forge.tar([*MEMBERS, ("other", b"x")])),
+        forge.gzipped(forge.tar(MEMBERS[:2])),
+        forge.gzipped(forge.tar([*MEMBERS[:2], ("SHA256SUMS", b"no sums\n")])),
+        forge.gzipped(forge.tar([("meta.json", b"{"), *MEMBERS[1:]])),
+        forge.gzipped(forge.tar([*MEMBERS, ("other", b"x")])),
         forge.archive(STATE, forge.meta_json(len(STATE) + 7)),
-        forge.squeeze(bytes(512) + forge.tar(MEMBERS)[512:]),
-        forge.squeeze(forge.tar(MEMBERS).replace(forge.header("state.bin", len(STATE)), bytes(512))),
-        forge.squeeze(forge.tar(MEMBERS).replace(forge.header("state.bin", len(STATE)), b"\xff" * 512)),
-        forge.squeeze(forge.member(*META) + PAX_STATE + forge.member(*SUMS) + b"?"),
+        forge.gzipped(bytes(512) + forge.tar(MEMBERS)[512:]),
+        forge.gzipped(forge.tar(MEMBERS).replace(forge.header("state.bin", len(STATE)), bytes(512))),
+        forge.gzipped(forge.tar(MEMBERS).replace(forge.header("state.bin", len(STATE)), b"\xff" * 512)),
+        forge.gzipped(forge.member(*META) + PAX_STATE + forge.member(*SUMS) + b"?"),
     ],
     ids=[
         "gzip header",
@@ -318,7 +318,7 @@ def test_an_intact_state_is_recovered_completely(data: bytes) -> None:
 
 
 def test_a_tar_that_was_cut_before_it_was_compressed_gives_the_records_before_the_cut() -> None:
-    _, account, got = salvaged(forge.squeeze(forge.tar(MEMBERS)[:2000]))
+    _, account, got = salvaged(forge.gzipped(forge.tar(MEMBERS)[:2000]))
     assert STATE.startswith(got)
     assert (account.evidence, account.suspect, account.bytes_total) == ("cut", 0, len(STATE))
     assert account.records > 10
@@ -326,7 +326,7 @@ def test_a_tar_that_was_cut_before_it_was_compressed_gives_the_records_before_th
 
 def test_a_wrong_size_in_meta_json_does_not_make_a_cut_state_complete() -> None:
     members = forge.members(STATE, meta=forge.meta_json(300))
-    _, account, _ = salvaged(forge.squeeze(forge.tar(members)[:2000]))
+    _, account, _ = salvaged(forge.gzipped(forge.tar(members)[:2000]))
     assert (account.evidence, account.bytes_total) == ("cut", len(STATE))
 
 
@@ -400,7 +400,7 @@ def test_a_folder_with_unreadable_files_is_an_error(tmp_path: Path) -> None:
 
 
 def test_limits_stop_decompression_bombs() -> None:
-    bomb = forge.squeeze(forge.tar([("state.bin", bytes(100 << 20))]))[:-8]
+    bomb = forge.gzipped(forge.tar([("state.bin", bytes(100 << 20))]))[:-8]
     with pytest.raises(LimitError):
         salvaged(bomb)
     with pytest.raises(LimitError):
@@ -423,7 +423,7 @@ def test_many_false_record_starts_do_not_take_forever() -> None:
 
 def test_random_bytes_raise_only_snapshot_errors() -> None:
     dice = random.Random(7)
-    for head in (b"", b"\x1f\x8b\x08", b"\x80", STATE, forge.squeeze(forge.tar(MEMBERS))[:150]):
+    for head in (b"", b"\x1f\x8b\x08", b"\x80", STATE, forge.gzipped(forge.tar(MEMBERS))[:150]):
         for _ in range(60):
             with suppress(SnapshotError):
                 salvaged(head + dice.randbytes(dice.randrange(2000)), suspect=True)

@@ -13,7 +13,7 @@ import pytest
 import snapkit
 from snapkit import archive
 from snapkit.errors import SourceError
-from tests.cli import failed, fine, run
+from tests.cli import failed, output_of, run
 from tests.conftest import DATA, RAFT_DIRECTORIES
 from tests.raftlog.servers import data_directory
 
@@ -64,11 +64,11 @@ def test_a_note_counts_the_writes_that_are_only_in_the_log(server: str, log: str
     folder = Path(shutil.copytree(whole, tmp_path / "server", ignore=shutil.ignore_patterns(newest.name)))
     message = f"{folder}/server/raft/{log}: {later} newer entries are only in this Raft log, after index "
     assert run("inspect", folder).err.startswith(f"snapkit: note: {message}")
-    assert f"warning: archive.raft-log: {message}" in fine("verify", folder)
-    assert "snapkit rebuild DIR OUT.snap" in fine("verify", folder)
-    said = fine("verify", folder, "--salvage", tmp_path / "out.snap")
-    assert "nothing was lost" not in said
-    assert said.endswith("writes that are only in the Raft log are missing\n")
+    assert f"warning: archive.raft-log: {message}" in output_of("verify", folder)
+    assert "snapkit rebuild DIR OUT.snap" in output_of("verify", folder)
+    text = output_of("verify", folder, "--salvage", tmp_path / "out.snap")
+    assert "nothing was lost" not in text
+    assert text.endswith("writes that are only in the Raft log are missing\n")
 
 
 def test_a_server_without_a_snapshot_has_its_state_only_in_the_log(tmp_path: Path) -> None:
@@ -82,6 +82,6 @@ def test_a_server_without_a_snapshot_has_its_state_only_in_the_log(tmp_path: Pat
 @pytest.mark.parametrize("command", ["inspect", "verify", "save"])
 def test_errors_do_not_show_credentials_in_a_url(command: str) -> None:
     pytest.importorskip("s3fs")
-    said = failed(run(command, "s3://ACCESSKEY:SECRETWORD@bucket/x.snap"))
-    assert "ACCESSKEY" not in said
-    assert "SECRETWORD" not in said
+    text = failed(run(command, "s3://ACCESSKEY:SECRETWORD@bucket/x.snap"))
+    assert "ACCESSKEY" not in text
+    assert "SECRETWORD" not in text

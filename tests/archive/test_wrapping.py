@@ -19,8 +19,8 @@ from snapkit.archive import DEFAULT_LIMITS, Limits
 from snapkit.archive.storage import NamedStream
 from snapkit.archive.targz import go_header
 from snapkit.errors import ArchiveError, LimitError, SnapshotError
-from tests import forge
 from tests.conftest import path_of
+from tests.support import forge
 
 GOOD = path_of("v2.0.5/friday").read_bytes()
 EARLIER = path_of("v2.0.5/monday").read_bytes()

@@ -28,10 +28,10 @@ def report(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def test_the_report_is_readable_in_light_and_dark_mode(scheme: str, report: Path, browser: Any) -> None:
     context = browser.new_context(viewport=SCREEN, color_scheme=scheme, java_script_enabled=False)
     asked: list[str] = []
-    said: list[str] = []
+    lines: list[str] = []
     context.on("request", lambda request: asked.append(request.url))
     page = context.new_page()
-    page.on("console", lambda message: said.append(message.text))
+    page.on("console", lambda message: lines.append(message.text))
     page.goto(report.as_uri())
     assert page.get_by_role("heading", level=1).inner_text().startswith("Nomad snapshots ")
     assert page.get_by_role("navigation", name="Contents").get_by_role("link").count() == 12
@@ -47,7 +47,7 @@ def test_the_report_is_readable_in_light_and_dark_mode(scheme: str, report: Path
     picture(page, {"light": "report", "dark": "report-dark"}[scheme])
     assert faint(page.locator("body")) == []
     context.close()
-    assert said == []
+    assert lines == []
     assert asked == [report.as_uri()]  # It loads nothing else.
 
 

@@ -19,10 +19,10 @@ from snapkit.raftlog.boltdb import write_buckets
 from snapkit.raftlog.entries import Entry
 from snapkit.raftlog.requests import REQUESTS, first_release
 from snapkit.report.server_status import RaftPeer
-from tests.agents import agent, installed, new_ports, until, wait_for_leader
-from tests.cli import failed, fine, run
+from tests.cli import failed, output_of, run
 from tests.raftlog.disks import DAMAGES, damaged_disk, raft_db, states, unpacked
 from tests.raftlog.servers import SERVERS, data_directory
+from tests.support.agents import agent, installed, new_ports, until, wait_for_leader
 
 #: Disk and damage -> whether Nomad starts, the last entry that can be rebuilt, and the check that reports it.
 EXPECTED = {
@@ -126,9 +126,9 @@ def test_intact_directories_with_clients_or_a_wal_will_start(server: str) -> Non
 
 
 def test_the_command_says_what_is_lost_and_what_to_do(tmp_path: Path) -> None:
-    said = run("verify", damaged_disk("1.11.3", "newest-leaf", tmp_path))
-    assert said.status == 1
-    assert said.out.splitlines()[-3:] == [
+    ran = run("verify", damaged_disk("1.11.3", "newest-leaf", tmp_path))
+    assert ran.status == 1
+    assert ran.out.splitlines()[-3:] == [
         "Nomad will not start on this directory.",
         "The state can be rebuilt up to entry 184. Entries 185 to 187 are lost. "
         "If there were entries after 187, they are lost too.",
@@ -157,10 +157,10 @@ def test_a_saved_state_can_still_be_verified_alone(tmp_path: Path) -> None:
 
 def test_a_target_names_the_first_entry_that_it_cannot_apply(tmp_path: Path) -> None:
     disk = unpacked("1.4.9-then-1.6.3", tmp_path)
-    said = run("verify", disk, "--target", "1.4.9").out
-    assert "Entry 24 (NodePoolUpsert) needs Nomad 1.6.0, and 1.4.9 panics on it." in said
-    assert "Nomad 1.4.9 will not start" in said
-    assert "Nomad 1.6.3 will start" in fine("verify", disk, "--target", "1.6.3")
+    text = run("verify", disk, "--target", "1.4.9").out
+    assert "Entry 24 (NodePoolUpsert) needs Nomad 1.6.0, and 1.4.9 panics on it." in text
+    assert "Nomad 1.4.9 will not start" in text
+    assert "Nomad 1.6.3 will start" in output_of("verify", disk, "--target", "1.6.3")
 
 
 def test_each_type_of_request_after_0_12_has_its_first_release() -> None:
@@ -185,9 +185,9 @@ def test_a_pipe_in_place_of_a_file_does_not_hang(name: str, tmp_path: Path) -> N
 
 
 def test_other_commands_count_the_log_right_and_name_an_older_state(tmp_path: Path) -> None:
-    said = run("inspect", damaged_disk("1.11.3", "state-gone", tmp_path / "gone")).err
-    assert "27 newer entries" in said
-    assert "lacks the entries 90 to 160" in said
+    text = run("inspect", damaged_disk("1.11.3", "state-gone", tmp_path / "gone")).err
+    assert "27 newer entries" in text
+    assert "lacks the entries 90 to 160" in text
     assert "The Raft log is missing" in run("inspect", damaged_disk("1.11.3", "log-gone", tmp_path / "log")).err
     cut = damaged_disk("1.11.3", "state-cut", tmp_path / "cut")
     assert f"An older state is intact: use {states(cut)[0]} instead." in failed(run("inspect", cut))
@@ -202,26 +202,26 @@ def three(tmp_path: Path) -> list[Path]:
 
 
 def test_the_most_advanced_server_and_the_new_addresses_are_found(three: list[Path], tmp_path: Path) -> None:
-    said = fine("verify", *three, "--peers", tmp_path / "peers.json")
-    assert f"the most up to date are {three[0]}, {three[1]}\n" in said
-    assert "has outdated addresses" in said
+    text = output_of("verify", *three, "--peers", tmp_path / "peers.json")
+    assert f"the most up to date are {three[0]}, {three[1]}\n" in text
+    assert "has outdated addresses" in text
     written = {peer["id"]: peer["address"] for peer in json.loads((tmp_path / "peers.json").read_text())}
     ids = [(disk / "server/node-id").read_text() for disk in three]
     assert written == dict(zip(ids, ("127.0.0.1:5131", "127.0.0.1:5141", "127.0.0.1:5151"), strict=True))
 
 
 def test_peers_json_is_refused_for_servers_that_cannot_form_a_cluster(three: list[Path], tmp_path: Path) -> None:
-    def said(*arguments: object) -> str:
+    def error_line(*arguments: object) -> str:
         ran = run("verify", *arguments, "--peers", tmp_path / "peers.json")
         assert (ran.status, (tmp_path / "peers.json").exists()) == (2, False)
         return ran.err
 
-    assert "different clusters" in said(three[0], unpacked("1.11.3", tmp_path / "other"))
-    assert "same server" in said(three[0], shutil.copytree(three[0], tmp_path / "twin"))
-    assert "not one of the directories" in said(three[0], "--address", "nowhere=10.0.0.1:4647")
-    assert "no valid RPC address" in said(three[0], "--address", f"{three[0]}=10.0.0.1")
+    assert "different clusters" in error_line(three[0], unpacked("1.11.3", tmp_path / "other"))
+    assert "same server" in error_line(three[0], shutil.copytree(three[0], tmp_path / "twin"))
+    assert "not one of the directories" in error_line(three[0], "--address", "nowhere=10.0.0.1:4647")
+    assert "no valid RPC address" in error_line(three[0], "--address", f"{three[0]}=10.0.0.1")
     DAMAGES["freelist"](three[1])
-    assert "Omit this server" in said(*three)
+    assert "Omit this server" in error_line(*three)
 
 
 @pytest.mark.parametrize(
@@ -243,7 +243,7 @@ def test_a_peer_has_moved_if_the_gossip_saw_it_move(gossip: dict[str, list[str]]
 def test_real_servers_elect_a_leader_with_the_written_peers_json(three: list[Path], tmp_path: Path) -> None:
     ports = [new_ports() for _ in three]
     addresses = [f"--address={disk}=127.0.0.1:{each['rpc']}" for disk, each in zip(three, ports, strict=True)]
-    fine("verify", *three, *addresses, "--peers", tmp_path / "peers.json")
+    output_of("verify", *three, *addresses, "--peers", tmp_path / "peers.json")
     join = {"retry_join": [f"127.0.0.1:{each['serf']}" for each in ports], "retry_interval": "1s"}
     settings = {"acl": {"enabled": False}, "server": {"enabled": True, "server_join": join}}
     with ExitStack() as stack:
@@ -279,10 +279,10 @@ def test_other_files_of_nomad_are_named(command: str, tmp_path: Path) -> None:
         raft_db(unpacked("1.11.3", tmp_path / "disk")): "the Raft log of a server",
     }
     for path, what in expected.items():
-        said = run(command, path)
-        assert said.status != 0
-        assert what in said.out + said.err
-        assert "damaged" not in said.out + said.err
-        assert "--salvage" not in said.out + said.err
+        ran = run(command, path)
+        assert ran.status != 0
+        assert what in ran.out + ran.err
+        assert "damaged" not in ran.out + ran.err
+        assert "--salvage" not in ran.out + ran.err
     assert "a Nomad client" in failed(run("log", tmp_path / "c"))
     assert "a Nomad client" in failed(run("log", tmp_path / "c/client/state.db"))

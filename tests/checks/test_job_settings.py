@@ -6,7 +6,7 @@ import pytest
 
 import snapkit
 from snapkit.checks.job_settings import RETIRED
-from tests import samples
+from tests.support import samples
 
 HOUR = 3600 * 10**9
 

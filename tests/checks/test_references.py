@@ -5,8 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from snapkit.checks import verify
-
-from .. import samples
+from tests.support import samples
 
 
 def findings(check: str, tables: dict[str, Any]) -> list[str]:

@@ -31,8 +31,8 @@ from snapkit.report.findings import Report
 from snapkit.schema.types import BY_TABLE, fields
 from snapkit.snapshot.edit import edited
 from snapkit.snapshot.salvage import write_salvaged
-from tests import forge, samples
 from tests.conftest import ARCHIVES, DATA, RAFT_DIRECTORIES, ROOT, path_of
+from tests.support import forge, samples
 
 FRIDAY = path_of("v2.0.5/friday")
 

@@ -75,7 +75,7 @@ def run(*arguments: object, stdin: bytes = b"", columns: int = 200, stdout: int 
     return Ran(status, *written)
 
 
-def fine(*arguments: object, **kwargs: Any) -> str:
+def output_of(*arguments: object, **kwargs: Any) -> str:
     """Return the output of a command that must succeed and print nothing to stderr."""
     ran = run(*arguments, **kwargs)
     assert (ran.status, ran.err) == (0, "")

@@ -26,12 +26,12 @@ import snapkit
 from snapkit import Client
 from snapkit.client import connection
 from snapkit.server.server import Faults, ServedCluster
-from tests import forge
 from tests.client.raw import Raw, contents, http, listening
-from tests.ports import closed_address
+from tests.support import forge
+from tests.support.ports import closed_address
 
 from ..conftest import DATA, RAFT_DIRECTORIES, path_of
-from . import Ran, command, environment, failed, fine, run
+from . import Ran, command, environment, failed, output_of, run
 
 MONDAY = path_of("v2.0.5/monday")
 FRIDAY = path_of("v2.0.5/friday")
@@ -61,7 +61,7 @@ def jobs(cluster: ServedCluster) -> list[str]:
 def test_save_prints_what_it_saved(served: ServedCluster, tmp_path: Path) -> None:
     path = tmp_path / "a.snap"
     size = len(MONDAY.read_bytes())
-    assert fine("save", path) == f"{path}: saved and verified ({size:,} bytes, index 96)\n"
+    assert output_of("save", path) == f"{path}: saved and verified ({size:,} bytes, index 96)\n"
     assert contents(tmp_path) == {"a.snap": MONDAY.read_bytes()}
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
 
@@ -69,16 +69,16 @@ def test_save_prints_what_it_saved(served: ServedCluster, tmp_path: Path) -> Non
 def test_save_to_a_folder_chooses_the_file_name(
     served: ServedCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    assert fine("save", tmp_path).startswith(f"{tmp_path / NAMED}: ")
+    assert output_of("save", tmp_path).startswith(f"{tmp_path / NAMED}: ")
     (tmp_path / "here").mkdir()
     monkeypatch.chdir(tmp_path / "here")
-    assert fine("save").startswith(f"{NAMED}: ")
+    assert output_of("save").startswith(f"{NAMED}: ")
     assert contents(tmp_path / "here") == {NAMED: MONDAY.read_bytes()}
 
 
 def test_a_cluster_s_address_works_in_place_of_a_file(served: ServedCluster) -> None:
-    live = json.loads(fine("who", served.address, "--did", "--json"))
-    assert live == json.loads(fine("who", MONDAY, "--did", "--json"))
+    live = json.loads(output_of("who", served.address, "--did", "--json"))
+    assert live == json.loads(output_of("who", MONDAY, "--did", "--json"))
 
 
 def test_another_cluster_s_address_is_no_file(served: ServedCluster, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -91,11 +91,11 @@ def test_another_cluster_s_address_is_no_file(served: ServedCluster, monkeypatch
 def test_save_can_print_json(served: ServedCluster, tmp_path: Path) -> None:
     path, data = tmp_path / "a.snap", MONDAY.read_bytes()
     sha256 = hashlib.sha256(data).hexdigest()
-    said = {"Path": str(path), "Size": len(data), "SHA256": sha256, "Digest": True, "Encrypted": False}
-    assert json.loads(fine("save", "--json", path)) == said
+    result = {"Path": str(path), "Size": len(data), "SHA256": sha256, "Digest": True, "Encrypted": False}
+    assert json.loads(output_of("save", "--json", path)) == result
     served.faults = Faults(digest="missing")
-    assert json.loads(fine("save", "--json", "--overwrite", path)) == said | {"Digest": False}
-    assert "the server sent no Digest header" in fine("save", tmp_path / "b.snap")
+    assert json.loads(output_of("save", "--json", "--overwrite", path)) == result | {"Digest": False}
+    assert "the server sent no Digest header" in output_of("save", tmp_path / "b.snap")
 
 
 def test_save_to_standard_output_writes_only_the_archive(served: ServedCluster) -> None:
@@ -125,7 +125,7 @@ def test_save_replaces_a_file_only_with_overwrite(served: ServedCluster, tmp_pat
     path.write_bytes(b"mine")
     assert "exists" in failed(run("save", path))
     assert contents(tmp_path) == {"a.snap": b"mine"}
-    fine("save", "--overwrite", path)
+    output_of("save", "--overwrite", path)
     assert contents(tmp_path) == {"a.snap": MONDAY.read_bytes()}
 
 
@@ -134,7 +134,7 @@ def test_save_without_a_leader_needs_stale(served: ServedCluster, tmp_path: Path
     line = failed(run("save", tmp_path / "a.snap"))
     assert "No cluster leader" in line
     assert "stale" in line
-    fine("save", "--stale", tmp_path / "a.snap")
+    output_of("save", "--stale", tmp_path / "a.snap")
     assert contents(tmp_path) == {"a.snap": MONDAY.read_bytes()}
 
 
@@ -251,9 +251,9 @@ def serving(*arguments: object, **kwargs: Any) -> Iterator[tuple[subprocess.Pope
             assert running.stdout
             exported = {}
             for _ in range(2):
-                said = running.stdout.readline()
-                found = re.fullmatch(r"export (NOMAD_ADDR|NOMAD_TOKEN)=(\S+)\n", said)
-                assert found, said or (running.stderr and running.stderr.read())
+                text = running.stdout.readline()
+                found = re.fullmatch(r"export (NOMAD_ADDR|NOMAD_TOKEN)=(\S+)\n", text)
+                assert found, text or (running.stderr and running.stderr.read())
                 exported[found[1]] = found[2]
             yield running, exported
         finally:
@@ -293,10 +293,10 @@ def test_save_and_restore_work_with_the_exported_variables(tmp_path: Path, monke
     with serving(MONDAY) as (_, exported):
         for name, value in exported.items():
             monkeypatch.setenv(name, value)
-        fine("save", tmp_path / "monday.snap")
+        output_of("save", tmp_path / "monday.snap")
         restored = run("restore", FRIDAY, "--confirm", CONFIRM, "--timeout", 0, "--journal", tmp_path / "j.jsonl")
         assert (restored.status, "The state is correct" in restored.out) == (1, True), "it runs no jobs"
-        fine("save", tmp_path / "friday.snap")
+        output_of("save", tmp_path / "friday.snap")
     assert (tmp_path / "monday.snap").read_bytes() == MONDAY.read_bytes()
     assert forge.state_of((tmp_path / "friday.snap").read_bytes()) == forge.state_of(FRIDAY.read_bytes())
 

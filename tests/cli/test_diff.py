@@ -12,7 +12,7 @@ import pytest
 import snapkit
 
 from ..conftest import path_of
-from . import failed, fine, run, spawn
+from . import failed, output_of, run, spawn
 
 TUESDAY, WEDNESDAY = path_of("v2.0.5/tuesday"), path_of("v2.0.5/wednesday")
 
@@ -42,17 +42,17 @@ def test_diff_lists_people_s_actions_first() -> None:
 
 def test_diff_accepts_more_than_two_snapshots() -> None:
     days = [path_of(f"v2.0.5/{day}") for day in ("tuesday", "wednesday", "thursday")]
-    lines = fine("diff", *days).splitlines()
+    lines = output_of("diff", *days).splitlines()
     assert lines[0].endswith(": the same jobs, nodes, permissions and variables, after 7 actions by users")
     assert "purged job default/metrics-agent" in " ".join(lines)
     assert f"snapkit triage {days[0]}" in lines[-2]
 
 
 def test_equal_snapshots_have_exit_status_0() -> None:
-    lines = fine("diff", TUESDAY, TUESDAY).splitlines()
+    lines = output_of("diff", TUESDAY, TUESDAY).splitlines()
     assert lines[0].endswith(": no user actions found"), "a rotation of root keys leaves no sign of a person"
     assert lines[-1] == "no differences"
-    assert json.loads(fine("diff", "--json", TUESDAY, TUESDAY))["same"] is True
+    assert json.loads(output_of("diff", "--json", TUESDAY, TUESDAY))["same"] is True
 
 
 def test_differences_have_exit_status_1() -> None:
@@ -127,7 +127,7 @@ def test_diff_can_select_tables_and_include_routine_updates() -> None:
     text = differs("--table", "acl_policies", "--table", "nodes", "--noise", TUESDAY, WEDNESDAY)
     assert "LastAllocUpdateIndex: " in text
     assert text.splitlines()[-1] == "3 changed"
-    assert fine("diff", "--table", "nodes", TUESDAY, WEDNESDAY).splitlines()[-1] == (
+    assert output_of("diff", "--table", "nodes", TUESDAY, WEDNESDAY).splitlines()[-1] == (
         "no differences; 2 routine updates hidden"
     )
 
@@ -160,7 +160,7 @@ def test_diff_compares_with_a_live_cluster(monkeypatch: pytest.MonkeyPatch) -> N
         text = differs("--all", TUESDAY, "--live")
         assert f"+++ {cluster.address}" in text
         assert "+ jobs default/metrics-agent" in text
-        assert fine("diff", WEDNESDAY, "--live", "--stale").splitlines()[-1].startswith("no differences")
+        assert output_of("diff", WEDNESDAY, "--live", "--stale").splitlines()[-1].startswith("no differences")
 
 
 def test_a_separate_process_has_the_same_exit_status() -> None:
@@ -171,9 +171,9 @@ def test_a_separate_process_has_the_same_exit_status() -> None:
 
 @pytest.mark.parametrize(("options", "stream"), [([], "out"), (["--json"], "err")])
 def test_the_summary_warns_of_another_cluster_and_of_the_wrong_order(options: list[str], stream: str) -> None:
-    def said(a: Path, b: Path) -> str:
+    def warnings_of(a: Path, b: Path) -> str:
         return str(getattr(run("diff", "--summary", *options, a, b), stream))
 
-    assert "warning: compare.other-cluster: " in said(path_of("v1.8.4/tuesday"), TUESDAY)
-    assert "note: compare.order: " in said(WEDNESDAY, TUESDAY)
-    assert "compare." not in said(TUESDAY, WEDNESDAY)
+    assert "warning: compare.other-cluster: " in warnings_of(path_of("v1.8.4/tuesday"), TUESDAY)
+    assert "note: compare.order: " in warnings_of(WEDNESDAY, TUESDAY)
+    assert "compare." not in warnings_of(TUESDAY, WEDNESDAY)

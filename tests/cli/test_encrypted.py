@@ -15,7 +15,7 @@ from snapkit.client import connection
 from snapkit.server.server import ServedCluster
 
 from ..conftest import path_of
-from . import failed, fine, run, spawn
+from . import failed, output_of, run, spawn
 
 MONDAY, TUESDAY = path_of("v2.0.5/monday"), path_of("v2.0.5/tuesday")
 IDENTITY, OTHER = (pyrage.x25519.Identity.generate() for _ in range(2))
@@ -90,24 +90,24 @@ def test_a_missing_identity_is_explained_in_one_line(command: list[str], sealed:
 
 def test_the_identity_can_come_from_the_environment(sealed: Path, key: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("SNAPKIT_IDENTITY", str(key))
-    assert "(archive, encrypted)" in fine("inspect", sealed)
-    assert fine("show", MONDAY)
+    assert "(archive, encrypted)" in output_of("inspect", sealed)
+    assert output_of("show", MONDAY)
     monkeypatch.setenv("SNAPKIT_IDENTITY", "")
     assert "Provide the identity" in failed(run("inspect", sealed))
 
 
 def test_both_snapshots_of_a_comparison_can_be_encrypted(sealed: Path, key: Path) -> None:
-    assert fine("diff", sealed, sealed, "--identity", key) == fine("diff", MONDAY, MONDAY).replace(
+    assert output_of("diff", sealed, sealed, "--identity", key) == output_of("diff", MONDAY, MONDAY).replace(
         str(MONDAY), str(sealed)
     )
     assert run("diff", TUESDAY, sealed, "--identity", key).status == 1
-    assert fine("verify", TUESDAY, "--against", sealed, "--identity", key, "--fail-on", "error")
-    assert fine("sizes", TUESDAY, "--against", sealed, "--identity", key)
-    assert "actions" in fine("timeline", sealed, TUESDAY, "--identity", key)
+    assert output_of("verify", TUESDAY, "--against", sealed, "--identity", key, "--fail-on", "error")
+    assert output_of("sizes", TUESDAY, "--against", sealed, "--identity", key)
+    assert "actions" in output_of("timeline", sealed, TUESDAY, "--identity", key)
 
 
 def test_an_encrypted_snapshot_can_come_from_standard_input(sealed: Path, key: Path) -> None:
-    assert "encrypted" in fine("inspect", "-", "--identity", key, stdin=sealed.read_bytes())
+    assert "encrypted" in output_of("inspect", "-", "--identity", key, stdin=sealed.read_bytes())
 
 
 def test_a_wrong_identity_is_explained_in_one_line(sealed: Path, key: Path, tmp_path: Path) -> None:
@@ -143,17 +143,17 @@ def test_the_newest_snapshot_of_a_folder_may_be_encrypted(key: Path, sealed: Pat
     newest.write_bytes(pyrage.encrypt(TUESDAY.read_bytes(), [IDENTITY.to_public()]))
     ran = run("show", sealed.parent, "jobs", "--json", "--identity", key)
     assert ran.err == f"snapkit: note: {newest} is the newest of 2 snapshots in the directory.\n"
-    assert ran.out == fine("show", TUESDAY, "jobs", "--json")
+    assert ran.out == output_of("show", TUESDAY, "jobs", "--json")
 
 
 def test_save_encrypts_and_restore_decrypts(served: ServedCluster, key: Path, tmp_path: Path) -> None:
     (tmp_path / "to.txt").write_text(f"{OTHER.to_public()}\n")
     path = tmp_path / "a.age"
-    line = fine("save", path, "--encrypt-to", TO_ME, "--encrypt-to", tmp_path / "to.txt")
+    line = output_of("save", path, "--encrypt-to", TO_ME, "--encrypt-to", tmp_path / "to.txt")
     assert f"{path}: saved and verified ({path.stat().st_size:,} bytes, index 96, encrypted)" in line
     for identity in (IDENTITY, OTHER):
         assert pyrage.decrypt(path.read_bytes(), [identity]) == MONDAY.read_bytes()
-    told = json.loads(fine("save", tmp_path, "--encrypt-to", TO_ME, "--json"))
+    told = json.loads(output_of("save", tmp_path, "--encrypt-to", TO_ME, "--json"))
     assert told["Path"].endswith(".snap.age")
     assert (told["Encrypted"], told["Size"]) == (True, Path(told["Path"]).stat().st_size)
     with snapkit.Client(served.address, token=served.token).snapshot() as live:
@@ -197,7 +197,7 @@ def test_evidence_has_the_hash_of_the_encrypted_file_but_no_identity(sealed: Pat
     entry = json.loads(log.read_text())
     assert entry["sources"][0]["files"][0]["size"] == sealed.stat().st_size
     assert str(key) not in log.read_text()
-    assert "intact" in fine("verify", "--check-evidence", log)
+    assert "intact" in output_of("verify", "--check-evidence", log)
 
 
 def test_a_damaged_encrypted_file_does_not_block_the_process(sealed: Path, key: Path) -> None:

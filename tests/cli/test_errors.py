@@ -14,11 +14,11 @@ from typing import Any
 
 import pytest
 
-from tests import forge
-from tests.ports import free_port
+from tests.support import forge
+from tests.support.ports import free_port
 
 from ..conftest import path_of
-from . import command, environment, failed, fine, run, spawn
+from . import command, environment, failed, output_of, run, spawn
 
 MONDAY, FRIDAY = path_of("v2.0.5/monday"), path_of("v2.0.5/friday")
 STATE = forge.state(forge.record(2, {"Key": "jobs", "Value": 7}), forge.record(0, {"ID": "n1", "Name": "client1"}))
@@ -34,16 +34,16 @@ DAMAGED: dict[str, tuple[bytes, str]] = {
     "an error message": (b"Permission denied", "Set NOMAD_TOKEN"),
     "a truncated download": (MONDAY.read_bytes()[:20_000], "The file is truncated. Fetch it again"),
     "gzip's header alone": (MONDAY.read_bytes()[:10], "The file is truncated. Fetch it again"),
-    "an extra member": (forge.squeeze(forge.tar([*MEMBERS, ("../../etc/passwd", b"x")])), "passwd"),
+    "an extra member": (forge.gzipped(forge.tar([*MEMBERS, ("../../etc/passwd", b"x")])), "passwd"),
     "a hash that differs": (
-        forge.squeeze(forge.tar([MEMBERS[0], ("state.bin", STATE[:-1] + b"2"), MEMBERS[2]])),
+        forge.gzipped(forge.tar([MEMBERS[0], ("state.bin", STATE[:-1] + b"2"), MEMBERS[2]])),
         "state.bin",
     ),
     "a Size that differs": (forge.archive(STATE, forge.meta_json(len(STATE) + 1)), "state.bin"),
     "a state.bin that ends inside a record": (forge.archive(STATE[:-3]), "state.bin"),
     "a state.bin without its header": (forge.archive(b"\x00" + STATE), "state.bin"),
     "a meta.json that is no JSON": (forge.archive(STATE, b"{"), "meta.json"),
-    "no meta.json": (forge.squeeze(forge.tar(MEMBERS[1:])), "meta.json"),
+    "no meta.json": (forge.gzipped(forge.tar(MEMBERS[1:])), "meta.json"),
 }
 
 
@@ -59,12 +59,12 @@ def without_a_result(subcommand: list[str], file: object, folder: Path, **kwargs
 @pytest.mark.parametrize("subcommand", READERS, ids=" ".join)
 @pytest.mark.parametrize("what", DAMAGED)
 def test_a_damaged_file_is_explained_in_one_line(what: str, subcommand: list[str], tmp_path: Path) -> None:
-    content, said = DAMAGED[what]
+    content, text = DAMAGED[what]
     path = tmp_path / "some.snap"
     path.write_bytes(content)
     line = without_a_result(subcommand, path, tmp_path)
     assert line.startswith(f"snapkit: {path}: ")
-    assert said in line
+    assert text in line
     assert list(tmp_path.iterdir()) == [path]
 
 
@@ -98,15 +98,15 @@ def test_a_file_without_permission_is_explained_in_one_line(tmp_path: Path) -> N
 
 @pytest.mark.parametrize("what", ["an empty file", "no gzip", "a truncated download"])
 def test_errors_are_the_same_for_standard_input(what: str, tmp_path: Path) -> None:
-    content, said = DAMAGED[what]
-    assert said in without_a_result(["inspect"], "-", tmp_path, stdin=content)
+    content, text = DAMAGED[what]
+    assert text in without_a_result(["inspect"], "-", tmp_path, stdin=content)
 
 
 def test_errors_are_the_same_in_a_separate_process(tmp_path: Path) -> None:
     """It prints a single line, and nothing from Python itself."""
-    for content, said in DAMAGED.values():
+    for content, text in DAMAGED.values():
         (tmp_path / "some.snap").write_bytes(content)
-        assert said in failed(run("inspect", tmp_path / "some.snap"))
+        assert text in failed(run("inspect", tmp_path / "some.snap"))
     ran = spawn("inspect", tmp_path / "missing.snap")
     assert "missing.snap" in failed(ran)
 
@@ -162,7 +162,9 @@ def test_commands_of_other_tools_are_answered_by_ours(typed: str, right: str) ->
 def test_words_in_another_order_or_form_do_the_same(typed: str, right: str) -> None:
     lines = [
         re.sub(
-            "masked:[0-9a-f]+", "", fine(*words.replace("FRIDAY", str(FRIDAY)).replace("MONDAY", str(MONDAY)).split())
+            "masked:[0-9a-f]+",
+            "",
+            output_of(*words.replace("FRIDAY", str(FRIDAY)).replace("MONDAY", str(MONDAY)).split()),
         )
         for words in (typed, right)
     ]
@@ -170,7 +172,7 @@ def test_words_in_another_order_or_form_do_the_same(typed: str, right: str) -> N
 
 
 @pytest.mark.parametrize(
-    ("typed", "said"),
+    ("typed", "message"),
     [
         (["timeline", "FRIDAY", "--since", "1h"], "Invalid time '1h'. Examples: 2026-11-24, "),
         (["timeline", "FRIDAY", "--since", "2026-11-23", "22:09"], "Quote a time that contains a space"),
@@ -182,8 +184,8 @@ def test_words_in_another_order_or_form_do_the_same(typed: str, right: str) -> N
         (["log", "FRIDAY"], "A snapshot has no Raft log"),
     ],
 )
-def test_usual_mistakes_are_explained(typed: list[str], said: str) -> None:
-    assert said in failed(run(*(str(FRIDAY) if word == "FRIDAY" else word for word in typed)))
+def test_usual_mistakes_are_explained(typed: list[str], message: str) -> None:
+    assert message in failed(run(*(str(FRIDAY) if word == "FRIDAY" else word for word in typed)))
 
 
 # -- bombs
@@ -235,8 +237,8 @@ def test_control_characters_in_a_file_name_are_not_printed(name: str, subcommand
 def test_control_characters_in_a_damaged_archive_are_not_printed(tmp_path: Path) -> None:
     evil = "\x1b[31mx\x07"
     cases = [
-        forge.squeeze(forge.tar([*MEMBERS, (evil, b"x")])),
-        forge.squeeze(forge.tar([*MEMBERS[:2], ("SHA256SUMS", MEMBERS[2][1] + b"0" * 64 + b"  " + evil.encode())])),
+        forge.gzipped(forge.tar([*MEMBERS, (evil, b"x")])),
+        forge.gzipped(forge.tar([*MEMBERS[:2], ("SHA256SUMS", MEMBERS[2][1] + b"0" * 64 + b"  " + evil.encode())])),
         forge.archive(STATE, forge.meta_json(len(STATE), Size=evil)),
         forge.archive(STATE, forge.meta_json(len(STATE), Version=evil)),
         f"{evil}\n{evil}".encode(),

@@ -17,7 +17,7 @@ import pytest
 import snapkit
 
 from ..conftest import path_of
-from . import failed, fine, run
+from . import failed, output_of, run
 from .test_show import secrets
 
 MONDAY = path_of("v2.0.5/monday")
@@ -50,8 +50,8 @@ def read(path: Path, table: str) -> list[dict[str, Any]]:
 @pytest.mark.parametrize("form", [*ONE_TABLE, *DATABASES])
 def test_a_table_is_the_same_in_every_format(form: str, tmp_path: Path, opened: Open) -> None:
     dest = tmp_path / f"out.{form}"
-    said = fine("export", MONDAY, dest, "--table", "allocs")
-    assert said == f"{dest}: allocs, 13 rows, secrets masked\n"
+    text = output_of("export", MONDAY, dest, "--table", "allocs")
+    assert text == f"{dest}: allocs, 13 rows, secrets masked\n"
     rows = read(dest, "allocs")
     snap = opened("v2.0.5/monday")
     assert [list(row) for row in rows] == [snap.columns("allocs")] * 13
@@ -63,7 +63,7 @@ def test_a_table_is_the_same_in_every_format(form: str, tmp_path: Path, opened: 
 
 @pytest.mark.parametrize("form", DATABASES)
 def test_a_database_contains_all_tables(form: str, tmp_path: Path, opened: Open) -> None:
-    done = json.loads(fine("export", MONDAY, tmp_path / f"all.{form}", "--json"))
+    done = json.loads(output_of("export", MONDAY, tmp_path / f"all.{form}", "--json"))
     tables = opened("v2.0.5/monday").tables
     assert [(e["Table"], e["Rows"]) for e in done] == list(tables.Count.items())
     for table in tables.index:
@@ -72,9 +72,9 @@ def test_a_database_contains_all_tables(form: str, tmp_path: Path, opened: Open)
 
 @pytest.mark.parametrize("form", [None, *ONE_TABLE])
 def test_a_folder_contains_one_file_per_table(form: str | None, tmp_path: Path, opened: Open) -> None:
-    said = fine("export", MONDAY, tmp_path / "folder", *(["--format", form] if form else []))
+    text = output_of("export", MONDAY, tmp_path / "folder", *(["--format", form] if form else []))
     tables = opened("v2.0.5/monday").tables
-    assert said == f"{tmp_path / 'folder'}: {len(tables)} tables, {tables.Count.sum():,} rows, secrets masked\n"
+    assert text == f"{tmp_path / 'folder'}: {len(tables)} tables, {tables.Count.sum():,} rows, secrets masked\n"
     suffix = form or "parquet"
     assert {path.name for path in (tmp_path / "folder").iterdir()} == {f"{table}.{suffix}" for table in tables.index}
     for table in ("jobs", "acl_tokens", "indexes"):
@@ -82,9 +82,9 @@ def test_a_folder_contains_one_file_per_table(form: str | None, tmp_path: Path, 
 
 
 def test_the_table_option_can_be_repeated(tmp_path: Path) -> None:
-    fine("export", MONDAY, tmp_path / "two", "--table", "jobs", "--table", "nodes")
+    output_of("export", MONDAY, tmp_path / "two", "--table", "jobs", "--table", "nodes")
     assert {path.name for path in (tmp_path / "two").iterdir()} == {"jobs.parquet", "nodes.parquet"}
-    fine("export", MONDAY, tmp_path / "two.sqlite", "--table", "jobs", "--table", "nodes")
+    output_of("export", MONDAY, tmp_path / "two.sqlite", "--table", "jobs", "--table", "nodes")
     assert (len(read(tmp_path / "two.sqlite", "jobs")), len(read(tmp_path / "two.sqlite", "nodes"))) == (9, 3)
     with pytest.raises(sqlite3.OperationalError):
         read(tmp_path / "two.sqlite", "allocs")
@@ -101,19 +101,19 @@ def content(path: Path) -> bytes:
 @pytest.mark.parametrize("target", ["x.csv", "x.jsonl", "x.sqlite", "x.duckdb", "folder"])
 def test_secrets_are_masked_by_default(target: str, tmp_path: Path) -> None:
     only = ["--table", "acl_tokens"]
-    fine("export", MONDAY, tmp_path / target, *only)
+    output_of("export", MONDAY, tmp_path / target, *only)
     masked = content(tmp_path / target)
     assert [accessor for accessor, secret in secrets().items() if secret.encode() in masked] == []
     assert b"masked:" in masked or target == "folder"
 
     revealed = tmp_path / f"revealed-{target}"
-    assert "masked" not in fine("export", MONDAY, revealed, *only, "--reveal").partition(": ")[2]
+    assert "masked" not in output_of("export", MONDAY, revealed, *only, "--reveal").partition(": ")[2]
     shown = content(revealed)
     assert sum(secret.encode() in shown for secret in secrets().values()) >= 3 or target == "folder"
 
 
 def test_secrets_are_masked_in_parquet(tmp_path: Path) -> None:
-    fine("export", MONDAY, tmp_path / "all")
+    output_of("export", MONDAY, tmp_path / "all")
     rows = read(tmp_path / "all" / "acl_tokens.parquet", "acl_tokens")
     assert rows
     assert all(row["SecretID"].startswith("masked:") for row in rows)
@@ -125,7 +125,7 @@ def test_secrets_are_masked_in_parquet(tmp_path: Path) -> None:
 def test_only_the_owner_can_read_exported_files(target: str, tmp_path: Path) -> None:
     before = os.umask(0o022)
     try:
-        fine("export", MONDAY, tmp_path / target, "--table", "jobs")
+        output_of("export", MONDAY, tmp_path / target, "--table", "jobs")
     finally:
         os.umask(before)
     path = tmp_path / target
@@ -154,7 +154,7 @@ def test_overwrite_replaces_a_file(form: str, tmp_path: Path) -> None:
     dest = tmp_path / f"x.{form}"
     dest.write_text("mine")
     dest.chmod(0o644)
-    fine("export", MONDAY, dest, "--table", "jobs", "--overwrite")
+    output_of("export", MONDAY, dest, "--table", "jobs", "--overwrite")
     assert len(read(dest, "jobs")) == 9
     assert dest.stat().st_mode & 0o777 == 0o600
     assert list(tmp_path.iterdir()) == [dest]
@@ -168,7 +168,7 @@ def test_an_existing_folder_is_never_replaced(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("target", "options", "said"),
+    ("target", "options", "message"),
     [
         ("x.csv", [], "can have one table"),
         ("x.csv", ["--table", "jbos"], "Did you mean jobs"),
@@ -177,8 +177,8 @@ def test_an_existing_folder_is_never_replaced(tmp_path: Path) -> None:
         ("no/such/folder/x", ["--table", "jobs"], "No such file or directory"),
     ],
 )
-def test_a_failed_export_leaves_no_file(target: str, options: list[str], said: str, tmp_path: Path) -> None:
-    assert said in failed(run("export", MONDAY, tmp_path / target, *options))
+def test_a_failed_export_leaves_no_file(target: str, options: list[str], message: str, tmp_path: Path) -> None:
+    assert message in failed(run("export", MONDAY, tmp_path / target, *options))
     assert list(tmp_path.iterdir()) == []
 
 
@@ -188,6 +188,6 @@ def test_exporting_a_damaged_archive_leaves_no_file(tmp_path: Path) -> None:
 
 
 def test_control_characters_in_the_name_of_the_target_are_not_printed(tmp_path: Path) -> None:
-    said = fine("export", MONDAY, tmp_path / "\x1b[31m\nx.csv", "--table", "jobs")
-    assert said.count("\n") == 1
-    assert said[:-1].isprintable()
+    text = output_of("export", MONDAY, tmp_path / "\x1b[31m\nx.csv", "--table", "jobs")
+    assert text.count("\n") == 1
+    assert text[:-1].isprintable()

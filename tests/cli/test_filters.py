@@ -8,7 +8,7 @@ import pytest
 
 from tests.conftest import path_of
 
-from . import failed, fine, run
+from . import failed, output_of, run
 
 MONDAY, THURSDAY, FRIDAY = (path_of(f"v2.0.5/{day}") for day in ("monday", "thursday", "friday"))
 
@@ -30,11 +30,11 @@ def test_a_filter_without_a_match_names_what_is_similar(arguments, note):
 
 
 def test_a_filter_that_matches_says_nothing_about_its_other_values():
-    fine("show", THURSDAY, "allocs", "--where", "ClientStatus in ('failed', 'Failed')")
+    output_of("show", THURSDAY, "allocs", "--where", "ClientStatus in ('failed', 'Failed')")
 
 
 def test_a_star_stands_for_all_namespaces():
-    assert fine("show", FRIDAY, "jobs", "-n", "*", "--json") == fine("show", FRIDAY, "jobs", "--json")
+    assert output_of("show", FRIDAY, "jobs", "-n", "*", "--json") == output_of("show", FRIDAY, "jobs", "--json")
 
 
 def test_a_nested_number_is_not_compared_with_text():
@@ -45,24 +45,26 @@ def test_a_nested_number_is_not_compared_with_text():
 
 def test_times_can_be_written_as_snapkit_prints_them():
     printed, iso = (
-        fine("show", FRIDAY, "jobs", "--where", f"SubmitTime > '2026-11-23{time}'", "--json")
+        output_of("show", FRIDAY, "jobs", "--where", f"SubmitTime > '2026-11-23{time}'", "--json")
         for time in (" 22:08:30 UTC", "T22:08:30Z")
     )
-    assert printed == iso != fine("show", FRIDAY, "jobs", "--json")
+    assert printed == iso != output_of("show", FRIDAY, "jobs", "--json")
 
 
 def test_a_day_as_the_end_includes_the_day():
-    whole = fine("timeline", MONDAY, FRIDAY)
-    assert fine("timeline", MONDAY, FRIDAY, "--since", "2026-11-23", "--until", "2026-11-23") == whole
-    assert fine("timeline", MONDAY, FRIDAY, "--until", "2026-11-23 UTC") == whole
-    assert fine("timeline", MONDAY, FRIDAY, "--until", "2026-11-22").startswith("0 actions")
+    whole = output_of("timeline", MONDAY, FRIDAY)
+    assert output_of("timeline", MONDAY, FRIDAY, "--since", "2026-11-23", "--until", "2026-11-23") == whole
+    assert output_of("timeline", MONDAY, FRIDAY, "--until", "2026-11-23 UTC") == whole
+    assert output_of("timeline", MONDAY, FRIDAY, "--until", "2026-11-22").startswith("0 actions")
 
 
 def test_a_time_that_a_table_shows_finds_its_row():
-    shown = json.loads(fine("show", FRIDAY, "jobs", "shop/web", "--json"))["SubmitTime"] // 10**9
+    shown = json.loads(output_of("show", FRIDAY, "jobs", "shop/web", "--json"))["SubmitTime"] // 10**9
     time = datetime.fromtimestamp(shown, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
-    assert json.loads(fine("show", FRIDAY, "jobs", "--where", f"SubmitTime = '{time}'", "--json"))[0]["ID"] == "web"
-    assert "job shop/web" in fine("timeline", MONDAY, FRIDAY, "--since", time, "--until", time)
+    assert (
+        json.loads(output_of("show", FRIDAY, "jobs", "--where", f"SubmitTime = '{time}'", "--json"))[0]["ID"] == "web"
+    )
+    assert "job shop/web" in output_of("timeline", MONDAY, FRIDAY, "--since", time, "--until", time)
 
 
 def test_a_point_between_hours_and_minutes_is_no_fraction():
@@ -98,8 +100,8 @@ def test_a_folder_without_rules_is_no_reason_to_find_nothing(tmp_path):
 
 
 def test_triage_names_the_newest_file_of_a_pattern():
-    said = fine("triage", MONDAY.parent / "[mt][ho]*.snap")
-    assert f"run `snapkit {THURSDAY}`" in said
+    text = output_of("triage", MONDAY.parent / "[mt][ho]*.snap")
+    assert f"run `snapkit {THURSDAY}`" in text
 
 
 @pytest.mark.parametrize("arguments", [["history", "jobs/shop/web"], ["timeline"], ["triage"]])

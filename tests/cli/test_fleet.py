@@ -18,7 +18,7 @@ import pytest
 
 from ..conftest import DATA
 from ..fleet.series import START, damaged, hourly, made, written
-from . import command, environment, failed, fine, run, spawn
+from . import command, environment, failed, output_of, run, spawn
 
 NOW = f"{START + timedelta(hours=12):%Y-%m-%dT%H:%M:%SZ}"
 PATTERN = str(DATA / "v2.0.5" / "*.snap")
@@ -27,12 +27,12 @@ PATTERN = str(DATA / "v2.0.5" / "*.snap")
 @pytest.fixture(scope="module")
 def store(tmp_path_factory: pytest.TempPathFactory) -> Path:
     store = tmp_path_factory.mktemp("store")
-    fine("fleet", "list", PATTERN, "--store", store)
+    output_of("fleet", "list", PATTERN, "--store", store)
     return store
 
 
 def rows(*arguments: object) -> Any:
-    return json.loads(fine("fleet", *arguments, "--json"))
+    return json.loads(output_of("fleet", *arguments, "--json"))
 
 
 def test_list_shows_each_backup_and_its_cluster(tmp_path: Path) -> None:
@@ -42,7 +42,7 @@ def test_list_shows_each_backup_and_its_cluster(tmp_path: Path) -> None:
     hourly(tmp_path, 2)
     written(tmp_path, "bad.snap", damaged(made()))
     assert sorted(row["Verdict"] for row in rows("list", tmp_path)) == ["damaged", "ok", "ok"]
-    assert f"\n{tmp_path / 'bad.snap'}: " in fine("fleet", "list", tmp_path, columns=100)
+    assert f"\n{tmp_path / 'bad.snap'}: " in output_of("fleet", "list", tmp_path, columns=100)
     (tmp_path / "dangling.snap").symlink_to(tmp_path / "elsewhere")
     done = run("fleet", "list", tmp_path)
     assert done.status == 2
@@ -67,12 +67,12 @@ def test_check_writes_metrics_junit_and_json(tmp_path: Path) -> None:
         "--max-age",
         "1d",
     )
-    assert fine(*line).splitlines()[-1] == "3 backups, 3 read in this run."
+    assert output_of(*line).splitlines()[-1] == "3 backups, 3 read in this run."
     assert {s.value for f in parser.text_string_to_metric_families((out / "m.prom").read_text()) for s in f.samples}
     assert (out / "j.xml").read_text().count("<testcase ") == 4  # one for each backup, and one for the cluster
     assert [stat.S_IMODE((out / name).stat().st_mode) for name in ("m.prom", "j.xml")] == [0o644, 0o600]
     assert "already exists" in failed(run(*line))
-    fine(*line, "--overwrite")
+    output_of(*line, "--overwrite")
     assert sorted(path.name for path in out.iterdir()) == ["j.xml", "m.prom"]
 
 
@@ -116,22 +116,22 @@ def test_a_failed_check_still_writes_its_mail_and_metrics(tmp_path: Path) -> Non
 
 
 def test_history_when_and_sql_answer_questions(store: Path, tmp_path: Path) -> None:
-    history = fine("fleet", "history", PATTERN, "acl_policies", "anonymous", "--store", store)
+    history = output_of("fleet", "history", PATTERN, "acl_policies", "anonymous", "--store", store)
     assert history.startswith("acl_policies anonymous in v2.0.5\nexisted  before 2026-11-23 22:08:36")
     assert f"restore it from {DATA}/v2.0.5/tuesday.snap" in history
     when = ("fleet", "when", PATTERN, "acl_policies", "anonymous")
-    assert fine(*when, "Rules ~ 'write'", "--store", store).splitlines() == [
+    assert output_of(*when, "Rules ~ 'write'", "--store", store).splitlines() == [
         "v2.0.5: began between 2026-11-23 22:08:54 and 2026-11-23 22:09:03, "
         "ended between 2026-11-23 22:09:03 and 2026-11-23 22:09:10 (UTC)",
         f"    first backup: {DATA}/v2.0.5/wednesday.snap",
         f"    last backup:  {DATA}/v2.0.5/wednesday.snap",
     ]
-    never = fine(*when, "Rules ~ 'nonsense'", "--store", store)
+    never = output_of(*when, "Rules ~ 'nonsense'", "--store", store)
     assert never.startswith("No match in 5 backups, from 2026-11-23 22:08:36 to 2026-11-23 22:09:20 (UTC).\n")
     chart = tmp_path / "growth.svg"
     status, growth, note = run("fleet", "growth", PATTERN, "--by", "job", "-o", chart, "--store", store)
     assert (status, "--by run lists them separately" in note) == (0, True)
-    assert "encode/dispatch-" in fine("fleet", "growth", PATTERN, "--by", "run", "--store", store)
+    assert "encode/dispatch-" in output_of("fleet", "growth", PATTERN, "--by", "run", "--store", store)
     assert next(line for line in growth.splitlines() if "v2.0.5" in line).split()[:2] == ["v2.0.5", "shop/web"]
     assert "batch/encode " in growth
     assert "/dispatch-" not in growth, "runs count for their job"
@@ -158,7 +158,7 @@ def test_history_when_and_sql_answer_questions(store: Path, tmp_path: Path) -> N
 def test_when_tells_what_is_true_in_the_first_or_newest_backup(tmp_path: Path, days: list[str], answer: str) -> None:
     for day in days:
         shutil.copy(DATA / "v2.0.5" / f"{day}.snap", tmp_path)
-    told = fine("fleet", "when", tmp_path, "acl_policies", "anonymous", "Rules ~ 'write'")
+    told = output_of("fleet", "when", tmp_path, "acl_policies", "anonymous", "Rules ~ 'write'")
     assert told.splitlines()[0] == f"{tmp_path.name}: {answer}"
 
 

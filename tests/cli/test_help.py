@@ -14,7 +14,7 @@ from snapkit import cli
 from snapkit.cli.app import ORDER, app
 
 from ..conftest import path_of
-from . import failed, fine, run
+from . import failed, output_of, run
 
 FRIDAY = path_of("v2.0.5/friday")
 cli.load()
@@ -45,7 +45,7 @@ def test_each_subcommand_is_defined_in_its_module() -> None:
 def test_help_lists_all_commands_by_purpose() -> None:
     listed = [name for names in ORDER.values() for name in names]
     assert sorted(listed) == sorted(GROUP.commands)
-    text = fine("--help")
+    text = output_of("--help")
     assert [line.rstrip(":") for line in text.splitlines() if re.fullmatch(r"\S.*:", line)] == [*ORDER, "Options"]
     assert "More" not in text
     assert [line.split()[0] for line in text.splitlines() if re.match(r"  [a-z]+  ", line)] == listed
@@ -55,8 +55,8 @@ def test_help_lists_all_commands_by_purpose() -> None:
 
 @EACH
 def test_help_shows_no_python_types_and_fits_a_terminal(words: tuple[str, ...]) -> None:
-    text = fine(*words, "-h", columns=80)
-    assert text == fine(*words, "--help", columns=80)
+    text = output_of(*words, "-h", columns=80)
+    assert text == output_of(*words, "--help", columns=80)
     assert re.findall(r"<(?:str|int|path|float|list)|[{}]|\.{4}|range>", text) == []
     commands_ = [line for line in text.splitlines() if not line.startswith("    $ ")]
     assert max(map(len, commands_)) <= 80, "it fits a terminal"
@@ -65,7 +65,7 @@ def test_help_shows_no_python_types_and_fits_a_terminal(words: tuple[str, ...]) 
 @EACH
 def test_examples_use_the_command_and_its_real_options(words: tuple[str, ...]) -> None:
     command = ALL[words]
-    examples = re.findall(r"^    \$ snapkit (.*)$", fine(*words, "-h"), re.MULTILINE)
+    examples = re.findall(r"^    \$ snapkit (.*)$", output_of(*words, "-h"), re.MULTILINE)
     assert examples or hasattr(command, "commands") or words in {("lab",), ("demo",)}
     for example in examples:
         given = shlex.split(example.partition(" | ")[0])
@@ -92,15 +92,15 @@ def test_common_mistakes_get_a_hint(typed: list[object], hint: str) -> None:
 
 
 def test_no_description_is_truncated() -> None:
-    assert "..." not in fine("fleet", "--help", columns=80).partition("Commands:")[2]
+    assert "..." not in output_of("fleet", "--help", columns=80).partition("Commands:")[2]
 
 
 def test_help_and_version_also_work_as_commands() -> None:
-    assert fine("version") == fine("-v") == fine("--version")
-    assert fine("help", "show") == fine("show", "--help")
+    assert output_of("version") == output_of("-v") == output_of("--version")
+    assert output_of("help", "show") == output_of("show", "--help")
 
 
 def test_a_folder_works_in_place_of_a_file() -> None:
     ran = run("show", FRIDAY.parent, "jobs", "--json")
-    assert ran.out == fine("show", FRIDAY, "jobs", "--json")
+    assert ran.out == output_of("show", FRIDAY, "jobs", "--json")
     assert ran.err == f"snapkit: note: {FRIDAY} is the newest of 5 snapshots in the directory.\n"

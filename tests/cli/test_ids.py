@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 import snapkit
-from tests import damage
+from tests.support import damage
 
 from ..conftest import path_of
-from . import failed, fine, run
+from . import failed, output_of, run
 
 MASK = re.compile(r"masked:\w+")  # each store has its own key
 WEDNESDAY, FRIDAY = path_of("v2.0.5/wednesday"), path_of("v2.0.5/friday")
@@ -25,15 +25,15 @@ def test_show_accepts_eight_characters(table: str) -> None:
         ids = list(snap.table(table, []).index)
     for id_ in ids[:2]:
         key = "AccessorID" if table == "acl_tokens" else "ID"
-        assert json.loads(fine("show", FRIDAY, table, id_[:8]))[key] == id_
+        assert json.loads(output_of("show", FRIDAY, table, id_[:8]))[key] == id_
 
 
 def test_show_accepts_names_and_printed_keys() -> None:
-    job = fine("show", FRIDAY, "jobs", "shop", "web")
-    assert fine("show", FRIDAY, "jobs", "shop/web") == fine("show", FRIDAY, "jobs/shop/web") == job
-    version = json.loads(fine("show", FRIDAY, "job_versions", "batch/nightly-report/periodic-1795471740/0"))
+    job = output_of("show", FRIDAY, "jobs", "shop", "web")
+    assert output_of("show", FRIDAY, "jobs", "shop/web") == output_of("show", FRIDAY, "jobs/shop/web") == job
+    version = json.loads(output_of("show", FRIDAY, "job_versions", "batch/nightly-report/periodic-1795471740/0"))
     assert version["ID"] == "nightly-report/periodic-1795471740"
-    assert json.loads(fine("show", FRIDAY, "nodes", "client1"))["Name"] == "client1"
+    assert json.loads(output_of("show", FRIDAY, "nodes", "client1"))["Name"] == "client1"
     assert "3 objects have the name 'web.front[0]'" in failed(run("show", FRIDAY, "allocs", "web.front[0]"))
 
 
@@ -48,11 +48,11 @@ def test_an_ambiguous_id_lists_its_matches() -> None:
 
 
 def test_who_accepts_short_ids_and_names() -> None:
-    whole = fine("who", WEDNESDAY, "--token", INTERN, "--json")
-    assert fine("who", WEDNESDAY, "--token", INTERN[:8], "--json") == whole
-    assert fine("who", WEDNESDAY, "--token", "intern", "--json") == whole
-    role = fine("who", WEDNESDAY, "--role", ON_CALL, "--json")
-    assert fine("who", WEDNESDAY, "--role", ON_CALL[:6], "--json") == role
+    whole = output_of("who", WEDNESDAY, "--token", INTERN, "--json")
+    assert output_of("who", WEDNESDAY, "--token", INTERN[:8], "--json") == whole
+    assert output_of("who", WEDNESDAY, "--token", "intern", "--json") == whole
+    role = output_of("who", WEDNESDAY, "--role", ON_CALL, "--json")
+    assert output_of("who", WEDNESDAY, "--role", ON_CALL[:6], "--json") == role
     assert "2 IDs begin with '1'" in failed(run("who", WEDNESDAY, "--token", "1"))
     assert "has no record" in failed(run("who", WEDNESDAY, "--token", "inter"))
     changes = run("who", WEDNESDAY, "--against", path_of("v2.0.5/tuesday"), "--token", "b11d19dc", "--json")
@@ -63,10 +63,10 @@ def test_who_accepts_short_ids_and_names() -> None:
 def test_timeline_accepts_short_ids_and_names() -> None:
     with snapkit.open(WEDNESDAY) as snap:
         id_, name = next(iter(snap.table("nodes", ["Name"])["Name"].items()))
-    events = fine("timeline", WEDNESDAY, "--node", id_, "--json")
+    events = output_of("timeline", WEDNESDAY, "--node", id_, "--json")
     assert json.loads(events)
     for node in (str(id_)[:8], name):
-        assert fine("timeline", WEDNESDAY, "--node", node, "--json") == events
+        assert output_of("timeline", WEDNESDAY, "--node", node, "--json") == events
     unknown = run("timeline", WEDNESDAY, "--node", "ffffffff", "--job", "nosuch", "--kind", "job", "--kind", "jib")
     assert (unknown.status, unknown.out) == (0, "0 events\n")
     first, second, third = unknown.err.splitlines()
@@ -82,7 +82,7 @@ def test_timeline_refuses_an_ambiguous_node_in_both_views() -> None:
 
 
 def test_recover_accepts_short_ids(tmp_path: Path) -> None:
-    fine("recover", FRIDAY, "acl_roles", ON_CALL[:8], "--to", tmp_path / "files")
+    output_of("recover", FRIDAY, "acl_roles", ON_CALL[:8], "--to", tmp_path / "files")
     assert json.loads((tmp_path / "files" / "on-call.role.json").read_text())["Name"] == "on-call"
     failed(run("recover", FRIDAY, "acl_roles", "ffff", "--to", tmp_path / "more"))
     assert "IDs begin with ''" not in failed(run("recover", FRIDAY, "acl_roles", "", "--to", tmp_path / "more"))
@@ -112,5 +112,7 @@ def test_a_job_without_a_namespace_is_shown(tmp_path: Path) -> None:
 )
 def test_all_commands_accept_the_same_names(full: str, typed: str) -> None:
     for command in ("show {file} {name}", "history {name} {file}", "fleet history {file} {name}"):
-        wanted, found = (fine(*command.format(file=WEDNESDAY, name=name).split(), "--json") for name in (full, typed))
+        wanted, found = (
+            output_of(*command.format(file=WEDNESDAY, name=name).split(), "--json") for name in (full, typed)
+        )
         assert MASK.sub("", found) == MASK.sub("", wanted)

@@ -11,17 +11,17 @@ from typing import Any
 import pytest
 
 from snapkit import __version__
-from tests import forge
+from tests.support import forge
 
 from ..conftest import ARCHIVES, DATA, RAFT_DIRECTORIES, ROOT, oracle, path_of
-from . import environment, fine, run
+from . import environment, output_of, run
 
 MONDAY = path_of("v2.0.5/monday")
 STATE = forge.state(forge.record(2, {"Key": "jobs", "Value": 7}), forge.record(0, {"ID": "n1", "Name": "client1"}))
 
 
 def inspected(*arguments: object, **kwargs: Any) -> Any:
-    return json.loads(fine("inspect", "--json", *arguments, **kwargs))
+    return json.loads(output_of("inspect", "--json", *arguments, **kwargs))
 
 
 def stats(answer: Any) -> list[tuple[str, int, int]]:
@@ -53,7 +53,7 @@ def test_inspect_reads_a_raft_directory(folder: str) -> None:
     found = inspected(DATA / folder)
     assert found["Meta"] == json.loads((DATA / folder / "meta.json").read_text())
     assert sum(row["Sum"] for row in found["Stats"]) == (DATA / folder / "state.bin").stat().st_size
-    assert "(raft directory)" in fine("inspect", DATA / folder)
+    assert "(raft directory)" in output_of("inspect", DATA / folder)
 
 
 def test_inspect_reads_the_newest_of_several_raft_snapshots() -> None:
@@ -65,7 +65,7 @@ def test_inspect_reads_a_state_file(tmp_path: Path) -> None:
     found = inspected(tmp_path / "state.bin")
     assert found["Meta"] == {}
     assert stats(found) == stats(oracle("v1.8.4/monday", "inspect"))
-    shown = fine("inspect", tmp_path / "state.bin")
+    shown = output_of("inspect", tmp_path / "state.bin")
     assert "(state file)" in shown
     assert "unknown" in shown
 
@@ -77,7 +77,7 @@ def test_inspect_reads_standard_input(content: bytes) -> None:
 
 def test_inspect_reads_a_url() -> None:
     assert inspected(MONDAY.as_uri()) == inspected(MONDAY)
-    assert MONDAY.as_uri() in fine("inspect", MONDAY.as_uri())
+    assert MONDAY.as_uri() in output_of("inspect", MONDAY.as_uri())
 
 
 def test_unusual_file_names_work(tmp_path: Path) -> None:
@@ -91,7 +91,7 @@ def test_unusual_file_names_work(tmp_path: Path) -> None:
 
 
 def test_the_text_describes_the_snapshot() -> None:
-    shown = fine("inspect", MONDAY)
+    shown = output_of("inspect", MONDAY)
     rows = {tuple(line.split()) for line in shown.splitlines()}
     assert shown.startswith(f"Source      {MONDAY} (archive)")
     for row in [
@@ -108,11 +108,11 @@ def test_the_text_describes_the_snapshot() -> None:
 
 def test_an_empty_state_is_no_error() -> None:
     assert inspected("-", stdin=forge.archive(forge.state()))["Stats"] == []
-    assert "0 bytes" in fine("inspect", "-", stdin=forge.archive(forge.state()))
+    assert "0 bytes" in output_of("inspect", "-", stdin=forge.archive(forge.state()))
 
 
 def test_version_prints_the_version() -> None:
-    assert fine("--version") == f"snapkit {__version__}\n"
+    assert output_of("--version") == f"snapkit {__version__}\n"
 
 
 # -- notes

@@ -12,7 +12,7 @@ import pytest
 import snapkit
 
 from ..conftest import DATA, ORACLES, path_of
-from . import failed, fine, run
+from . import failed, output_of, run
 
 MONDAY = path_of("v2.0.5/monday")
 WITH_KEYSTORE = ["v1.4.14", "v1.8.4"]
@@ -20,8 +20,8 @@ WITH_KEYSTORE = ["v1.4.14", "v1.8.4"]
 
 def known(release: str) -> dict[tuple[str, str], dict[str, str]]:
     """Return the items of all variables, as the live cluster had them on Monday."""
-    said = json.loads((ORACLES / release / "variables.json").read_text(encoding="utf-8"))
-    return {(v["Namespace"], v["Path"]): v["Items"] for v in said}
+    data = json.loads((ORACLES / release / "variables.json").read_text(encoding="utf-8"))
+    return {(v["Namespace"], v["Path"]): v["Items"] for v in data}
 
 
 def opening(release: str) -> list[object]:
@@ -32,15 +32,15 @@ def opening(release: str) -> list[object]:
 @pytest.mark.parametrize("release", ["v2.0.5", *WITH_KEYSTORE])
 def test_reveal_decrypts_variables(release: str) -> None:
     file = path_of(f"{release}/monday")
-    rows = json.loads(fine("show", file, *opening(release), "--json"))
+    rows = json.loads(output_of("show", file, *opening(release), "--json"))
     assert {(row["Namespace"], row["Path"]): row["Items"] for row in rows} == known(release)
     assert all({"Data"}.isdisjoint(row) and row["KeyID"] and row["CreateIndex"] for row in rows)
-    text = fine("show", file, *opening(release))
+    text = output_of("show", file, *opening(release))
     assert "correct horse battery staple" in text
     assert text.splitlines()[1].split()[:3] == ["Namespace", "Path", "Items"]
     for key, items in known(release).items():
         for json_ in ([], ["--json"]):
-            found = json.loads(fine("show", file, "variables", *key, *opening(release)[1:], *json_))
+            found = json.loads(output_of("show", file, "variables", *key, *opening(release)[1:], *json_))
             assert (found["Items"], found["Namespace"], found["Path"]) == (items, *key)
             assert "Data" not in found
 
@@ -48,7 +48,7 @@ def test_reveal_decrypts_variables(release: str) -> None:
 def test_without_reveal_variables_stay_encrypted() -> None:
     key = next(iter(known("v2.0.5")))
     for arguments in (["variables"], ["variables", "--json"], ["variables", *key]):
-        shown = fine("show", MONDAY, *arguments)
+        shown = output_of("show", MONDAY, *arguments)
         assert "Items" not in shown
         assert "battery" not in shown
     assert failed(run("show", MONDAY, "variables", "--columns", "Items"))
@@ -56,7 +56,7 @@ def test_without_reveal_variables_stay_encrypted() -> None:
 
 def test_columns_and_filters_work_for_decrypted_variables() -> None:
     def shown(*arguments: object) -> Any:
-        return json.loads(fine("show", MONDAY, "variables", "--reveal", "--json", *arguments))
+        return json.loads(output_of("show", MONDAY, "variables", "--reveal", "--json", *arguments))
 
     rows = shown("--columns", "Items,ModifyIndex")
     assert {tuple(row) for row in rows} == {("Namespace", "Path", "Items", "ModifyIndex")}
@@ -91,15 +91,15 @@ def test_a_keystore_option_without_effect_is_refused(arguments: list[str]) -> No
 def test_keys_lists_the_root_keys() -> None:
     with snapkit.open(MONDAY) as snap:
         (key_id,) = snap.root_keys.index
-    (row,) = json.loads(fine("show", MONDAY, "--keys", "--json"))
+    (row,) = json.loads(output_of("show", MONDAY, "--keys", "--json"))
     assert row["KeyID"] == key_id
     assert (row["State"], row["Providers"], row["Places"], row["Material"]) == ("active", "aead", "state", "here")
     assert (row["Variables"], row["Allocs"], row["Nodes"], row["Orphaned"]) == (4, 13, 3, "")
-    assert key_id in fine("show", MONDAY, "--keys")
+    assert key_id in output_of("show", MONDAY, "--keys")
     file, keystore = path_of("v1.8.4/monday"), DATA / "v1.8.4" / "keystore"
-    assert json.loads(fine("show", file, "--keys", "--json"))[0]["Orphaned"] == "missing"
-    assert json.loads(fine("show", file, "--keys", "--keystore", keystore, "--json"))[0]["Material"] == "here"
-    assert fine("show", path_of("v0.12.12/monday"), "--keys") == "0 rows\n"
+    assert json.loads(output_of("show", file, "--keys", "--json"))[0]["Orphaned"] == "missing"
+    assert json.loads(output_of("show", file, "--keys", "--keystore", keystore, "--json"))[0]["Material"] == "here"
+    assert output_of("show", path_of("v0.12.12/monday"), "--keys") == "0 rows\n"
     assert "--keys takes no TABLE" in failed(run("show", MONDAY, "jobs", "--keys"))
 
 
@@ -107,5 +107,5 @@ def test_key_material_is_not_shown_with_keys_or_variables() -> None:
     with snapkit.open(MONDAY) as snap:
         (wrapped,) = snap.get("root_keys", *snap.root_keys.index, reveal=True)["WrappedKeys"]
     for reveal in ([], ["--reveal"]):
-        assert wrapped["KeyEncryptionKey"] not in fine("show", MONDAY, "--keys", "--json", *reveal)
-        assert wrapped["KeyEncryptionKey"] not in fine("show", MONDAY, "variables", "--json", *reveal)
+        assert wrapped["KeyEncryptionKey"] not in output_of("show", MONDAY, "--keys", "--json", *reveal)
+        assert wrapped["KeyEncryptionKey"] not in output_of("show", MONDAY, "variables", "--json", *reveal)

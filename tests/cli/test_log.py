@@ -11,18 +11,18 @@ from typing import Any
 from snapkit.raftlog.entries import read_entries, write_entries
 from tests.raftlog.servers import data_directory, snapshot_path, tokens
 
-from . import command, environment, failed, fine, run
+from . import command, environment, failed, output_of, run
 
 SERVER = data_directory("v2.0.5")
 
 
 def rows(*arguments: object) -> list[dict[str, Any]]:
-    parsed: list[dict[str, Any]] = json.loads(fine("log", *arguments, "--json"))
+    parsed: list[dict[str, Any]] = json.loads(output_of("log", *arguments, "--json"))
     return parsed
 
 
 def test_the_text_shows_times_authors_and_changes() -> None:
-    first, *table, count, last = [line for line in fine("log", SERVER, columns=300).splitlines() if line.strip()]
+    first, *table, count, last = [line for line in output_of("log", SERVER, columns=300).splitlines() if line.strip()]
     assert first == "This log contains entries 1 to 207, from 2026-12-17 06:53:37 to 2026-12-17 06:56:01 UTC."
     shown = [" ".join(line.split()) for line in table]
     assert "2026-12-17 06:54:15 157 svc-backup changed policy anonymous: Rules changed" in shown
@@ -45,20 +45,20 @@ def test_options_select_writes() -> None:
 
 def test_a_snapshot_provides_names_of_deleted_tokens() -> None:
     monday = snapshot_path("v1.8.4", "monday")
-    assert "deleted token ops dashboard" in fine("log", data_directory("v1.8.4"), monday, columns=300)
+    assert "deleted token ops dashboard" in output_of("log", data_directory("v1.8.4"), monday, columns=300)
 
 
 def test_a_single_entry_is_complete_and_masked() -> None:
-    entry = json.loads(fine("log", SERVER, "--entry", 156))
+    entry = json.loads(output_of("log", SERVER, "--entry", 156))
     assert entry["CommandType"] == "ACLTokenUpsertRequestType"
     assert entry["Body"]["Tokens"][0]["SecretID"].startswith("masked:")
-    revealed = json.loads(fine("log", SERVER, "--entry", 156, "--reveal"))
+    revealed = json.loads(output_of("log", SERVER, "--entry", 156, "--reveal"))
     assert revealed["Body"]["Tokens"][0]["SecretID"] in tokens("v2.0.5")
     assert "The log has no entry 999. It has the entries 1 to 207." in failed(run("log", SERVER, "--entry", 999))
 
 
 def test_the_output_file_has_the_fields_of_timesketch(tmp_path: Path) -> None:
-    fine("log", SERVER, "-o", tmp_path / "log.jsonl")
+    output_of("log", SERVER, "-o", tmp_path / "log.jsonl")
     lines = [json.loads(line) for line in (tmp_path / "log.jsonl").read_text().splitlines()]
     (line,) = (line for line in lines if line["Index"] == 158)
     assert line["message"] == "svc-backup registered default/metrics-agent, version 0"
@@ -70,7 +70,7 @@ def test_append_reports_gaps_in_its_exit_status(tmp_path: Path) -> None:
     audit, log = tmp_path / "audit.jsonl", tmp_path / "raft.db"
     entries = read_entries(SERVER).entries
     write_entries(log, entries[:60])
-    assert "audit.jsonl: 27 writes added" in fine("log", log, "--append", audit)
+    assert "audit.jsonl: 27 writes added" in output_of("log", log, "--append", audit)
     log.unlink()
     write_entries(log, entries[100:])
     result = run("log", log, "--append", audit)
@@ -109,6 +109,6 @@ def test_a_folder_without_a_log_is_explained(tmp_path: Path) -> None:
 
 def test_a_timeline_of_events_has_the_authors_from_the_log() -> None:
     saved = snapshot_path("v2.0.5", "friday")
-    events = json.loads(fine("timeline", saved, "--log", SERVER, "--json"))
+    events = json.loads(output_of("timeline", saved, "--log", SERVER, "--json"))
     by_intruder = [event["Action"] for event in events if event["Author"] == "svc-backup"]
     assert by_intruder == ["changed", "registered", "purged", "changed"]

@@ -3,20 +3,20 @@
 from snapkit.archive.other_files import quoted
 from snapkit.report.html import plain
 from snapkit.report.spreadsheets import sanitize_cell
-from tests.cli import fine, run
+from tests.cli import output_of, run
 from tests.conftest import path_of
 
 FRIDAY = path_of("v2.0.5/friday")
 
 
 def test_history_takes_objects_as_show_does():
-    expected = fine("history", "jobs/shop/web", FRIDAY)
+    expected = output_of("history", "jobs/shop/web", FRIDAY)
     for words in ("job web", "jobs shop/web", "jobs/web"):
-        assert fine("history", *words.split(), FRIDAY) == expected
+        assert output_of("history", *words.split(), FRIDAY) == expected
 
 
 def test_ids_can_be_in_capitals():
-    assert fine("show", FRIDAY, "nodes", "21D5BE79") == fine("show", FRIDAY, "nodes", "21d5be79")
+    assert output_of("show", FRIDAY, "nodes", "21D5BE79") == output_of("show", FRIDAY, "nodes", "21d5be79")
 
 
 def test_an_emoji_keeps_its_joiner():

@@ -23,7 +23,7 @@ from snapkit.restore.recover import RecoverError
 from snapkit.server.server import ServedCluster
 
 from ..conftest import path_of
-from . import command, environment, failed, fine, run
+from . import command, environment, failed, output_of, run
 
 THURSDAY = path_of("v2.0.5/thursday")
 FRIDAY = path_of("v2.0.5/friday")
@@ -44,12 +44,12 @@ def jobs(cluster: ServedCluster) -> list[str]:
 
 
 def test_a_dry_run_shows_the_planned_writes(friday: ServedCluster) -> None:
-    said = fine("recover", "--dry-run", THURSDAY, *LOST)
-    assert "payments/psp/credentials" in said
-    assert "+ jobs payments/payments: will be created" in said
-    assert "masked:" in said
-    assert "not-a-real-psp-key" not in said
-    assert said.endswith(f"{friday.address}: nothing was written\n")
+    text = output_of("recover", "--dry-run", THURSDAY, *LOST)
+    assert "payments/psp/credentials" in text
+    assert "+ jobs payments/payments: will be created" in text
+    assert "masked:" in text
+    assert "not-a-real-psp-key" not in text
+    assert text.endswith(f"{friday.address}: nothing was written\n")
     assert "payments" not in jobs(friday)
 
 
@@ -58,19 +58,19 @@ def test_a_dry_run_exits_with_1_if_a_live_object_differs(friday: ServedCluster) 
     assert (ran.status, ran.err) == (1, "")
     assert "! jobs shop/web: differs. Add --overwrite to replace it" in ran.out
     assert "front Count 2 → 4" in ran.out
-    said = failed(run("recover", "--confirm", friday.address, THURSDAY, "jobs", "shop", "web"))
-    assert "The live object differs in" in said
-    assert "replace it with --overwrite" in said
-    fine("recover", "--overwrite", "--confirm", friday.address, THURSDAY, "jobs", "shop", "web")
+    text = failed(run("recover", "--confirm", friday.address, THURSDAY, "jobs", "shop", "web"))
+    assert "The live object differs in" in text
+    assert "replace it with --overwrite" in text
+    output_of("recover", "--overwrite", "--confirm", friday.address, THURSDAY, "jobs", "shop", "web")
 
 
 def test_objects_are_written_after_confirmation(friday: ServedCluster) -> None:
-    said = json.loads(fine("recover", "--json", "--confirm", friday.address, THURSDAY, *LOST))
-    assert set(said) == {"Address", "Source", "DryRun", "Steps", "Fields", "Tokens"}
-    assert [(step["Table"], step["Action"], step["Result"]) for step in said["Steps"]] == [
+    data = json.loads(output_of("recover", "--json", "--confirm", friday.address, THURSDAY, *LOST))
+    assert set(data) == {"Address", "Source", "DryRun", "Steps", "Fields", "Tokens"}
+    assert [(step["Table"], step["Action"], step["Result"]) for step in data["Steps"]] == [
         ("variables", "create", "written"), ("jobs", "create", "written"),
     ]  # fmt: skip
-    assert "not-a-real-psp-key" not in json.dumps(said)
+    assert "not-a-real-psp-key" not in json.dumps(data)
     assert "payments" in jobs(friday)
 
 
@@ -78,7 +78,7 @@ def test_the_confirmation_can_have_any_form_that_nomad_addr_can_have(
     friday: ServedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("NOMAD_ADDR", f"{friday.address}/ui/")
-    fine("recover", "--confirm", f"{friday.address}/ui/", THURSDAY, *LOST)
+    output_of("recover", "--confirm", f"{friday.address}/ui/", THURSDAY, *LOST)
     assert "payments" in jobs(friday)
 
 
@@ -109,26 +109,26 @@ def test_a_terminal_shows_the_plan_and_asks_for_confirmation(friday: ServedClust
 @pytest.mark.usefixtures("friday")
 def test_changed_replaces_no_files_unless_asked(tmp_path: Path) -> None:
     command = ("recover", THURSDAY, "--changed", "jobs", "--to", tmp_path)
-    fine(*command)
+    output_of(*command)
     file = tmp_path / "payments_payments.job.json"
     file.write_text("somebody's")
     assert "already exists" in failed(run(*command))
     assert file.read_text() == "somebody's"
-    fine(*command, "--overwrite")
+    output_of(*command, "--overwrite")
     assert file.read_text() != "somebody's"
 
 
 def test_changed_recovers_all_changes_of_a_table(friday: ServedCluster) -> None:
     changed = (THURSDAY, "--changed", "jobs", "--changed", "variables")
-    assert "- 1 warning" not in fine("recover", *changed, "--dry-run")
-    said = fine("recover", *changed, "--confirm", friday.address).splitlines()
-    assert [line.partition(" (")[0] for line in said] == [
+    assert "- 1 warning" not in output_of("recover", *changed, "--dry-run")
+    text = output_of("recover", *changed, "--confirm", friday.address).splitlines()
+    assert [line.partition(" (")[0] for line in text] == [
         "+ variables payments/psp/credentials: written",
         "+ jobs payments/payments: written",
         "~ jobs shop/web: written",
         "3 objects: 3 written",
     ], "and no job that had finished, which would run again"
-    assert fine("recover", THURSDAY, "--changed", "acl_policies") == (
+    assert output_of("recover", THURSDAY, "--changed", "acl_policies") == (
         "Nothing to recover: acl_policies did not change since the snapshot.\n"
     )
     [left] = [line for line in run("diff", THURSDAY, "--live").out.splitlines() if line.startswith("Different now: ")]
@@ -139,11 +139,11 @@ def test_changed_recovers_all_changes_of_a_table(friday: ServedCluster) -> None:
 def test_the_new_secret_of_a_token_is_shown_on_request(friday: ServedCluster, tmp_path: Path) -> None:
     with snapkit.open(path_of("v2.0.5/monday")) as snap:
         gone = [str(a) for a, row in snap.acl_tokens.iterrows() if row["Name"] == "ops dashboard"]
-    said = fine("recover", "--confirm", friday.address, path_of("v2.0.5/monday"), "acl_tokens", *gone)
-    assert f"token {gone[0]} is now " in said
-    assert "secret masked:" in said
-    said = fine("recover", "--reveal", "--confirm", friday.address, path_of("v2.0.5/monday"), "acl_tokens", *gone)
-    secret = said.splitlines()[-2].partition("secret ")[2].split()[0]
+    text = output_of("recover", "--confirm", friday.address, path_of("v2.0.5/monday"), "acl_tokens", *gone)
+    assert f"token {gone[0]} is now " in text
+    assert "secret masked:" in text
+    text = output_of("recover", "--reveal", "--confirm", friday.address, path_of("v2.0.5/monday"), "acl_tokens", *gone)
+    secret = text.splitlines()[-2].partition("secret ")[2].split()[0]
     assert Client(friday.address, token=secret).self_token()["Name"] == "ops dashboard"
 
 
@@ -168,21 +168,21 @@ def test_a_failure_reports_earlier_writes_and_new_secrets(
 def test_objects_can_be_named_as_they_are_printed(tmp_path: Path) -> None:
     forms: list[tuple[str, ...]] = [LOST, ("jobs", "payments/payments", "variables", "payments/psp/credentials")]
     forms.append(("jobs/payments/payments", "variables/payments/psp/credentials"))
-    said = {fine("recover", "--to", tmp_path / "files", THURSDAY, *form, "--overwrite") for form in forms}
-    assert len(said) == 1
+    data = {output_of("recover", "--to", tmp_path / "files", THURSDAY, *form, "--overwrite") for form in forms}
+    assert len(data) == 1
 
 
 def test_to_writes_files_for_the_nomad_command(tmp_path: Path) -> None:
     folder = tmp_path / "files"
-    said = fine("recover", "--to", folder, THURSDAY, *LOST)
-    assert said.splitlines() == [
+    text = output_of("recover", "--to", folder, THURSDAY, *LOST)
+    assert text.splitlines() == [
         f"nomad var put -in json @{folder}/payments_psp%2Fcredentials.var.json",
         f"nomad job run -json {folder}/payments_payments.job.json",
         f"# The job file as submitted; its counts may differ: nomad job run {folder}/payments_payments.submitted.hcl",
     ]
     assert {stat.S_IMODE(path.stat().st_mode) for path in folder.iterdir()} == {0o600}
     assert "already exists" in failed(run("recover", "--to", folder, THURSDAY, *LOST))
-    told = json.loads(fine("recover", "--overwrite", "--json", "--to", folder, THURSDAY, *LOST[:3]))
+    told = json.loads(output_of("recover", "--overwrite", "--json", "--to", folder, THURSDAY, *LOST[:3]))
     assert [set(one) for one in told] == [{"Path", "Table", "Key", "Command"}] * 2
 
 

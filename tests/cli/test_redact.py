@@ -12,49 +12,51 @@ import pytest
 
 import snapkit
 from snapkit.redact.redactor import redact
-from tests import forge
+from tests.support import forge
 
 from ..conftest import ROOT, path_of
-from . import failed, fine, run
+from . import failed, output_of, run
 
 FRIDAY = path_of("v2.0.5/friday")
 
 
 def test_it_writes_an_archive_and_lists_replaced_and_remaining_fields(tmp_path: Path) -> None:
     out = tmp_path / "out.snap"
-    said = fine("redact", FRIDAY, out)
+    text = output_of("redact", FRIDAY, out)
     assert stat.S_IMODE(out.stat().st_mode) == 0o600
-    assert re.match(rf"{re.escape(str(out))}: \d+ secrets replaced \(profile share\)\n", said)
-    assert re.search(r"user and host names: ACLBindingRule\.Selector, .* and \d+ more fields\n", said)
+    assert re.match(rf"{re.escape(str(out))}: \d+ secrets replaced \(profile share\)\n", text)
+    assert re.search(r"user and host names: ACLBindingRule\.Selector, .* and \d+ more fields\n", text)
     with snapkit.open(out) as snap, snapkit.open(FRIDAY) as was:
         assert list(snap.nodes.index) == list(was.nodes.index)
 
 
 def test_json_has_the_complete_result(tmp_path: Path) -> None:
-    said = json.loads(fine("redact", "--json", "--profile", "strict", "--add-token", FRIDAY, tmp_path / "out.snap"))
-    assert set(said) == {"Path", "Profile", "Replaced", "Left", "Notes", "Token"}
-    assert (said["Profile"], said["Left"], said["Notes"]) == ("strict", [], [])
-    assert {"Table": "acl_tokens", "Field": "ACLToken.SecretID", "Count": 5} in said["Replaced"]
+    data = json.loads(
+        output_of("redact", "--json", "--profile", "strict", "--add-token", FRIDAY, tmp_path / "out.snap")
+    )
+    assert set(data) == {"Path", "Profile", "Replaced", "Left", "Notes", "Token"}
+    assert (data["Profile"], data["Left"], data["Notes"]) == ("strict", [], [])
+    assert {"Table": "acl_tokens", "Field": "ACLToken.SecretID", "Count": 5} in data["Replaced"]
     with snapkit.open(tmp_path / "out.snap") as snap:
-        token = snap.get("acl_tokens", said["Token"]["AccessorID"], reveal=True)
-        assert token["SecretID"] == said["Token"]["SecretID"]
+        token = snap.get("acl_tokens", data["Token"]["AccessorID"], reveal=True)
+        assert token["SecretID"] == data["Token"]["SecretID"]
 
 
 def test_add_token_uses_the_secret_from_the_environment(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     secret = "5eed5eed-0000-4000-8000-000000000002"
     monkeypatch.setenv("SNAPKIT_REDACT_TOKEN", secret)
-    said = fine("redact", "--add-token", FRIDAY, tmp_path / "out.snap")
-    assert re.search(rf"^New management token: {secret} \(accessor [0-9a-f-]{{36}}\)$", said, re.M)
-    assert secret not in fine("redact", FRIDAY, tmp_path / "none.snap")
+    text = output_of("redact", "--add-token", FRIDAY, tmp_path / "out.snap")
+    assert re.search(rf"^New management token: {secret} \(accessor [0-9a-f-]{{36}}\)$", text, re.M)
+    assert secret not in output_of("redact", FRIDAY, tmp_path / "none.snap")
     monkeypatch.setenv("SNAPKIT_REDACT_TOKEN", "hunter2")
     assert "not a UUID" in failed(run("redact", "--add-token", FRIDAY, tmp_path / "new.snap"))
 
 
 def test_the_same_key_gives_the_same_archive(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "key").write_text("k\n")
-    fine("redact", "--key-file", tmp_path / "key", FRIDAY, tmp_path / "1.snap")
+    output_of("redact", "--key-file", tmp_path / "key", FRIDAY, tmp_path / "1.snap")
     monkeypatch.setenv("SNAPKIT_REDACT_KEY", "k")
-    fine("redact", FRIDAY, tmp_path / "2.snap")
+    output_of("redact", FRIDAY, tmp_path / "2.snap")
     redact(FRIDAY, tmp_path / "3.snap", key="k")
     assert len({(tmp_path / f"{i}.snap").read_bytes() for i in (1, 2, 3)}) == 1
 
@@ -67,12 +69,12 @@ def test_many_unknown_fields_are_summarised_in_few_lines(tmp_path: Path) -> None
     notes = done.err.splitlines()
     assert len(notes) == 21
     assert notes[-1] == "snapkit: note: and 180 more notes (--json has all)"
-    assert len(json.loads(fine("redact", "--json", source, tmp_path / "all.snap"))["Notes"]) == 200
+    assert len(json.loads(output_of("redact", "--json", source, tmp_path / "all.snap"))["Notes"]) == 200
 
 
 def test_several_workers_write_the_same_archive(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("SNAPKIT_REDACT_KEY", "k")
-    fine("redact", "--workers", "2", FRIDAY, tmp_path / "2.snap")
+    output_of("redact", "--workers", "2", FRIDAY, tmp_path / "2.snap")
     redact(FRIDAY, tmp_path / "1.snap", key="k")
     assert (tmp_path / "1.snap").read_bytes() == (tmp_path / "2.snap").read_bytes()
 
@@ -83,16 +85,16 @@ def test_check_exits_with_1_if_secrets_remain(tmp_path: Path) -> None:
     assert re.search(r"allocs\s+SignedIdentities\.server\s+secret field\s+6", ran.out)
     assert re.search(r"acl_tokens\s+SecretID\s+secret field\s+5", ran.out)
     assert "eyJ" not in ran.out
-    fine("redact", FRIDAY, tmp_path / "out.snap")
-    said = fine("redact", "--check", tmp_path / "out.snap")
-    assert said.startswith(f"{tmp_path / 'out.snap'}: No secrets found. Searched for: secret fields, URLs, ")
-    assert "--original FILE" in said
-    said = fine("redact", "--check", "--original", FRIDAY, tmp_path / "out.snap")
-    assert re.search(r"\d+ secrets of .*friday\.snap\.", said)
+    output_of("redact", FRIDAY, tmp_path / "out.snap")
+    text = output_of("redact", "--check", tmp_path / "out.snap")
+    assert text.startswith(f"{tmp_path / 'out.snap'}: No secrets found. Searched for: secret fields, URLs, ")
+    assert "--original FILE" in text
+    text = output_of("redact", "--check", "--original", FRIDAY, tmp_path / "out.snap")
+    assert re.search(r"\d+ secrets of .*friday\.snap\.", text)
     rows = json.loads(run("redact", "--check", "--json", FRIDAY).out)
     assert set(rows[0]) == {"Table", "Key", "Path", "Detector", "Value"}
     assert rows[0]["Value"].startswith("masked:")
-    assert json.loads(fine("redact", "--check", "--json", tmp_path / "out.snap")) == []
+    assert json.loads(output_of("redact", "--check", "--json", tmp_path / "out.snap")) == []
 
 
 def test_errors_exit_with_2(tmp_path: Path) -> None:
@@ -105,9 +107,9 @@ def test_errors_exit_with_2(tmp_path: Path) -> None:
     assert "--original requires --check" in failed(run("redact", "--original", FRIDAY, FRIDAY, out))
     assert "takes one file" in failed(run("redact", "--check", FRIDAY, out))
     assert not out.exists()
-    fine("redact", FRIDAY, out)
+    output_of("redact", FRIDAY, out)
     assert "already exists" in failed(run("redact", FRIDAY, out))
-    fine("redact", "--overwrite", FRIDAY, out)
+    output_of("redact", "--overwrite", FRIDAY, out)
 
 
 def test_the_commands_of_the_documentation_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -123,8 +125,8 @@ def test_the_commands_of_the_documentation_run(tmp_path: Path, monkeypatch: pyte
     for command in commands:
         ran = run(*command)
         assert (ran.status, ran.err) == (1 if command[0] == "diff" else 0, ""), command
-    fine("redact", "--profile", "training", "--add-token", data / "monday.snap", "training-monday.snap")
-    fine("redact", "--profile", "training", data / "tuesday.snap", "training-tuesday.snap")
+    output_of("redact", "--profile", "training", "--add-token", data / "monday.snap", "training-monday.snap")
+    output_of("redact", "--profile", "training", data / "tuesday.snap", "training-tuesday.snap")
     summaries = [
         snapkit.compare(*(folder / f"{name}{day}.snap" for day in ("monday", "tuesday"))).summary
         for folder, name in ((data, ""), (tmp_path, "training-"))
@@ -136,5 +138,5 @@ def test_the_commands_of_the_documentation_run(tmp_path: Path, monkeypatch: pyte
 
 def test_the_documentation_mentions_only_existing_options() -> None:
     page = (ROOT / "docs" / "redaction.md").read_text(encoding="utf-8")
-    said = fine("redact", "--help")
-    assert all(option in said for option in re.findall(r"`(--[a-z]+)", page) if option != "--salvage")
+    text = output_of("redact", "--help")
+    assert all(option in text for option in re.findall(r"`(--[a-z]+)", page) if option != "--salvage")

@@ -10,17 +10,17 @@ from pathlib import Path
 
 import pytest
 
-from tests import samples
+from tests.support import samples
 
 from ..conftest import path_of
-from . import failed, fine, run, spawn
+from . import failed, output_of, run, spawn
 
 THURSDAY, FRIDAY = path_of("v2.0.5/thursday"), path_of("v2.0.5/friday")
 
 
 def test_the_page_replaces_a_file_only_with_overwrite(tmp_path: Path) -> None:
     page = tmp_path / "report.html"
-    assert fine("report", FRIDAY, "-o", page) == f"{page}: {FRIDAY}: OK; 1 warning, 14 notes\n"
+    assert output_of("report", FRIDAY, "-o", page) == f"{page}: {FRIDAY}: OK; 1 warning, 14 notes\n"
     assert stat.S_IMODE(page.stat().st_mode) == 0o600
     text = page.read_text("ascii")
     assert text.startswith("<!DOCTYPE html>")
@@ -28,19 +28,19 @@ def test_the_page_replaces_a_file_only_with_overwrite(tmp_path: Path) -> None:
     assert [path.name for path in tmp_path.iterdir()] == ["report.html"]
     assert "already exists" in failed(run("report", THURSDAY, "-o", page))
     assert page.read_text("ascii") == text
-    fine("report", THURSDAY, "-o", page, "--overwrite")
+    output_of("report", THURSDAY, "-o", page, "--overwrite")
     assert f"<h1>Nomad snapshot {THURSDAY}</h1>" in page.read_text("ascii")
 
 
 def test_a_report_about_differences_exits_with_0(tmp_path: Path) -> None:
     page = tmp_path / "report.html"
-    told = fine("report", THURSDAY, FRIDAY, "-o", page)
+    told = output_of("report", THURSDAY, FRIDAY, "-o", page)
     assert told.count(": OK; ") == 2
     assert "Changed objects" in page.read_text("ascii")
 
 
 def test_the_page_goes_to_standard_output_by_default() -> None:
-    text = fine("report", "-", "--limit", 3, stdin=FRIDAY.read_bytes())
+    text = output_of("report", "-", "--limit", 3, stdin=FRIDAY.read_bytes())
     assert text.startswith("<!DOCTYPE html>")
     assert "Showing the last 3 of 285. To see all: <code>snapkit timeline " in text
 
@@ -61,12 +61,12 @@ def test_a_page_is_not_printed_to_a_terminal() -> None:
 
 def test_json_describes_the_page(tmp_path: Path) -> None:
     page = tmp_path / "report.html"
-    told = json.loads(fine("report", FRIDAY, "-o", page, "--json"))
+    told = json.loads(output_of("report", FRIDAY, "-o", page, "--json"))
     assert told["path"] == str(page)
     assert told["bytes"] == page.stat().st_size
     assert told["ok"] is True
     assert {section["id"] for section in told["sections"]} >= {"verdict", "tables", "timeline", "tokens"}
-    assert json.loads(fine("report", FRIDAY, "--json"))["path"] is None
+    assert json.loads(output_of("report", FRIDAY, "--json"))["path"] is None
 
 
 def test_the_same_key_gives_the_same_page(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -22,10 +22,10 @@ from snapkit.client import connection
 from snapkit.client.cluster_errors import PermissionDeniedError, RestoreUnclearError
 from snapkit.restore.journal import read
 from snapkit.server.server import Faults, ServedCluster
-from tests import damage, forge
+from tests.support import damage, forge
 
 from ..conftest import DATA, RAFT_DIRECTORIES, path_of
-from . import Ran, command, environment, failed, fine, run, spawn
+from . import Ran, command, environment, failed, output_of, run, spawn
 
 THURSDAY, FRIDAY, MONDAY_1_8 = map(path_of, ("v2.0.5/thursday", "v2.0.5/friday", "v1.8.4/monday"))
 CONFIRM = "f806eeae"  # the first characters of the recorded cluster's ID
@@ -53,11 +53,11 @@ def files(folder: Path) -> list[str]:
 
 @pytest.mark.essential
 def test_plan_apply_and_rollback(friday: ServedCluster, tmp_path: Path) -> None:
-    said = fine("restore", THURSDAY, "--plan", "-o", "plan.json")
-    assert said.startswith("Plan: restore ")
-    assert "jobs: 1 restored (payments/payments)" in said
-    assert f"To confirm, type {CONFIRM}" in said
-    assert said.endswith(f"To restore: snapkit restore {THURSDAY} --apply plan.json --confirm {CONFIRM}\n")
+    text = output_of("restore", THURSDAY, "--plan", "-o", "plan.json")
+    assert text.startswith("Plan: restore ")
+    assert "jobs: 1 restored (payments/payments)" in text
+    assert f"To confirm, type {CONFIRM}" in text
+    assert text.endswith(f"To restore: snapkit restore {THURSDAY} --apply plan.json --confirm {CONFIRM}\n")
     assert is_(friday, FRIDAY)
     assert files(tmp_path) == ["plan.json"]
     ran = restore(THURSDAY, "--apply", "plan.json", "--confirm", CONFIRM, "--journal", "j.jsonl", "--who", "ann@desk")
@@ -81,7 +81,7 @@ def test_plan_apply_and_rollback(friday: ServedCluster, tmp_path: Path) -> None:
 
 
 def test_a_plan_for_another_state_is_refused(friday: ServedCluster, tmp_path: Path) -> None:
-    fine("restore", THURSDAY, "--plan", "-o", "plan.json")
+    output_of("restore", THURSDAY, "--plan", "-o", "plan.json")
     with Client(friday.address, token=friday.token).snapshot() as live:
         token = live.acl_tokens.index[-1]
     odd = damage.without("acl_tokens", AccessorID=token)(FRIDAY.read_bytes())
@@ -99,7 +99,7 @@ def test_a_refused_attempt_can_be_repeated(
     friday: ServedCluster, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     """The same command line works as soon as the reason for the refusal is gone."""
-    fine("restore", THURSDAY, "--plan", "-o", "plan.json")
+    output_of("restore", THURSDAY, "--plan", "-o", "plan.json")
     line = (THURSDAY, "--apply", "plan.json", "--confirm", CONFIRM, "--journal", "j.jsonl")
     for faults in (Faults(no_leader=True), Faults(forbidden=True)):
         friday.faults = faults
@@ -145,14 +145,14 @@ def test_a_restore_works_without_a_separate_plan(friday: ServedCluster, tmp_path
 
 
 def test_restore_can_print_json(friday: ServedCluster) -> None:
-    planned = json.loads(fine("restore", THURSDAY, "--plan", "--json"))
+    planned = json.loads(output_of("restore", THURSDAY, "--plan", "--json"))
     assert planned["schema"] == "snapkit.plan/1"
     assert planned["confirmation"] == CONFIRM
     ran = restore(THURSDAY, "--confirm", CONFIRM, "--json", "--journal", "j.jsonl")
-    said = json.loads(ran.out)
-    assert (ran.status, said["Status"], said["Journal"]) == (1, "restored", "j.jsonl")
-    assert {finding["check"] for finding in said["Check"]["findings"]} == {"check.index", "check.job-lost"}
-    assert {"Namespace": "shop", "Job": "web", "State": "lost"} in said["Jobs"]
+    data = json.loads(ran.out)
+    assert (ran.status, data["Status"], data["Journal"]) == (1, "restored", "j.jsonl")
+    assert {finding["check"] for finding in data["Check"]["findings"]} == {"check.index", "check.job-lost"}
+    assert {"Namespace": "shop", "Job": "web", "State": "lost"} in data["Jobs"]
 
 
 def test_the_archive_can_come_from_standard_input(friday: ServedCluster) -> None:
@@ -225,9 +225,9 @@ def test_preflight_errors_exit_with_1_unless_accepted(friday: ServedCluster, tmp
     assert files(tmp_path) == []
     ran = restore(MONDAY_1_8, "--confirm", CONFIRM, "--accept", "preflight.key-missing", "--json")
     assert ran.status == 1, "the check finds what was accepted"
-    said = json.loads(ran.out)
-    assert said["Status"] == "restored"
-    assert "check.variable" in {f["check"] for f in said["Check"]["findings"]}
+    data = json.loads(ran.out)
+    assert data["Status"] == "restored"
+    assert "check.variable" in {f["check"] for f in data["Check"]["findings"]}
 
 
 def test_a_restore_without_a_safety_backup_can_not_be_undone(friday: ServedCluster, tmp_path: Path) -> None:

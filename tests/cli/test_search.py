@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from tests import samples
+from tests.support import samples
 
 from ..conftest import path_of
-from . import failed, fine, run
+from . import failed, output_of, run
 
 MONDAY, WEDNESDAY = path_of("v2.0.5/monday"), path_of("v2.0.5/wednesday")
 
@@ -52,8 +52,8 @@ def test_a_search_without_hits_has_exit_status_1_as_grep() -> None:
 def test_variables_that_can_not_be_searched_are_named() -> None:
     """Before Nomad 1.9, a snapshot does not have their root keys."""
     old = path_of("v1.8.4/monday")
-    said = run("search", old, "nothing like that").err
-    assert said.startswith("snapkit: note: Not searched, because they can't be decrypted: the items of ")
+    text = run("search", old, "nothing like that").err
+    assert text.startswith("snapkit: note: Not searched, because they can't be decrypted: the items of ")
     assert run("search", old, "nothing like that", "--table", "jobs").err == ""
 
 
@@ -64,7 +64,7 @@ def test_hits_in_payloads_are_masked_by_default() -> None:
 
 
 @pytest.mark.parametrize(
-    ("arguments", "said"),
+    ("arguments", "message"),
     [
         (["(", "--regex"], "'(': The regular expression is not valid (missing )"),
         (["a*", "--regex"], "'a*': The regular expression matches the empty string. Add a literal"),
@@ -72,8 +72,8 @@ def test_hits_in_payloads_are_masked_by_default() -> None:
         (["x", "--table", "jbos"], "Did you mean jobs"),
     ],
 )
-def test_mistakes_are_explained_in_one_line(arguments: list[str], said: str) -> None:
-    assert said in failed(run("search", MONDAY, *arguments))
+def test_mistakes_are_explained_in_one_line(arguments: list[str], message: str) -> None:
+    assert message in failed(run("search", MONDAY, *arguments))
 
 
 def test_a_key_of_the_wrong_type_is_shown_as_text(tmp_path: Path) -> None:
@@ -81,6 +81,6 @@ def test_a_key_of_the_wrong_type_is_shown_as_text(tmp_path: Path) -> None:
     source.write_bytes(
         samples.archive({"nodes": [{"ID": [b"\xff", 1.5], "Name": "findme"}, {"ID": 1.5, "Name": "findme"}]})
     )
-    found = json.loads(fine("search", source, "findme", "--json"))
+    found = json.loads(output_of("search", source, "findme", "--json"))
     assert [len(hit["Key"]) for hit in found] == [1, 1]
     assert all(isinstance(hit["Key"][0], str) for hit in found)

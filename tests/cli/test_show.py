@@ -13,22 +13,22 @@ import pytest
 import snapkit
 from snapkit.cli.tables import show_frame
 from snapkit.snapshot.conditions import parse_condition
-from tests import damage, forge, samples
+from tests.support import damage, forge, samples
 
 from ..conftest import ORACLES, path_of
-from . import failed, fine, run
+from . import failed, output_of, run
 
 MONDAY = path_of("v2.0.5/monday")
 Open = Callable[[str], snapkit.Snapshot]
 
 
 def shown(*arguments: object, **kwargs: Any) -> Any:
-    return json.loads(fine("show", *arguments, "--json", **kwargs))
+    return json.loads(output_of("show", *arguments, "--json", **kwargs))
 
 
 def lines(*arguments: object, **kwargs: Any) -> list[list[str]]:
     """Return the words of each printed line, without rules and empty lines."""
-    text = fine("show", MONDAY, *arguments, **kwargs)
+    text = output_of("show", MONDAY, *arguments, **kwargs)
     return [words for line in text.splitlines() if (words := line.split()) and "─" not in line]
 
 
@@ -45,7 +45,7 @@ def secrets(cluster: str = "v2.0.5") -> dict[str, str]:
 
 @pytest.mark.parametrize("json_", [[], ["--json"]], ids=str)
 def test_show_without_a_table_is_inspect(json_: list[str]) -> None:
-    assert fine("show", MONDAY, *json_) == fine("inspect", MONDAY, *json_)
+    assert output_of("show", MONDAY, *json_) == output_of("inspect", MONDAY, *json_)
 
 
 @pytest.mark.parametrize("table", ["nodes", "acl_tokens", "time_table", "scheduler_config", "csi_volumes", "evals"])
@@ -67,7 +67,7 @@ def test_json_has_plain_values() -> None:
 
 
 def test_a_table_fits_the_terminal_and_names_the_omitted_columns() -> None:
-    text = fine("show", MONDAY, "jobs", columns=80)
+    text = output_of("show", MONDAY, "jobs", columns=80)
     assert max(len(line) for line in text.splitlines()) <= 80
     _, count, left = text.partition("9 rows\n")
     assert count
@@ -76,7 +76,7 @@ def test_a_table_fits_the_terminal_and_names_the_omitted_columns() -> None:
 
 
 def test_jobs_that_are_not_fine_come_first() -> None:
-    printed = fine("show", "data/v2.0.5/thursday.snap", "jobs").splitlines()
+    printed = output_of("show", "data/v2.0.5/thursday.snap", "jobs").splitlines()
     assert printed[3].split()[:3] == ["payments", "payments", "degraded"]
     assert printed[-1].startswith("Jobs: 1 of 11 needs attention: 1 degraded.")
 
@@ -86,11 +86,11 @@ def test_a_volume_names_who_uses_it(tmp_path: Path) -> None:
     volume = {"Namespace": "shop", "ID": "data", "WriteAllocs": {"a1": None, "gone": None}}
     file = tmp_path / "claims.snap"
     file.write_bytes(samples.archive({"allocs": [alloc], "csi_volumes": [volume]}))
-    assert "shop/db; 1 that no longer run" in fine("show", file, "csi_volumes")
+    assert "shop/db; 1 that no longer run" in output_of("show", file, "csi_volumes")
 
 
 def test_an_empty_table_is_no_error() -> None:
-    assert fine("show", MONDAY, "csi_volumes") == "0 rows\n"
+    assert output_of("show", MONDAY, "csi_volumes") == "0 rows\n"
     assert shown(MONDAY, "csi_volumes") == []
 
 
@@ -150,7 +150,7 @@ def test_columns_selects_columns_including_nested_ones() -> None:
     assert [list(row) for row in rows] == [["ID", "JobID", "TaskStates"]] * 13
     crashed = next(row for row in rows if "crasher" in (row["TaskStates"] or {}))
     assert "Terminated" in {event["Type"] for event in crashed["TaskStates"]["crasher"]["Events"]}
-    assert "…" in fine("show", MONDAY, "allocs", "--columns", "TaskStates")
+    assert "…" in output_of("show", MONDAY, "allocs", "--columns", "TaskStates")
 
 
 @pytest.mark.parametrize(("limit", "rows"), [(1, 1), (4, 4), (0, 13), (100, 13)])
@@ -180,12 +180,12 @@ def test_a_single_object_is_selected_by_its_key(table: str, key: Any, opened: Op
         first = snap[table].index[0]
         key = first if isinstance(first, tuple) else (first,)
     if key:
-        found = json.loads(fine("show", MONDAY, table, *key, "--reveal"))
+        found = json.loads(output_of("show", MONDAY, table, *key, "--reveal"))
         assert found == shown(MONDAY, table, *key, "--reveal") == snap.get(table, *key, reveal=True)
 
 
 def test_an_object_is_printed_as_nomad_s_json() -> None:
-    job = json.loads(fine("show", MONDAY, "jobs", "shop", "web", "--reveal"))
+    job = json.loads(output_of("show", MONDAY, "jobs", "shop", "web", "--reveal"))
     assert (job["ID"], job["Namespace"], job["Meta"]["owner"]) == ("web", "shop", "storefront")
     assert [group["Name"] for group in job["TaskGroups"]]
 
@@ -197,12 +197,12 @@ def everything(cluster: str, archive: str) -> list[str]:
     """Return the output of all commands that show tokens without --reveal."""
     path = path_of(f"{cluster}/{archive}")
     return [
-        fine("show", path, "acl_tokens"),
-        fine("show", path, "acl_tokens", "--json"),
-        fine("show", path, "acl_tokens", "--columns", "SecretID,Policies"),
-        *(fine("show", path, "acl_tokens", row["AccessorID"]) for row in shown(path, "acl_tokens")),
+        output_of("show", path, "acl_tokens"),
+        output_of("show", path, "acl_tokens", "--json"),
+        output_of("show", path, "acl_tokens", "--columns", "SecretID,Policies"),
+        *(output_of("show", path, "acl_tokens", row["AccessorID"]) for row in shown(path, "acl_tokens")),
         *(run("search", path, secret, *more).out for secret in secrets(cluster).values() for more in ([], ["--json"])),
-        fine("inspect", path),
+        output_of("inspect", path),
     ]
 
 
@@ -219,9 +219,9 @@ def test_reveal_shows_secrets() -> None:
     assert len(known) >= 3
     assert {accessor: rows[accessor] for accessor in known} == known
     accessor, secret = next(iter(known.items()))
-    assert json.loads(fine("show", MONDAY, "acl_tokens", accessor, "--reveal"))["SecretID"] == secret
-    assert json.loads(fine("show", MONDAY, "acl_tokens", accessor))["SecretID"].startswith("masked:")
-    assert secret in fine("search", MONDAY, secret, "--reveal")
+    assert json.loads(output_of("show", MONDAY, "acl_tokens", accessor, "--reveal"))["SecretID"] == secret
+    assert json.loads(output_of("show", MONDAY, "acl_tokens", accessor))["SecretID"].startswith("masked:")
+    assert secret in output_of("search", MONDAY, secret, "--reveal")
 
 
 def test_reveal_names_variables_that_can_not_be_decrypted(tmp_path: Path) -> None:
@@ -235,7 +235,7 @@ def test_reveal_names_variables_that_can_not_be_decrypted(tmp_path: Path) -> Non
     assert all(items.values())
     assert ran.err.startswith("snapkit: warning: 1 variable can't be decrypted: root key gone: The key is neither")
     other = "Path != 'nomad/jobs/web'"
-    assert len(json.loads(fine("show", path, "variables", "--reveal", "--json", "--where", other))) == len(items)
+    assert len(json.loads(output_of("show", path, "variables", "--reveal", "--json", "--where", other))) == len(items)
 
 
 def test_where_compares_the_real_values_and_shows_masks() -> None:
@@ -254,7 +254,7 @@ def test_where_compares_the_real_values_and_shows_masks() -> None:
 
 
 @pytest.mark.parametrize(
-    ("arguments", "said"),
+    ("arguments", "message"),
     [
         (["jbos"], "Did you mean jobs"),
         (["xyzzy"], "There is no table 'xyzzy'. Choose one of: nodes, jobs"),
@@ -272,8 +272,8 @@ def test_where_compares_the_real_values_and_shows_masks() -> None:
         (["nodes", "\x1b[31m"], "has no record"),
     ],
 )
-def test_mistakes_are_explained_in_one_line(arguments: list[str], said: str) -> None:
-    assert said in failed(run("show", MONDAY, *arguments))
+def test_mistakes_are_explained_in_one_line(arguments: list[str], message: str) -> None:
+    assert message in failed(run("show", MONDAY, *arguments))
 
 
 EXECUTES = [
@@ -308,7 +308,7 @@ def test_where_can_not_run_code(where: str, tmp_path: Path) -> None:
 
 
 def test_search_finds_every_value_that_contains_a_text(opened: Open) -> None:
-    rows = json.loads(fine("search", MONDAY, "storefront", "--json"))
+    rows = json.loads(output_of("search", MONDAY, "storefront", "--json"))
     assert {(row["Table"], row["Path"]) for row in rows} >= {
         ("jobs", "Meta.owner"),
         ("allocs", "Job.Meta.owner"),
@@ -316,7 +316,7 @@ def test_search_finds_every_value_that_contains_a_text(opened: Open) -> None:
         ("namespaces", "Meta.team"),
     }
     assert len(rows) == len(opened("v2.0.5/monday").search("storefront"))
-    text = fine("search", MONDAY, "storefront")
+    text = output_of("search", MONDAY, "storefront")
     assert text.splitlines()[-1] == f"{len(rows)} rows"
     assert "shop/web" in text
 
@@ -394,4 +394,4 @@ def test_a_very_long_name_does_not_widen_every_line(words: list[str], tmp_path: 
     source = tmp_path / "long.snap"
     source.write_bytes(forge.archive(state, meta))
     command, *rest = words
-    assert len(fine(command, source, *rest)) < 50_000
+    assert len(output_of(command, source, *rest)) < 50_000

@@ -13,14 +13,14 @@ import snapkit
 from snapkit.analysis import sizes as measured
 
 from ..conftest import oracle, path_of
-from . import failed, fine, run
+from . import failed, output_of, run
 
 MONDAY, FRIDAY = path_of("v2.0.5/monday"), path_of("v2.0.5/friday")
 Open = Callable[[str], snapkit.Snapshot]
 
 
 def rows(*arguments: object, **kwargs: Any) -> list[dict[str, Any]]:
-    found: list[dict[str, Any]] = json.loads(fine("sizes", *arguments, "--json", **kwargs))
+    found: list[dict[str, Any]] = json.loads(output_of("sizes", *arguments, "--json", **kwargs))
     return found
 
 
@@ -30,7 +30,7 @@ def test_sizes_by_table_equal_nomad_s() -> None:
     assert sorted((row["Count"], row["Bytes"]) for row in found) == sorted((s["Count"], s["Sum"]) for s in stats)
     assert list(found[0]) == ["Table", "Count", "Bytes", "Share"]
     assert found[0]["Table"] == "allocs"
-    head, _, first, *_, last = [line.split() for line in fine("sizes", FRIDAY).splitlines() if line.strip()]
+    head, _, first, *_, last = [line.split() for line in output_of("sizes", FRIDAY).splitlines() if line.strip()]
     assert head == ["Table", "Count", "Bytes", "Share"]
     assert first[:3] == ["allocs", str(found[0]["Count"]), f"{found[0]['Bytes']:,}"]
     assert last == [str(len(found)), "rows"]
@@ -46,15 +46,15 @@ def test_every_grouping_of_the_library_works(by: Any, opened: Open) -> None:
         *frame.columns.drop("KeyText", errors="ignore"),
     ]
     assert len(rows(FRIDAY, "--by", by, "--limit", 3)) == 3
-    text = fine("sizes", FRIDAY, "--by", by, "--limit", 3)
+    text = output_of("sizes", FRIDAY, "--by", by, "--limit", 3)
     assert text.splitlines()[-1].startswith(f"{len(frame):,} rows")
 
 
 def test_records_without_a_group_have_no_name() -> None:
     apart = [row for row in rows(FRIDAY, "--by", "version") if row["Job"] is None]
     assert [(row["Namespace"], row["Version"]) for row in apart] == [(None, None)]
-    assert "nan" not in fine("sizes", FRIDAY, "--by", "version").lower().replace("tenant", "")
-    assert "<NA>" not in fine("sizes", FRIDAY, "--by", "version")
+    assert "nan" not in output_of("sizes", FRIDAY, "--by", "version").lower().replace("tenant", "")
+    assert "<NA>" not in output_of("sizes", FRIDAY, "--by", "version")
 
 
 def test_against_shows_the_growth(opened: Open) -> None:
@@ -76,15 +76,15 @@ def test_duplication_lists_copies_of_job_versions(opened: Open) -> None:
 
 
 @pytest.mark.parametrize(
-    ("arguments", "said"),
+    ("arguments", "message"),
     [
         (["--duplication", "--against", "a"], "--duplication can't be combined with --against or --by. Remove one"),
         (["--duplication", "--by", "object"], "--duplication can't be combined with --against or --by. Remove one"),
         (["--against", "nothing.snap"], "nothing.snap"),
     ],
 )
-def test_mistakes_are_explained_in_one_line(arguments: list[str], said: str) -> None:
-    assert said in failed(run("sizes", FRIDAY, *arguments))
+def test_mistakes_are_explained_in_one_line(arguments: list[str], message: str) -> None:
+    assert message in failed(run("sizes", FRIDAY, *arguments))
 
 
 def test_standard_input_can_be_used_only_once() -> None:
@@ -95,7 +95,7 @@ def test_standard_input_can_be_used_only_once() -> None:
 def test_sizes_can_be_drawn_as_a_chart(tmp_path: Path) -> None:
     pytest.importorskip("matplotlib")
     picture = tmp_path / "sizes.svg"
-    assert fine("sizes", path_of("v2.0.5/friday"), "--by", "job", "--limit", "5", "-o", picture) == (
+    assert output_of("sizes", path_of("v2.0.5/friday"), "--by", "job", "--limit", "5", "-o", picture) == (
         f"{picture}: the 5 largest\n"
     )
     assert "shop/web" in picture.read_text()

@@ -10,7 +10,7 @@ import pytest
 
 from snapkit.analysis.triage import load_rules
 from snapkit.errors import SourceError
-from tests import forge, samples
+from tests.support import forge, samples
 
 from . import run
 

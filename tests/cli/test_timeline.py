@@ -12,23 +12,23 @@ import pandas as pd
 import pytest
 
 from snapkit.analysis.timeline import timeline
-from tests.samples import archive
+from tests.support.samples import archive
 
 from ..conftest import path_of
-from . import failed, fine, run
+from . import failed, output_of, run
 
 WEEK = [path_of(f"v2.0.5/{day}") for day in ("monday", "tuesday", "wednesday", "thursday", "friday")]
 THURSDAY = WEEK[3]
 
 
 def told(*arguments: object, **kwargs: Any) -> list[dict[str, Any]]:
-    found: list[dict[str, Any]] = json.loads(fine("timeline", *arguments, "--json", **kwargs))
+    found: list[dict[str, Any]] = json.loads(output_of("timeline", *arguments, "--json", **kwargs))
     return found
 
 
 def lines(*arguments: object) -> list[str]:
     """Return the printed lines, without rules and empty lines."""
-    text = fine("timeline", *arguments, columns=300)
+    text = output_of("timeline", *arguments, columns=300)
     return [line.strip() for line in text.splitlines() if line.strip() and "─" not in line]
 
 
@@ -91,7 +91,7 @@ def test_limit_sets_the_number_of_rows_and_the_total_is_shown() -> None:
 def test_control_characters_in_an_archive_are_not_printed(tmp_path: Path) -> None:
     target = tmp_path / "odd.snap"
     target.write_bytes(archive({"namespaces": [{"Name": "a\x1b[2Jb\nc", "CreateIndex": 5, "ModifyIndex": 5}]}))
-    text = fine("timeline", "--all", target)
+    text = output_of("timeline", "--all", target)
     assert "\x1b" not in text
     assert "Namespace a\N{REPLACEMENT CHARACTER}[2Jb c was created" in text
 
@@ -166,7 +166,7 @@ def test_timeline_reads_standard_input() -> None:
 @pytest.mark.parametrize("suffix", ["csv", "jsonl", "parquet"])
 def test_the_suffix_selects_the_format(suffix: str, tmp_path: Path) -> None:
     target = tmp_path / f"week.{suffix}"
-    assert fine("timeline", THURSDAY, "--kind", "eval", "-o", target) == f"{target}: 50 events\n"
+    assert output_of("timeline", THURSDAY, "--kind", "eval", "-o", target) == f"{target}: 50 events\n"
     assert stat.S_IMODE(target.stat().st_mode) == 0o600
     if suffix == "parquet":
         assert len(pd.read_parquet(target)) == 50
@@ -176,7 +176,7 @@ def test_the_suffix_selects_the_format(suffix: str, tmp_path: Path) -> None:
 
 def test_format_overrides_the_suffix_and_json_describes_the_file(tmp_path: Path) -> None:
     target = tmp_path / "events"
-    written = fine("timeline", THURSDAY, "--limit", 5, "--format", "jsonl", "--output", target, "--json")
+    written = output_of("timeline", THURSDAY, "--limit", 5, "--format", "jsonl", "--output", target, "--json")
     assert json.loads(written) == {"Path": str(target), "Events": 5}
     assert [
         set(json.loads(line)) >= {"message", "datetime", "timestamp_desc"} for line in target.read_text().splitlines()
@@ -188,7 +188,7 @@ def test_an_existing_file_is_replaced_only_with_overwrite(tmp_path: Path) -> Non
     target.write_text("mine")
     assert "already exists" in failed(run("timeline", THURSDAY, "-o", target))
     assert target.read_text() == "mine"
-    fine("timeline", THURSDAY, "-o", target, "--overwrite")
+    output_of("timeline", THURSDAY, "-o", target, "--overwrite")
     assert target.read_text().startswith('"message"')
 
 
@@ -215,7 +215,7 @@ def test_mistakes_are_explained_in_one_line(arguments: list[object], expected: s
 @pytest.mark.parametrize(("name", "begins"), [("a.svg", b"<?xml"), ("a.png", b"\x89PNG")])
 def test_a_timeline_can_be_drawn_as_a_picture(tmp_path: Path, name: str, begins: bytes) -> None:
     pytest.importorskip("matplotlib")
-    told = fine("timeline", path_of("v2.0.5/monday"), "--job", "web", "-o", tmp_path / name)
+    told = output_of("timeline", path_of("v2.0.5/monday"), "--job", "web", "-o", tmp_path / name)
     assert told.startswith(f"{tmp_path / name}: ")
     assert (tmp_path / name).read_bytes().startswith(begins)
     assert "already exists" in failed(run("timeline", path_of("v2.0.5/monday"), "-o", tmp_path / name))

@@ -11,9 +11,9 @@ import pytest
 from snapkit.cli.inputs import moment_of
 from snapkit.errors import SnapshotError
 from snapkit.fleet.retention import parse_rule
-from tests import samples
 from tests.cli import run
 from tests.conftest import path_of
+from tests.support import samples
 
 MONDAY = path_of("v2.0.5/monday")
 

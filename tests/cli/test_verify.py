@@ -19,10 +19,10 @@ from snapkit.cli import verify as verify_command
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.report.findings import Finding, Report, UnreadableSource
 from snapkit.restore.rehearse import Rehearsal
-from tests import forge
+from tests.support import forge
 
 from ..conftest import ARCHIVES, DATA, RAFT_DIRECTORIES, path_of
-from . import Ran, failed, fine, run, spawn
+from . import Ran, failed, output_of, run, spawn
 from .test_errors import DAMAGED
 
 MONDAY = path_of("v2.0.5/monday")
@@ -116,9 +116,9 @@ def test_without_a_readable_file_there_is_no_output(form: str, made: Any, tmp_pa
 
 
 def test_options_are_passed_to_verify(made: list[dict[str, Any]]) -> None:
-    fine("verify", "a", "--target", "2.0.5+ent", "--keystore", "ks", "--digest", "sha-256=x", "--against", "b")
-    fine("verify", "a", "--level", "framing", "--now", "2026-11-24T08:00:00+02:00")
-    fine("verify", "a")
+    output_of("verify", "a", "--target", "2.0.5+ent", "--keystore", "ks", "--digest", "sha-256=x", "--against", "b")
+    output_of("verify", "a", "--level", "framing", "--now", "2026-11-24T08:00:00+02:00")
+    output_of("verify", "a")
     first, second, third = [{n: v for n, v in call.items() if n != "src" and v is not None} for call in made]
     given = {"target": "2.0.5+ent", "keystore": Path("ks"), "digest": "sha-256=x", "against": "b"}
     assert first == given | {"level": "references"}
@@ -189,11 +189,11 @@ def test_patterns_are_expanded_and_each_file_is_checked_once(
 
 
 def test_a_single_file_has_details_and_several_have_one_line_each(made: Any) -> None:
-    assert fine("verify", "warning").splitlines() == [
+    assert output_of("verify", "warning").splitlines() == [
         "warning: OK; 1 warning",
         "warning: made.warning: a place: a message. Advice.",
     ]
-    assert fine("verify", "warning", "clean", "note").splitlines() == [
+    assert output_of("verify", "warning", "clean", "note").splitlines() == [
         "warning: OK; 1 warning",
         "clean: OK",
         "note: OK; 1 note",
@@ -202,7 +202,10 @@ def test_a_single_file_has_details_and_several_have_one_line_each(made: Any) -> 
 
 
 def test_json_has_the_same_structure_for_one_and_many_files(made: Any) -> None:
-    one, many = json.loads(fine("verify", "note", "--json")), run("verify", "note", "error", "gone", "--format", "json")
+    one, many = (
+        json.loads(output_of("verify", "note", "--json")),
+        run("verify", "note", "error", "gone", "--format", "json"),
+    )
     assert [report["source"] for report in one["reports"]] == ["note"]
     data = json.loads(many.out)
     assert one.keys() == data.keys()
@@ -222,7 +225,7 @@ def test_junit_follows_fail_on(made: Any) -> None:
 
 
 def test_html_is_a_complete_page(made: Any) -> None:
-    assert fine("verify", "warning", "--format", "html").startswith("<!DOCTYPE html>")
+    assert output_of("verify", "warning", "--format", "html").startswith("<!DOCTYPE html>")
 
 
 @pytest.mark.parametrize("form", ["text", "json", "junit", "html"])
@@ -251,7 +254,7 @@ def test_output_writes_a_private_file_and_prints_one_line_per_source(form: str, 
     assert "already exists" in failed(run("verify", "note", "--output", path, "--format", form))
     assert made == [], "told before the work, not after"
     assert path.read_text(encoding="utf-8") == text
-    fine("verify", "note", "--output", path, "--format", form, "--overwrite")
+    output_of("verify", "note", "--output", path, "--format", form, "--overwrite")
     assert path.read_text(encoding="utf-8") != text
     assert list(tmp_path.iterdir()) == [path]
 
@@ -284,9 +287,9 @@ def test_evidence_is_recorded_and_checked(made: Any, tmp_path: Path) -> None:
     assert entry["arguments"]["target"] == "1.6.2"
     assert entry["arguments"]["files"] == [str(snap), "note"]
     assert [source["report"]["ok"] for source in entry["sources"]] == [False, True]
-    said = fine("verify", "--check-evidence", log)
-    assert said == f"{log}: intact; newest entry 1, SHA-256 {digest}\n"
-    assert fine("verify", "--check-evidence", log, "--anchor", digest) == said
+    text = output_of("verify", "--check-evidence", log)
+    assert text == f"{log}: intact; newest entry 1, SHA-256 {digest}\n"
+    assert output_of("verify", "--check-evidence", log, "--anchor", digest) == text
     snap.write_bytes(b"y")
     ran = run("verify", "--check-evidence", log)
     assert (ran.status, ran.err) == (1, "")
@@ -348,8 +351,8 @@ def test_salvage_saves_intact_records_and_reports_the_losses(form: str, cut: Pat
 
 
 def test_salvage_of_an_intact_archive_writes_a_copy(snap: Path, tmp_path: Path) -> None:
-    said = fine("verify", snap, "--salvage", tmp_path / "out.snap")
-    assert said.splitlines()[-1] == f"salvage: {tmp_path / 'out.snap'}: a copy: nothing was lost"
+    text = output_of("verify", snap, "--salvage", tmp_path / "out.snap")
+    assert text.splitlines()[-1] == f"salvage: {tmp_path / 'out.snap'}: a copy: nothing was lost"
     with snapkit.open(tmp_path / "out.snap") as copy, snapkit.open(snap) as whole:
         assert list(copy.raw()) == list(whole.raw())
 
@@ -369,19 +372,19 @@ def test_without_any_intact_record_salvage_writes_nothing(tmp_path: Path) -> Non
 
 @pytest.mark.parametrize("archive", ARCHIVES)
 def test_real_archives_are_ok(archive: str) -> None:
-    assert fine("verify", path_of(archive)).startswith(f"{path_of(archive)}: OK")
+    assert output_of("verify", path_of(archive)).startswith(f"{path_of(archive)}: OK")
 
 
 def test_all_real_archives_can_be_checked_at_once() -> None:
-    said = fine("verify", *(path_of(archive) for archive in ARCHIVES)).splitlines()
-    assert len(said) == len(ARCHIVES) + 1
-    assert said[-1] == f"{len(ARCHIVES)} files: {len(ARCHIVES)} OK"
+    text = output_of("verify", *(path_of(archive) for archive in ARCHIVES)).splitlines()
+    assert len(text) == len(ARCHIVES) + 1
+    assert text[-1] == f"{len(ARCHIVES)} files: {len(ARCHIVES)} OK"
 
 
 def test_verify_reads_raft_directories_and_standard_input() -> None:
     directory = DATA / RAFT_DIRECTORIES[0]
     for source, stdin in ((directory, b""), (directory.parent, b""), ("-", MONDAY.read_bytes())):
-        data = json.loads(fine("verify", source, "--json", stdin=stdin))
+        data = json.loads(output_of("verify", source, "--json", stdin=stdin))
         assert data["ok"]
         assert data["reports"][0]["snapshot_id"]
 
@@ -511,8 +514,8 @@ def test_a_successful_rehearsal_is_recorded_as_evidence(tmp_path: Path, monkeypa
 
 @pytest.mark.parametrize("release", ["3.0", "2.1.0", "1.12.0"])
 def test_an_unknown_release_is_refused(release: str) -> None:
-    said = failed(run("verify", "--target", release, MONDAY))
-    assert said.startswith(f"snapkit: This version of snapkit does not know Nomad {release}, ")
+    text = failed(run("verify", "--target", release, MONDAY))
+    assert text.startswith(f"snapkit: This version of snapkit does not know Nomad {release}, ")
 
 
 def test_salvage_is_not_recommended_for_a_target_that_is_too_old() -> None:

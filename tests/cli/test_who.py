@@ -10,16 +10,16 @@ import pytest
 
 import snapkit
 from snapkit.analysis.access.who import rights, rights_changes, subjects, who_could, who_did
-from tests import samples
+from tests.support import samples
 
 from ..conftest import ORACLES, path_of
-from . import Ran, failed, fine, run
+from . import Ran, failed, output_of, run
 
 MONDAY, TUESDAY, WEDNESDAY = (path_of(f"v2.0.5/{day}") for day in ("monday", "tuesday", "wednesday"))
 
 
 def rows(*arguments: object) -> Any:
-    return json.loads(fine("who", *arguments, "--json"))
+    return json.loads(output_of("who", *arguments, "--json"))
 
 
 def lines(text: str) -> list[list[str]]:
@@ -50,7 +50,7 @@ def test_json_equals_the_result_of_the_library() -> None:
 
 
 def test_who_lists_everybody() -> None:
-    found = lines(fine("who", WEDNESDAY))
+    found = lines(output_of("who", WEDNESDAY))
     assert found[0] == ["Kind", "ID", "Name", "Through", "May", "Valid"], "no column without anything in it"
     assert " ".join(found[1]) == (
         "anonymous Anonymous Token anonymous "
@@ -60,7 +60,7 @@ def test_who_lists_everybody() -> None:
 
 
 def test_rights_are_summarised() -> None:
-    found = lines(fine("who", MONDAY, "--token", "shop deployer"))
+    found = lines(output_of("who", MONDAY, "--token", "shop deployer"))
     assert [" ".join(row) for row in found[1:]] == [
         "namespace shop shop write shop-deploy token submit jobs, run commands in allocations",
         "variable shop * shop list, read, write shop-deploy token "
@@ -70,7 +70,7 @@ def test_rights_are_summarised() -> None:
 
 
 def test_can_lists_who_had_permission() -> None:
-    text = fine("who", WEDNESDAY, "--can", "submit-job", "--namespace", "shop", columns=300)
+    text = output_of("who", WEDNESDAY, "--can", "submit-job", "--namespace", "shop", columns=300)
     assert 'policy shop-deploy through role on-call: namespace "*": submit-job' in text
     assert text.endswith("\n7 rows\nThis lists permissions, not actions. To see which tokens were used, add --did.\n")
     new = run("who", MONDAY, "--can", "write", "--path", "psp/credentials", "--namespace", "shop", "--json")
@@ -93,24 +93,24 @@ def test_can_lists_who_had_permission() -> None:
 
 
 def test_did_lists_which_token_was_used() -> None:
-    said = lines(fine("who", WEDNESDAY, "--did"))
-    assert said[1] == [
+    text = lines(output_of("who", WEDNESDAY, "--did"))
+    assert text[1] == [
         *("2026-11-23T22:08:55Z", "registered", "job_versions/default/metrics-agent/0", "svc-backup", "yes"),
     ]
-    assert " ".join(said[-1]).startswith("Snapshots record the token for these two actions only.")
+    assert " ".join(text[-1]).startswith("Snapshots record the token for these two actions only.")
 
 
 def test_did_names_a_deleted_token_by_its_id(tmp_path: Path) -> None:
     version = samples.struct("Job", Namespace="shop", ID="web", Version=0, NomadTokenID="4f1348ad", ParentID="")
     (tmp_path / "a.snap").write_bytes(samples.archive({"job_versions": [version]}))
-    assert "4f1348ad" in fine("who", tmp_path / "a.snap", "--did")
+    assert "4f1348ad" in output_of("who", tmp_path / "a.snap", "--did")
 
 
 def test_did_tells_tokens_with_the_same_name_apart(tmp_path: Path) -> None:
     tokens = [samples.struct("ACLToken", AccessorID=id_, Name="ci") for id_ in ("4f1348ad-fb44", "7b01fcb4-98bf")]
     version = samples.struct("Job", Namespace="shop", ID="web", Version=0, NomadTokenID="4f1348ad-fb44", ParentID="")
     (tmp_path / "a.snap").write_bytes(samples.archive({"acl_tokens": tokens, "job_versions": [version]}))
-    assert "ci (4f1348ad)" in fine("who", tmp_path / "a.snap", "--did")
+    assert "ci (4f1348ad)" in output_of("who", tmp_path / "a.snap", "--did")
 
 
 def test_a_missing_namespace_is_a_note() -> None:
@@ -122,8 +122,8 @@ def test_a_missing_namespace_is_a_note() -> None:
 
 def test_variables_can_be_named_as_other_commands_print_them() -> None:
     thursday = path_of("v2.0.5/thursday")
-    apart = fine("who", thursday, "--can", "read", "--namespace", "shop", "--path", "nomad/jobs/web")
-    assert fine("who", thursday, "--can", "read", "--path", "shop/nomad/jobs/web") == apart
+    apart = output_of("who", thursday, "--can", "read", "--namespace", "shop", "--path", "nomad/jobs/web")
+    assert output_of("who", thursday, "--can", "read", "--path", "shop/nomad/jobs/web") == apart
     assert "shop/web" in apart
     missing = run("who", thursday, "--can", "read", "--path", "nosuch/thing")
     assert "The snapshot has no variable nosuch/thing" in missing.err
@@ -135,11 +135,11 @@ def test_changed_rights_exit_with_1() -> None:
     words = lines(ran.out)
     assert ["added", "anonymous", "Anonymous", "Token", "node:", "write", "anonymous"] in words
     assert words[-1] == ["3", "rows"]
-    assert fine("who", path_of("v2.0.5/thursday"), "--against", TUESDAY) == "0 rows\n"
+    assert output_of("who", path_of("v2.0.5/thursday"), "--against", TUESDAY) == "0 rows\n"
 
 
 @pytest.mark.parametrize(
-    ("arguments", "said"),
+    ("arguments", "message"),
     [
         (["--can", "submit"], "Did you mean submit-job"),
         (["--can", "read"], "exists in several scopes: variable, node_pool"),
@@ -157,8 +157,8 @@ def test_changed_rights_exit_with_1() -> None:
         (["--can", "submit-job", "--now", "yesterday"], "Invalid time 'yesterday'"),
     ],
 )
-def test_mistakes_are_explained_in_one_line(arguments: list[str], said: str) -> None:
-    assert said in failed(run("who", MONDAY, *arguments))
+def test_mistakes_are_explained_in_one_line(arguments: list[str], message: str) -> None:
+    assert message in failed(run("who", MONDAY, *arguments))
 
 
 def test_standard_input_can_be_used_only_once() -> None:
@@ -235,5 +235,5 @@ def test_records_of_the_wrong_type_are_explained_in_one_line(
 
 def test_limit_shortens_the_list_and_says_so() -> None:
     total = len(rows(MONDAY))
-    assert f"{total} rows, 2 shown (--limit 0 for all)" in fine("who", MONDAY, "--limit", "2")
-    assert "shown" not in fine("who", MONDAY), "a pipe gets all rows"
+    assert f"{total} rows, 2 shown (--limit 0 for all)" in output_of("who", MONDAY, "--limit", "2")
+    assert "shown" not in output_of("who", MONDAY), "a pipe gets all rows"

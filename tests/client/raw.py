@@ -12,7 +12,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from tests import forge
+from tests.support import forge
 
 Answer = bytes | Callable[["Raw", socket.socket], None]
 

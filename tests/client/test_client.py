@@ -47,10 +47,10 @@ from snapkit.client.connection import Connection
 from snapkit.client.result import raft_index
 from snapkit.errors import ArchiveError, RecordError, SnapshotError, SourceError, TargetExistsError
 from snapkit.server.server import Faults, ServedCluster
-from tests import forge
 from tests.client.raw import Raw, contents, digest, http, large, listening, reset, silent
 from tests.conftest import DATA, RAFT_DIRECTORIES, ROOT, error_of, path_of
-from tests.ports import closed_address
+from tests.support import forge
+from tests.support.ports import closed_address
 
 MONDAY = path_of("v2.0.5/monday").read_bytes()
 FRIDAY = path_of("v2.0.5/friday").read_bytes()
@@ -322,12 +322,12 @@ def deflated(data: bytes, window: int) -> bytes:
 
 
 LAYERS = {
-    "gzip": forge.squeeze(SMALL),
-    "x-gzip": forge.squeeze(SMALL),
-    "GZip": forge.squeeze(SMALL[:100]) + forge.squeeze(SMALL[100:]),
+    "gzip": forge.gzipped(SMALL),
+    "x-gzip": forge.gzipped(SMALL),
+    "GZip": forge.gzipped(SMALL[:100]) + forge.gzipped(SMALL[100:]),
     "deflate": deflated(SMALL, -zlib.MAX_WBITS),
     "Deflate": deflated(SMALL, zlib.MAX_WBITS),
-    "deflate, gzip": forge.squeeze(deflated(SMALL, -zlib.MAX_WBITS)),
+    "deflate, gzip": forge.gzipped(deflated(SMALL, -zlib.MAX_WBITS)),
     "identity": SMALL,
     "": SMALL,
 }
@@ -488,7 +488,7 @@ def test_an_archive_truncated_by_the_server_is_no_network_error(raw: Callable[..
         (forge.archive(STATE, forge.meta_json(5)), ArchiveError, "Size"),
         (forge.archive(STATE, forge.meta_json(len(STATE), Version=9)), ArchiveError, "version is 9"),
         (SMALL + b"more", ArchiveError, ""),
-        (forge.squeeze(forge.tar([*forge.members(STATE), ("x", b"")])), ArchiveError, "unexpected file"),
+        (forge.gzipped(forge.tar([*forge.members(STATE), ("x", b"")])), ArchiveError, "unexpected file"),
     ],
     ids=["records", "size", "version", "trailing", "member"],
 )
@@ -623,10 +623,10 @@ DAMAGED: dict[str, bytes] = {
     "cut in its last byte": MONDAY[:-1],
     "a flipped bit": flip_bit(MONDAY),
     "bytes after the end": MONDAY + b"x",
-    "bytes after the tar": forge.squeeze(forge.tar(HASHED) + bytes(512)),
-    "a hash": forge.squeeze(forge.tar([HASHED[0], ("state.bin", STATE[:-1] + b"!"), HASHED[2]])),
-    "a member missing": forge.squeeze(forge.tar(HASHED[:2])),
-    "a member more": forge.squeeze(forge.tar([*HASHED, ("x", b"content")])),
+    "bytes after the tar": forge.gzipped(forge.tar(HASHED) + bytes(512)),
+    "a hash": forge.gzipped(forge.tar([HASHED[0], ("state.bin", STATE[:-1] + b"!"), HASHED[2]])),
+    "a member missing": forge.gzipped(forge.tar(HASHED[:2])),
+    "a member more": forge.gzipped(forge.tar([*HASHED, ("x", b"content")])),
     "size": forge.archive(STATE, forge.meta_json(len(STATE) + 1)),
     "version": forge.archive(STATE, forge.meta_json(len(STATE), Version=9)),
     "version missing": forge.archive(STATE, forge.meta_json(len(STATE), Version=None)),
@@ -652,8 +652,8 @@ def test_restore_refuses_a_damaged_archive_before_any_request(
 
 
 WRAPPED: dict[str, bytes] = {
-    "gzip": forge.squeeze(MONDAY),
-    "gzip twice": forge.squeeze(forge.squeeze(MONDAY)),
+    "gzip": forge.gzipped(MONDAY),
+    "gzip twice": forge.gzipped(forge.gzipped(MONDAY)),
     "base64": base64.encodebytes(MONDAY),
     "a byte order mark": b"\xef\xbb\xbf" + MONDAY,
     "HTTP headers": b"HTTP/1.1 200 OK\r\nContent-Type: application/x-gzip\r\n\r\n" + MONDAY,
@@ -1401,7 +1401,7 @@ def test_an_answer_has_its_index_and_known_leader(client: Client, raw: Callable[
 
 _BIG = """
 import hashlib, os, socket, sys, zlib
-from tests import forge
+from tests.support import forge
 size = int(sys.argv[1])
 record = forge.record(0, {"ID": "n1", "Noise": os.urandom(1 << 20)})
 state_size = 1 + size // len(record) * len(record)

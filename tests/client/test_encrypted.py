@@ -27,9 +27,9 @@ from snapkit.client import connection
 from snapkit.client.client import DigestError, InterruptedStreamError, NotAnArchiveError
 from snapkit.errors import ArchiveError, SnapshotError, SourceError, TargetExistsError
 from snapkit.server.server import Faults
-from tests import forge
 from tests.client.raw import Raw, contents, digest, http, large
 from tests.conftest import ROOT, error_of, path_of
+from tests.support import forge
 
 IDENTITY, OTHER = (pyrage.x25519.Identity.generate() for _ in range(2))
 MINE, THEIRS = str(IDENTITY), str(OTHER)

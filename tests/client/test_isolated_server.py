@@ -21,9 +21,9 @@ import requests
 import snapkit
 from snapkit.client.agents import INHERITED, MARK
 from snapkit.client.isolated_server import IsolatedServer, find_nomad
-from tests.agents import binary
 from tests.client.raw import Raw, http
 from tests.conftest import path_of
+from tests.support.agents import binary
 
 NOBODY = 65534
 T = TypeVar("T")

@@ -21,9 +21,9 @@ import snapkit
 from snapkit import archive as container
 from snapkit.server.server import Faults
 from snapkit.snapshot.edit import edited
-from tests import forge
-from tests.agents import RealServer, bootstrap, servers, wait_for_leader
 from tests.conftest import ORACLES, path_of
+from tests.support import forge
+from tests.support.agents import RealServer, bootstrap, servers, wait_for_leader
 
 SNAPSHOT = "/v1/operator/snapshot"
 FRIDAY = path_of("v2.0.5/friday").read_bytes()
@@ -209,18 +209,18 @@ def meta(**changes: Any) -> bytes:
 
 def with_meta(data: bytes) -> bytes:
     two = [("meta.json", data), ("state.bin", STATE)]
-    return forge.squeeze(forge.tar([*two, sums(*two)]))
+    return forge.gzipped(forge.tar([*two, sums(*two)]))
 
 
 TAR = forge.tar(MEMBERS)
 WHOLE = {
-    "CR LF in the sums": forge.squeeze(forge.tar([*MEMBERS[:2], ("SHA256SUMS", SUMS.replace(b"\n", b"\r\n"))])),
-    "hashes in upper case": forge.squeeze(
+    "CR LF in the sums": forge.gzipped(forge.tar([*MEMBERS[:2], ("SHA256SUMS", SUMS.replace(b"\n", b"\r\n"))])),
+    "hashes in upper case": forge.gzipped(
         forge.tar([*MEMBERS[:2], ("SHA256SUMS", b"".join(s[:64].upper() + s[64:] for s in SUMS.splitlines(True)))])
     ),
-    "one space in the sums": forge.squeeze(forge.tar([*MEMBERS[:2], ("SHA256SUMS", SUMS.replace(b"  ", b" "))])),
-    "another order": forge.squeeze(forge.tar([MEMBERS[2], MEMBERS[1], MEMBERS[0]])),
-    "PAX headers": forge.squeeze(
+    "one space in the sums": forge.gzipped(forge.tar([*MEMBERS[:2], ("SHA256SUMS", SUMS.replace(b"  ", b" "))])),
+    "another order": forge.gzipped(forge.tar([MEMBERS[2], MEMBERS[1], MEMBERS[0]])),
+    "PAX headers": forge.gzipped(
         b"".join(forge.pax(mtime="1795471701.5") + forge.member(name, content) for name, content in MEMBERS)
         + bytes(1024)
     ),
@@ -252,27 +252,27 @@ REFUSED = {
     "cut in its last bytes": (FRIDAY[:-4], "unexpected EOF"),
     "bytes after the end": (FRIDAY + b"hello, world", "gzip: invalid header"),
     "zeros after the end": (FRIDAY + bytes(16), "gzip: invalid header"),
-    "bytes after the tar": (forge.squeeze(TAR + bytes(512)), "512 unread uncompressed bytes remain"),
-    "gzip in gzip": (forge.squeeze(FRIDAY), f"{READING}failed reading snapshot: archive/tar: invalid tar header"),
+    "bytes after the tar": (forge.gzipped(TAR + bytes(512)), "512 unread uncompressed bytes remain"),
+    "gzip in gzip": (forge.gzipped(FRIDAY), f"{READING}failed reading snapshot: archive/tar: invalid tar header"),
     "base64": (base64.b64encode(FRIDAY), "failed to decompress snapshot: gzip: invalid header"),
     "encrypted": (b"age-encryption.org/v1\n" + FRIDAY, "failed to decompress snapshot: gzip: invalid header"),
     "a bare state.bin": (STATE, "failed to decompress snapshot: gzip: invalid header"),
     "two archives": (FRIDAY * 2, f"{len(TAR)} unread uncompressed bytes remain"),
     "a hash of state.bin": (
-        forge.squeeze(forge.tar([MEMBERS[0], ("state.bin", STATE[:-1] + bytes([STATE[-1] ^ 1])), MEMBERS[2]])),
+        forge.gzipped(forge.tar([MEMBERS[0], ("state.bin", STATE[:-1] + bytes([STATE[-1] ^ 1])), MEMBERS[2]])),
         f'{INTEGRITY}hash check failed for "state.bin"',
     ),
-    "meta.json is missing": (forge.squeeze(forge.tar(MEMBERS[1:])), f'{INTEGRITY}hash check failed for "meta.json"'),
+    "meta.json is missing": (forge.gzipped(forge.tar(MEMBERS[1:])), f'{INTEGRITY}hash check failed for "meta.json"'),
     "meta.json has no hash": (
-        forge.squeeze(forge.tar([*MEMBERS[:2], ("SHA256SUMS", forge.sums(MEMBERS[1]))])),
+        forge.gzipped(forge.tar([*MEMBERS[:2], ("SHA256SUMS", forge.sums(MEMBERS[1]))])),
         f'{INTEGRITY}file missing for "meta.json"',
     ),
     "a hash too much": (
-        forge.squeeze(forge.tar([*MEMBERS[:2], ("SHA256SUMS", SUMS + b"0" * 64 + b"  ghost\n")])),
+        forge.gzipped(forge.tar([*MEMBERS[:2], ("SHA256SUMS", SUMS + b"0" * 64 + b"  ghost\n")])),
         f'{INTEGRITY}list missing hash for "ghost"',
     ),
     "a member too much": (
-        forge.squeeze(forge.tar([*MEMBERS, ("x", b"hello")])),
+        forge.gzipped(forge.tar([*MEMBERS, ("x", b"hello")])),
         f'{READING}unexpected file "x" in snapshot',
     ),
     "Size": (

@@ -30,10 +30,10 @@ from snapkit.client.client import (
 from snapkit.client.connection import parse_address
 from snapkit.errors import ArchiveError, SnapshotError
 from snapkit.server.server import ServedCluster, require_consent
-from tests import forge
 from tests.client.raw import http, listening
 from tests.conftest import error_of, path_of
-from tests.ports import closed_address
+from tests.support import forge
+from tests.support.ports import closed_address
 
 MONDAY = path_of("v2.0.5/monday")
 #: The host name in the certificate of some tests.

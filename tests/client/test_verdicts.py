@@ -21,9 +21,9 @@ import pytest
 import requests
 
 import snapkit
-from tests.agents import RealServer, bootstrap, recorded_release, servers
 from tests.conftest import ORACLES
-from tests.damage import DAMAGES, FRIDAY, Damage, again, damaged, valid_archive
+from tests.support.agents import RealServer, bootstrap, recorded_release, servers
+from tests.support.damage import DAMAGES, FRIDAY, Damage, again, damaged, valid_archive
 
 ORACLE = ORACLES / "verdicts.json"
 JUDGES = 4  # servers that run in parallel, because they mostly wait

@@ -5,9 +5,9 @@ import sys
 import tempfile
 from pathlib import Path
 
-from tests.agents import RELEASES
 from tests.containers.cluster import obstacle
 from tests.containers.recovery import WAYS, recover
+from tests.support.agents import RELEASES
 
 
 def log(text):

@@ -38,9 +38,9 @@ import pytest
 import requests
 
 from snapkit.client.agents import merged
-from tests.agents import RELEASES, installed
 from tests.containers import keeper
 from tests.containers.machine import ENVIRONMENT, TIMEOUT, Machine
+from tests.support.agents import RELEASES, installed
 
 #: The Debian packages, each with a file that shows that it is installed.
 PACKAGES = {

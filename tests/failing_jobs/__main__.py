@@ -5,7 +5,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import snapkit
-from tests.agents import bootstrap, real_client, servers, until, wait_for_key
+from tests.support.agents import bootstrap, real_client, servers, until, wait_for_key
 
 from . import HERE, TASKS
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
-from tests import forge
+from tests.support import forge
 
 START = datetime(2026, 11, 1, tzinfo=UTC)
 HERE = "11111111-1111-4111-8111-111111111111"

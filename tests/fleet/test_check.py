@@ -19,7 +19,7 @@ from snapkit.archive.locations import Location
 from snapkit.archive.storage import StorageError
 from snapkit.errors import SourceError
 from snapkit.fleet.check import FleetCheck, check
-from tests import forge
+from tests.support import forge
 
 from ..conftest import ROOT
 from .series import HERE, START, THERE, damaged, hourly, made, written

@@ -16,9 +16,9 @@ from snapkit.fleet.catalog import LeftOutWarning
 from snapkit.fleet.store import FILE
 from snapkit.snapshot.extract import EXTRACTED
 from snapkit.snapshot.flat_tables import FLAT_TABLES
-from tests import samples
-from tests.cli import fine
+from tests.cli import output_of
 from tests.conftest import DATA, path_of
+from tests.support import samples
 
 from .series import damaged, written
 
@@ -65,7 +65,7 @@ def test_sql_has_the_flat_tables_of_each_snapshot(tmp_path):
 def test_equal_rows_are_all_there_and_secrets_are_masked(tmp_path):
     events = [{"Type": "Driver", "DisplayMessage": "GET https://me:hunter2-hunter2@host/"}] * 3
     written(tmp_path, "a.snap", samples.archive({"allocs": [{"ID": "a", "TaskStates": {"t": {"Events": events}}}]}))
-    rows = json.loads(fine("fleet", "sql", tmp_path, "FROM task_events WHERE Message LIKE 'GET%'", "--json"))
+    rows = json.loads(output_of("fleet", "sql", tmp_path, "FROM task_events WHERE Message LIKE 'GET%'", "--json"))
     assert len(rows) == 3
     assert "hunter2" not in str(rows)
 
@@ -84,7 +84,7 @@ def test_any_query_gives_a_persistent_store_all_rows(backups, tmp_path):
     store = tmp_path / "store"
     Catalog(str(backups), store=store).refresh()
     written(backups, "3.snap", path_of("v2.0.5/thursday").read_bytes())
-    fine("fleet", "history", backups, "jobs", "shop", "web", "--store", store)
+    output_of("fleet", "history", backups, "jobs", "shop", "web", "--store", store)
     with duckdb.connect(str(store / FILE), read_only=True) as connection:
         for file in backups.iterdir():
             with snapkit.open(file) as snap:

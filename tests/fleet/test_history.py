@@ -25,8 +25,8 @@ from snapkit.fleet.catalog import Catalog, LeftOutWarning
 from snapkit.schema.types import BY_TABLE
 from snapkit.snapshot.comparisons import ConditionError
 from snapkit.snapshot.secrets import masker
-from tests import forge
 from tests.conftest import path_of
+from tests.support import forge
 
 from .conftest import SECRET, Storage
 from .series import HERE, START, THERE, written

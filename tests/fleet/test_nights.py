@@ -19,7 +19,7 @@ from snapkit.fleet.backup import Backup
 from snapkit.fleet.clusters import clusters_of
 from snapkit.fleet.protection import decide
 from snapkit.redact.redactor import redact
-from tests import forge
+from tests.support import forge
 
 from .series import HERE, START, THERE, damaged, written
 

@@ -20,8 +20,8 @@ from snapkit.archive.storage import describe, upload
 from snapkit.client.transfer import Saved
 from snapkit.errors import TargetExistsError
 from snapkit.fleet.check import check
-from tests.agents import installed, until
-from tests.ports import free_port
+from tests.support.agents import installed, until
+from tests.support.ports import free_port
 
 from .conftest import KEY_ID, SECRET, Storage
 from .series import HERE, START, THERE, made

@@ -17,7 +17,7 @@ import pytest
 from snapkit import Catalog, SnapshotError
 from snapkit.errors import SourceError
 from snapkit.fleet.check import check
-from tests.ports import closed_address, free_port
+from tests.support.ports import closed_address, free_port
 
 from ..conftest import ARCHIVES, ROOT, path_of
 from .conftest import KEY_ID, SECRET, Storage

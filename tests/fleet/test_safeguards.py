@@ -17,8 +17,8 @@ from snapkit.restore.journal import Journal, read
 from snapkit.runbooks.backups import newest_first, why_uncertain
 from snapkit.snapshot.lineages import Moment, lineages
 from snapkit.snapshot.salvage import write_salvaged
-from tests import forge
 from tests.cli import run
+from tests.support import forge
 
 from .series import HERE, START, THERE, made, written
 

@@ -11,7 +11,7 @@ import pytest
 
 from snapkit import Catalog, SnapshotError
 from snapkit.workers import KILLED, run
-from tests.ports import closed_address
+from tests.support.ports import closed_address
 
 from ..conftest import DATA, path_of
 from .series import damaged, hourly, written

@@ -14,12 +14,12 @@ import tarfile
 from dataclasses import replace
 from pathlib import Path
 
-from tests import agents
 from tests.histories.invariants import judge
 from tests.histories.live_invariants import judge_live
 from tests.histories.recorder import recorded
 from tests.histories.steps import random_steps
 from tests.histories.truth import Truth
+from tests.support import agents
 
 
 def pack(truth, archive):

@@ -5,10 +5,10 @@ import re
 import snapkit
 from snapkit.redact.redactor import redact
 from snapkit.schema.codec import unpack
-from tests import agents
 from tests.histories.claims import Claims
 from tests.histories.operations import ENDPOINTS
 from tests.histories.truth import ROOT_TOKEN, content, differing_paths
+from tests.support import agents
 
 ADDED_TOKEN = "5eed0000-0000-4000-8000-00000000000b"
 #: What a replay can't reproduce, as docs/raft-log.md says. Reading a policy fills in its RulesJSON.

@@ -6,9 +6,9 @@ import shutil
 import time
 from contextlib import ExitStack, contextmanager
 
-from tests import agents
 from tests.histories.operations import ENDPOINTS, Api, path_of, request_for
 from tests.histories.truth import ROOT_TOKEN, Operation, State, Truth, node_settings
+from tests.support import agents
 
 TRAILING_LOGS = 120  # the entries that a compacted log keeps
 SETUP = ("acl_policies/dev", "acl_tokens/alice", "acl_tokens/bob", "acl_tokens/carol")

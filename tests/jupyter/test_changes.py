@@ -19,8 +19,8 @@ from snapkit.jupyter.changes import ChangesBrowser, Comparison
 from snapkit.restore.object_files import write_files
 from snapkit.restore.objects.selection import TABLES
 from snapkit.schema.types import BY_TABLE
+from tests.support import forge
 
-from .. import forge
 from ..conftest import ORACLES, path_of
 from ..raftlog.servers import data_directory, snapshot_path
 from .test_findings import texts

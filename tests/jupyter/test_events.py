@@ -152,10 +152,10 @@ def test_the_marks_count_each_visible_event_once(rows: list[Any], one: float, ot
     for zoom in (False, True):
         if zoom:
             browser.zoom(START + pd.Timedelta(min(one, other), "s"), START + pd.Timedelta(max(one, other), "s"))
-        said = told(browser)
-        assert sum(mark["count"] for mark in said["symbols"]) == said["count"] == len(browser.shown)
-        assert sum(count for _, count in said["lanes"]) == said["count"]
-        assert {mark["position"] for mark in said["symbols"]} <= set(browser.shown.index)
+        text = told(browser)
+        assert sum(mark["count"] for mark in text["symbols"]) == text["count"] == len(browser.shown)
+        assert sum(count for _, count in text["lanes"]) == text["count"]
+        assert {mark["position"] for mark in text["symbols"]} <= set(browser.shown.index)
     assert f"{len(browser.shown):,} of {len(rows):,} events" in browser.to_html()
 
 
@@ -163,9 +163,9 @@ def test_many_events_are_combined_into_few_marks() -> None:
     rng = np.random.default_rng(0)
     many = events(*(known(float(second)) for second in rng.uniform(0, 1e6, 20_000)))
     browser = TimelineBrowser(many)
-    said = told(browser)
-    assert sum(mark["count"] for mark in said["symbols"]) == 20_000
-    assert len(said["symbols"]) <= STEPS + 1 < MAX_SYMBOLS
+    text = told(browser)
+    assert sum(mark["count"] for mark in text["symbols"]) == 20_000
+    assert len(text["symbols"]) <= STEPS + 1 < MAX_SYMBOLS
     assert len(browser.to_html()) < 15_000
 
 

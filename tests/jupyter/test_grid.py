@@ -61,7 +61,7 @@ def click_title(grid: Grid, column: str) -> None:
     hear(grid, ask="sort", column=grid.columns.index(column))
 
 
-def said(grid: Grid, monkeypatch: pytest.MonkeyPatch) -> list[dict[str, Any]]:
+def sent_messages(grid: Grid, monkeypatch: pytest.MonkeyPatch) -> list[dict[str, Any]]:
     """Return the list that collects messages to the browser from now on."""
     messages: list[dict[str, Any]] = []
     monkeypatch.setattr(type(grid.widget), "send", lambda _, message, buffers=None: messages.append(message))
@@ -168,7 +168,7 @@ def test_a_filter_with_an_operator_is_a_condition() -> None:
 
 def test_an_error_in_a_filter_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     grid = Grid(frame())
-    messages = said(grid, monkeypatch)
+    messages = sent_messages(grid, monkeypatch)
     for filter, error in {
         "Nonsense=1": "There is no column 'Nonsense'.",
         "Nmae=web": "There is no column 'Nmae'. Did you mean Name?",
@@ -245,7 +245,7 @@ def test_a_selected_row_is_reported_by_its_position_in_the_dataframe() -> None:
 def test_the_browser_gets_only_the_visible_rows(monkeypatch: pytest.MonkeyPatch) -> None:
     many = pd.DataFrame({"Number": np.arange(5000)})
     grid = Grid(many)
-    messages = said(grid, monkeypatch)
+    messages = sent_messages(grid, monkeypatch)
     hear(grid, ask="view")
     assert messages[-1]["total"] == messages[-1]["count"] == 5000
     assert len(messages[-1]["rows"]) == FIRST

@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 
 import snapkit
-from tests import forge
-from tests.damage import DAMAGES, damaged
+from tests.support import forge
+from tests.support.damage import DAMAGES, damaged
 
 from ..conftest import ARCHIVES, path_of
 

@@ -112,15 +112,15 @@ def test_an_outage_is_red(
 def test_it_describes_what_it_is_doing(cluster: ServedCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("snapkit.jupyter.wizard.POLL", 0.01)
     steps = wizard(cluster, tmp_path)
-    said: list[str] = []
-    steps.message.observe(lambda change: said.append(change["new"]), "value")
+    lines: list[str] = []
+    steps.message.observe(lambda change: lines.append(change["new"]), "value")
     steps.plan_button.click()
     assert steps.plan is not None
     steps.confirm.value = steps.plan.confirmation
     steps.restore_button.click()
-    assert "Checking the backup and the cluster…" in said[0]
-    assert any("Saving the current state…" in text for text in said)
-    assert any("comparing the cluster with the backup…" in text for text in said)
+    assert "Checking the backup and the cluster…" in lines[0]
+    assert any("Saving the current state…" in text for text in lines)
+    assert any("comparing the cluster with the backup…" in text for text in lines)
 
 
 def test_it_asks_for_a_token_if_the_backup_lacks_the_current_one(cluster: ServedCluster, tmp_path: Path) -> None:

@@ -12,9 +12,9 @@ import pytest
 import snapkit
 from snapkit.overview.health import failure_reason, failures, job_health, placements
 from snapkit.overview.overview import Overview, OverviewPart, overview
+from tests.support import forge, samples
 
-from .. import forge, samples
-from ..cli import fine
+from ..cli import output_of
 from ..conftest import path_of
 
 Open = Callable[[str], snapkit.Snapshot]
@@ -105,10 +105,10 @@ def test_links_are_buttons_that_name_the_object(opened: Open) -> None:
 
 
 def test_snapkit_with_only_a_file_prints_the_overview() -> None:
-    printed = fine("data/v2.0.5/wednesday.snap")
+    printed = output_of("data/v2.0.5/wednesday.snap")
     assert "payments/payments" in printed
     assert "Details: snapkit show data/v2.0.5/wednesday.snap jobs payments payments\n" in printed
-    assert json.loads(fine("overview", "data/v2.0.5/wednesday.snap", "--json"))["schema"] == "snapkit.overview/1"
+    assert json.loads(output_of("overview", "data/v2.0.5/wednesday.snap", "--json"))["schema"] == "snapkit.overview/1"
 
 
 EVIL = "<script>alert('x')</script>\x1b[31m\u202e"

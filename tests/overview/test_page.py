@@ -23,9 +23,9 @@ from snapkit.errors import SnapshotError, SourceError, TargetExistsError
 from snapkit.overview.page import Handout, handout
 from snapkit.overview.sections import FIELDS, LARGEST, ROWS
 from snapkit.overview.timeline_svg import LINES, timeline_svg
-from tests import forge, samples
 from tests.conftest import DATA, RAFT_DIRECTORIES, oracle, path_of
 from tests.report.test_findings import Page as Tags
+from tests.support import forge, samples
 from tests.test_hostile import SMALL, odd_records, real_state
 from tests.test_masking import records, shows
 
@@ -118,8 +118,8 @@ def test_a_report_has_the_findings_of_triage_and_the_hash_of_each_file() -> None
 
 def test_the_sizes_of_tables_equal_nomad_s() -> None:
     rows = read("friday").tables["Tables by size"][1:]
-    said = {s["Name"]: (f"{s['Count']:,}", f"{s['Sum']:,}") for s in oracle("v2.0.5/friday", "inspect")["Stats"]}
-    assert {name: (count, size) for _, name, count, size, _ in rows} == said
+    data = {s["Name"]: (f"{s['Count']:,}", f"{s['Sum']:,}") for s in oracle("v2.0.5/friday", "inspect")["Stats"]}
+    assert {name: (count, size) for _, name, count, size, _ in rows} == data
     assert rows[0][-1] == "54.0%"
 
 
@@ -352,7 +352,7 @@ def test_lost_tokens_are_not_taken_for_missing_acls() -> None:
     assert "Tokens, workloads and anonymous access" not in page.to_html()
 
 
-@pytest.mark.parametrize("source", [b"", b"no archive at all", forge.squeeze(b"nor this")])
+@pytest.mark.parametrize("source", [b"", b"no archive at all", forge.gzipped(b"nor this")])
 def test_another_file_has_a_report_with_the_findings_of_verify(source: bytes) -> None:
     page = handout(source)
     assert not page.ok

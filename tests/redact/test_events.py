@@ -5,7 +5,7 @@ import pytest
 import snapkit
 from snapkit.redact.leaks import COPY, leaks
 from snapkit.redact.redactor import redact
-from tests import samples
+from tests.support import samples
 
 ROUTINE = "Task started by client"
 

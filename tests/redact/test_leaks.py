@@ -17,8 +17,8 @@ from snapkit.redact import leaks as module
 from snapkit.redact.profiles import Profile
 from snapkit.redact.redactor import redact
 from snapkit.schema import credentials
-from tests import forge, samples
 from tests.conftest import path_of
+from tests.support import forge, samples
 
 PROFILES: tuple[Profile, ...] = ("share", "training", "strict")
 SECRET = "5ec7e700-1111-4222-8333-444455556666"

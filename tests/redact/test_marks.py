@@ -7,7 +7,7 @@ import snapkit
 from snapkit.archive.copy_marks import MARK
 from snapkit.redact.redactor import redact
 from snapkit.snapshot.salvage import write_salvaged
-from tests.agents import servers
+from tests.support.agents import servers
 
 
 @pytest.mark.nomad

@@ -31,8 +31,8 @@ from snapkit.redact.redactor import Redaction, Redactor, redact
 from snapkit.schema.codec import pack, unpack
 from snapkit.schema.types import ANY, BY_BYTE, BY_TABLE, TYPES, RecordType, Type, fields
 from snapkit.snapshot.salvage import write_salvaged
-from tests import forge, samples
 from tests.conftest import ARCHIVES, ROOT, path_of
+from tests.support import forge, samples
 
 AESGCM = pytest.importorskip("cryptography.hazmat.primitives.ciphers.aead").AESGCM
 

@@ -20,8 +20,8 @@ import snapkit
 from snapkit.redact.profiles import Profile
 from snapkit.redact.redactor import redact
 from snapkit.restore.rehearse import rehearse
-from tests.agents import bootstrap, servers
 from tests.conftest import ORACLES, path_of
+from tests.support.agents import bootstrap, servers
 
 ORACLE = ORACLES / "redacted.json"
 PROFILES: tuple[Profile, ...] = ("share", "training", "strict")

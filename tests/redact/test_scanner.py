@@ -14,8 +14,8 @@ from snapkit.redact import leaks as leaks_module
 from snapkit.schema.codec import MAX_DEPTH, pack, unpack, walk
 from snapkit.schema.credentials import FORMS
 from snapkit.schema.types import BY_TABLE, record_type
-from tests import samples
 from tests.conftest import path_of
+from tests.support import samples
 
 ALLOCATION = BY_TABLE["allocs"].type
 KEYS = (b"", b"Job", b"Env", b"Meta", b"image", b"password", b"\xff\xfe", b"a.b", 7, None, True, 1.5)

@@ -8,8 +8,8 @@ import requests
 import snapkit
 from snapkit.redact.leaks import leaks
 from snapkit.redact.redactor import redact
-from tests import samples
-from tests.agents import servers, until
+from tests.support import samples
+from tests.support.agents import servers, until
 
 JOBS = sorted(Path(__file__).with_name("jobs").glob("*.hcl"))
 PROFILES = ("share", "training", "strict")

@@ -17,8 +17,8 @@ from snapkit.redact import redactor
 from snapkit.redact.profiles import Profile
 from snapkit.redact.redactor import redact
 from snapkit.schema.types import BY_TABLE
-from tests import forge, samples
 from tests.conftest import path_of
+from tests.support import forge, samples
 
 FRIDAY = path_of("v2.0.5/friday")
 EVAL = BY_TABLE["evals"].byte

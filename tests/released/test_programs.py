@@ -23,9 +23,9 @@ from snapkit.errors import SnapshotError
 from snapkit.fleet.catalog import Catalog
 from snapkit.fleet.check import check
 from snapkit.report.findings import Report
+from tests.support import samples
 
-from .. import samples
-from ..cli import failed, fine, run
+from ..cli import failed, output_of, run
 from ..conftest import DATA, ROOT, path_of
 
 HERE = Path(__file__).parent
@@ -66,7 +66,7 @@ def test_the_documented_alert_for_damaged_backups_fires(backups: Path) -> None:
 @pytest.mark.filterwarnings("ignore::DeprecationWarning")
 def test_intact_evidence_has_no_problems(backups: Path) -> None:
     """Programs of the first release run `if check(folder):`. Today's `check` also returns the newest entry."""
-    fine("verify", "friday.snap", "--evidence", "../checked.jsonl")
+    output_of("verify", "friday.snap", "--evidence", "../checked.jsonl")
     check_evidence: Any = resolve_name("snapkit.state.findings.evidence:check")
     assert not check_evidence("../checked.jsonl")
     Path("friday.snap").write_bytes(b"altered")
@@ -92,7 +92,7 @@ def test_fleet_also_gives_the_former_words(backups: Path) -> None:
 
 
 def test_history_also_gives_the_former_words(backups: Path) -> None:
-    found = json.loads(fine("fleet", "history", "[fm]*.snap", "acl_policies", "anonymous", "--json"))
+    found = json.loads(output_of("fleet", "history", "[fm]*.snap", "acl_policies", "anonymous", "--json"))
     assert next((row["Change"], row["FormerChange"]) for row in found["states"]) == ("existed", "there")
 
 
@@ -196,7 +196,7 @@ def test_old_arguments_lead_to_the_new_ones(backups: Path) -> None:
 def test_old_options_lead_to_the_new_ones(backups: Path) -> None:
     ran = run("report", "friday.snap", "--rows=5", "-o", "friday.html")
     assert (ran.status, ran.err) == (0, "snapkit: note: --rows is deprecated. Use --limit.\n")
-    fine("verify", "friday.snap", "--evidence", "../evidence.jsonl")
+    output_of("verify", "friday.snap", "--evidence", "../evidence.jsonl")
     ran = run("verify", "--evidence", "../evidence.jsonl", "--check")
     assert (ran.status, ran.out.partition(";")[0]) == (0, "../evidence.jsonl: intact")
     assert "no.jsonl: There is no such journal" in run("restore", "--resume", "no.jsonl", "--rollback").err
@@ -251,7 +251,7 @@ def test_who_shows_the_rights_of_a_workload(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(("option", "stop"), [("--stopped", True), ("--running", False)])
 def test_recover_sets_whether_a_job_is_stopped(option: str, stop: bool, tmp_path: Path) -> None:
-    fine("recover", path_of("v2.0.5/friday"), "jobs/batch/train", option, "--to", tmp_path / "out")
+    output_of("recover", path_of("v2.0.5/friday"), "jobs/batch/train", option, "--to", tmp_path / "out")
     [file] = (tmp_path / "out").glob("*.json")
     assert json.loads(file.read_bytes())["Job"].get("Stop", False) == stop
 

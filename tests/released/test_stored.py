@@ -40,7 +40,7 @@ from snapkit.restore import journal
 from snapkit.restore.restore import Plan, resume, rollback
 from snapkit.schema.codec import unpack
 from snapkit.training.learner import PROGRESS, CourseFolder
-from tests.cli import fine, run
+from tests.cli import output_of, run
 
 HERE = Path(__file__).parent
 BACKUPS = HERE / "stored" / "backups"
@@ -83,7 +83,7 @@ def test_audit_logs_open(stored: Path) -> None:
     assert list(writes["Key"]) == [tuple(line["key"]) for line in written]
     for column in ("Token", "Accessor", "Action", "Table", "Summary"):
         assert list(writes[column]) == [line[column.lower()] for line in written]
-    assert "bootstrapped the ACLs with token Bootstrap Token" in fine("log", "audit.jsonl")
+    assert "bootstrapped the ACLs with token Bootstrap Token" in output_of("log", "audit.jsonl")
 
 
 def test_case_files_open_and_go_on(stored: Path) -> None:
@@ -133,7 +133,7 @@ def kinds(path: str) -> list[str]:
 def test_evidence_is_checked_and_continued(stored: Path) -> None:
     newest = evidence.EvidenceEntry(2, "52812ddd69516c8601572e9097ae45aaf404148077e5be0fe953dd3cc335d4ae")
     assert evidence.check("evidence.jsonl") == ([], newest)
-    fine("verify", "backups/friday.snap", "--evidence", "evidence.jsonl")
+    output_of("verify", "backups/friday.snap", "--evidence", "evidence.jsonl")
     problems, newest = evidence.check("evidence.jsonl", anchor=newest.sha256)
     assert (problems, newest.number) == ([], 3)
     (stored / "backups/monday.snap").write_bytes(b"other")
@@ -144,14 +144,16 @@ def test_a_folder_with_evidence_is_checked_and_continued(stored: Path) -> None:
     os.chdir("../stored-53659a2")
     anchor = json.loads(Path("evidence/head.json").read_bytes())["sha256"]
     before = {path.name: path.read_bytes() for path in Path("evidence").iterdir()}
-    assert fine("verify", "--check-evidence", "evidence") == f"evidence: intact; newest entry 2, SHA-256 {anchor}\n"
+    assert (
+        output_of("verify", "--check-evidence", "evidence") == f"evidence: intact; newest entry 2, SHA-256 {anchor}\n"
+    )
     for number in (3, 4):
         out = run("verify", "--evidence", "evidence", "backups/friday.snap").out
         assert f"evidence: evidence/evidence.jsonl, entry {number}, SHA-256 " in out
     assert {name: Path("evidence", name).read_bytes() for name in before} == before
     assert lines("evidence/evidence.jsonl")[:2] == [json.loads(before[name]) for name in sorted(before)[:2]]
     for path in ("evidence", "evidence/evidence.jsonl"):
-        assert "intact; newest entry 4" in fine("verify", "--check-evidence", path, "--anchor", anchor)
+        assert "intact; newest entry 4" in output_of("verify", "--check-evidence", path, "--anchor", anchor)
     Path("backups/monday.snap").write_bytes(b"x")
     assert kinds("evidence") == ["file-altered"]
 
@@ -290,7 +292,7 @@ def test_a_rule_is_applied(stored: Path) -> None:
 
 @pytest.mark.parametrize("name", ["acl_policies.csv", "acl_policies.jsonl", "acl_policies.parquet"])
 def test_an_exported_table_is_the_same_today(stored: Path, name: str) -> None:
-    fine("export", "backups/friday.snap", f"new-{name}", "--table", "acl_policies")
+    output_of("export", "backups/friday.snap", f"new-{name}", "--table", "acl_policies")
     read: dict[str, Callable[[str], pd.DataFrame]] = {
         ".csv": pd.read_csv,
         ".jsonl": lambda path: pd.DataFrame(lines(path)),
@@ -310,7 +312,7 @@ def test_an_exported_database_is_the_same_today(stored: Path) -> None:
         return rows.replace(r'"(image|command|EmbeddedTmpl)": "(?:[^"\\]|\\.)*"', r"\1", regex=True)
 
     (stored / "old.sqlite").write_bytes(lzma.decompress((stored / "export.sqlite.xz").read_bytes()))
-    fine("export", "backups/friday.snap", "new.sqlite")
+    output_of("export", "backups/friday.snap", "new.sqlite")
     with sqlite3.connect("old.sqlite") as old, sqlite3.connect("new.sqlite") as new:
         tables = pd.read_sql("SELECT name FROM sqlite_master WHERE type = 'table'", old)["name"]
         assert len(tables) > 10
@@ -322,7 +324,7 @@ def test_an_exported_database_is_the_same_today(stored: Path) -> None:
 
 
 def test_an_exported_timeline_is_the_same_today(stored: Path) -> None:
-    fine("timeline", "backups/monday.snap", "backups/friday.snap", "-o", "new.jsonl")
+    output_of("timeline", "backups/monday.snap", "backups/friday.snap", "-o", "new.jsonl")
     old, new = lines("timeline.jsonl"), lines("new.jsonl")
     assert [event | line for event, line in zip(new, old, strict=True)] == new
 

@@ -17,7 +17,7 @@ from pyarrow.parquet import read_schema
 
 import snapkit
 from snapkit.restore.restore import resume
-from tests.cli import fine, run
+from tests.cli import output_of, run
 
 GOOD = ("backups/friday.snap", "backups/monday.snap")
 CHECK = ("fleet", "check", "backups/*.snap", "--store", "fleet", "--max-age", "900000h")
@@ -134,12 +134,12 @@ def test_the_rescued_server_verifies():
 
 def test_the_evidence_is_intact():
     unpack("server")
-    assert "intact; newest entry 1" in fine("verify", "--check-evidence", "evidence/evidence.jsonl")
+    assert "intact; newest entry 1" in output_of("verify", "--check-evidence", "evidence/evidence.jsonl")
 
 
 @pytest.mark.parametrize(("name", "profile"), [("redacted.snap", "share"), ("redacted-strict.snap", "strict")])
 def test_the_key_gives_the_same_redacted_copy(name, profile):
-    fine("redact", "original.snap", "again.snap", "--key-file", "secret.key", "--profile", profile)
+    output_of("redact", "original.snap", "again.snap", "--key-file", "secret.key", "--profile", profile)
     assert run("diff", name, "again.snap", "--all").status == 0
 
 
@@ -150,12 +150,12 @@ def test_an_export_has_the_same_tables_and_columns():
             return set(connection.execute(query))
 
     Path("old.sqlite").write_bytes(lzma.decompress(Path("export.sqlite.xz").read_bytes()))
-    fine("export", GOOD[0], "new.sqlite")
+    output_of("export", GOOD[0], "new.sqlite")
     assert len(columns("old.sqlite")) > 100
     assert columns("old.sqlite") - columns("new.sqlite") == set()
 
 
 def test_parquet_columns_keep_their_positions():
-    fine("export", "original.snap", "new.parquet", "--table", "allocs")
+    output_of("export", "original.snap", "new.parquet", "--table", "allocs")
     old = read_schema("allocs.parquet").names
     assert read_schema("new.parquet").names[: len(old)] == old

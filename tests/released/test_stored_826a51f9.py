@@ -17,7 +17,7 @@ import snapkit
 from snapkit.fleet.store import Store
 from snapkit.restore import journal
 from snapkit.restore.restore import Plan, journal_html
-from tests.cli import fine, run
+from tests.cli import output_of, run
 
 from .test_stored import has, lines
 
@@ -63,9 +63,9 @@ def test_the_metrics_have_the_same_samples():
 
 def test_continued_evidence_is_intact_and_continues(monkeypatch):
     monkeypatch.chdir("evidence-continued")
-    assert "intact; newest entry 3" in fine("verify", "--check-evidence", "evidence")
-    fine("verify", "--evidence", "evidence", "backups/monday.snap")
-    assert "evidence: intact; newest entry 4" in fine("verify", "--check-evidence", "evidence")
+    assert "intact; newest entry 3" in output_of("verify", "--check-evidence", "evidence")
+    output_of("verify", "--evidence", "evidence", "backups/monday.snap")
+    assert "evidence: intact; newest entry 4" in output_of("verify", "--check-evidence", "evidence")
 
 
 def test_the_plan_opens():
@@ -89,7 +89,7 @@ def test_the_interrupted_restore_resumes(capsys):
 
 @pytest.mark.parametrize(("name", "profile"), [("redacted.snap", "share"), ("redacted-strict.snap", "strict")])
 def test_the_key_gives_the_same_redacted_copy(name, profile):
-    fine("redact", "backups/monday.snap", "again.snap", "--key-file", "secret.key", "--profile", profile)
+    output_of("redact", "backups/monday.snap", "again.snap", "--key-file", "secret.key", "--profile", profile)
     assert "no differences" in run("diff", name, "again.snap").out.lower()
 
 
@@ -99,6 +99,6 @@ def test_an_export_has_the_same_tables_and_columns():
             query = "SELECT m.name, c.name, c.type FROM sqlite_master m, pragma_table_info(m.name) c"
             return set(connection.execute(query))
 
-    fine("export", "backups/friday.snap", "new.sqlite")
+    output_of("export", "backups/friday.snap", "new.sqlite")
     assert len(columns("export.sqlite")) > 100
     assert columns("export.sqlite") - columns("new.sqlite") == set()

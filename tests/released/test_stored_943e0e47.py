@@ -14,7 +14,7 @@ import pytest
 import snapkit
 from snapkit.restore.journal import read
 from snapkit.restore.restore import Plan, journal_html
-from tests.cli import failed, fine, run
+from tests.cli import failed, output_of, run
 
 HERE = Path(__file__).parent
 FRIDAY, MONDAY = "backups/friday.snap", "backups/monday.snap"
@@ -182,12 +182,12 @@ def test_a_store_has_its_flat_tables(store):
 def test_the_evidence_is_intact_and_covers_the_raft_log():
     unpack(HERE / "stored-4b05164d/server.tar.xz")
     check = ("verify", "--check-evidence", "evidence/evidence.jsonl")
-    assert "intact; newest entry 1" in fine(*check)
+    assert "intact; newest entry 1" in output_of(*check)
     with Path("server/raft/raft.db").open("ab") as log:
         log.write(b"\n")
     assert "file-altered" in run(*check).out
 
 
 def test_the_key_gives_the_same_redacted_copy():
-    fine("redact", "original.snap", "again.snap", "--key-file", "secret.key")
+    output_of("redact", "original.snap", "again.snap", "--key-file", "secret.key")
     assert run("diff", "redacted.snap", "again.snap", "--all").status == 0

@@ -12,7 +12,7 @@ import snapkit
 from snapkit.client.client import ApiResponse, Client
 from snapkit.client.cluster_errors import ClusterTimeoutError, ServerError
 from snapkit.restore.clients.job_goals import Goals, JobGoal
-from tests import samples
+from tests.support import samples
 
 ADDRESS = "192.0.2.1"
 

@@ -20,8 +20,8 @@ from snapkit.restore.restore import Outcome, Plan, apply, plan, resume
 from snapkit.restore.state.after_restore import check_cluster
 from snapkit.server.server import Faults, ServedCluster
 from snapkit.snapshot import open_snapshot
-from tests import damage
 from tests.conftest import path_of
+from tests.support import damage
 
 THURSDAY, FRIDAY = path_of("v2.0.5/thursday"), path_of("v2.0.5/friday")
 CONFIRM = "f806eeae"  # for the recorded cluster

@@ -8,10 +8,10 @@ import snapkit
 from snapkit.analysis.access.rules import extra_keys
 from snapkit.restore.objects.selection import matching, omitted_by
 from snapkit.restore.recover import recover
-from tests import samples
 from tests.cli import run
-from tests.damage import put
 from tests.restore.restoring import FRIDAY, build_archive, client_of
+from tests.support import samples
+from tests.support.damage import put
 
 
 def job(name, kind, **more):

@@ -18,8 +18,8 @@ from snapkit.client.cluster_errors import ServerError
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.restore.restore import apply, plan
 from snapkit.snapshot.from_raft_directory import write_raft_snapshot
-from tests.agents import RealServer, binary, bootstrap, joined, servers, until, wait_for_key, wait_for_leader
 from tests.conftest import DATA, path_of
+from tests.support.agents import RealServer, binary, bootstrap, joined, servers, until, wait_for_key, wait_for_leader
 
 pytestmark = pytest.mark.nomad
 

@@ -11,9 +11,9 @@ from snapkit.restore.clients.job_goals import Goals
 from snapkit.restore.clients.workloads import JobWatch
 from snapkit.restore.journal import read
 from snapkit.restore.restore import Plan, PlanChangedError, plan, preflight
-from tests import samples
 from tests.conftest import path_of
 from tests.restore.restoring import THURSDAY, Runs, client_of, errors, found, late, serving
+from tests.support import samples
 
 
 def test_allow_changes_restores_while_something_writes(runs: Runs) -> None:

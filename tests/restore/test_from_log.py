@@ -10,7 +10,7 @@ import pytest
 
 import snapkit
 from snapkit.restore.objects.older_states import open_from_log
-from tests.cli import failed, fine, run
+from tests.cli import failed, output_of, run
 from tests.conftest import ORACLES
 from tests.raftlog.servers import data_directory
 
@@ -24,7 +24,7 @@ def test_a_deleted_variable_is_recovered_and_decrypted(young: bool, tmp_path: Pa
     if young:
         ignored = shutil.ignore_patterns("snapshots")
         server = Path(shutil.copytree(server, tmp_path / "server", ignore=ignored))
-    told = fine("recover", "--from-log", server, "--index", 174, *VARIABLE, "--to", tmp_path / "out")
+    told = output_of("recover", "--from-log", server, "--index", 174, *VARIABLE, "--to", tmp_path / "out")
     assert told.startswith("nomad var put -in json @")
     (file,) = (tmp_path / "out").iterdir()
     known = json.loads((ORACLES / "servers" / "v2.0.5" / "variables.json").read_text())

@@ -9,8 +9,8 @@ from snapkit.restore.journal import read
 from snapkit.restore.planning.node_effects import DATA_LOST, node_effects
 from snapkit.restore.restore import ConfirmationError, PreflightError
 from snapkit.runbooks.verdict import StepFailedError
-from tests import samples
 from tests.restore.restoring import CONFIRM, THURSDAY, client_of
+from tests.support import samples
 
 WRITTEN = {"CreateIndex": 1, "ModifyIndex": 1}
 

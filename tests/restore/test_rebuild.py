@@ -21,11 +21,11 @@ from snapkit.raftlog.entries import read_entries
 from snapkit.restore.rehearse import rehearse
 from snapkit.restore.servers.log_release import possible_releases
 from snapkit.schema.codec import unpack
-from tests.agents import installed, recorded_release
-from tests.cli import failed, fine, run
+from tests.cli import failed, output_of, run
 from tests.conftest import DATA, ORACLES, path_of
 from tests.raftlog.disks import DAMAGES, damaged_disk, states, unpacked
 from tests.raftlog.servers import data_directory, snapshot_path
+from tests.support.agents import installed, recorded_release
 
 RECORDED = ORACLES / "rebuilt"
 #: Fields that a server fills from its clock or settings while it applies an entry.
@@ -179,15 +179,15 @@ def test_nomad_gets_the_base_and_exactly_the_entries_after_it(
 
 def test_a_state_can_be_selected_by_time(tmp_path: Path, nomad: Path) -> None:
     pretend(nomad, "v2.0.5-tuesday")
-    said = fine("rebuild", data_directory("v2.0.5"), tmp_path / "a.snap", "--until", "2026-12-17 06:54:10")
-    assert said == f"{tmp_path}/a.snap: the state at entry 155, 2026-12-17 06:54:09 UTC\n"
-    result = json.loads(fine("rebuild", data_directory("v2.0.5"), tmp_path / "b.snap", "--index", 155, "--json"))
+    text = output_of("rebuild", data_directory("v2.0.5"), tmp_path / "a.snap", "--until", "2026-12-17 06:54:10")
+    assert text == f"{tmp_path}/a.snap: the state at entry 155, 2026-12-17 06:54:09 UTC\n"
+    result = json.loads(output_of("rebuild", data_directory("v2.0.5"), tmp_path / "b.snap", "--index", 155, "--json"))
     assert (result["Index"], result["Release"]) == (155, "2.0.5")
 
 
 def test_a_state_that_is_on_disk_needs_no_binary(tmp_path: Path, nomad: Path) -> None:
     del nomad
-    assert "entry 207" in fine("rebuild", data_directory("v2.0.5"), tmp_path / "complete.snap")
+    assert "entry 207" in output_of("rebuild", data_directory("v2.0.5"), tmp_path / "complete.snap")
     with pytest.raises(SnapshotError, match=r"Install Nomad 2\.0\.5, and set NOMAD_BIN to its path"):
         snapkit.rebuild(data_directory("v2.0.5"), tmp_path / "x.snap", index=150)
 
@@ -195,8 +195,8 @@ def test_a_state_that_is_on_disk_needs_no_binary(tmp_path: Path, nomad: Path) ->
 @pytest.mark.parametrize("version", ["1.8.4", "2.0.4"])
 def test_a_binary_of_another_release_is_refused(version: str, tmp_path: Path, nomad: Path) -> None:
     pretend(nomad, "v2.0.5-tuesday", version)
-    said = failed(run("rebuild", data_directory("v2.0.5"), tmp_path / "x.snap", "--index", 155))
-    assert f"This is Nomad {version}, and the log was written by Nomad 2.0.5. The result would be wrong." in said
+    text = failed(run("rebuild", data_directory("v2.0.5"), tmp_path / "x.snap", "--index", 155))
+    assert f"This is Nomad {version}, and the log was written by Nomad 2.0.5. The result would be wrong." in text
     assert not (tmp_path / "x.snap").exists()
 
 
@@ -216,36 +216,41 @@ def test_a_newer_release_than_that_of_the_base_is_accepted_after_an_upgrade(
 @pytest.mark.parametrize("release", ["v2.0.5", "2.0.5+ent", "newest"])
 def test_a_name_that_is_no_release_is_refused(release: str, tmp_path: Path, nomad: Path) -> None:
     pretend(nomad, "v2.0.5-tuesday")
-    said = failed(run("rebuild", data_directory("v2.0.5"), tmp_path / "x.snap", "--index", 155, "--release", release))
-    assert f"'{release}' is not a Nomad release. Specify one such as 2.0.5." in said
+    text = failed(run("rebuild", data_directory("v2.0.5"), tmp_path / "x.snap", "--index", 155, "--release", release))
+    assert f"'{release}' is not a Nomad release. Specify one such as 2.0.5." in text
 
 
 def test_without_clients_the_settings_of_the_scheduler_tell_the_release(tmp_path: Path, nomad: Path) -> None:
     pretend(nomad, "v2.0.5-tuesday", "1.11.2")
-    said = failed(run("rebuild", DATA / "who-did-it" / "server", tmp_path / "x.snap", "--index", 40))
-    assert "This is Nomad 1.11.2, and the log was written by a Nomad release 2.0.1 or newer." in said
+    text = failed(run("rebuild", DATA / "who-did-it" / "server", tmp_path / "x.snap", "--index", 40))
+    assert "This is Nomad 1.11.2, and the log was written by a Nomad release 2.0.1 or newer." in text
 
 
 @pytest.mark.nomad
 def test_a_result_that_another_release_may_change_says_so(tmp_path: Path) -> None:
     recorded_release()
     server = DATA / "who-did-it" / "server"
-    said = run("rebuild", server, tmp_path / "x.snap", "--index", 40)
-    assert "Nomad 2.0.5 rebuilt this state. If the servers ran another release, it may be wrong." in said.err
+    ran = run("rebuild", server, tmp_path / "x.snap", "--index", 40)
+    assert "Nomad 2.0.5 rebuilt this state. If the servers ran another release, it may be wrong." in ran.err
     assert run("rebuild", server, tmp_path / "y.snap", "--index", 40, "--release", "2.0.5").err == ""
 
 
 def test_times_outside_the_log_are_refused(tmp_path: Path) -> None:
-    def said(*options: object) -> str:
+    def rebuild_output(*options: object) -> str:
         return failed(run("rebuild", data_directory("v2.0.5-wal-short"), tmp_path / "x.snap", *options))
 
-    assert "entry 1 is missing. It covers index 167 to 192. For others add --base with a snapshot of index 102" in said(
-        *("--index", 150),
+    assert (
+        "entry 1 is missing. It covers index 167 to 192. For others add --base with a snapshot of index 102"
+        in rebuild_output(
+            *("--index", 150),
+        )
     )
-    assert "The Raft log has no entry 900. It has the entries 103 to 192." in said("--index", 900)
-    assert "does not reach back to 2020-01-01 00:00:00 UTC. It covers 2026-12-17 06:56" in said("--until", "2020-01-01")
+    assert "The Raft log has no entry 900. It has the entries 103 to 192." in rebuild_output("--index", 900)
+    assert "does not reach back to 2020-01-01 00:00:00 UTC. It covers 2026-12-17 06:56" in rebuild_output(
+        "--until", "2020-01-01"
+    )
     friday = snapshot_path("v2.0.5-wal-short", "friday")
-    assert "The base is at index 192, which is after entry 150." in said("--index", 150, "--base", friday)
+    assert "The base is at index 192, which is after entry 150." in rebuild_output("--index", 150, "--base", friday)
 
 
 @pytest.mark.parametrize(
@@ -261,8 +266,8 @@ def test_the_newest_intact_state_is_used_if_the_log_does_not_continue_it(
     damage: str, index: int, loss: str, tmp_path: Path, nomad: Path
 ) -> None:
     del nomad
-    said = run("rebuild", damaged_disk("1.11.3", damage, tmp_path / "disk"), tmp_path / "x.snap")
-    assert (said.status, f"the state at entry {index}," in said.out, loss in said.err) == (1, True, True)
+    ran = run("rebuild", damaged_disk("1.11.3", damage, tmp_path / "disk"), tmp_path / "x.snap")
+    assert (ran.status, f"the state at entry {index}," in ran.out, loss in ran.err) == (1, True, True)
     with snapkit.open(tmp_path / "x.snap") as state:
         assert {f"early{number}" for number in range(1, 21)} <= {job for _, job in state.records("jobs")}
     assert snapkit.verify(tmp_path / "x.snap").ok
@@ -283,5 +288,5 @@ def test_the_release_is_that_of_the_newest_term_and_can_be_overruled(tmp_path: P
     assert "can't apply entry 24" in failed(run("rebuild", disk, tmp_path / "x.snap", "--release", "1.4.9"))
     assert "the requested release is 1.6.3" in failed(run("rebuild", disk, tmp_path / "x.snap", "--release", "1.6.3"))
     pretend(nomad, "v2.0.5-tuesday", "1.11.3")
-    said = run("rebuild", data_directory("v2.0.5"), tmp_path / "x.snap", "--index", 155, "--release", "1.11.3")
-    assert (said.status, "the result of Nomad 1.11.3 may be wrong" in said.err) == (0, True)
+    ran = run("rebuild", data_directory("v2.0.5"), tmp_path / "x.snap", "--index", 155, "--release", "1.11.3")
+    assert (ran.status, "the result of Nomad 1.11.3 may be wrong" in ran.err) == (0, True)

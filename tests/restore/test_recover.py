@@ -40,11 +40,11 @@ from snapkit.schema.codec import pack, unpack
 from snapkit.schema.types import BY_TABLE
 from snapkit.server.server import ServedCluster
 from snapkit.snapshot.edit import Edits, edited
-from tests import damage
-from tests.agents import binary, bootstrap, release, servers
 from tests.client.test_verdicts import token_of
 from tests.conftest import DATA, ORACLES, path_of
-from tests.damage import FRIDAY as FRIDAY_ARCHIVE
+from tests.support import damage
+from tests.support.agents import binary, bootstrap, release, servers
+from tests.support.damage import FRIDAY as FRIDAY_ARCHIVE
 
 ORACLE = ORACLES / "recovered.json"
 THURSDAY = path_of("v2.0.5/thursday")

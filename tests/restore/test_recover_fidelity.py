@@ -21,8 +21,8 @@ from snapkit.restore.recover import RecoverError, recover
 from snapkit.restore.restore import plan
 from snapkit.schema.types import BY_TABLE, Type, fields, releases
 from snapkit.snapshot.release import parse
-from tests import forge, samples
 from tests.conftest import path_of
+from tests.support import forge, samples
 
 THURSDAY = path_of("v2.0.5/thursday")
 KINDS = [table for table in TABLES if table != "variables"]

@@ -19,8 +19,8 @@ from snapkit.restore.object_files import write_files
 from snapkit.restore.recover import RecoverError, recover
 from snapkit.restore.restore import apply, plan
 from snapkit.snapshot.release import parse
-from tests.agents import RealServer, agent, bootstrap, installed, servers, until, wait_for_key, wait_for_leader
 from tests.restore.test_recover_fidelity import leaves
+from tests.support.agents import RealServer, agent, bootstrap, installed, servers, until, wait_for_key, wait_for_leader
 
 pytestmark = pytest.mark.nomad
 

@@ -13,9 +13,9 @@ from snapkit import archive as container
 from snapkit.files import memory_folder
 from snapkit.restore.rehearse import rehearse, run_rehearsal
 from snapkit.snapshot.edit import edited
-from tests import forge
-from tests.agents import binary, bootstrap, installed, release, servers, wait_for_key
 from tests.conftest import DATA, path_of
+from tests.support import forge
+from tests.support.agents import binary, bootstrap, installed, release, servers, wait_for_key
 
 
 @pytest.mark.nomad

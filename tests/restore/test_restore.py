@@ -53,10 +53,7 @@ from snapkit.restore.restore import (
 )
 from snapkit.server.server import Faults, ServedCluster
 from snapkit.snapshot.from_raft_directory import write_raft_snapshot
-from tests import damage, forge
-from tests.agents import bootstrap, installed, real_client, release, servers, until, wait_for_key
 from tests.conftest import DATA, ORACLES, ROOT, path_of
-from tests.ports import closed_address
 from tests.restore.restoring import (
     CONFIRM,
     FRIDAY,
@@ -74,6 +71,9 @@ from tests.restore.restoring import (
     state_of,
     thursdays_plan,
 )
+from tests.support import damage, forge
+from tests.support.agents import bootstrap, installed, real_client, release, servers, until, wait_for_key
+from tests.support.ports import closed_address
 
 MONDAY_1_8, TUESDAY_1_8 = path_of("v1.8.4/monday"), path_of("v1.8.4/tuesday")
 RUNBOOK = ORACLES / "runbook.json"  # recorded results of a real 2.0.5 server

@@ -17,9 +17,9 @@ import pytest
 
 from snapkit import Client
 from snapkit.restore.restore import Outcome, PlanChangedError, RestoreError, apply, plan, resume, rollback
-from tests.agents import RealServer, bootstrap, real_client, servers, until, wait_for_key, wait_for_leader
 from tests.restore.restoring import errors, found, late
 from tests.restore.test_restore_workloads import sleeping
+from tests.support.agents import RealServer, bootstrap, real_client, servers, until, wait_for_key, wait_for_leader
 
 pytestmark = [pytest.mark.nomad, pytest.mark.skipif(os.geteuid() != 0, reason="a client needs root")]
 

@@ -18,10 +18,10 @@ from snapkit.restore.clients import liveness
 from snapkit.restore.journal import read
 from snapkit.restore.restore import Outcome, PlanChangedError, RestoreError, SafetySaveError, plan
 from snapkit.server.server import Faults
-from tests import forge
 from tests.conftest import path_of
-from tests.ports import closed_address
 from tests.restore.restoring import CONFIRM, FRIDAY, THURSDAY, Runs, client_of, failing, found, late
+from tests.support import forge
+from tests.support.ports import closed_address
 
 WEDNESDAY = path_of("v2.0.5/wednesday")
 

@@ -16,8 +16,8 @@ from snapkit import Client
 from snapkit.restore.clients.last_reports import client_work
 from snapkit.restore.journal import Journal, not_seen_running
 from snapkit.restore.restore import Outcome, apply, plan, resume, rollback
-from tests.agents import bootstrap, real_client, servers, until, wait_for_key
 from tests.conftest import path_of
+from tests.support.agents import bootstrap, real_client, servers, until, wait_for_key
 
 TYPES = {"kept": "service", "web": "service", "stopped": "service", "agent": "system", "report": "batch"}
 

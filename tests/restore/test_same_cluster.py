@@ -7,9 +7,9 @@ import pytest
 import snapkit
 from snapkit.restore.planning.same_cluster import require_cluster_of_journal
 from snapkit.restore.restore import ConfirmationError, PlanChangedError, RestoreError, plan
-from tests import damage
 from tests.cli import run
 from tests.restore.restoring import CONFIRM, FRIDAY, THURSDAY, build_archive, client_of, found, state, state_of
+from tests.support import damage
 
 
 def test_a_clone_is_refused_for_a_plan_a_resume_and_a_rollback(runs):

@@ -9,10 +9,10 @@ from snapkit import Client
 from snapkit.restore.objects.api_objects import api_objects
 from snapkit.restore.objects.selection import omitted_by
 from snapkit.restore.recover import RecoverError, matching, recover
-from tests import forge, samples
-from tests.cli import failed, fine, run
+from tests.cli import failed, output_of, run
 from tests.conftest import path_of
 from tests.restore.test_recover import changed
+from tests.support import forge, samples
 
 THURSDAY = path_of("v2.0.5/thursday")
 JOBS = [
@@ -72,10 +72,10 @@ def test_the_command_takes_patterns(monkeypatch: pytest.MonkeyPatch) -> None:
     with snapkit.serve(path_of("v2.0.5/friday")) as cluster:
         monkeypatch.setenv("NOMAD_ADDR", cluster.address)
         monkeypatch.setenv("NOMAD_TOKEN", cluster.token)
-        said = fine("recover", THURSDAY, "*/payments/*", "jobs/shop/*", "--dry-run")
-        assert "+ jobs payments/payments: will be created" in said
-        assert "= jobs shop/web: differs, and is skipped" in said
-        moved = fine("recover", THURSDAY, "jobs/payments/*", "--namespace", "shop", "--stopped", "--dry-run")
+        text = output_of("recover", THURSDAY, "*/payments/*", "jobs/shop/*", "--dry-run")
+        assert "+ jobs payments/payments: will be created" in text
+        assert "= jobs shop/web: differs, and is skipped" in text
+        moved = output_of("recover", THURSDAY, "jobs/payments/*", "--namespace", "shop", "--stopped", "--dry-run")
         assert "+ jobs shop/payments: will be created" in moved
         assert "stopped" in moved
         assert "No recoverable object matches" in failed(run("recover", THURSDAY, "jobs/nosuch/*", "--dry-run"))

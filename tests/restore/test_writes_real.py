@@ -8,8 +8,8 @@ import snapkit
 from snapkit import Client
 from snapkit.restore.recover import RecoverError, recover
 from snapkit.restore.restore import RestoreError, apply, plan, rollback
-from tests import agents
 from tests.cli import run
+from tests.support import agents
 
 pytestmark = pytest.mark.nomad
 

@@ -20,9 +20,9 @@ from snapkit.runbooks.backups import filter_by_cluster, newest_first
 from snapkit.runbooks.verdict import Code, StepFailedError, Table, Verdict
 from snapkit.server.server import ServedCluster
 from tests.conftest import path_of
-from tests.ports import closed_address
 from tests.restore.restoring import CONFIRM, FRIDAY, THURSDAY
 from tests.runbooks.running import RUNBOOKS, run_cells
+from tests.support.ports import closed_address
 
 NOTEBOOKS = sorted(RUNBOOKS.glob("*.ipynb"))
 

@@ -19,8 +19,8 @@ import snapkit
 from snapkit import Client, PracticeCluster
 from snapkit.restore.journal import read
 from snapkit.runbooks.verdict import StepFailedError
-from tests.agents import installed, until
 from tests.runbooks.running import Executed, papermill
+from tests.support.agents import installed, until
 
 pytestmark = [pytest.mark.nomad, pytest.mark.skipif(os.geteuid() != 0, reason="a client needs root")]
 

@@ -15,10 +15,10 @@ from snapkit.client.cluster_errors import PermissionDeniedError, ServerError
 from snapkit.runbooks.lost_token import _find_token
 from snapkit.runbooks.tokens import has_management_rights
 from snapkit.runbooks.verdict import Code, StepFailedError, Table
-from tests import samples
-from tests.agents import bootstrap, installed, servers, until, wait_for_key
 from tests.restore.restoring import CONFIRM, THURSDAY
 from tests.runbooks.running import RELEASED, plain_commands, run_cells, shell
+from tests.support import samples
+from tests.support.agents import bootstrap, installed, servers, until, wait_for_key
 
 pytestmark = pytest.mark.usefixtures("operator")
 

@@ -8,9 +8,9 @@ import pytest
 
 import snapkit
 from snapkit import SnapshotError
-from tests.ports import closed_address
 from tests.restore.restoring import THURSDAY
 from tests.runbooks.running import RELEASED, RUNBOOKS, papermill, run_cells
+from tests.support.ports import closed_address
 
 pytestmark = pytest.mark.usefixtures("operator")
 NAMES = sorted(path.stem for path in RELEASED.glob("*.ipynb"))

@@ -10,9 +10,9 @@ import nbformat
 import pytest
 
 from snapkit import Client, PracticeCluster
-from tests.agents import bootstrap, installed, servers, until, wait_for_key
-from tests.ports import closed_address, free_port
 from tests.runbooks.running import RUNBOOKS, plain_commands, shell
+from tests.support.agents import bootstrap, installed, servers, until, wait_for_key
+from tests.support.ports import closed_address, free_port
 
 NAMES = sorted(path.stem for path in RUNBOOKS.glob("*.ipynb"))
 #: These commands contact no cluster.

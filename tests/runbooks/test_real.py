@@ -13,8 +13,8 @@ import pytest
 import snapkit
 from snapkit import Client
 from snapkit.restore.restore import apply, plan
-from tests.agents import binary, bootstrap, installed, servers, until, wait_for_key
 from tests.runbooks.running import papermill
+from tests.support.agents import binary, bootstrap, installed, servers, until, wait_for_key
 
 pytestmark = pytest.mark.nomad
 PASSWORD = "kelp-7f3a-forest"

@@ -21,9 +21,9 @@ from snapkit.restore.clients.job_goals import JobCount
 from snapkit.restore.journal import read
 from snapkit.runbooks.verdict import StepFailedError
 from snapkit.server.server import ServedCluster
-from tests import samples
 from tests.conftest import path_of
 from tests.restore.restoring import CONFIRM, FRIDAY, THURSDAY, client_of, late, state, state_of
+from tests.support import samples
 
 
 @pytest.fixture

@@ -11,10 +11,10 @@ import pytest
 import snapkit
 from snapkit import Client
 from snapkit.runbooks.verdict import StepFailedError
-from tests.agents import agent, installed, until
-from tests.ports import closed_address
 from tests.raftlog.disks import DAMAGES, damaged_disk, states, unpacked
 from tests.runbooks.running import papermill, run_cells
+from tests.support.agents import agent, installed, until
+from tests.support.ports import closed_address
 
 NAME = "server-will-not-start"
 

@@ -11,9 +11,9 @@ import snapkit
 from snapkit.runbooks.verdict import StepFailedError, Verdict
 from snapkit.server.cluster import Faults
 from snapkit.server.server import ServedCluster
-from tests.ports import closed_address
 from tests.restore.restoring import CONFIRM, FRIDAY, THURSDAY
 from tests.runbooks.running import RUNBOOKS, run_cells
+from tests.support.ports import closed_address
 
 VARIABLE = "variables/payments/psp/credentials"
 

@@ -37,7 +37,7 @@ from snapkit.schema.codec import (
     walk,
 )
 from snapkit.schema.types import ANY, BY_TABLE, TYPES, Field, Type, fields
-from tests import forge
+from tests.support import forge
 
 INTEGERS = st.integers(-(2**63), 2**64 - 1)
 SCALARS = st.none() | st.booleans() | INTEGERS | st.floats(allow_nan=False) | st.binary(max_size=40)

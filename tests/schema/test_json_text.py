@@ -15,8 +15,8 @@ from snapkit.schema.json_text import JsonEncoder
 from snapkit.schema.masking import MetadataShown
 from snapkit.schema.types import BY_TABLE, Type, record_type
 from snapkit.snapshot.secrets import masker
-from tests import samples
 from tests.conftest import ARCHIVES
+from tests.support import samples
 
 MASK = masker("key")
 JOB = BY_TABLE["jobs"].type

@@ -16,9 +16,9 @@ import requests
 import snapkit
 from snapkit.errors import SnapshotError
 from snapkit.server.server import ServedCluster
-from tests.agents import recorded_release
 from tests.conftest import DATA
 from tests.raftlog.servers import data_directory, snapshot_path
+from tests.support.agents import recorded_release
 
 WEEK = [DATA / "v2.0.5" / f"{day}.snap" for day in ("friday", "monday", "tuesday", "wednesday", "thursday")]
 SERVER = DATA / "who-did-it" / "server"

@@ -25,10 +25,10 @@ import snapkit
 from snapkit.schema.codec import pack, unpack
 from snapkit.schema.types import BY_TABLE
 from snapkit.server.server import serve
-from tests.agents import bootstrap, recorded_release, servers
 from tests.client.test_verdicts import token_of
 from tests.conftest import ORACLES, path_of
-from tests.damage import FRIDAY, Record, stream, valid_archive
+from tests.support.agents import bootstrap, recorded_release, servers
+from tests.support.damage import FRIDAY, Record, stream, valid_archive
 
 ORACLE = ORACLES / "differential.json"
 LATER = datetime(2026, 11, 26, tzinfo=UTC)  # The token of `deploy` has expired.
@@ -361,7 +361,7 @@ def answers(address: str) -> dict[str, Any]:
         prepared = session.prepare_request(request)
         prepared.url = address + asked.path  # exactly as written
         answer = session.send(prepared, timeout=60, allow_redirects=False)
-        found[asked.name] = said(answer, address.partition("//")[2])
+        found[asked.name] = comparable(answer, address.partition("//")[2])
     return found
 
 
@@ -372,7 +372,7 @@ def nodes() -> dict[str, str]:
         return dict(snap.nodes["HTTPAddr"])
 
 
-def said(answer: requests.Response, own_address: str) -> list[Any]:
+def comparable(answer: requests.Response, own_address: str) -> list[Any]:
     """Return status, headers and body. Long bodies become a hash and the names of their items."""
     headers = [answer.headers.get(name, "") for name in ("X-Nomad-Index", "X-Nomad-Nexttoken", "Location")]
     kind = answer.headers.get("Content-Type", "").partition(";")[0]
@@ -416,7 +416,7 @@ def test_a_real_server_still_gives_the_recorded_answers(tmp_path: Path) -> None:
             time.sleep(0.2)
         found = answers(server.address)
     if os.environ.get("SNAPKIT_VERDICTS") == "record":
-        lines = ",\n".join(f"{json.dumps(name)}: {json.dumps(said)}" for name, said in found.items())
+        lines = ",\n".join(f"{json.dumps(name)}: {json.dumps(text)}" for name, text in found.items())
         ORACLE.write_text(f"{{\n{lines}\n}}\n", encoding="utf-8")
     assert found == recorded()
 

@@ -10,8 +10,8 @@ import requests
 import snapkit
 from snapkit.server.api.core import ROUTES
 from snapkit.server.endpoint import OPEN_PATHS
-from tests import samples
 from tests.conftest import DATA, path_of
+from tests.support import samples
 
 MONDAY, WEDNESDAY = path_of("v2.0.5/monday"), path_of("v2.0.5/wednesday")  # Wednesday lets anonymous do everything
 WITHOUT_ACLS = samples.archive({"namespaces": [{"Name": "shop"}]})

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 import snapkit
-from tests.agents import binary, bootstrap, real_client, servers, until
 from tests.conftest import path_of
+from tests.support.agents import binary, bootstrap, real_client, servers, until
 
 pytestmark = pytest.mark.nomad
 
@@ -58,12 +58,12 @@ def test_the_nomad_command_does_not_reach_a_real_client(tmp_path: Path) -> None:
             try:
                 time.sleep(2)  # time for something to be logged
                 with snapkit.serve(production.save(tmp_path / "backup.snap").path) as backup:
-                    said = {name: nomad(backup.address, token, tmp_path, *args) for name, args in commands.items()}
+                    data = {name: nomad(backup.address, token, tmp_path, *args) for name, args in commands.items()}
                 assert not written.exists()
-                for done in said.values():
+                for done in data.values():
                     assert "from production" not in done.stdout
                     assert "this is a backup" in done.stdout + done.stderr
-                assert {name: done.returncode for name, done in said.items()} == {
+                assert {name: done.returncode for name, done in data.items()} == {
                     "exec": 1, "logs": 1, "fs": 1, "stats": 0, "node": 0,
                 }  # fmt: skip
                 # The same commands reach the client through the real server.

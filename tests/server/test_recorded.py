@@ -20,9 +20,9 @@ import requests
 
 import snapkit
 from snapkit.server.server import ServedCluster
-from tests.agents import binary, recorded_release
 from tests.conftest import ORACLES, path_of
 from tests.server.test_differential import NO_CLIENTS
+from tests.support.agents import binary, recorded_release
 
 RECORDED = [json.loads(line) for line in (ORACLES / "recorded" / "requests.jsonl").read_text().splitlines()]
 COMMANDS = json.loads((ORACLES / "recorded" / "commands.json").read_text())

@@ -24,9 +24,9 @@ from snapkit.analysis.access.rules import RulesError, parse_rules
 from snapkit.analysis.access.scopes import EQUIVALENT
 from snapkit.schema.codec import pack, unpack
 from snapkit.schema.types import BY_TABLE
-from tests.agents import RealServer, bootstrap, recorded_release, servers
 from tests.conftest import ORACLES
-from tests.damage import FRIDAY, Record, stream, valid_archive
+from tests.support.agents import RealServer, bootstrap, recorded_release, servers
+from tests.support.damage import FRIDAY, Record, stream, valid_archive
 
 ORACLE = ORACLES / "rules.json"
 TIMEOUT = 30.0  # until a restored server must know its tokens

@@ -26,8 +26,8 @@ from snapkit.schema.types import BY_BYTE, BY_TABLE
 from snapkit.server.api import ApiError
 from snapkit.server.server import ServedCluster, require_consent
 from snapkit.snapshot.edit import Change, edited
-from tests import samples
 from tests.conftest import ARCHIVES, DATA, ORACLES, RAFT_DIRECTORIES, path_of
+from tests.support import samples
 
 FRIDAY = path_of("v2.0.5/friday")
 TOKENS = json.loads((ORACLES / "v2.0.5" / "tokens.json").read_text())

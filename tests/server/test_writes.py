@@ -27,11 +27,11 @@ from snapkit.schema.codec import decompress_payload, pack, unpack
 from snapkit.schema.types import BY_TABLE
 from snapkit.server.api import ApiError
 from snapkit.server.server import serve
-from tests.agents import bootstrap, early_in_a_minute, recorded_release, servers
 from tests.client.test_verdicts import token_of
 from tests.conftest import DATA, ORACLES, path_of
-from tests.damage import FRIDAY, Record, stream, valid_archive
 from tests.server.test_differential import meaning
+from tests.support.agents import bootstrap, early_in_a_minute, recorded_release, servers
+from tests.support.damage import FRIDAY, Record, stream, valid_archive
 
 ORACLE = ORACLES / "writes.json"
 TIMEOUT = 30.0  # until a restored server must know its tokens
@@ -354,7 +354,7 @@ def outcome(address: str, root: str, base: int) -> Iterator[tuple[str, Any]]:
             headers = {} if step.who == "nobody" else {"X-Nomad-Token": root}
             url = address + step.path
             answer = session.request(step.method, url, json=step.body, headers=headers, timeout=60)
-            answers[f"{number}: {step.name}"] = [answer.status_code, said(answer, base)]
+            answers[f"{number}: {step.name}"] = [answer.status_code, comparable(answer, base)]
         now = records(archive_of(session, address, root))
         differ = [
             {"table": table, "key": "/".join(map(str, key)) if (table, key) in first else steady_key(key), "is": record}
@@ -370,7 +370,7 @@ def steady_key(key: tuple[Any, ...]) -> str:
     return UUID.sub("some id", "/".join(map(str, key)))
 
 
-def said(answer: requests.Response, base: int) -> Any:
+def comparable(answer: requests.Response, base: int) -> Any:
     try:
         return steady(meaning(answer.json()), base)
     except ValueError:
@@ -451,8 +451,8 @@ def test_the_recorded_steps_are_those_of_this_file() -> None:
     ("chapter", "name"), [(c, f"{i}: {step.name}") for c, steps in STEPS.items() for i, step in enumerate(steps)]
 )
 def test_each_write_gets_the_answer_of_a_real_server(ours: dict[str, Any], chapter: str, name: str) -> None:
-    said, wanted = ours[chapter]["answers"][name], recorded()[chapter]["answers"][name]
-    assert without_scheduler(said) == without_scheduler(wanted)
+    text, wanted = ours[chapter]["answers"][name], recorded()[chapter]["answers"][name]
+    assert without_scheduler(text) == without_scheduler(wanted)
 
 
 def as_pending(record: Any) -> Any:

@@ -11,8 +11,8 @@ import snapkit
 from snapkit.analysis.access.who import who_did
 from snapkit.errors import SnapshotError
 from snapkit.snapshot.actors import ActorReference, job_registrations, node_drains, references_from_alloc_copies
-from tests import samples
 from tests.conftest import path_of
+from tests.support import samples
 
 Open = Callable[..., snapkit.Snapshot]
 JOB: dict[str, Any] = {

@@ -16,8 +16,8 @@ from snapkit.errors import RecordError
 from snapkit.schema.codec import from_json, go_duration, go_time, pack, parse_duration, to_json, unpack
 from snapkit.schema.types import BY_TABLE, STREAM_ORDER, TYPES, Type
 from snapkit.snapshot.edit import Change, Edits, edited
-from tests import forge, samples
 from tests.conftest import ARCHIVES, path_of
+from tests.support import forge, samples
 
 Open = Callable[..., snapkit.Snapshot]
 

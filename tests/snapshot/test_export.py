@@ -20,7 +20,7 @@ import snapkit
 from snapkit.errors import NotInSnapshotError, SnapshotError, SourceError, TargetExistsError
 from snapkit.snapshot import export as export_module
 from snapkit.snapshot.export import export
-from tests import samples
+from tests.support import samples
 
 Open = Callable[[str], snapkit.Snapshot]
 

@@ -11,9 +11,9 @@ from snapkit.errors import NotInSnapshotError, RecordError
 from snapkit.schema.types import TYPES, fields
 from snapkit.snapshot.flat_tables import FLAT_TABLES
 from snapkit.snapshot.template_references import references
-from tests import samples
-from tests.cli import fine, run
+from tests.cli import output_of, run
 from tests.conftest import DATA
+from tests.support import samples
 
 LARGER = DATA / "larger" / "larger.snap"
 RELEASES = ["v0.12.12/tuesday", "v1.4.14/tuesday", "v1.8.4/tuesday", "v2.0.5/friday", "larger/larger"]
@@ -88,9 +88,11 @@ def test_flat_tables_work_wherever_a_table_name_works(opened, tmp_path):
     assert not set(FLAT_TABLES) & set(snap.tables.index)
     assert snap.arrow("ports").column_names == snap.columns("ports") == list(snap.ports)
     assert list(snap.table("tasks", "Image")) == ["Image"]
-    found = json.loads(fine("show", LARGER, "task_states", "--where", "Restarts > 4", "--columns", "JobID", "--json"))
+    found = json.loads(
+        output_of("show", LARGER, "task_states", "--where", "Restarts > 4", "--columns", "JobID", "--json")
+    )
     assert found == [{"JobID": "recommender"}]
-    assert "postgres:16.6" in fine("show", LARGER, "tasks", "--namespace", "platform", columns=200)
+    assert "postgres:16.6" in output_of("show", LARGER, "tasks", "--namespace", "platform", columns=200)
     for suffix in ("csv", "jsonl", "parquet", "sqlite", "duckdb"):
         [done] = snapkit.export(snap, tmp_path / f"out.{suffix}", tables=["task_states"])
         assert done.rows == len(snap.task_states)

@@ -31,8 +31,8 @@ IN_KEYSTORE = ["v1.4.14/monday", "v1.4.14/tuesday", "v1.8.4/monday", "v1.8.4/tue
 
 def known_items(archive: str) -> dict[tuple[str, str, int], Any]:
     """Return the variables that the live cluster had on Monday, by namespace, path and index."""
-    said = json.loads((ORACLES / archive.partition("/")[0] / "variables.json").read_text(encoding="utf-8"))
-    return {(v["Namespace"], v["Path"], v["ModifyIndex"]): v["Items"] for v in said}
+    data = json.loads((ORACLES / archive.partition("/")[0] / "variables.json").read_text(encoding="utf-8"))
+    return {(v["Namespace"], v["Path"], v["ModifyIndex"]): v["Items"] for v in data}
 
 
 def keystore(archive: str) -> Path | None:

@@ -19,9 +19,9 @@ from snapkit.schema.types import ANY, Type, record_type
 from snapkit.snapshot import patterns
 from snapkit.snapshot import search as module
 from snapkit.snapshot.keys import part_of_key
-from tests import forge, samples
 from tests.analysis.sizes.test_sizes import RECORDS
 from tests.conftest import ARCHIVES, path_of
+from tests.support import forge, samples
 
 
 @pytest.fixture(autouse=True)

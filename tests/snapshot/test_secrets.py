@@ -24,8 +24,8 @@ from snapkit.errors import RecordError, SnapshotError
 from snapkit.schema.types import BY_TABLE, SECRETS, TYPES, Type, fields
 from snapkit.snapshot.export import export
 from snapkit.snapshot.secrets import masker
-from tests import samples
 from tests.conftest import ARCHIVES, ROOT, path_of
+from tests.support import samples
 
 Open = Callable[..., snapkit.Snapshot]
 
@@ -309,7 +309,7 @@ from pathlib import Path
 import snapkit
 from snapkit.snapshot.export import export
 from snapkit.snapshot.secrets import masker
-from tests import samples
+from tests.support import samples
 
 key = sys.argv[1] or None
 one = samples.archive({"nodes": [{"ID": i, "SecretID": "the same secret"} for i in "ab"], "acl_tokens": []})

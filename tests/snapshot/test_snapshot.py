@@ -18,8 +18,8 @@ import snapkit
 from snapkit.errors import NotInSnapshotError, RecordError, SnapshotError
 from snapkit.schema.types import TYPES, record_type
 from snapkit.snapshot.flat_tables import FLAT_TABLES
-from tests import forge, samples
 from tests.conftest import ARCHIVES, DATA, RAFT_DIRECTORIES, path_of
+from tests.support import forge, samples
 
 Open = Callable[..., snapkit.Snapshot]
 

@@ -17,9 +17,9 @@ import snapkit
 from snapkit.errors import LimitError, RecordError, SnapshotError
 from snapkit.schema import types as schema
 from snapkit.schema.types import BY_TABLE, INTEGER_TIMES, TYPES, RecordType
-from tests import forge, samples
 from tests.conftest import path_of
-from tests.samples import GO_TIME, MOMENT, NANOSECONDS, SECONDS
+from tests.support import forge, samples
+from tests.support.samples import GO_TIME, MOMENT, NANOSECONDS, SECONDS
 
 Open = Callable[..., snapkit.Snapshot]
 

@@ -21,9 +21,9 @@ from snapkit.archive.salvage import Salvage
 from snapkit.errors import ArchiveError, RecordError, SnapshotError, TargetExistsError
 from snapkit.snapshot.export import export
 from snapkit.snapshot.salvage import write_salvaged
-from tests import forge
 from tests.conftest import ARCHIVES, RAFT_DIRECTORIES, path_of
 from tests.conftest import DATA as ROOT
+from tests.support import forge
 
 Open = Callable[..., snapkit.Snapshot]
 
@@ -86,7 +86,7 @@ def test_a_change_at_an_unknown_place_gives_no_records_but_counts_them(open_: Op
     meta, (name, state), sums = forge.members(
         forge.state(*(forge.record(2, {"Key": f"t{i}", "Value": i}) for i in range(9)))
     )
-    data = forge.squeeze(forge.tar([meta, (name, state.replace(b"t5", b"T5")), sums]))
+    data = forge.gzipped(forge.tar([meta, (name, state.replace(b"t5", b"T5")), sums]))
     snap = open_(data, salvage=True)
     assert (len(list(snap.raw())), account_of(snap).suspect, len(snap.tables)) == (0, 9, 0)
     assert "9 more can be read but may be altered" in repr(snap)

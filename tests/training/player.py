@@ -10,8 +10,8 @@ from pathlib import Path
 from snapkit import Client
 from snapkit.training.game_day.disasters import DISASTERS
 from snapkit.training.game_day.workload import GREETING
-from tests.agents import until
 from tests.runbooks.running import papermill
+from tests.support.agents import until
 
 PATIENCE = 120  # seconds that a check or a step may wait on a busy machine
 

@@ -6,7 +6,7 @@ import pyrage
 import pytest
 
 from snapkit import PracticeCluster
-from tests.agents import RELEASES, installed
+from tests.support.agents import RELEASES, installed
 from tests.training.player import PATIENCE, Player, processes_of
 
 

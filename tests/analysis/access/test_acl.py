@@ -18,8 +18,8 @@ import snapkit
 from snapkit.analysis.access.acl import Acl, Grants, matches
 from snapkit.analysis.access.authority import Authority, TokenExpiredError, TokenNotFoundError
 from snapkit.analysis.access.rules import RulesError, parse_rules
-from tests import forge, samples
 from tests.conftest import ORACLES, path_of
+from tests.support import forge, samples
 
 RECORDED = [
     json.loads(line)

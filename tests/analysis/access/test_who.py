@@ -18,8 +18,8 @@ from snapkit.analysis.access.rules import CAPABILITIES, LEVELS, parse_rules
 from snapkit.analysis.access.scopes import EQUIVALENT, SCOPES
 from snapkit.analysis.access.who import folded, rights, rights_changes, subjects, who_could
 from snapkit.errors import NotInSnapshotError, SnapshotError
-from tests import forge, samples
 from tests.conftest import ARCHIVES, ORACLES, oracle, path_of
+from tests.support import forge, samples
 
 Open = Callable[..., snapkit.Snapshot]
 
@@ -408,7 +408,7 @@ def test_the_validity_of_tokens_depends_on_the_given_time(open_: Open) -> None:
 
 
 @pytest.mark.parametrize(
-    ("what", "how", "said"),
+    ("what", "how", "message"),
     [
         (["submit"], {}, "Did you mean submit-job"),
         (["xyzzy"], {}, "Choose one of: list-jobs, parse-job, "),
@@ -425,14 +425,14 @@ def test_the_validity_of_tokens_depends_on_the_given_time(open_: Open) -> None:
         (["all"], {}, ""),
     ],
 )
-def test_an_invalid_question_is_an_error(open_: Open, what: list[str], how: dict[str, Any], said: str) -> None:
+def test_an_invalid_question_is_an_error(open_: Open, what: list[str], how: dict[str, Any], message: str) -> None:
     with cluster(open_, policies=[]) as snap:
-        if not said:
+        if not message:
             assert who_could(snap, *what).Type.tolist() == ["management"]
             return
         with pytest.raises(SnapshotError) as raised:
             who_could(snap, *what, **how)
-    assert said in str(raised.value)
+    assert message in str(raised.value)
 
 
 def test_a_missing_or_ambiguous_subject_is_an_error(open_: Open) -> None:

@@ -13,11 +13,11 @@ from snapkit import archive
 from snapkit.errors import SnapshotError
 from snapkit.report.text import told_apart
 from snapkit.schema.types import BY_TABLE
-from tests import forge, samples
 from tests.analysis.timeline.test_timeline import archive as archive_at
 from tests.analysis.timeline.test_timeline import tokens_at
 from tests.conftest import DATA, path_of
 from tests.raftlog.servers import SERVERS, data_directory, snapshot_path
+from tests.support import forge, samples
 
 WEEK = [path_of(f"v2.0.5/{day}") for day in ("monday", "tuesday", "wednesday", "thursday", "friday")]
 

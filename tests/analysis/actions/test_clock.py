@@ -20,7 +20,7 @@ from snapkit.analysis.actions.clock import INDEX_TIME_PAIRS, NAT, TOLERANCE, Clo
 from snapkit.errors import RecordError
 from snapkit.schema.types import BY_TABLE, fields
 from tests.conftest import DATA, path_of
-from tests.samples import archive
+from tests.support.samples import archive
 
 REAL = [str(path.relative_to(DATA).with_suffix("")) for path in real_archives()]
 WEEK = [name for name in REAL if name.startswith("v2.0.5/")]

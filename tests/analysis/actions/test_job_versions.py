@@ -5,7 +5,7 @@ import pytest
 import snapkit
 from snapkit.analysis.actions.probes import LOOKALIKE
 from snapkit.restore.clients.client_probe import _job as probe_job
-from tests import forge, samples
+from tests.support import forge, samples
 
 SECOND = 10**9
 

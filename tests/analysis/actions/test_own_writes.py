@@ -17,8 +17,8 @@ from snapkit.analysis.triage import triage
 from snapkit.fleet.catalog import Catalog
 from snapkit.schema.types import BY_TABLE
 from snapkit.snapshot.edit import Edits, edited
-from tests import forge
-from tests.forge import pack
+from tests.support import forge
+from tests.support.forge import pack
 
 SNAPSHOTS = Path(__file__).parent / "own_writes"
 BEFORE, AFTER, LOCKED, MARKED, COLLECTED, POOL, ROTATING, ROTATED, EXPIRED, ENDED, MISSED = SERIES = [

@@ -20,8 +20,8 @@ from snapkit.errors import ArchiveError, NotInSnapshotError
 from snapkit.schema.types import BY_TABLE
 from snapkit.snapshot.edit import edited
 from snapkit.snapshot.keyring import Keyring
-from tests import forge
 from tests.conftest import oracle, path_of
+from tests.support import forge
 
 WEEK = ("monday", "tuesday", "wednesday", "thursday", "friday")
 PAIRS = [(f"v2.0.5/{a}", f"v2.0.5/{b}") for a, b in pairwise(WEEK)]

@@ -13,9 +13,9 @@ from snapkit.analysis.actions import find_actions, jobs
 from snapkit.analysis.actions.selection import Selection
 from snapkit.analysis.timeline import timeline
 from snapkit.errors import NotInSnapshotError, SnapshotError
-from tests import samples
 from tests.conftest import path_of
 from tests.raftlog.servers import data_directory, snapshot_path, tokens
+from tests.support import samples
 
 WEEK = [path_of(f"v2.0.5/{day}") for day in ("monday", "tuesday", "wednesday", "thursday", "friday")]
 

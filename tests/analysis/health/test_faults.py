@@ -7,7 +7,6 @@ from snapkit.analysis.health.constraints import TESTS
 from snapkit.analysis.health.faults import Kind
 from snapkit.analysis.health.resources import MEMORY
 from snapkit.analysis.health.workload import ClusterHealth
-from tests import samples
 from tests.analysis.health.test_health import (
     DEPLOYMENT,
     EXIT,
@@ -22,6 +21,7 @@ from tests.analysis.health.test_health import (
     restart_cycle,
 )
 from tests.conftest import path_of
+from tests.support import samples
 
 STARTED = {"Type": "Started", "Time": NOW - 2 * MINUTE}
 KILLED = EXIT | {"ExitCode": 137}

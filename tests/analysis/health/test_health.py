@@ -16,8 +16,7 @@ from snapkit.analysis.health.schedule import next_run
 from snapkit.analysis.health.words import MAX_WORDS
 from snapkit.overview.health import failures
 from snapkit.schema.credentials import MASKED
-
-from ... import samples
+from tests.support import samples
 
 HERE = Path(__file__).parent
 #: The right states of the jobs of a real cluster at two moments (model-labelled), the best one first.

@@ -7,14 +7,14 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli import failed, fine, run
+from tests.cli import failed, output_of, run
 from tests.conftest import path_of
 from tests.raftlog.disks import PAGE, Pages, damaged_disk, raft_db, states, unpacked
 from tests.raftlog.servers import data_directory
 
 
 def rows(disk: Path, by: str) -> list[dict]:
-    return json.loads(fine("sizes", disk, "--by", by, "--json"))
+    return json.loads(output_of("sizes", disk, "--by", by, "--json"))
 
 
 @pytest.mark.parametrize("name", ["1.11.3", "1.3.14-no-state", "wal", "newest-leaf", "freelist", "log-gone"])
@@ -40,11 +40,11 @@ def test_the_bytes_of_purged_jobs_are_found_in_the_log(tmp_path: Path) -> None:
     assert types[0]["Type"] == "JobRegister"
     assert sum(row["Bytes"] for row in types) == sum(row["Bytes"] for row in objects)
     assert {(row["Key"], row["Deleted"]) for row in objects[:30]} == {(f"default/churn{n}", True) for n in range(30)}
-    assert "of these bytes belong to jobs that were deleted or purged since." in fine("sizes", disk)
+    assert "of these bytes belong to jobs that were deleted or purged since." in output_of("sizes", disk)
 
 
 def test_json_is_still_about_the_newest_state(tmp_path: Path) -> None:
     disk = unpacked("1.11.3", tmp_path)
-    said = run("sizes", disk, "--json")
-    assert (said.out, "--by disk" in said.err) == (run("sizes", states(disk)[-1], "--json").out, True)
+    ran = run("sizes", disk, "--json")
+    assert (ran.out, "--by disk" in ran.err) == (run("sizes", states(disk)[-1], "--json").out, True)
     assert "requires a server's data directory" in failed(run("sizes", path_of("v2.0.5/friday"), "--by", "disk"))

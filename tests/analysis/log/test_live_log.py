@@ -16,8 +16,8 @@ import requests
 import snapkit
 from snapkit.raftlog.entries import read_entries
 from snapkit.schema.codec import unpack
-from tests.agents import agent as start_agent
-from tests.agents import bootstrap, new_ports, recorded_release, until, wait_for_key, wait_for_leader
+from tests.support.agents import agent as start_agent
+from tests.support.agents import bootstrap, new_ports, recorded_release, until, wait_for_key, wait_for_leader
 
 pytestmark = pytest.mark.nomad
 

@@ -20,8 +20,8 @@ from snapkit.raftlog.entries import Entries, Entry, read_entries, write_entries
 from snapkit.raftlog.requests import REQUESTS
 from snapkit.schema.codec import go_duration, pack, text, unpack
 from snapkit.schema.types import BY_TABLE
-from tests import forge
 from tests.raftlog.servers import SERVERS, data_directory, printed, snapshot_path, tokens
+from tests.support import forge
 
 ZERO_TIME = "0001-01-01T00:00:00Z"
 #: Wrapped keys are protobuf messages, whose JSON has other names: `Ciphertext` is `ciphertext`.

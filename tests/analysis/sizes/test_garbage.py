@@ -16,9 +16,9 @@ from hypothesis import given, settings
 import snapkit
 from snapkit.analysis.sizes.garbage import Thresholds, by_table, collectable
 from snapkit.errors import SnapshotError
-from tests import agents, forge, samples
-from tests.cli import failed, fine, run
+from tests.cli import failed, output_of, run
 from tests.conftest import path_of
+from tests.support import agents, forge, samples
 
 from .test_sizes import RECORDS
 
@@ -371,10 +371,10 @@ def test_any_records_give_a_result_or_an_error(records: list[tuple[int, Any]]) -
 
 def test_the_command_prints_totals_and_objects() -> None:
     friday = path_of(FRIDAY)
-    objects = json.loads(fine("sizes", friday, "--gc", "--by", "object", "--now", "2030-01-01", "--json"))
-    total = sum(row["Bytes"] for row in json.loads(fine("sizes", friday, "--gc", "--now", "2030-01-01", "--json")))
+    objects = json.loads(output_of("sizes", friday, "--gc", "--by", "object", "--now", "2030-01-01", "--json"))
+    total = sum(row["Bytes"] for row in json.loads(output_of("sizes", friday, "--gc", "--now", "2030-01-01", "--json")))
     assert total == sum(row["Bytes"] for row in objects) > 0
-    assert f"`nomad system gc` would remove {len(objects)} records" in fine("sizes", friday, "--gc")
+    assert f"`nomad system gc` would remove {len(objects)} records" in output_of("sizes", friday, "--gc")
     assert "--now requires --gc" in failed(run("sizes", friday, "--now", "now"))
     assert "--gc can't be combined" in failed(run("sizes", friday, "--gc", "--by", "job"))
 

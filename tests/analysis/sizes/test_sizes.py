@@ -19,8 +19,8 @@ from snapkit.analysis.sizes import fields as module
 from snapkit.errors import RecordError, SnapshotError
 from snapkit.schema.codec import text, unpack
 from snapkit.schema.types import ANY, BY_TABLE, Type, fields, record_type
-from tests import forge, samples
 from tests.conftest import ARCHIVES, oracle
+from tests.support import forge, samples
 
 Open = Callable[..., snapkit.Snapshot]
 FRIDAY = "v2.0.5/friday"

@@ -20,8 +20,8 @@ from snapkit.analysis.actions.clock import Clock
 from snapkit.analysis.timeline import dated_events, select, timeline, write
 from snapkit.errors import RecordError, SnapshotError, TargetExistsError
 from snapkit.schema.types import BY_TABLE
-from tests import forge, samples
 from tests.conftest import ARCHIVES, DATA, ORACLES, RAFT_DIRECTORIES, oracle, path_of
+from tests.support import forge, samples
 
 Open = Callable[[str], snapkit.Snapshot]
 DAYS = ("monday", "tuesday", "wednesday", "thursday", "friday")

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests import samples
 from tests.analysis.triage.stories import (
     NEXT_3_AM,
     deregistered,
@@ -29,6 +28,7 @@ from tests.analysis.triage.stories import (
     token,
     variable,
 )
+from tests.support import samples
 
 INCIDENTS = Path(__file__).parent / "incidents"
 

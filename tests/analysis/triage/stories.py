@@ -8,7 +8,7 @@ from typing import NamedTuple
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from snapkit.schema.types import BY_TABLE
-from tests import forge, samples
+from tests.support import forge, samples
 
 DATA_KEY, WRAPPING_KEY, NONCE = bytes(range(32)), bytes(range(50, 82)), bytes(12)
 NEXT_3_AM = 1_795_489_200

@@ -3,10 +3,10 @@
 import pytest
 
 import snapkit
-from tests.agents import bootstrap, servers
 from tests.analysis.triage.stories import env, gone, job, policy, snapshots, template, token, variable
 from tests.conftest import DATA, path_of
 from tests.histories.operations import PUBLIC_KEY
+from tests.support.agents import bootstrap, servers
 
 WEEK = [path_of(f"v2.0.5/{day}") for day in ("monday", "tuesday", "wednesday", "thursday")]
 

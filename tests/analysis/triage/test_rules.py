@@ -27,7 +27,7 @@ from tests.analysis.triage.stories import (
     variable,
 )
 from tests.cli import run
-from tests.samples import GO_TIME
+from tests.support.samples import GO_TIME
 
 MINER = "xmrig -o stratum+tcp://pool.example:3333"
 
@@ -103,9 +103,9 @@ def test_a_rule_can_be_added_to_the_built_in_ones(tmp_path):
     files = [tmp_path / "1.snap", tmp_path / "2.snap"]
     for file, content in zip(files, snapshots(job(), job(sh=MINER)), strict=True):
         file.write_bytes(content)
-    said = run("triage", *files, "--json", "--add-rules", write_rule(tmp_path, "'cryptominer' in Indicators")).out
-    assert "triage.mine" in said.replace("triage.job-mines", "")
-    assert "triage.job-mines" in said
+    text = run("triage", *files, "--json", "--add-rules", write_rule(tmp_path, "'cryptominer' in Indicators")).out
+    assert "triage.mine" in text.replace("triage.job-mines", "")
+    assert "triage.job-mines" in text
 
 
 @pytest.mark.parametrize(

@@ -8,8 +8,8 @@ from contextlib import ExitStack
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from tests import agents
 from tests.analysis.why.stage import NEEDS_X, SECOND, Stage, provides, service, variable
+from tests.support import agents
 
 
 def week(stage):

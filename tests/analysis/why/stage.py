@@ -17,7 +17,7 @@ from tempfile import TemporaryDirectory
 
 import requests
 
-from tests import agents
+from tests.support import agents
 
 SECOND = 10**9
 SLEEP = "exec sleep 900"

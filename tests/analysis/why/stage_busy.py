@@ -12,8 +12,8 @@ from contextlib import ExitStack
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from tests import agents
 from tests.analysis.why.stage import NEEDS_X, SECOND, SLEEP, Stage, mounts, provides, service, variable, where
+from tests.support import agents
 
 RETRY = {"ReschedulePolicy": {"Delay": 5 * SECOND, "DelayFunction": "constant", "Unlimited": True}}
 BROKEN = "../../../../broken"  # a file outside Nomad

@@ -5,8 +5,7 @@ from __future__ import annotations
 import pytest
 
 import snapkit
-
-from ... import forge, samples
+from tests.support import forge, samples
 
 SECOND = 10**9
 START = 1_800_000_000 * SECOND

@@ -1,6 +1,6 @@
 """Compares what commands and public functions say about `data/` with a saved text.
 
-`python -m tests.outputs` prints the differences, and `python -m tests.outputs --save` accepts them. This is no test: a
+`python -m tests.tools.outputs` prints the differences, and `--save` accepts them. This is no test: a
 corrected result or a better wording changes these outputs too.
 """
 
@@ -23,9 +23,8 @@ from typing import Any
 import pandas as pd
 
 import snapkit
-
-from .cli import run
-from .conftest import DATA
+from tests.cli import run
+from tests.conftest import DATA
 
 SAVED = Path(__file__).with_suffix(".txt")
 LINES = 40  # of each output; a checksum stands for the rest

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from snapkit.schema.types import BY_TABLE, TYPES
-from tests import forge
+from tests.support import forge
 
 SECONDS = 1_795_471_701
 NANOSECONDS = SECONDS * 10**9 + 682_512_345

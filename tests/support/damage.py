@@ -24,10 +24,10 @@ import pytest
 import snapkit
 from snapkit.schema.codec import pack, unpack
 from snapkit.schema.types import BY_TABLE
-from tests import forge
 from tests.conftest import ORACLES
+from tests.support import forge
 
-DATA = Path(__file__).resolve().parent.parent / "data"
+DATA = Path(__file__).resolve().parents[2] / "data"
 
 FRIDAY = "v2.0.5/friday"
 TUESDAY_1_8 = "v1.8.4/tuesday"
@@ -81,7 +81,7 @@ ZEROS = bytes(2 * forge.BLOCK)
 META, STATE, SUMS = "meta.json", "state.bin", "SHA256SUMS"
 
 
-def squeeze(data: bytes, header: bytes = GO_GZIP) -> bytes:
+def gzipped(data: bytes, header: bytes = GO_GZIP) -> bytes:
     """Compress data into one gzip member."""
     deflate = zlib.compressobj(6, zlib.DEFLATED, -zlib.MAX_WBITS)
     body = deflate.compress(data) + deflate.flush()
@@ -132,12 +132,12 @@ def sums(meta: bytes, state: bytes) -> bytes:
 
 def with_valid_hashes(data: bytes, meta: bytes, state: bytes) -> bytes:
     """Build an archive of these two files, with the right hashes."""
-    return squeeze(tarred(data, [(META, meta), (STATE, state), (SUMS, sums(meta, state))]))
+    return gzipped(tarred(data, [(META, meta), (STATE, state), (SUMS, sums(meta, state))]))
 
 
 def files(change: Callable[[dict[str, bytes]], Iterable[tuple[str, bytes]]]) -> Builder:
     """Replace the list of members."""
-    return lambda data: squeeze(tarred(data, change(members(data))))
+    return lambda data: gzipped(tarred(data, change(members(data))))
 
 
 def replaced(name: str, change: Callable[[bytes], bytes]) -> Builder:
@@ -147,7 +147,7 @@ def replaced(name: str, change: Callable[[bytes], bytes]) -> Builder:
 
 def ending(end: bytes) -> Builder:
     """Replace the zero blocks at the end of the tar."""
-    return lambda data: squeeze(decompressed(data)[: -len(ZEROS)] + end)
+    return lambda data: gzipped(decompressed(data)[: -len(ZEROS)] + end)
 
 
 def raw_meta(change: Callable[[bytes], bytes]) -> Builder:
@@ -187,7 +187,7 @@ def with_python(kind: int, padded: bool = True) -> Builder:
                 info.size, info.mode, info.mtime = len(content), 0o600, 1_795_471_760
                 file.addfile(info, io.BytesIO(content))
             end = file.offset
-        return squeeze(out.getvalue() if padded else out.getvalue()[:end] + ZEROS)
+        return gzipped(out.getvalue() if padded else out.getvalue()[:end] + ZEROS)
 
     return build
 
@@ -208,7 +208,7 @@ def with_gnu_tar(prefix: str = "", padded: bool = True) -> Builder:
             info.uname = info.gname = "root"
             made += info.tobuf(tarfile.GNU_FORMAT) + content + bytes(-len(content) % forge.BLOCK)
         made += ZEROS
-        return squeeze(made + bytes(-len(made) % 10_240 if padded else 0), b"\x1f\x8b\x08\0\0\0\0\0\0\x03")
+        return gzipped(made + bytes(-len(made) % 10_240 if padded else 0), b"\x1f\x8b\x08\0\0\0\0\0\0\x03")
 
     return build
 
@@ -221,7 +221,7 @@ def with_bsdtar(data: bytes) -> bytes:
         info.size, info.mode, info.mtime = len(content), 0o600, 1_795_471_760
         made += forge.pax(atime="1795471760.25", ctime="1795471760.25", mtime="1795471760.5")
         made += info.tobuf(tarfile.USTAR_FORMAT) + content + bytes(-len(content) % forge.BLOCK)
-    return squeeze(made + ZEROS)
+    return gzipped(made + ZEROS)
 
 
 def tar_block(number: int, change: Callable[[bytearray], None], again: bool = True) -> Builder:
@@ -235,7 +235,7 @@ def tar_block(number: int, change: Callable[[bytearray], None], again: bool = Tr
         block = bytearray(tar[start : start + forge.BLOCK])
         change(block)
         tar[start : start + forge.BLOCK] = with_checksum(block) if again else block
-        return squeeze(bytes(tar))
+        return gzipped(bytes(tar))
 
     return build
 
@@ -262,7 +262,7 @@ def odd_member(name: str, kind: bytes, link: str = "", keep: bool = False) -> Bu
     """Make a member something other than a file: a link or a folder. `keep` keeps its content."""
 
     def build(data: bytes) -> bytes:
-        return squeeze(
+        return gzipped(
             b"".join(
                 member(data, n, content if n != name or keep else b"", kind if n == name else b"0", link * (n == name))
                 for n, content in members(data).items()
@@ -276,7 +276,7 @@ def odd_member(name: str, kind: bytes, link: str = "", keep: bool = False) -> Bu
 def global_pax(data: bytes) -> bytes:
     """Add a global PAX header with a comment, as `git archive` does."""
     body = b"22 comment=packed now\n"
-    return squeeze(member(data, "pax_global_header", body, tarfile.XGLTYPE) + decompressed(data))
+    return gzipped(member(data, "pax_global_header", body, tarfile.XGLTYPE) + decompressed(data))
 
 
 def twice(name: str, second: Callable[[bytes], bytes]) -> Builder:
@@ -289,7 +289,7 @@ def twice(name: str, second: Callable[[bytes], bytes]) -> Builder:
 def split(data: bytes) -> bytes:
     """Write one gzip member for each 64 KiB, as parallel compressors do."""
     tar = decompressed(data)
-    return b"".join(squeeze(tar[i : i + 65_536]) for i in range(0, len(tar), 65_536))
+    return b"".join(gzipped(tar[i : i + 65_536]) for i in range(0, len(tar), 65_536))
 
 
 def line(change: Callable[[bytes], bytes]) -> Callable[[bytes], bytes]:
@@ -330,13 +330,13 @@ CONTAINER = [
     Damage("CR LF for each LF", FRIDAY, lambda data: data.replace(b"\n", b"\r\n"), "archive.wrapped"),
     Damage("two archives concatenated", FRIDAY, lambda data: data + valid_archive("v2.0.5/monday"), "archive.wrapped"),
     Damage("several gzip members", FRIDAY, split, "archive.gzip-members"),
-    Damage("empty gzip member appended", FRIDAY, lambda data: data + squeeze(b""), "archive.gzip-members"),
-    Damage("second gzip member cut", FRIDAY, lambda data: data + squeeze(b"")[:12], "archive.truncated"),
-    Damage("gzip in gzip", FRIDAY, squeeze, "archive.wrapped"),
+    Damage("empty gzip member appended", FRIDAY, lambda data: data + gzipped(b""), "archive.gzip-members"),
+    Damage("second gzip member cut", FRIDAY, lambda data: data + gzipped(b"")[:12], "archive.truncated"),
+    Damage("gzip in gzip", FRIDAY, gzipped, "archive.wrapped"),
     Damage(
         "archive inside a gzipped tar",
         FRIDAY,
-        lambda data: squeeze(tarred(data, [("backup.snap", data)])),
+        lambda data: gzipped(tarred(data, [("backup.snap", data)])),
         "archive.wrapped",
     ),
     Damage(
@@ -348,19 +348,19 @@ CONTAINER = [
     Damage(
         "gzipped again with name and time",
         FRIDAY,
-        lambda data: squeeze(decompressed(data), GZIP_BY_NAME),
+        lambda data: gzipped(decompressed(data), GZIP_BY_NAME),
         "archive.gzip-header",
     ),
     Damage(
         "gzipped again with comment and extra field",
         FRIDAY,
-        lambda data: squeeze(decompressed(data), GZIP_WITH_ALL),
+        lambda data: gzipped(decompressed(data), GZIP_WITH_ALL),
         "archive.gzip-header",
     ),
     Damage(
         "gzipped again by Python, 0.12",
         TUESDAY_0_12,
-        lambda data: forge.squeeze(decompressed(data)),
+        lambda data: forge.gzipped(decompressed(data)),
         "archive.gzip-header",
     ),
     Damage("GNU tar", FRIDAY, with_gnu_tar(), "archive.tar-trailing"),
@@ -380,17 +380,17 @@ CONTAINER = [
     Damage(
         "padded to 10,240 bytes",
         FRIDAY,
-        lambda data: squeeze((tar := decompressed(data)) + bytes(-len(tar) % 10_240)),
+        lambda data: gzipped((tar := decompressed(data)) + bytes(-len(tar) % 10_240)),
         "archive.tar-trailing",
     ),
-    Damage("text after the tar", FRIDAY, lambda data: squeeze(decompressed(data) + b"hello"), "archive.tar-trailing"),
+    Damage("text after the tar", FRIDAY, lambda data: gzipped(decompressed(data) + b"hello"), "archive.tar-trailing"),
     Damage(
         "zero block between members",
         FRIDAY,
-        lambda data: squeeze(bytes(512) + decompressed(data)),
+        lambda data: gzipped(bytes(512) + decompressed(data)),
         "archive.tar-header",
     ),
-    Damage("tar cut inside state.bin", FRIDAY, lambda data: squeeze(decompressed(data)[:100_000]), "archive.truncated"),
+    Damage("tar cut inside state.bin", FRIDAY, lambda data: gzipped(decompressed(data)[:100_000]), "archive.truncated"),
     Damage(
         "tar cut after state.bin",
         FRIDAY,

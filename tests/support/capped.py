@@ -9,7 +9,7 @@ import textwrap
 _PRELUDE = """
 import resource, sys
 import pandas, pyarrow, snapkit, snapkit.snapshot
-from tests import forge
+from tests.support import forge
 # What is there after the imports, and so much more.
 pages = int(open("/proc/self/statm").read().split()[0]) if sys.platform == "linux" else None
 if pages is not None:

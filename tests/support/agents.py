@@ -18,11 +18,11 @@ import pytest
 import requests
 
 from snapkit.client.agents import Agent, Agents, merged
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 #: The releases that `make nomad` installs, the default first.
 RELEASES = ("1.11.3", "1.9.7", "1.7.7", "1.4.9")
-INSTALLED = Path(__file__).resolve().parent.parent / ".nomad"
+INSTALLED = Path(__file__).resolve().parents[2] / ".nomad"
 RealServer = Agent
 
 

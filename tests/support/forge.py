@@ -109,13 +109,13 @@ def members(content: bytes, meta: bytes | None = None) -> list[tuple[str, bytes]
     return [*two, ("SHA256SUMS", sums(*two))]
 
 
-def squeeze(data: bytes) -> bytes:
+def gzipped(data: bytes) -> bytes:
     return gzip.compress(data, 6, mtime=0)
 
 
 def archive(content: bytes, meta: bytes | None = None, before: bytes = b"") -> bytes:
     """Build a valid archive. `before` is put in front of the first tar header."""
-    return squeeze(before + tar(members(content, meta)))
+    return gzipped(before + tar(members(content, meta)))
 
 
 def state_of(data: bytes) -> bytes:

@@ -1,6 +1,6 @@
 """Fuzzes everything that reads snapshots, with any bytes as an archive, a state or the records of a state.
 
-python -m tests.fuzz CORPUS [options of libFuzzer]    # needs the package atheris
+python -m tests.tools.fuzz CORPUS [options of libFuzzer]    # needs the package atheris
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from snapkit.archive import Limits
 from snapkit.checks import verify
 from snapkit.errors import SnapshotError
 from snapkit.snapshot import open_snapshot
-from tests import forge
+from tests.support import forge
 
 LIMITS = Limits(total=1 << 22, record=1 << 20, records=10_000)
 
@@ -26,7 +26,7 @@ def one(data: bytes) -> None:
     elif kind == b"a":
         data = forge.archive(b"\x80" + data)
     elif kind == b"t":
-        data = forge.squeeze(data)
+        data = forge.gzipped(data)
     with suppress(SnapshotError):
         report = verify(data, "2.0.5", limits=LIMITS)
         assert all(finding.place and finding.message for finding in report.finding_list)
@@ -45,7 +45,7 @@ def main() -> None:
     for name in [name for name in sys.modules if name.startswith("snapkit.")]:
         del sys.modules[name]
     with atheris.instrument_imports(include=["snapkit"]):
-        import tests.fuzz as fresh
+        import tests.tools.fuzz as fresh
 
         fresh = __import__("importlib").reload(fresh)
     atheris.Setup(sys.argv, fresh.one)

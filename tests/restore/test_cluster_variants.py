@@ -17,10 +17,10 @@ from snapkit.report.findings import Finding, Report
 from snapkit.restore.restore import apply, plan, preflight, rollback
 from snapkit.restore.state.after_restore import check_cluster
 from snapkit.schema.types import BY_TABLE
-from tests import damage, forge
 from tests.client.raw import Raw, http
 from tests.conftest import path_of
 from tests.restore.restoring import FRIDAY, THURSDAY, build_archive, check
+from tests.support import damage, forge
 
 NOW = datetime(2026, 11, 23, 23, tzinfo=UTC)
 

@@ -12,8 +12,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from .cli import command as command_line
-from .cli import environment, run
+from tests.cli import command as command_line
+from tests.cli import environment, run
 
 SHELLS = ("", "console", "bash", "sh", "shell")
 SET_UP = (

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-FILE = Path(__file__).with_name("durations.tsv")
+FILE = Path(__file__).parents[1] / "durations.tsv"
 QUICK = 0.2  # seconds
 #: A test is also slow if it needs a shared fixture that takes longer. Else the next test would pay for that fixture.
 QUICK_FIXTURE = 1.0

@@ -1,4 +1,4 @@
-"""Makes data/larger/larger.snap, and records Nomad's answers about it: `python -m tests.larger_sample`.
+"""Makes data/larger/larger.snap, and records Nomad's answers about it: `python -m tests.tools.larger_sample`.
 
 The server and the clients are real agents. Their Docker driver talks to `Engine`, which runs no container: it reports
 each one as running, or as ended with the exit code in its environment variable EXIT.
@@ -19,9 +19,9 @@ from urllib.parse import quote
 
 import requests
 
-from tests import agents
+from tests.support import agents
 
-ROOT = Path(__file__).resolve().parent.parent
+ROOT = Path(__file__).resolve().parents[2]
 SAMPLE = ROOT / "data" / "larger" / "larger.snap"
 ANSWERS = ROOT / "tests" / "oracles" / "larger" / "api.json.gz"
 SECOND = 10**9

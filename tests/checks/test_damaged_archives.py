@@ -12,7 +12,7 @@ from snapkit.checks import verify
 from snapkit.checks.registry import CHECKS
 from snapkit.report.findings import Finding
 from tests.conftest import ORACLES, path_of
-from tests.damage import BY_NAME, DAMAGES, VERDICTS, damaged, verdict_of
+from tests.support.damage import BY_NAME, DAMAGES, VERDICTS, damaged, verdict_of
 
 #: Damages with several findings, and the checks that report them in order. The others have a single check.
 FOLLOWING = json.loads((ORACLES / "findings.json").read_text(encoding="utf-8"))

@@ -1,0 +1,1 @@
+"""Code that the tests share: agents, sample archives and runners."""
