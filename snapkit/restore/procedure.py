@@ -158,7 +158,7 @@ def check_goal(replacement: Replacement, checked: Checked) -> Checked:
     workloads = checked.workloads
     are_clients_ready = not _has_finding(checked, waking.RESTART_CLIENTS)
     repair = checked.repair
-    if repair is not None or any(each.result == "obeys" for each in checked.probes or ()):
+    if repair is not None or any(each.result == "accepts" for each in checked.probes or ()):
         checked.watch.start_over()  # A check can begin to fail because another job has stopped.
         workloads = wait_for_jobs(checked.watch, run.timeout if repair is None else 0)
     findings: list[Finding] = []
@@ -209,7 +209,7 @@ def require_known_jobs(snapshot: Snapshot, names: Collection[str]) -> None:
     for key in snapshot.records("jobs") if names else ():
         known.update((key[1], key_text(key)))
     if unknown := [name for name in names if name not in known]:
-        message = f"The restored state lacks these jobs to restart: {listed(unknown, 10)}. Nothing was sent."
+        message = f"The snapshot has no such job to restart: {listed(unknown, 10)}. This call has changed nothing."
         raise RestoreError(message, "", "Name each job as NAMESPACE/JOB.")
 
 

@@ -226,7 +226,7 @@ def _read_error(server: IsolatedServer, namespace: str, path: str, *, wait: bool
             error = ""
         except ServerError as failure:
             error = failure.body.strip() or failure.message
-        return not (wait and "key" in error)
+        return not (wait and "key" in error)  # Nomad's error until it has unwrapped the root key
 
     server.wait_for(is_settled, KEY_TIMEOUT)
     return error

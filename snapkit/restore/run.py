@@ -16,7 +16,7 @@ from snapkit.report.findings import Report, findings_frame
 from snapkit.report.hash_chain import ChainError
 from snapkit.report.html import plain, render
 from snapkit.restore.clients.workloads import Workloads
-from snapkit.restore.journal import Journal, Status
+from snapkit.restore.journal import Journal, Status, moved_with
 from snapkit.restore.options import TIMEOUT, RestoreOptions, with_environment
 from snapkit.restore.planning.plan import Plan
 from snapkit.restore.state.after_restore import Checked
@@ -80,7 +80,7 @@ class RestoreRun:
         self.plan = Plan.from_json(self.begun.plan, str(journal.path))
         options["keystore"] = options.get("keystore") or self.plan.archive.get("keystore")
         options["allow_changes"] = options.get("allow_changes") or self.begun.allow_changes
-        self.safety = journal.find(self.begun.safety)  # the current path of the safety snapshot
+        self.safety = moved_with(journal.path, self.begun.safety)  # the current path of the safety snapshot
         self.timeout = options.get("timeout", TIMEOUT)
         self.clients = [client]  # with the user's token, and with the one from the backup
         if token_after := options.get("token_after"):

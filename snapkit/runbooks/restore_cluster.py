@@ -28,11 +28,11 @@ from snapkit.restore.restore import Plan
 from snapkit.restore.state.replacement import Replacement
 from snapkit.runbooks.backups import ListedBackup
 from snapkit.runbooks.practice import delete, objects_to_delete
-from snapkit.runbooks.replacing import (
+from snapkit.runbooks.restore_steps import (
     AFTER_REPLACE,
     REPLACE,
     RESTART_CLIENTS,
-    Replacing,
+    RestoreSteps,
     begin_entry,
     clients_table,
     deleted_objects,
@@ -54,7 +54,7 @@ _EXPECTED_IF_EMPTY = (
 )
 
 
-class RestoreCluster(Replacing):
+class RestoreCluster(RestoreSteps):
     """Restore a whole cluster from its newest valid backup."""
 
     _goal = Goal(("Connect", "Choose the backup", "Plan", REPLACE, *AFTER_REPLACE, "Save a new backup"))
@@ -132,7 +132,7 @@ class RestoreCluster(Replacing):
 
     def _backups_of(self, journal: Path) -> list[ListedBackup]:
         """Return the backups with the path that a journal names, or else those with its file name."""
-        source = begin_entry(journal).about["source"]
+        source = begin_entry(journal).details["source"]
         backups = self.list_backups()
         same = [backup for backup in backups if source in (backup.source, backup.location.path)]
         return same or [backup for backup in backups if Path(backup.location.path).name == Path(source).name]
@@ -153,7 +153,7 @@ class RestoreCluster(Replacing):
         journal = self.find_journal()
         if journal is None or state_of(read(journal)) != "restored":
             return journal
-        restored_id = begin_entry(journal).about["plan"]["archive"]["cluster_id"]
+        restored_id = begin_entry(journal).details["plan"]["archive"]["cluster_id"]
         return journal if restored_id in (None, self.cluster_id) else None
 
     def candidates(self) -> list[ListedBackup]:
@@ -168,7 +168,7 @@ class RestoreCluster(Replacing):
             return None
         self.require_same_cluster(journal)
         with RereadableSource(self.chosen.source) as source:
-            if source.sha256 == begin_entry(journal).about["archive"]:
+            if source.sha256 == begin_entry(journal).details["archive"]:
                 return journal
         if state_of(read(journal)) != "restored":
             message = f"The restore of another backup is unfinished: {journal}."
@@ -187,7 +187,7 @@ class RestoreCluster(Replacing):
         self._require_known_jobs(self._restart)
         token_note = self.choose_successor()
         if (journal := self._started_journal()) is not None:
-            self.planned = Plan.from_json(begin_entry(journal).about["plan"])
+            self.planned = Plan.from_json(begin_entry(journal).details["plan"])
             advice = "To restore it once more, set `work` to a new directory."
             return self.ok(
                 f"The restore of this backup has already begun: `{journal}`. The next step continues it.", advice

@@ -17,10 +17,10 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, suppress
 from dataclasses import replace
 from datetime import UTC, datetime
-from functools import cached_property, partial, wraps
+from functools import cached_property, wraps
 from math import inf
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Concatenate, NoReturn, ParamSpec, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar
 
 from snapkit.archive import describe
 from snapkit.archive.age import IdentityError, IdentityMissingError
@@ -33,8 +33,6 @@ from snapkit.client.polling import poll
 from snapkit.errors import SnapshotError, SourceError, as_sentence, suggest
 from snapkit.files import temporary_folder
 from snapkit.parameters import as_flag, as_number, as_path, as_text, expand_home, normalize_arguments
-from snapkit.progress import phase
-from snapkit.remedies import advice_for
 from snapkit.report.findings import Finding, Report
 from snapkit.report.hash_chain import whoami
 from snapkit.report.text import counted, duration_text, format_time
@@ -44,13 +42,14 @@ from snapkit.restore.planning.preflight_inputs import live_server_ids, oldest_re
 from snapkit.runbooks.backups import ListedBackup, filter_by_cluster, newest_first, why_uncertain
 from snapkit.runbooks.inputs import ask, ask_secret, remembered
 from snapkit.runbooks.mode import REAL_PARAMETERS, papermill_parameters, refuse_practice, signs_of_real_run
-from snapkit.runbooks.next_runbook import NO_LEADER, with_next_runbook
+from snapkit.runbooks.next_runbook import NO_LEADER
 from snapkit.runbooks.practice import sample
 from snapkit.runbooks.screen import clear_cell, scroll_here, show
+from snapkit.runbooks.step_runner import OutOfOrderError, StepRunner, step_failure
 from snapkit.runbooks.summary import Goal, summarize
-from snapkit.runbooks.timeline import CONFIRMED, FILE_NAME, WRITTEN, Entry, Timeline
+from snapkit.runbooks.timeline import CONFIRMED, FILE_NAME, Entry
 from snapkit.runbooks.tokens import has_management_rights
-from snapkit.runbooks.verdict import Detail, StepFailedError, Table, Verdict, findings_table
+from snapkit.runbooks.verdict import Table, Verdict, findings_table
 from snapkit.snapshot import Snapshot, open_snapshot
 
 if TYPE_CHECKING:
@@ -68,10 +67,6 @@ TLS_VARIABLES = {
 R = TypeVar("R", bound="Runbook")
 T = TypeVar("T")
 P = ParamSpec("P")
-
-
-class _OutOfOrderError(SnapshotError):
-    """A step was called although an earlier one has not passed."""
 
 
 def step(
@@ -94,7 +89,7 @@ def step(
                     arguments = inspect.signature(method).bind(self, *args, **kwargs).arguments
                     refuse_practice(self.target_parameter, filter(arguments.get, REAL_PARAMETERS))
                 if after and (after not in self.verdicts or self.verdicts[after].status == "failed"):
-                    raise _OutOfOrderError(f'The step "{after}" has not passed.', "", "Run the cells in order.")
+                    raise OutOfOrderError(f'The step "{after}" has not passed.', "", "Run the cells in order.")
                 if writes:
                     self._begin_writing()
                 return method(self, *args, **kwargs)
@@ -106,13 +101,7 @@ def step(
     return decorate
 
 
-def _failure(title: str, verdict: Verdict) -> StepFailedError:
-    error = StepFailedError(verdict.text, title)
-    error.verdict = verdict
-    return error
-
-
-class Runbook:
+class Runbook(StepRunner):
     """One run of a runbook, either on a real cluster or as practice on a served snapshot.
 
     Attributes:
@@ -158,21 +147,15 @@ class Runbook:
         Raises:
             SnapshotError: The parameters are invalid, or leave it unclear whether the run is real.
         """
+        super().__init__()
         self.address = as_text(address)
         self.backup = as_text(backup)
         self.keystore = as_path(as_text(keystore)) if keystore else None
         self.identity = os.environ.get("SNAPKIT_IDENTITY") or None
-        self.verdicts: dict[str, Verdict] = {}
-        self._timeline = Timeline()
         self._confirm = "" if confirm is None else confirm
         self._given_work = as_path(as_text(work)).absolute() if work else None
         self._tls = _tls_variables(tls or {})
-        self._replacements: dict[str, str] = {}  # for strings that differ between two practice runs
         self._stack = ExitStack()
-        self._step = ""  # the title of the current step
-        self._confirmations: list[str] = []  # the records of the operator's confirmations in it
-        self._may_have_written = False  # whether it has begun to write, or is a team's own step
-        self._has_written = False  # whether any step has begun to write
         weakref.finalize(self, _close, self._stack)
         has_target = bool(getattr(self, self.target_parameter))
         self._practice_by_default = practice is None and not has_target
@@ -245,134 +228,12 @@ class Runbook:
             advice = "Set `keystore` to a copy of the directory server/keystore."
             raise SourceError("The keystore does not exist.", str(self.keystore), advice)
 
-    # -- steps
-
-    def run_step(self, title: str, function: Callable[[], Verdict | str | None]) -> Verdict:
-        """Run a function as a step, which the summary then lists. It also runs in practice mode.
-
-        Args:
-            title: The name of the step.
-            function: Returns `ok(…)`, a text or None if the step has passed. To fail it, it calls `fail(…)` or
-                raises any exception.
-        """
-        record = partial(self._record, uuid.uuid4().hex, self._clock(), title)
-        outer_step = self._step  # A step may call another.
-        outer_may_have_written = bool(outer_step) and self._may_have_written
-        self._step = title
-        self._confirmations = []
-        self._may_have_written = True  # `@step` knows better
-        record(Verdict("failed", "The step was interrupted."), has_ended=False)
-        try:
-            with phase(title), advice_for("runbook"):
-                result = function()
-        except SnapshotError as error:
-            failed = error.verdict if isinstance(error, StepFailedError) else None
-            verdict = record(failed or Verdict("failed", with_next_runbook(error)))
-            if not isinstance(error, _OutOfOrderError):  # The earlier step stays on the screen.
-                self._show_stop(verdict)
-            raise _failure(title, verdict) from error
-        except KeyboardInterrupt as interrupt:
-            written = "It has written nothing."
-            if self._may_have_written:
-                written = "It may have written some or all of its changes."
-            self._show_stop(record(Verdict("failed", f"The step was interrupted. {written}")))
-            vars(interrupt)["_render_traceback_"] = lambda: ["KeyboardInterrupt"]  # IPython shows this instead
-            raise
-        except Exception as error:  # Its message may have a secret, such as the arguments of a command.
-            self._show_stop(record(Verdict("failed", f"The step raised {type(error).__name__}.")))
-            raise
-        finally:
-            self._step = outer_step
-            self._may_have_written |= outer_may_have_written
-        return record(result if isinstance(result, Verdict) else self.ok(as_text(result) or "Done."))
-
-    def _record(self, attempt: str, started: str, title: str, verdict: Verdict, *, has_ended: bool = True) -> Verdict:
-        """Keep the verdict of an attempt, and return it as it is displayed."""
-        shown = self._for_display(verdict)
-        self.verdicts[title] = shown
-        if self.keeps_files and not self.practice and self._timeline.file is None:
-            with suppress(SnapshotError):  # The step that needs the work directory reports it.
-                self._timeline.file = self.work / FILE_NAME
-        ended = self._clock() if has_ended else ""
-        self._timeline.add(Entry(attempt, started, self._name, title, shown.status, shown.text, ended))
-        return shown
-
-    def _show_stop(self, verdict: Verdict) -> None:
-        """Display a failed step with the state of the run, because Run All does not reach the summary."""
-        others = {title: each for title, each in self.verdicts.items() if title != self._step}
-        sentences = ["The run has stopped here.", *(each.outcome for each in others.values())]
-        if not self._may_have_written:
-            sentences.append(self._about_writes() or "This step has written nothing.")
-        sentences.append("To continue, run this cell and those below it. If you change a parameter, run all cells.")
-        show(replace(verdict, details=(" ".join(filter(None, sentences)), *verdict.details)))
-
-    def _begin_writing(self) -> None:
-        self._may_have_written = self._has_written = True
-
-    def _wrote(self, text: str, *, at: datetime | None = None, deleted_token: str = "") -> None:
-        """Add a write to the timeline, with its own time. By default, that is now."""
-        clock = format_time(at) if at and not self.practice else self._clock()
-        entry = Entry(uuid.uuid4().hex, clock, self._name, self._step, WRITTEN, self._reword(text), "", deleted_token)
-        self._timeline.add(entry)
-
-    def _about_writes(self) -> str:
-        """Return a sentence if this run has written nothing. Otherwise, the outcomes of the steps describe that."""
-        if self._has_written:
-            return ""
-        if any(entry.status in (CONFIRMED, WRITTEN) for entry in self._timeline.entries()):
-            return "snapkit has changed nothing in this run. The timeline has the writes of earlier runs."
-        return "snapkit has changed nothing."
-
-    def _clock(self) -> str:
-        return "" if self.practice else format_time(self.now)
-
-    @property
-    def _name(self) -> str:
-        """The name of the notebook, such as `lost-token`."""
-        return re.sub(r"(?<=.)([A-Z])", r"-\1", type(self).__name__).lower()
-
-    # -- verdicts
-
-    def ok(
-        self, text: str, *details: Detail, warn: object = False, outcome: str = "", todo: str | Iterable[str] = ()
-    ) -> Verdict:
-        """Return the verdict of a step that passed.
-
-        Args:
-            text: The result.
-            details: Paragraphs, tables and commands.
-            warn: If it is true, the verdict is a warning.
-            outcome: What the step has achieved, for the summary.
-            todo: The tasks that are left to the operator. Those of a warning keep the incident open.
-        """
-        tasks = [todo] if isinstance(todo, str) else todo
-        return Verdict("warning" if warn else "ok", text, details, outcome=outcome, todo=tuple(filter(None, tasks)))
-
-    def not_tried(self, text: str, *details: Detail) -> Verdict:
-        """Return the verdict of a step that a practice run can't simulate. In a real run, this is a failure."""
-        if not self.practice:
-            self.fail(f"Not tried. {text}", "", *details)
-        return Verdict("not tried", text, details)
-
-    def fail(self, message: str, advice: str = "", *details: Detail) -> NoReturn:
-        """End a step with an error, which stops Run All and papermill."""
-        error = StepFailedError(message, "", advice)
-        error.verdict = Verdict("failed", str(error), details)
-        raise error
+    # -- findings and confirmations
 
     def findings(self, title: str, findings: Iterable[Finding], *, collapsed: bool = False) -> Table:
         """Return a table of errors and warnings. The permissions of the sample's file don't matter."""
         kept = (finding for finding in findings if self.backup or finding.check != "archive.mode")
         return findings_table(title, kept, collapsed=collapsed)
-
-    def _for_display(self, verdict: Verdict) -> Verdict:
-        details = (*verdict.details, *self._confirmations)
-        return replace(verdict, details=details, practice=self.practice).reworded(self._reword)
-
-    def _reword(self, text: str) -> str:
-        for old, new in self._replacements.items():
-            text = text.replace(old, new)
-        return text
 
     @normalize_arguments
     def require_confirmation(self, change: str, *cluster_ids: str, prompt: bool = False) -> None:
@@ -426,6 +287,12 @@ class Runbook:
             advice = "Set `work` to another directory."
             raise SourceError(f"The directory can't be created ({error.strerror}).", str(directory), advice) from error
         return directory
+
+    def _timeline_file(self) -> Path | None:
+        if self.keeps_files and not self.practice:
+            with suppress(SnapshotError):  # The step that needs the work directory reports it.
+                return self.work / FILE_NAME
+        return None
 
     @property
     def host(self) -> str:
@@ -643,7 +510,7 @@ class Runbook:
         summary = replace(summary, details=(*summary.details, self._timeline.table(self._name)))
         if summary.status == "failed":
             show(summary)
-            raise _failure("Summary", summary)
+            raise step_failure("Summary", summary)
         if not self.practice:  # The last prompt may be on the screen.
             scroll_here()
         return summary

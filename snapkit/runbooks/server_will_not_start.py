@@ -6,7 +6,6 @@ import os
 import re
 import shlex
 import shutil
-import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -19,6 +18,7 @@ from snapkit.bundled import shared
 from snapkit.checks import verify
 from snapkit.client.cluster_errors import ClusterError
 from snapkit.client.isolated_server import find_nomad, read_version
+from snapkit.client.polling import poll
 from snapkit.client.result import grew_from
 from snapkit.errors import SnapshotError
 from snapkit.files import read_errors
@@ -380,8 +380,10 @@ class ServerWillNotStart(Runbook):
         if len(peers) == 1 and peers <= ids:  # It is the leader. Autopilot does not list it if its address is new.
             return "This server"
         reports: dict[str, str] = {}
-        deadline = time.monotonic() + max(self.timeout, HEALTH_TIMEOUT)
-        while time.monotonic() < deadline:
+        joined = ""
+
+        def is_missing() -> bool:
+            nonlocal joined
             servers: list[dict[str, Any]] = []
             with suppress(ClusterError):  # during an election
                 servers = self.client.autopilot_health()["Servers"] or []
@@ -392,7 +394,11 @@ class ServerWillNotStart(Runbook):
                     continue
                 first_report = reports.setdefault(server["ID"], server["LastContact"])
                 if server["Leader"] or server["LastContact"] != first_report:
-                    return str(server["Name"])
-            time.sleep(1)
-        advice = "Follow the previous steps, start Nomad, and read its log. Then run this cell again."
-        self.fail("The cluster has a leader, but this server has not joined it as a voter.", advice)
+                    joined = str(server["Name"])
+                    return False
+            return True
+
+        if poll(is_missing, max(self.timeout, HEALTH_TIMEOUT), pause=1):
+            advice = "Follow the previous steps, start Nomad, and read its log. Then run this cell again."
+            self.fail("The cluster has a leader, but this server has not joined it as a voter.", advice)
+        return joined

@@ -10,20 +10,19 @@ from typing import Any
 
 from snapkit.parameters import check_arguments
 from snapkit.report.text import counted, format_time, key_text, listed
-from snapkit.restore.journal import CHANGED_NOTHING, read, state_of
+from snapkit.restore.journal import CHANGED_NOTHING, moved_with, read, state_of
 from snapkit.restore.planning.impact import effects
 from snapkit.restore.planning.node_effects import about_data_loss, data_at_risk, stopped_by
 from snapkit.restore.restore import apply, plan
 from snapkit.restore.state.rollback import refuse_empty_state
 from snapkit.runbooks.practice import delete, objects_to_delete
-from snapkit.runbooks.replacing import (
+from snapkit.runbooks.restore_steps import (
     AFTER_REPLACE,
     REPLACE,
-    Replacing,
+    RestoreSteps,
     begin_entry,
     deleted_objects,
     effects_table,
-    moved_with,
     newest_journal,
     nodes_table,
 )
@@ -33,7 +32,7 @@ from snapkit.runbooks.verdict import Verdict
 from snapkit.snapshot import Snapshot, open_snapshot
 
 
-class UndoRestore(Replacing):
+class UndoRestore(RestoreSteps):
     """Roll back a restore, using its journal."""
 
     _goal = Goal(("Connect", "Plan", REPLACE, *AFTER_REPLACE))
@@ -67,7 +66,7 @@ class UndoRestore(Replacing):
 
     def _wanted_source(self) -> str:
         assert self.journal is not None
-        return moved_with(self.journal, begin_entry(self.journal).about["safety"])
+        return moved_with(self.journal, begin_entry(self.journal).details["safety"])
 
     def _stage_restore(self) -> None:
         """Restore the backup into the practice cluster, so that there is something to undo."""
@@ -98,10 +97,12 @@ class UndoRestore(Replacing):
         self.require_same_cluster(journal)
         if state in CHANGED_NOTHING:
             self.fail(f"The restore in {journal} changed nothing, so there is nothing to undo.")
-        if not begun.about["safety"]:
+        if not begun.details["safety"]:
             self.fail("The state from before the restore was not saved.", "Use the runbook restore-cluster.")
         actor = "For practice, someone" if self.practice else f"At {begun.time}, {begun.who}"
-        origin = f"{actor} restored `{begun.about['plan']['archive']['source'].rpartition('/')[2].partition('?')[0]}`."
+        source = begun.details["plan"]["archive"]["source"]
+        name = source.partition("?")[0].rpartition("/")[2]
+        origin = f"{actor} restored `{name}`."
         self._forget_wanted()
         self._require_known_jobs(self._restart)
         token_note = self.choose_successor()
@@ -150,7 +151,7 @@ class UndoRestore(Replacing):
         if state_of(read(self.journal)) == "rolled back":
             self.check_again()
             return self.judge_state("The cluster already has the state from before the restore.")
-        confirmation = begin_entry(self.journal).about["plan"]["confirmation"]
+        confirmation = begin_entry(self.journal).details["plan"]["confirmation"]
         self.require_confirmation(self._change, self.cluster_id, self._plan.live["cluster_id"] or confirmation)
         with self._reopened(self.options(), rollback=True) as replacement:
             self._replace_state(replacement, confirmation)

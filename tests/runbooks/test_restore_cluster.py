@@ -128,7 +128,7 @@ def test_a_raised_index_keeps_the_state_and_needs_no_seventh_download(
     cluster: ServedCluster, downloads: list[str], monkeypatch: pytest.MonkeyPatch, raise_index: bool
 ) -> None:
     def probe(client: Client, *_: object) -> list[Probed]:
-        result = "obeys" if cluster.server.restored > RAISED_INDEX else "ignores"
+        result = "accepts" if cluster.server.restored > RAISED_INDEX else "ignores"
         return [Probed(node["Name"], node["ID"], result) for node in client.nodes()]
 
     monkeypatch.setattr("snapkit.restore.clients.client_probe.probe_clients", probe)

@@ -30,6 +30,7 @@ def shown(monkeypatch: pytest.MonkeyPatch) -> list[Verdict]:
     """What a notebook would display before a cell ends."""
     verdicts = []
     monkeypatch.setattr("snapkit.runbooks.runbook.show", verdicts.append)
+    monkeypatch.setattr("snapkit.runbooks.step_runner.show", verdicts.append)
     return verdicts
 
 

@@ -1,4 +1,4 @@
-"""Tests whether each client obeys the scheduler.
+"""Tests whether each client accepts allocations from the scheduler.
 
 A client ignores every list of allocations whose Raft index is not above the highest one that it has seen
 (watchAllocations in Nomad's client/client.go). It still sends heartbeats and answers requests, so Nomad lists it as
@@ -40,7 +40,7 @@ class Probed(NamedTuple):
 
     name: str
     node: str  # its ID
-    result: Literal["obeys", "ignores", "not probed"]
+    result: Literal["accepts", "ignores", "not probed"]
     reason: str = ""  # why it was not probed
     responds: bool = True
     status: str = "ready"  # as Nomad lists it
@@ -93,7 +93,7 @@ def probe_clients(client: Client, journal: Journal, timeout: float, connect_time
         found = []
         for node in nodes:
             if node["ID"] in reported:
-                found.append(Probed(node["Name"], node["ID"], "obeys" if reported[node["ID"]] else "ignores"))
+                found.append(Probed(node["Name"], node["ID"], "accepts" if reported[node["ID"]] else "ignores"))
             else:
                 reason = obstacles[node["ID"]] or unplaced
                 responds = node["Status"] == "ready" and node["ID"] not in silent
@@ -101,11 +101,11 @@ def probe_clients(client: Client, journal: Journal, timeout: float, connect_time
         return sorted(found)
 
     if len(silent) == len(ready):  # such as the clients of a served snapshot
-        return results({}, "it has just registered")
+        return results({}, "it did not respond in time")
     with journal.step(STEP) as details:
         seconds = min(max(timeout, WAIT[0]), WAIT[1])
         probes = results(*_run_probe(client, targets, seconds)) if targets else results({}, "")
-        details["obeying"] = [each.node for each in probes if each.result == "obeys"]
+        details["obeying"] = [each.node for each in probes if each.result == "accepts"]
         details["ignoring"] = [each.node for each in probes if each.result == "ignores"]
         details["not_probed"] = [each.node for each in probes if each.result == "not probed"]
     return probes

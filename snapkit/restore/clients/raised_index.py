@@ -1,4 +1,4 @@
-"""Raises the Raft index of new servers above any that their clients have seen, so that the clients obey them.
+"""Raises the Raft index of new servers above any that their clients have seen, so that clients accept their work.
 
 Raft continues from the index in the `meta.json` of a restored archive. So the same backup is restored once more, from
 a copy with a higher index. Its `state.bin` is unchanged. etcd has this as `snapshot restore --bump-revision`.
@@ -68,7 +68,7 @@ def about_raise(journal: Journal) -> str:
     entry = journal.last(STEP, "done")
     if entry is None:
         return ""
-    index = entry.about.get("raised_to")
+    index = entry.details.get("raised_to")
     return f"Clients ignored the new servers, so the backup was restored once more, with the Raft index {index}."
 
 
@@ -78,7 +78,7 @@ def settle_raise(client: Client, journal: Journal) -> None:
     if entry is None or entry.event == "done":
         return
     begun = journal.last(STEP, "begun")
-    index = begun.about.get("raised_to") if begun is not None else None
+    index = begun.details.get("raised_to") if begun is not None else None
     if isinstance(index, int) and raft_index(client) >= index:
         journal.write(STEP, "done", raised_to=index)
 

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import time
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TypeAlias
 
 from snapkit.client.client import Client
+from snapkit.client.polling import poll
 from snapkit.progress import phase
 from snapkit.report.text import key_text
 from snapkit.restore.clients import ghosts
@@ -159,8 +160,11 @@ def may_recover(workloads: Workloads, elapsed: float) -> set[JobKey]:
 def wait_for_jobs(watch: JobWatch, timeout: float) -> Workloads:
     """Look at the jobs until all run that may do so without help, or until the timeout."""
     started = time.monotonic()
-    workloads = watch.look()
-    while (elapsed := time.monotonic() - started) < timeout and may_recover(workloads, elapsed):
-        time.sleep(POLL_INTERVAL)
-        workloads = watch.look()
-    return workloads
+    looks: deque[Workloads] = deque(maxlen=1)
+
+    def recovering() -> set[JobKey]:
+        looks.append(watch.look())
+        return may_recover(looks[-1], time.monotonic() - started)
+
+    poll(recovering, timeout, POLL_INTERVAL)
+    return looks[-1]

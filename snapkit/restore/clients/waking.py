@@ -31,11 +31,11 @@ def ignoring(probes: Iterable[Probed]) -> list[Probed]:
 
 
 def probe_findings(probes: Iterable[Probed]) -> Iterator[Finding]:
-    """Report the clients that did not report the test allocation."""
+    """Report the clients that did not accept the probe job."""
     for each in probes:
         place = f"node {each.node}"
         if each.result == "ignores":
-            yield CHECKS[CLIENT_IGNORES].finding(place, f"The client {each.name} ignored its probe.")
+            yield CHECKS[CLIENT_IGNORES].finding(place, f"The client {each.name} did not accept the probe job.")
         elif each.result == "not probed":
             message = f"The client {each.name} was not probed: {each.reason}."
             yield CHECKS[NOT_PROBED].finding(place, message, "" if each.responds else _SILENT)
@@ -77,7 +77,7 @@ def advice_to_restart(replacement: Replacement) -> list[Finding]:
     if replacement.is_rollback or not run.plan.has_new_servers or not ready_nodes(replacement.sent):
         return []
     probe = run.journal.last(client_probe.STEP, "done")
-    if probe is not None and probe.about.get("obeying") and not probe.about.get("ignoring"):
+    if probe is not None and probe.details.get("obeying") and not probe.details.get("ignoring"):
         return []
     message = "The servers are new, so clients that kept running may ignore the scheduler."
     advice = "Restart the Nomad agent of each client now" if refusal(run.plan, run.journal) else ""

@@ -192,7 +192,7 @@ def _keys(backup: Snapshot, live: Snapshot | None, keystore: str | os.PathLike[s
         if row["Material"] == "external":
             check = "key-external"
             message = f"{need}, and {row['Providers']} has to unwrap it."
-        elif row["Material"] == "here" and "state" in str(row["Places"]):
+        elif row["Material"] == "here" and "state" in str(row["Places"]).split(", "):
             continue
         elif key_id in live_keys:
             check = "key-on-disk"

@@ -133,7 +133,7 @@ def _require_planned_effects(run: RestoreRun, live: Snapshot, backup: Snapshot) 
 def _verdict(run: RestoreRun, report: Report) -> str:
     """Return the verdict of the check. If the response to the upload was ambiguous, describe it too."""
     upload = run.journal.last("upload")
-    if upload is None or "answer" not in upload.about or not report.state_ok:  # only recorded if ambiguous
+    if upload is None or "answer" not in upload.details or not report.state_ok:  # only recorded if ambiguous
         return report.verdict
     event = "The server returned an error during the restore"
     if upload.details["answer"].startswith("<"):  # an HTML page

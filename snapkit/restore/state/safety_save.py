@@ -22,7 +22,7 @@ from snapkit.files import publish, temporary_name
 from snapkit.progress import phase
 from snapkit.remedies import remedy
 from snapkit.restore.clients.last_reports import client_work
-from snapkit.restore.journal import Journal, not_seen_running
+from snapkit.restore.journal import Journal, moved_with, not_seen_running
 from snapkit.restore.planning.plan import PlanChangedError, RestoreError
 from snapkit.snapshot import Snapshot, open_snapshot
 
@@ -88,7 +88,7 @@ class SafetySave:
         begun = self._journal.last(self._step, "begun")
         if begun is None:
             return ""
-        return self._journal.find(begun.details["path"])
+        return moved_with(self._journal.path, begun.details["path"])
 
     @property
     def details(self) -> Mapping[str, Any]:

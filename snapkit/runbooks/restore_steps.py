@@ -28,7 +28,7 @@ from snapkit.restore.clients.client_probe import Probed
 from snapkit.restore.clients.job_findings import JOB_CHECKS
 from snapkit.restore.clients.waking import probe_findings
 from snapkit.restore.clients.workloads import Allocation
-from snapkit.restore.journal import JournalEntry, newest_restore, read
+from snapkit.restore.journal import JournalEntry, moved_with, newest_restore, read
 from snapkit.restore.opening import reopen, replacement_of
 from snapkit.restore.options import TIMEOUT, RestoreOptions
 from snapkit.restore.planning.impact import Effect
@@ -75,17 +75,9 @@ def newest_journal(directories: Iterable[Path]) -> Path | None:
 def begin_entry(journal: Path) -> JournalEntry:
     """Return the first line of the newest restore in a journal."""
     entries = newest_restore(read(journal))
-    if not entries or not {"address", "archive", "source", "safety", "plan"} <= entries[0].about.keys():
+    if not entries or not {"address", "archive", "source", "safety", "plan"} <= entries[0].details.keys():
         raise SnapshotError("The file is not the journal of a restore.", str(journal), "Specify another file.")
     return entries[0]
-
-
-def moved_with(journal: Path, path: str) -> str:
-    """Return the path of a file that a journal names. Users may move it together with the journal."""
-    sibling = journal.with_name(Path(path).name) if path else None
-    if sibling and sibling.exists() and not Path(path).exists():
-        return str(sibling)
-    return path
 
 
 def effects_table(effects: Iterable[Effect], title: str = "Objects that change") -> Table:
@@ -116,7 +108,7 @@ def nodes_table(findings: Iterable[Finding]) -> Table:
     return Table("On the nodes", ("Check", "Effect", "Advice"), rows, always_open=True)
 
 
-class Replacing(Runbook):
+class RestoreSteps(Runbook):
     """A runbook that replaces the whole state of a cluster."""
 
     journal: Path | None = None  #: The journal of the restore, once there is one
@@ -164,7 +156,7 @@ class Replacing(Runbook):
         yield from super().known_tokens()
         if (journal := self.find_journal()) is None:
             return
-        details = begin_entry(journal).about
+        details = begin_entry(journal).details
         if details["address"] == self.client_with("").address:
             for source in self._token_sources(journal):
                 tokens = []
@@ -174,12 +166,12 @@ class Replacing(Runbook):
 
     def _token_sources(self, journal: Path) -> list[str]:
         """Return the files of the two states of a restore."""
-        details = begin_entry(journal).about
+        details = begin_entry(journal).details
         return [moved_with(journal, path) for path in (details["source"], details["safety"]) if path]
 
     def require_same_cluster(self, journal: Path) -> None:
         """Fail unless the journal belongs to these servers. A copy of a cluster has the same cluster ID."""
-        details = begin_entry(journal).about
+        details = begin_entry(journal).details
         safety = moved_with(journal, details["safety"])
         require_cluster_of_journal(self.client, Plan.from_json(details["plan"]), journal, safety)
 
@@ -268,7 +260,7 @@ class Replacing(Runbook):
     def _plan(self) -> Plan:
         """The plan in the journal."""
         assert self.journal is not None
-        return Plan.from_json(begin_entry(self.journal).about["plan"])
+        return Plan.from_json(begin_entry(self.journal).details["plan"])
 
     @property
     def _index_before(self) -> int:
@@ -331,7 +323,7 @@ class Replacing(Runbook):
 
     @step("Wait for the clients", after=REPLACE, writes=True)
     def wait_for_clients(self) -> Verdict:
-        """Wait for the clients of the restored state, and prove with a probe that each one obeys the scheduler."""
+        """Wait for the clients of the restored state, and check with a probe job that each one accepts allocations."""
         if self.practice:
             return self.not_tried("A served snapshot has no clients that could connect.")
         with self._continuing(allow_changes=self._allows_changes) as replacement:
@@ -355,12 +347,12 @@ class Replacing(Runbook):
             self.fail("The probe failed.", "Run this cell again.", self.findings("Findings", self._findings))
         expected = ready_nodes(self._wanted)
         responding = [each for each in probes if each.responds and each.node in expected]
-        obeying = sum(each.result == "obeys" for each in probes)
+        accepting = sum(each.result == "accepts" for each in probes)
         text = f"{len(responding):,} of {counted(len(expected), 'client')} responded."
         if not expected:
             text = "The restored state has no clients."
         if probes:
-            text += f" {obeying:,} of {len(probes):,} obeyed the probe."
+            text += f" {accepting:,} of {len(probes):,} accepted the probe job."
         text = f"{note} {text}".strip()
         probed = {f"node {each.node}" for each in probes}
         vanished = [f for f in self._findings if f.check == "check.node-vanished" and f.place not in probed]
@@ -526,8 +518,8 @@ class Replacing(Runbook):
 
 
 def clients_table(results: Iterable[Probed]) -> Table:
-    rows = [(each.name, each.node, each.result, each.reason) for each in results if each.result != "obeys"]
-    return Table("Clients that did not report the test allocation", ("Client", "ID", "Result", "Reason"), rows)
+    rows = [(each.name, each.node, each.result, each.reason) for each in results if each.result != "accepts"]
+    return Table("Clients that did not accept the probe job", ("Client", "ID", "Result", "Reason"), rows)
 
 
 def _behind(rows: Iterable[ServerRow], index: int) -> list[str]:
