@@ -107,6 +107,8 @@ def test_lost_jobs_are_reported_and_restarted(cluster: Cluster, tmp_path: Path) 
         cluster.stop(name, purge=True)
     cluster.stop("stopped", purge=False)
     until(lambda: cluster.processes() == cluster.listed() == {"kept"})
+    # Until the client has deleted a purged allocation, its last report can still arrive after the restore.
+    until(lambda: len(list((tmp_path / "client9" / "alloc").iterdir())) == len(TYPES) - len(gone))
 
     def restore(journal: Path) -> Outcome:
         planned = plan(client, archive)
