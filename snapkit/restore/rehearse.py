@@ -25,7 +25,6 @@ from snapkit.client.isolated_server import IsolatedServer
 from snapkit.errors import SourceError
 from snapkit.files import memory_folder
 from snapkit.parameters import normalize_arguments
-from snapkit.remedies import remedy
 from snapkit.report.findings import Finding, findings_frame
 from snapkit.report.text import counted, size_text
 from snapkit.restore.planning.preflight import limit_findings
@@ -149,7 +148,7 @@ def _parent_directory(snapshot: Snapshot, allow_plaintext: bool) -> Path | None:
         message = f"The snapshot is encrypted, and no in-memory file system (tmpfs) has {size_text(needed)} free."
         advice = (
             "Set TMPDIR to a tmpfs, or let the server write plaintext to disk until it stops: "
-            f"{remedy('allow_plaintext')}"
+            "--allow-plaintext (in Python: allow_plaintext=True)."
         )
         raise SourceError(message, snapshot.archive.source, advice)
     return folder

@@ -20,7 +20,6 @@ from snapkit.files import atomic
 from snapkit.formats import PLAN
 from snapkit.parameters import check_arguments, normalize_arguments
 from snapkit.progress import phase
-from snapkit.remedies import remedy
 from snapkit.report.findings import Finding, Report, fragment
 from snapkit.report.frames import typed_frame
 from snapkit.report.hash_chain import canonical, digest
@@ -315,7 +314,7 @@ def _utc(timestamp: Any) -> str:
 
 
 def _not_a_plan(place: str) -> RestoreError:
-    advice = remedy("first_plan")
+    advice = "Create one with `snapkit restore FILE --plan -o plan.json`"
     return RestoreError("The file is not a restore plan", place, advice)
 
 

@@ -7,7 +7,6 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from snapkit.errors import SnapshotError
-from snapkit.remedies import remedy
 from snapkit.report.findings import Report
 from snapkit.report.server_status import current_peers, most_advanced
 
@@ -40,7 +39,7 @@ def remaining_peers(reports: Sequence[Report], addresses: Mapping[str, str]) -> 
     for name, status in servers.items():
         address = given.get(Path(name), known.get(status.node_id, ""))
         if not re.fullmatch(r"[\w.:\[\]-]+:\d{1,5}", address):
-            raise SnapshotError("This server has no valid RPC address.", name, remedy("give_peer_address", name=name))
+            raise SnapshotError("This server has no valid RPC address.", name, f"Add --address {name}=HOST:PORT")
         if status.node_id in peers:
             raise SnapshotError("Another directory belongs to the same server.", name, "Specify each server once.")
         peers[status.node_id] = address

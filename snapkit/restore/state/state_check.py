@@ -11,7 +11,6 @@ from typing import Any
 from snapkit.client.cluster_errors import ClusterError
 from snapkit.client.result import StateOrigin, detect_state, origin_of
 from snapkit.progress import phase
-from snapkit.remedies import remedy
 from snapkit.report.findings import Finding
 from snapkit.restore.clients.last_reports import ClientWork
 from snapkit.restore.clients.waking import advice_to_restart
@@ -182,6 +181,6 @@ def _lost_write(effect: Effect, saved: str) -> Finding:
         advice = f"The file {saved} contains it"
         if effect.table in TABLES:
             arguments = shlex.join([saved, "/".join((effect.table, *effect.key))])
-            name = "recover_changed" if effect.happens == "changes" else "recover_missing"
-            advice = remedy(name, arguments=arguments)
+            overwrite = " --overwrite" if effect.happens == "changes" else ""
+            advice = f"To recover it: `snapkit recover {arguments}{overwrite}`"
     return CHECKS["check.lost-write"].finding(effect.place, message, advice)
