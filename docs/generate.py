@@ -13,21 +13,24 @@ from snapkit.remedies import advice_for, with_remedies
 
 DOCS = Path(__file__).parent
 MARK = "<!-- docs/generate.py writes the rest of this page"
-
+MAX_REPEATED = 40  # characters. Longer advice stands once, and other checks refer to it
 
 @advice_for("command")
 def check_tables(package: str) -> str:
     """Return a heading and a table for each section in the `checks.toml` of a package."""
     text = files(package).joinpath("checks.toml").read_text(encoding="utf-8")
     lines = []
+    first_ids: dict[str, str] = {}  # advice -> the first check that gives it
     for section in tomllib.loads(text)["section"]:
         lines += ["", f"## {section['heading']}", ""]
         lines += ["| ID | severity | finding | what to do |", "| --- | --- | --- | --- |"]
         for check in section["check"]:
             advice = with_remedies(check["advice"])
+            first_id = first_ids.setdefault(advice, check["id"])
+            if first_id != check["id"] and len(advice) > MAX_REPEATED:
+                advice = f"See `{first_id}`."
             lines.append(f"| `{check['id']}` | {check['severity']} | {check['title']} | {advice} |")
     return "\n".join(lines) + "\n"
-
 
 def rule_tables() -> str:
     """Return the rules of triage with their tested examples, and the indicators."""
@@ -38,14 +41,14 @@ def rule_tables() -> str:
 
     lines = []
     for level in ("error", "warning", "note"):
-        lines += ["", f"## {level.title()}s", "", "| ID | finding | example | near miss |", "| --- | --- | --- | --- |"]
+        lines += ["", f"## {level.title()}s", "", "| ID | finding | example |", "| --- | --- | --- |"]
         for rule in (each for each in load_rules() if each.level == level):
-            example, near_miss = (case[0].replace("|", r"\|") for case in EXAMPLES[rule.id])
-            lines.append(f"| `{rule.id}` | {rule.title} | {example} | {near_miss} |")
+            (text, *_), _near_miss = EXAMPLES[rule.id]
+            example = text.replace("|", r"\|")
+            lines.append(f"| `{rule.id}` | {rule.title} | {example} |")
     lines += ["", "## Indicators", "", "| ID | meaning |", "| --- | --- |"]
     lines += [f"| `{id_}` | {meaning.format('…')} |" for id_, meaning in INDICATORS.items()]
     return "\n".join(lines) + "\n"
-
 
 #: For each page, the function that returns what follows the line with `MARK`.
 PAGES: dict[str, Callable[[], str]] = {
@@ -54,13 +57,11 @@ PAGES: dict[str, Callable[[], str]] = {
     "reference/triage-rules.md": rule_tables,
 }
 
-
 def generated(page: str) -> str:
     """Return the page as it should be."""
     text = (DOCS / page).read_text(encoding="utf-8")
     end_of_mark = text.index("\n", text.index(MARK)) + 1
     return text[:end_of_mark] + PAGES[page]()
-
 
 if __name__ == "__main__":
     for name in PAGES:
