@@ -15,6 +15,7 @@ DOCS = Path(__file__).parent
 MARK = "<!-- docs/generate.py writes the rest of this page"
 MAX_REPEATED = 40  # characters. Longer advice stands once, and other checks refer to it
 
+
 @advice_for("command")
 def check_tables(package: str) -> str:
     """Return a heading and a table for each section in the `checks.toml` of a package."""
@@ -31,6 +32,7 @@ def check_tables(package: str) -> str:
                 advice = f"See `{first_id}`."
             lines.append(f"| `{check['id']}` | {check['severity']} | {check['title']} | {advice} |")
     return "\n".join(lines) + "\n"
+
 
 def rule_tables() -> str:
     """Return the rules of triage with their tested examples, and the indicators."""
@@ -50,6 +52,7 @@ def rule_tables() -> str:
     lines += [f"| `{id_}` | {meaning.format('…')} |" for id_, meaning in INDICATORS.items()]
     return "\n".join(lines) + "\n"
 
+
 #: For each page, the function that returns what follows the line with `MARK`.
 PAGES: dict[str, Callable[[], str]] = {
     "reference/checks.md": partial(check_tables, "snapkit.checks"),
@@ -57,11 +60,13 @@ PAGES: dict[str, Callable[[], str]] = {
     "reference/triage-rules.md": rule_tables,
 }
 
+
 def generated(page: str) -> str:
     """Return the page as it should be."""
     text = (DOCS / page).read_text(encoding="utf-8")
     end_of_mark = text.index("\n", text.index(MARK)) + 1
     return text[:end_of_mark] + PAGES[page]()
+
 
 if __name__ == "__main__":
     for name in PAGES:

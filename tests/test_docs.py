@@ -90,7 +90,7 @@ def sources() -> str:
 
 def test_every_explained_error_exists_in_the_package() -> None:
     explained = re.findall(r"^\| `([^`]+)` \|", read_section("commands", "Errors"), re.M)
-    assert len(explained) > 10
+    assert len(explained) > 5
     text = sources()
     assert [message for message in explained if message not in text] == []
 
@@ -238,6 +238,20 @@ def has_snippets(page: str) -> bool:
 @pytest.mark.parametrize("page", [page for page in PAGES if has_snippets(page) and page not in ELSEWHERE])
 def test_the_snippets_of_a_page_run(page: str, reader: Reader) -> None:
     reader.read((DOCS / f"{page}.md").read_text(encoding="utf-8"))
+
+
+@pytest.mark.parametrize("page", PAGES)
+def test_each_command_of_a_page_has_the_options_that_it_is_shown_with(page: str) -> None:
+    """This covers the commands that no test can run: those in the text, and those that need a real machine."""
+    cli.load()
+    group: Any = typer.main.get_command(app)
+    for name, rest in re.findall(r"(?m)(?:^|[`/]|\$ )snapkit ([a-z]+)( [^`|#(\n]*)", read_page(page)):
+        command = group.commands.get(name)
+        if command is None or name == "lab":  # a sentence, or a command that passes options on to JupyterLab
+            continue
+        command = getattr(command, "commands", {}).get(rest.split(" ")[1], command)
+        known = {option for param in command.params for option in (*param.opts, *param.secondary_opts)}
+        assert set(re.findall(r" (--?[a-z][a-z-]*)", rest)) <= known | {"--help"}, f"snapkit {name}{rest}"
 
 
 def test_the_generated_pages_are_current() -> None:

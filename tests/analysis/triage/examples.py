@@ -1,4 +1,4 @@
-"""For each rule, an example that triggers it and a near miss that does not. docs/generate.py lists their texts.
+"""For each rule, an example that triggers it and a near miss that does not. docs/generate.py lists the examples.
 
 A case is a text, followed by the steps of `stories.snapshots()`. The first step is the first snapshot.
 """
