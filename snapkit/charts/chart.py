@@ -193,4 +193,4 @@ def empty_chart(title: str, reason: str, data: pd.DataFrame | None = None) -> Ch
         axes.set_axis_off()
         axes.text(0, 0.5, reason, va="center")
 
-    return Chart(draw, 0.7, title, data)
+    return Chart(draw, 0.7 + 0.16 * reason.count("\n"), title, data)

@@ -31,7 +31,7 @@ from snapkit.charts.chart import (
 )
 from snapkit.charts.node_groups import MAX_NODES, group_nodes
 from snapkit.report.frames import typed_frame
-from snapkit.report.text import counted
+from snapkit.report.text import counted, listed
 from snapkit.snapshot import Snapshot, enter_snapshot
 
 if TYPE_CHECKING:
@@ -40,6 +40,7 @@ if TYPE_CHECKING:
 
 TITLE = "Jobs on nodes, by health"
 MAX_GROUPS = 9  # columns of a large cluster
+MAX_UNPLACED = 8  # names below the map
 LINE = 0.6  # the height that each further line of a reason adds to its row
 COLUMNS = {**dict.fromkeys(("Job", "State", "Why", "Nodes", "NodeState"), "str"), "Running": "Int64", "Failed": "Int64"}
 COLOURS = {
@@ -68,8 +69,8 @@ def placement_chart(snapshot: Source | Snapshot, *, most: int = 25) -> Chart:
 
     A cell has the number of running allocations, in the colour of the job's health. A cross marks where allocations of
     an unhealthy job failed or were lost. Runs of periodic and dispatched jobs count for their parent. Jobs without
-    problems or running allocations, such as finished ones, are omitted. A large cluster has a column for each pool or
-    datacenter.
+    problems or running allocations, such as finished ones, are omitted. Unhealthy jobs that are on no node are named
+    below the map. A large cluster has a column for each pool or datacenter.
 
     Args:
         snapshot: Any source that `open()` accepts, or an open Snapshot (which stays open).
@@ -93,9 +94,13 @@ def chart_of_workload(workload: ClusterHealth, limit: int) -> Chart:
             running[job, alloc.NodeID] += 1
         elif alloc.ClientStatus in ("failed", "lost", "unknown") and job in unhealthy:
             failed[job, alloc.NodeID] += 1
-    row_of, rows = _rows(workload, unhealthy, running, limit)
+    placed = {job for job, _ in (*running, *failed)}
+    row_of, rows = _rows(workload, unhealthy & placed, running, limit)
+    _, unplaced = _rows(workload, unhealthy - placed, {}, len(unhealthy))
+    note = _note_on_unplaced(unplaced)
     if not rows:
-        return empty_chart(TITLE, "No jobs are running or unhealthy.", typed_frame(COLUMNS, []))
+        reason = "\n".join(note) or "No jobs are running or unhealthy."
+        return empty_chart(TITLE, reason, _data(unplaced, [], Counter(), Counter()))
     column_of, columns = _columns(workload, {node for _, node in (*running, *failed)})
     cells: Cells = Counter()
     crosses: Cells = Counter()
@@ -116,12 +121,22 @@ def chart_of_workload(workload: ClusterHealth, limit: int) -> Chart:
         label_rows(axes, [short(row.name, 30) for row in rows], texts, positions)
         axes.set_ylim(sum(heights), 0)
         _label_columns(axes, columns, is_upright)
+        axes.set_xlabel("\n".join(note), loc="left", color=BAD, fontsize=8)
 
     if is_upright:
         margin = 0.7 + 0.13 * max(map(len, headings), default=0)
     else:
         margin = 0.9 + 0.045 * max(len(line) for column in columns for line in _heading(column, is_upright=False))
-    return Chart(draw, ROW * sum(heights) + margin, TITLE, _data(rows, columns, cells, crosses))
+    height = ROW * (sum(heights) + LINE * len(note)) + margin
+    return Chart(draw, height, TITLE, _data([*rows, *unplaced], columns, cells, crosses))
+
+
+def _note_on_unplaced(jobs: list[Label]) -> list[str]:
+    """Return the lines that name the unhealthy jobs without a cell."""
+    if not jobs:
+        return []
+    names = listed([short(job.name, 30) for job in jobs], MAX_UNPLACED)
+    return textwrap.wrap(f"{counted(len(jobs), 'unhealthy job')} on no node: {names}", 85, break_on_hyphens=False)
 
 
 def _wrapped_reason(row: Label, width: int) -> list[str]:

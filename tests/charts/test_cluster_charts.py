@@ -85,15 +85,18 @@ def test_a_large_cluster_is_grouped_as_finely_as_fits(datacenters, pools, first,
 def test_the_map_has_each_reason_in_full():
     chart = snapkit.placement_chart(LARGER)
     text = "".join("".join(labels(chart)).split())
-    reasons = (
-        snapkit.health(LARGER)
-        .query("State in ('failed', 'degraded', 'waiting') ")
-        .fillna("")
-        .query("ParentID == ''")
-        .Why
-    )
+    reasons = chart.to_frame().dropna(subset="Nodes").Why
     assert reasons.str.len().max() > 50
     assert all("".join(why.split()) in text for why in reasons)
+
+
+def test_the_map_names_jobs_on_no_node_instead_of_drawing_empty_rows():
+    chart = snapkit.placement_chart(LARGER)
+    unplaced = chart.to_frame().query("Nodes.isna()")
+    texts = labels(chart)
+    note = " ".join(texts).partition("7 unhealthy jobs on no node:")[2]
+    assert unplaced.set_index("Job").Why["default/wiki"] == "no node has the CNI plugins"
+    assert all(job in note and job not in texts for job in unplaced.Job)
 
 
 def test_the_data_of_a_chart_has_the_same_columns_without_rows():
