@@ -6,6 +6,7 @@ import io
 import os
 import uuid
 from datetime import UTC, datetime, timedelta
+from functools import cache
 from pathlib import Path
 
 from snapkit.archive.writing import write_to
@@ -13,7 +14,7 @@ from snapkit.bundled import shared
 from snapkit.files import atomic
 from snapkit.parameters import normalize_arguments
 from snapkit.snapshot import open_snapshot
-from snapkit.snapshot.edit import Edits, edited
+from snapkit.snapshot.edit import Edits, Record, edited
 
 FIRST = datetime(2026, 11, 1, 2, tzinfo=UTC)
 #: The night from which the cluster has the state of a sample.
@@ -41,15 +42,37 @@ def write_month(folder: str | os.PathLike[str]) -> Path:
 def _backup(night: int) -> bytes:
     """Return the backup of a night: one of the samples, with another time and more evaluations."""
     sample = STATES[max(first for first in STATES if first <= night)]
-    with open_snapshot(shared("data") / "v2.0.5" / f"{sample}.snap") as snapshot:
+    with open_snapshot(_path_of(sample)) as snapshot:
         edits = Edits()
         evaluation = next(snapshot.objects("evals"))
         for number in range(60 * max(night - LEAK + 1, 0)):
             edits.put("evals", evaluation | {"ID": str(uuid.UUID(int=number))})
-        state = list(edited(snapshot, edits=edits))
+        changes = dict.fromkeys(("jobs", "job_versions"), _move_submit_time)
+        state = list(edited(snapshot, changes, edits))
         index = (snapshot.meta.index or 0) + (9 if night in ROLLED_BACK else 0)
         milliseconds = int((FIRST + timedelta(days=night - 1)).timestamp() * 1000)
         meta = {**snapshot.archive.meta, "ID": f"2-{index}-{milliseconds}", "Index": index}
     file = io.BytesIO()
     write_to(file, meta, state, sum(map(len, state)))
     return file.getvalue()
+
+
+def _path_of(sample: str) -> Path:
+    return shared("data") / "v2.0.5" / f"{sample}.snap"
+
+
+def _move_submit_time(job: Record) -> bool:
+    """Move a job's SubmitTime to the day before the first night that has this version."""
+    for night, sample in STATES.items():
+        taken = _taken(sample)
+        if job[b"SubmitTime"] <= taken.timestamp() * 1e9:
+            afternoon = FIRST + timedelta(days=night - 1, hours=-12)
+            job[b"SubmitTime"] += int((afternoon - taken).total_seconds()) * 10**9
+            return True
+    return False
+
+
+@cache
+def _taken(sample: str) -> datetime:
+    with open_snapshot(_path_of(sample)) as snapshot:
+        return snapshot.meta.created or FIRST
