@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import sys
 import threading
-import warnings
 import weakref
 from collections.abc import Mapping
 from contextlib import ExitStack
@@ -60,6 +59,16 @@ def _close(stack: ExitStack) -> None:
         threading.Thread(target=stack.close).start()
 
 
+class _EndOfNotebook(BaseException):
+    """Skips the remaining cells. For a real `SystemExit`, IPython would print "An exception has occurred"."""
+
+    def _render_traceback_(self) -> list[str]:
+        return ["The notebook ends here, as intended: its lesson runs only without `address` and `attended`."]
+
+
+_EndOfNotebook.__name__ = "SystemExit"  # papermill counts an exception of this name as success
+
+
 class RestoreLesson:
     """The parameters of notebook 4: what the lesson uses, or what runs in its place.
 
@@ -105,9 +114,9 @@ class RestoreLesson:
         """Start the demo cluster for the lesson.
 
         With `address`, run the steps of a runbook on that cluster instead. With `attended`, show the wizard instead.
+        Both end Run All at this cell, and papermill exits with 0.
 
         Raises:
-            SystemExit: Something ran in place of the lesson. This ends Run All, and papermill exits with 0.
             SnapshotError: A step failed, or was not confirmed.
         """
         if self._address is not None:
@@ -118,9 +127,7 @@ class RestoreLesson:
             if not self._is_attended:
                 return
             self._show_wizard(self.client, self.backup, timeout=0)
-        sys.stdout.write("The notebook stops here. The lesson below runs only without `address` and `attended`.\n")
-        warnings.filterwarnings("ignore", "To exit: use", UserWarning)  # IPython's advice for a terminal
-        raise SystemExit(0)
+        raise _EndOfNotebook
 
     def _start_demo(self) -> None:
         with open_snapshot(self.backup, identity=self.identity) as backup, open_snapshot(DEMO_STATE) as state:

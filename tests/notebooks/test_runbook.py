@@ -6,6 +6,7 @@ import pytest
 
 import snapkit
 from snapkit.restore.journal import read
+from snapkit.training.demo import _EndOfNotebook
 
 from ..conftest import ROOT, path_of
 from .conftest import run
@@ -30,9 +31,8 @@ def real(cluster, tmp_path):
 
 
 def run_without_lesson(shell, parameters):
-    with pytest.raises(SystemExit) as stop:
+    with pytest.raises(_EndOfNotebook):
         run(shell, NOTEBOOK, parameters)
-    assert stop.value.code == 0
     assert "plan" not in shell.user_ns
     return shell.user_ns["lesson"]
 
@@ -107,6 +107,8 @@ def test_papermill_restores_unattended_and_keeps_the_undo_file(cluster, real, tm
     (folder,) = (tmp_path / "snapkit-restores").iterdir()
     assert str(folder) in output.read_text()
     assert cluster.token not in output.read_text()
+    assert "ends here" in output.read_text()
+    assert "An exception has occurred" not in output.read_text()
     assert (folder / "restore-before.snap").exists()
     back = snapkit.rollback_restore(client_of(cluster), folder / "restore.journal", confirm=CONFIRM, timeout=0)
     assert back.status == "rolled back"
