@@ -18,7 +18,11 @@ function render({ model, el }) {
   };
   tick();
   const timer = setInterval(tick, 1000);
+  model.on("change:begun", tick);
+  model.on("change:ended", tick);
   return () => {
+    model.off("change:begun", tick);
+    model.off("change:ended", tick);
     clearInterval(timer);
     pinned.remove();
   };
