@@ -14,7 +14,6 @@ from typing import Any
 from snapkit.bundled import IN_LAB, copy_shared
 from snapkit.compat import with_moved_names
 from snapkit.errors import SnapshotError, how_to_install
-from snapkit.remedies import remedy
 
 START = "00-start-here.ipynb"
 
@@ -54,7 +53,7 @@ def require_lab(arguments: list[str]) -> None:
         advice = how_to_install("jupyterlab", "ipywidgets", "anywidget", "matplotlib")
         raise SnapshotError("JupyterLab is not installed", advice=advice)
     if os.geteuid() == 0 and "allow_root" not in map(_option, arguments):
-        raise SnapshotError("JupyterLab does not start as root", advice=remedy("allow_root"))
+        raise SnapshotError("JupyterLab does not start as root", advice="Add --allow-root, or use another account.")
 
 
 def lab_command(notebooks: Path, arguments: list[str]) -> list[str]:

@@ -217,7 +217,7 @@ class SectionWriter:
             if len(self.checked) > 1:
                 yield f"<h3>{_text(report.source)}</h3>"
             yield _verdict(each)
-            levels = f"Checked: {', '.join(report.levels)}. snapkit's docs/checks.md explains each finding."
+            levels = f"Checked: {', '.join(report.levels)}. snapkit's docs/reference/checks.md explains each finding."
             yield f"<p>{_text(levels)}</p>"
             if findings := report.finding_list:
                 rows = ((_label(f.severity), f.check, f.place, f.message, f.advice) for f in findings)
