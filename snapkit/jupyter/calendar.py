@@ -55,6 +55,7 @@ class BackupCalendar(Browser):
         self._calendar = self._calendar.set_index(["Cluster", "Week of"])
         self.grid = Grid(self._calendar, on_select=self._on_select, label="Backups by day", by_cell=True)
         self._lay_out([prose(self._header())], [self.grid.widget], {"Compare": self._compare})
+        self.widget.add_class("snapkit-calendar")
         (self.compare_button,) = self.object_buttons
 
     def _weeks(self) -> Iterator[list[str]]:

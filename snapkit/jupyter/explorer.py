@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import ExitStack, suppress
+from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
@@ -19,7 +19,6 @@ from typing import Any
 import pandas as pd
 
 from snapkit.analysis.health.workload import ClusterHealth
-from snapkit.analysis.why import why
 from snapkit.archive.finding import backups_in
 from snapkit.charts.capacity import capacity_chart
 from snapkit.charts.chart import Chart
@@ -29,9 +28,10 @@ from snapkit.errors import NotInSnapshotError, SnapshotError, suggest
 from snapkit.jupyter import widgets
 from snapkit.jupyter.browser import Browser, by_index, neighbours, open_neighbour, recovered_files
 from snapkit.jupyter.changes import browser_of_changes
-from snapkit.jupyter.explorer_rows import PERMISSIONS, PLACEMENTS, Place, RowReader, ShownRows
+from snapkit.jupyter.explorer_rows import MAX_TRIAGED, PERMISSIONS, PLACEMENTS, Place, RowReader, ShownRows
 from snapkit.jupyter.grid import Grid, first_rows, position_of
 from snapkit.jupyter.grid_columns import filter_for, terms, text_of
+from snapkit.jupyter.links import with_links
 from snapkit.jupyter.tree import Record, RecordReader, key_parts
 from snapkit.overview.case import Mark, examined, mark_object
 from snapkit.overview.overview import Overview, overview
@@ -49,7 +49,6 @@ SUBJECT_TABLES = {"anonymous": "acl_policies", "policy": "acl_policies", "token"
 MAX_HISTORY = 200  # steps that the Back button remembers
 LARGE = 20_000_000  # bytes of a state whose overview is loaded in the background
 MAX_FILES = 200  # other snapshots to compare with
-MAX_TRIAGED = 30  # other snapshots in "What happened"
 CHART_NODES = 12  # rows of the overview's chart
 MAX_TRAIL = 3  # breadcrumbs of the open record
 
@@ -97,6 +96,8 @@ class SnapshotBrowser(Browser):
         self.chart.add_class("snapkit-chart")
         self._overview_pane = ipywidgets.VBox([self.page, self.chart])
         self._overview_pane.add_class("snapkit-overview")
+        self.explanation = widgets.prose()  # the answer of "Why?", also in place of the rows
+        self.explanation.add_class("snapkit-explanation")
         self.grid = Grid(pd.DataFrame(), on_select=self._choose_row, on_filter=self.filter, code=self._code)
         self.tree = widgets.create_widget("tree")
         self.tree.on_msg(self._receive)
@@ -105,7 +106,7 @@ class SnapshotBrowser(Browser):
         self._show_panes(
             [self.head, widgets.strip([*controls, self.message])],
             tables=ipywidgets.VBox([widgets.strip([count]), self.tables.widget]),
-            rows=ipywidgets.VBox([title, self._overview_pane, self.grid.widget]),
+            rows=ipywidgets.VBox([title, self._overview_pane, self.explanation, self.grid.widget]),
             record=self.tree,
         )
         self.widget.add_class("snapkit-explorer")
@@ -226,7 +227,9 @@ class SnapshotBrowser(Browser):
         if is_overview and not self.page.value:
             self._show_overview()
         widgets.set_visible(self._overview_pane, is_overview)
-        widgets.set_visible(self.grid.widget, not is_overview)
+        self.explanation.value = rows.explanation
+        widgets.set_visible(self.explanation, bool(place.why))
+        widgets.set_visible(self.grid.widget, not is_overview and not place.why)
         widgets.set_visible(self.everything, place.table in self._counts)
         label = place.table or f"Matches for {plain(place.query)}"
         self.grid.show(rows.frame, label, filter=place.filter, by_health=rows.by_health)
@@ -250,7 +253,8 @@ class SnapshotBrowser(Browser):
         self._update_static()
 
     def _fill_overview(self, summary: Overview) -> None:
-        self.page.value = summary.to_html(datetime.now(UTC), links=True)
+        alerts = with_links(summary.alerts_html(), self._workload)
+        self.page.value = alerts + summary.tables_html(datetime.now(UTC), links=True)
         self._draw_chart()
 
     def _draw_chart(self) -> None:
@@ -370,7 +374,7 @@ class SnapshotBrowser(Browser):
             case {"ask": "recover"} if (record := self.place.record) is not None:
                 self.answer(partial(recovered_files, self._snapshot, record.table, record.key))
             case {"ask": "why"} if (record := self.place.record) is not None and record.table == "jobs":
-                self.answer(partial(self._why, *record.key))
+                self.go(Place(why=record.key, record=record))
             case {"ask": "close"}:
                 self.go(replace(self.place, record=None, path="", trail=()))
 
@@ -399,19 +403,6 @@ class SnapshotBrowser(Browser):
             names = escaped(listed(skipped, 5))
             note += f" Skipped (damaged, from another cluster, or too many): {names}."
         return widgets.stack([widgets.prose(f"{note}</p>"), browser.widget])
-
-    def _why(self, namespace: str, job: str) -> Any:
-        """Return `why()` for a job, from this snapshot and the earlier ones in its directory."""
-        snapshot = self._snapshot
-        others = neighbours(snapshot)
-        earlier = [path for path in sorted(others, key=others.__getitem__) if others[path] < (snapshot.meta.index or 0)]
-        with ExitStack() as stack:
-            opened = filter(None, (open_neighbour(path, snapshot) for path in earlier[-MAX_TRIAGED:]))
-            snapshots = [*map(stack.enter_context, opened), snapshot]
-            html = why((namespace, job), *snapshots, reveal=self._reveal)._repr_html_()
-        if skipped := len(earlier) + 1 - len(snapshots):
-            html += f"<p>Skipped {counted(skipped, 'earlier file')} (damaged, from another cluster, or too many).</p>"
-        return widgets.prose(html)
 
     # -- the current view, for a notebook or a case file
 
@@ -447,6 +438,8 @@ class SnapshotBrowser(Browser):
         place = self.place
         if place.query:
             return f"Search: <b>{escaped(place.query)}</b>"
+        if place.why:
+            return f"<b>Why?</b> {escaped('/'.join(place.why))}"
         if not place.table:
             return "<b>Overview</b>"
         if place.table == PLACEMENTS:

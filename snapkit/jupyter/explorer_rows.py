@@ -1,12 +1,13 @@
 """Reads the rows that the browser of a snapshot shows, and writes the Python code that returns them.
 
 These are the records of a table, search results, or a table that snapkit computes: `Jobs by node` or `Permissions`.
+The answer of "Why?" takes their place.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import NamedTuple
@@ -15,13 +16,17 @@ import pandas as pd
 
 from snapkit.analysis.access.who import subjects
 from snapkit.analysis.health.workload import ClusterHealth
+from snapkit.analysis.why import why
 from snapkit.errors import RecordError, SnapshotError
+from snapkit.jupyter.browser import neighbours, open_neighbour
 from snapkit.jupyter.grid_code import selection_code
 from snapkit.jupyter.grid_columns import Positions
+from snapkit.jupyter.links import with_links
 from snapkit.jupyter.tree import Record
 from snapkit.overview.case import source_code
 from snapkit.overview.health import add_health, placements, worst_first
 from snapkit.report.frames import KEY_TEXT
+from snapkit.report.text import counted
 from snapkit.schema.types import fields, table_type
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.flat_tables import FLAT_TABLES
@@ -32,6 +37,7 @@ COMPUTED = {PLACEMENTS: "placements", PERMISSIONS: "permissions"}  # with the fu
 WITH_HEALTH = ("jobs", "nodes")  # tables with the columns Health and Why
 FIRST = ("Name", "Status", "ClientStatus")  # the first columns, which are in view even beside an open record
 MAX_NODES = 50  # columns of `Jobs by node`
+MAX_TRIAGED = 30  # other snapshots in "What happened" and "Why?"
 MAX_CACHED = 2  # tables in memory
 
 
@@ -47,6 +53,7 @@ class Place:
     record: Record | None = None
     path: str = ""  # the field of the record to show first
     trail: tuple[Record, ...] = ()  # the records whose links led to it
+    why: tuple[str, ...] = ()  # the key of the job whose explanation is shown in place of rows
 
     @property
     def unfiltered(self) -> Place:
@@ -60,6 +67,7 @@ class ShownRows(NamedTuple):
     frame: pd.DataFrame
     note: str = ""  # explains omitted data
     by_health: Positions | None = None  # of jobs: the positions of the rows, the worst first
+    explanation: str = ""  # the answer of "Why?", as HTML
 
 
 class RowReader:
@@ -73,6 +81,8 @@ class RowReader:
         self.read = lru_cache(MAX_CACHED)(self._read)
 
     def _read(self, place: Place) -> ShownRows:
+        if place.why:
+            return ShownRows(pd.DataFrame(), explanation=self._why(*place.why))
         if place.query:
             hits = self._snapshot.search(place.query, ignore_case=True, reveal=self._reveal)
             return ShownRows(hits.drop(columns=KEY_TEXT), note_on_unread(self._snapshot))
@@ -87,6 +97,19 @@ class RowReader:
         if place.table:
             return self._table(place)
         return ShownRows(pd.DataFrame())  # the overview
+
+    def _why(self, namespace: str, job: str) -> str:
+        """Return `why()` for a job as HTML, from this snapshot and the earlier ones in its directory."""
+        snapshot = self._snapshot
+        others = neighbours(snapshot)
+        earlier = [path for path in sorted(others, key=others.__getitem__) if others[path] < (snapshot.meta.index or 0)]
+        with ExitStack() as stack:
+            opened = filter(None, (open_neighbour(path, snapshot) for path in earlier[-MAX_TRIAGED:]))
+            snapshots = [*map(stack.enter_context, opened), snapshot]
+            html = why((namespace, job), *snapshots, reveal=self._reveal)._repr_html_()
+        if skipped := len(earlier) + 1 - len(snapshots):
+            html += f"<p>Skipped {counted(skipped, 'earlier file')} (damaged, from another cluster, or too many).</p>"
+        return with_links(html, self._workload)
 
     def _placements(self) -> ShownRows:
         """Return how many allocations of each job run on each node."""

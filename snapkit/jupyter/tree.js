@@ -14,7 +14,7 @@ function render({ model, el }) {
   const title = element("div", "snapkit-title", head, { tabindex: "-1", role: "heading", "aria-level": "3" });
   const add = (text, title, act) => button(text, head, act, { title });
   const copy = add("Copy as code", "Copy the Python code for this record", () => send(model, { ask: "text" }));
-  const explain = () => send(model, { ask: "why" });
+  const explain = () => showBeside({ ask: "why" });
   const why = add("Why?", "When this job last worked, and the changes that can explain its state", explain);
   const writeFiles = () => send(model, { ask: "recover" });
   const recover = add("Recover", "Write the files that recover this object", writeFiles);
@@ -34,6 +34,13 @@ function render({ model, el }) {
   function follow(message) {
     followed = true;
     send(model, message);
+  }
+
+  // Ask for something in the pane of the rows. A narrow page shows either that pane or a record.
+  function showBeside(message) {
+    send(model, message);
+    const rows = root.closest(".snapkit-panes")?.querySelector(".snapkit-rows");
+    if (rows && !rows.clientWidth) send(model, { ask: "close" });
   }
 
   // Draw the entries at a path such as `TaskGroups[0].Tasks`.
@@ -94,7 +101,7 @@ function render({ model, el }) {
         const cell = element("td", tone ? `snapkit-${tone}` : classes[i], line);
         if (text.length > LONG && !link) cell.classList.add("snapkit-long");
         if (link) button(text, cell, () => follow({ ask: "open", target: link }), {}, "snapkit-open");
-        else cell.textContent = text;
+        else for (const part of text.split(/(?<=\/)/)) cell.append(part, element("wbr")); // wrap a path at its slashes
       });
     }
   }
@@ -132,11 +139,7 @@ function render({ model, el }) {
     related.replaceChildren();
     if (message.related.length) element("span", "", related).textContent = "Related:";
     message.related.forEach(([name, table, values]) => {
-      button(name, related, () => {
-        send(model, { ask: "related", table, values });
-        const rows = root.closest(".snapkit-panes")?.querySelector(".snapkit-rows");
-        if (rows && !rows.clientWidth) send(model, { ask: "close" }); // a narrow page shows either rows or a record
-      });
+      button(name, related, () => showBeside({ ask: "related", table, values }));
     });
     related.children[focused]?.focus({ preventScroll: true });
     body.replaceChildren();

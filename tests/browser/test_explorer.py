@@ -9,9 +9,9 @@ import nbformat
 import pytest
 from playwright.sync_api import expect
 
-from tests import forge
 from tests.browser.contrast import faint
 from tests.browser.driving import PANEL, SCREEN, THEMES, WAIT, Lab, picture, run_all, use_theme
+from tests.support import forge
 
 OPEN = """
 import snapkit

@@ -10,8 +10,8 @@ import pytest
 import snapkit
 from snapkit.charts.chart import BAD
 from snapkit.charts.tokens import Mark, _rows
+from tests.support import samples
 
-from .. import samples
 from ..conftest import DATA, path_of
 
 LARGER = DATA / "larger" / "larger.snap"

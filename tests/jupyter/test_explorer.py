@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from html import unescape
 from pathlib import Path
 from typing import Any
 
@@ -14,9 +16,10 @@ import pandas as pd
 import pytest
 
 import snapkit
+from snapkit.analysis.health.workload import ClusterHealth
 from snapkit.errors import NotInSnapshotError
 from snapkit.schema.types import ANY, BY_TABLE, Type
-from tests import forge
+from tests.support import forge, samples
 
 from ..conftest import path_of
 
@@ -24,6 +27,7 @@ pytest.importorskip("anywidget")
 
 from snapkit.jupyter.explorer import SnapshotBrowser
 from snapkit.jupyter.explorer_rows import Place
+from snapkit.jupyter.links import with_links
 from snapkit.jupyter.tree import MAX_CHILDREN, MAX_ENTRIES, MAX_LENGTH, Node, Record, TreeBuilder, link, related
 from snapkit.snapshot.flat_tables import FLAT_TABLES
 
@@ -135,7 +139,35 @@ def test_a_job_leads_to_its_explanation() -> None:
     browser = SnapshotBrowser(snapkit.open(path_of("v2.0.5/wednesday")), at="jobs/payments/payments")
     browser._receive(None, {"ask": "why"}, None)
     week = [path_of(f"v2.0.5/{day}") for day in ("monday", "tuesday", "wednesday")]
-    assert browser.object.children[0].value == snapkit.why("payments/payments", *week)._repr_html_()
+    without_links = re.sub("</?button[^>]*>", "", browser.explanation.value)
+    assert without_links == snapkit.why("payments/payments", *week)._repr_html_()
+    browser.back()
+    assert (browser.explanation.value, browser.place.table) == ("", "jobs")
+
+
+def links(fragment: str) -> dict[str, list[str]]:
+    found = re.findall('data-open="([^"]*)">([^<]*)<', fragment)
+    return {name: json.loads(unescape(target)) for target, name in found}
+
+
+def test_jobs_and_nodes_in_alerts_and_explanations_are_links() -> None:
+    larger = SnapshotBrowser(snapkit.open(path_of("larger/larger")))
+    alerts = links(larger.page.value.partition("Taken")[0])
+    assert alerts["data/warehouse"] == ["jobs", "data", "warehouse"]
+    larger.open(*alerts["app-3"])
+    assert larger.at.startswith("nodes/")
+    outage = SnapshotBrowser(snapkit.open(path_of("outage/friday")), at="jobs/default/checkout")
+    outage._receive(None, {"ask": "why"}, None)
+    assert {table for table, *_ in links(outage.explanation.value).values()} == {"jobs", "nodes"}
+
+
+def test_links_leave_markup_and_ambiguous_names_alone() -> None:
+    names = ["td", "amp", "<td>", "twin", "twin", "web-1.dc"]
+    nodes = [{"ID": f"n{number}", "Name": name} for number, name in enumerate(names)]
+    workload = ClusterHealth(snapkit.open(samples.archive({"nodes": nodes})))
+    linked = with_links("<td>twin &amp; web-1.dc2, web-1.dc.</td>", workload)
+    assert links(linked) == {"web-1.dc": ["nodes", "n5"]}
+    assert linked.count("<button") == 1
 
 
 def nodes(found: list[Node]) -> Iterator[Node]:
