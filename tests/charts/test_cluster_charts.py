@@ -94,7 +94,7 @@ def test_the_map_names_jobs_on_no_node_instead_of_drawing_empty_rows():
     chart = snapkit.placement_chart(LARGER)
     unplaced = chart.to_frame().query("Nodes.isna()")
     texts = labels(chart)
-    note = " ".join(texts).partition("7 unhealthy jobs on no node:")[2]
+    note = " ".join(texts).partition("8 unhealthy jobs on no node:")[2]
     assert unplaced.set_index("Job").Why["default/wiki"] == "no node has the CNI plugins"
     assert all(job in note and job not in texts for job in unplaced.Job)
 
