@@ -111,7 +111,7 @@ def restore(
     modes = {"--apply": apply_, "--plan": plan_, "--resume": resume_, "--rollback": rollback}
     _require_one_mode([name for name, value in modes.items() if value], file, output)
     from snapkit.client.client import Client
-    from snapkit.restore.planning.node_effects import DATA_LOST, about_data_loss
+    from snapkit.restore.planning.node_effects import DATA_LOST, about_data_loss, about_possible_loss
     from snapkit.restore.restore import Plan, apply, journal_html, plan
 
     client = Client.from_env()
@@ -170,6 +170,8 @@ def restore(
         if confirm is None:
             print_text(planned.to_text(), err=True)
             echo(f"This replaces the whole state of {client.address}, ACL tokens included.", err=True)
+            if possible_loss := about_possible_loss(planned.report.finding_list):
+                echo(possible_loss, err=True)
             if data_loss := about_data_loss(planned.errors()):
                 echo(data_loss, err=True)
             else:

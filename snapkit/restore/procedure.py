@@ -158,7 +158,10 @@ def check_goal(replacement: Replacement, checked: Checked) -> Checked:
     workloads = checked.workloads
     are_clients_ready = not _has_finding(checked, waking.RESTART_CLIENTS)
     repair = checked.repair
-    if repair is not None or any(each.result == "accepts" for each in checked.probes or ()):
+    has_woken = any(each.result == "accepts" for each in checked.probes or ())
+    starting = {each.job for each in workloads.allocations if each.state == "starting"}
+    is_too_early = are_clients_ready and not starting.isdisjoint(workloads.down)  # as right after an agent's restart
+    if repair is not None or has_woken or is_too_early:
         checked.watch.start_over()  # A check can begin to fail because another job has stopped.
         workloads = wait_for_jobs(checked.watch, run.timeout if repair is None else 0)
     findings: list[Finding] = []

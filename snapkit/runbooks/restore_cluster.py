@@ -21,7 +21,13 @@ from snapkit.restore.journal import CHANGED_NOTHING, read, state_of
 from snapkit.restore.opening import begin
 from snapkit.restore.options import RestoreOptions
 from snapkit.restore.planning.impact import effects
-from snapkit.restore.planning.node_effects import DATA_LOST, NODE_CHECKS, WHAT_STOPS, about_data_loss
+from snapkit.restore.planning.node_effects import (
+    DATA_LOST,
+    NODE_CHECKS,
+    WHAT_STOPS,
+    about_data_loss,
+    about_possible_loss,
+)
 from snapkit.restore.planning.plan import ConfirmationError, plan_from
 from snapkit.restore.planning.preflight_inputs import collect_inputs
 from snapkit.restore.restore import Plan
@@ -245,7 +251,7 @@ class RestoreCluster(RestoreSteps):
             sentences.append(WHAT_STOPS)
         elif stopping := [finding.place for finding in findings if finding.check == "preflight.allocs-stop"]:
             sentences.append(f"Running tasks of {listed(stopping, 5)} will stop.")
-        sentences.append(about_data_loss(findings))
+        sentences += [about_data_loss(findings), about_possible_loss(findings)]
         return " ".join(filter(None, sentences))
 
     @step(REPLACE, after="Plan")

@@ -6,7 +6,7 @@ import pytest
 
 import snapkit
 from snapkit.restore.journal import read
-from snapkit.restore.planning.node_effects import DATA_LOST, node_effects
+from snapkit.restore.planning.node_effects import DATA_LOST, about_possible_loss, node_effects
 from snapkit.restore.restore import ConfirmationError, PreflightError
 from snapkit.runbooks.verdict import StepFailedError
 from tests.restore.restoring import CONFIRM, THURSDAY, client_of
@@ -84,6 +84,7 @@ def test_new_servers_warn_of_all_sticky_groups_and_static_ports():
     findings = effects(samples.archive({}), backup, are_new_servers=True)
     assert {place: each.severity for place, each in of_check(findings, DATA_LOST).items()} == {"db, group g": "warning"}
     assert list(of_check(findings, "preflight.needs-agent-restart")) == ["ingress"]
+    assert "job default/db, group g" in about_possible_loss(findings)
 
 
 def test_only_a_ghost_that_its_client_remembers_needs_a_restart_for_its_static_port():

@@ -2,17 +2,22 @@
 
 import time
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
 from snapkit import progress
+from snapkit.report.findings import Report
 from snapkit.restore.clients.client_probe import probe_clients
 from snapkit.restore.clients.job_findings import crowded_jobs, job_findings
 from snapkit.restore.clients.last_reports import LastReports
 from snapkit.restore.clients.operator_steps import operator_steps
 from snapkit.restore.clients.repair import Repairer
+from snapkit.restore.clients.stubs import claimed
 from snapkit.restore.clients.workloads import JobWatch
 from snapkit.restore.journal import Journal
+from snapkit.restore.procedure import check_goal
+from snapkit.restore.state.after_restore import Checked
 from tests.restore.mock_cluster import MockCluster, large_cluster, simulate_clock
 
 
@@ -55,6 +60,28 @@ def test_a_look_only_lists_files_and_reads_checks():
     assert states(cluster) == {"alive": "running", "ghost": "lost", "silent": "unknown"}
     assert (cluster.writes, cluster.paths) == ([], {"client/fs/ls", "client/allocation/checks"})
     assert cluster.timeouts == {"n1": 1}
+
+
+def test_a_second_look_waits_for_a_job_that_is_still_starting():
+    cluster = MockCluster()
+    cluster.add_job("web", ["n0"])
+    cluster.checks["web"] = "pending"
+    watch = JobWatch(cluster, cluster.goals())
+    checked = Checked(Report("backup", ()), None, watch.look(), watch)
+    assert checked.workloads.down
+    cluster.checks["web"] = "success"
+    replacement = SimpleNamespace(run=SimpleNamespace(timeout=60))
+    assert check_goal(replacement, checked).report.finding_list == ()
+
+
+def test_an_allocation_claims_the_resources_of_its_largest_phase():
+    def task(cpu, memory):
+        return {"Cpu": {"CpuShares": cpu}, "Memory": {"MemoryMB": memory}}
+
+    tasks = {"migrate": task(50, 900), "proxy": task(10, 20), "app": task(100, 200)}
+    lifecycles = {"migrate": {"Hook": "prestart"}, "proxy": {"Hook": "prestart", "Sidecar": True}}
+    stub = {"AllocatedResources": {"Tasks": tasks, "TaskLifecycles": lifecycles}}
+    assert claimed(stub) == {"cpu": 110, "memory": 920}
 
 
 def test_without_a_socket_other_evidence_decides_or_none():

@@ -43,12 +43,12 @@ def job_findings(workloads: Workloads, *, is_final: bool = False) -> Iterator[Fi
             yield CHECKS[JOB_FAILED].finding(place, message, advice or _how_to_restart(affected[0]))
         elif job in down:
             count = workloads.counts[job]
-            message = f"{count} running, and {count.in_snapshot:,} ran in the restored state. {_reasons(by_job[job])}"
+            message = f"{count} allocations running; the snapshot had {count.in_snapshot:,}. {_reasons(by_job[job])}"
             yield CHECKS[JOB_DOWN].finding(place, message.strip(), advice)
         elif state == "unknown":
             yield CHECKS[JOB_UNKNOWN].finding(place, _why_unknown(affected), _how_to_find_out(job))
         elif state == "degraded":
-            message = f"Only {workloads.counts[job]} allocations run. {_reasons(by_job[job])}"
+            message = f"Only {workloads.counts[job]} allocations are running. {_reasons(by_job[job])}"
             yield CHECKS[JOB_IDLE].finding(place, message.strip())
         elif state == "starting" and affected:
             yield CHECKS[JOB_IDLE].finding(place, _reasons(affected) or f"It is starting ({number}).")

@@ -9,6 +9,7 @@ from typing import Any, TypeAlias
 from snapkit.analysis.health.records import Alloc
 from snapkit.client.client import Client
 from snapkit.restore.clients.job_goals import JobKey
+from snapkit.snapshot.reservations import PHASES, phases_of
 
 Stub: TypeAlias = Mapping[str, Any]  # an object as a list of the API has it
 
@@ -66,15 +67,16 @@ def ports(allocation: Stub, *, only_static: bool = False) -> frozenset[tuple[str
 
 
 def claimed(allocation: Stub) -> Counter[str]:
-    """Return the CPU and memory of an allocation. Its init tasks are left out, which Nomad counts only if larger."""
+    """Return the CPU and memory that the scheduler counts for an allocation."""
     resources = allocation.get("AllocatedResources") or {}
     lifecycles = resources.get("TaskLifecycles") or {}
-    total: Counter[str] = Counter()
+    by_phase: dict[str, Counter[str]] = {phase: Counter() for phase in PHASES}
     for name, task in (resources.get("Tasks") or {}).items():
-        lifecycle = lifecycles.get(name)
-        if not lifecycle or lifecycle.get("Sidecar"):
-            total += _cpu_and_memory(task)
-    return total
+        lifecycle = lifecycles.get(name) or {}
+        hook = lifecycle.get("Hook") or ""
+        for phase in phases_of(hook, is_sidecar=bool(lifecycle.get("Sidecar")), counts_poststart=True):
+            by_phase[phase] += _cpu_and_memory(task)
+    return by_phase["prestart"] | by_phase["main"] | by_phase["poststop"]
 
 
 def capacity(node: Stub) -> Counter[str]:

@@ -50,8 +50,8 @@ def node_effects(live: Snapshot, backup: Snapshot, *, are_new_servers: bool) -> 
     yield from _removed_allocations(now, restored)
     if not are_new_servers:
         ghosts = _ghosts(now, restored)
-        for job, count in Counter(map(_job_of, ghosts)).items():
-            message = f"{counted(count, 'allocation')} will not run, but Nomad will list them as running."
+        for job, count in sorted(Counter(map(_job_of, ghosts)).items()):
+            message = f"Nomad will list {counted(count, 'allocation')} as running, without a process."
             yield CHECKS["preflight.allocs-ghost"].finding(_place(job), message)
         yield from _on_lost_nodes(now, restored)
         # A client forgets what the servers have collected, and then reports a stop as usual.
@@ -79,6 +79,15 @@ def about_data_loss(findings: Iterable[Finding]) -> str:
     if not groups:
         return ""
     return f"It deletes the data on the sticky disks of {listed(groups, len(groups))}, unless you have copied it."
+
+
+def about_possible_loss(findings: Iterable[Finding]) -> str:
+    """Return a sentence for a prompt that names the sticky groups that new servers can't judge, or ""."""
+    groups = [each.place for each in findings if (each.check, each.severity) == (DATA_LOST, "warning")]
+    if not groups:
+        return ""
+    names = listed(groups, MAX_LISTED)
+    return f"It deletes the sticky data of these groups if they were released or rescheduled since the backup: {names}."
 
 
 def stopped_by(live: Snapshot, restored: Snapshot) -> Counter[JobKey]:
@@ -140,7 +149,8 @@ def _removed(now: Evidence, restored: Evidence) -> list[Alloc]:
 
 def _removed_allocations(now: Evidence, restored: Evidence) -> Iterator[Finding]:
     removed = _removed(now, restored)
-    for job, count in Counter(_job_of(alloc) for alloc in removed if alloc.is_live).items():
+    running = Counter(_job_of(alloc) for alloc in removed if alloc.is_live)
+    for job, count in sorted(running.items()):
         message = f"{counted(count, 'allocation')} will be stopped and deleted."
         yield CHECKS["preflight.allocs-stop"].finding(_place(job), message)
     if ended := [alloc for alloc in removed if not alloc.is_live]:

@@ -309,7 +309,7 @@ def _watchers(live: Snapshot, backup: Snapshot) -> Iterator[Finding]:
     if decreased := decreased_indexes(live, backup):
         name, old, new = max(decreased, key=lambda row: row[1] - row[2])
         tables = counted(len(decreased), "table")
-        message = f"The indexes of {tables} will decrease, such as {name} from {old} to {new}."
+        message = f"The index will decrease in {tables}, such as {name} from {old} to {new}."
         yield CHECKS["preflight.watchers"].finding("table indexes", message)
 
 

@@ -190,7 +190,7 @@ def ready_nodes(snapshot: Snapshot) -> set[str]:
 def _indexes(live: Snapshot, expected: Snapshot, before: Snapshot | None) -> Iterator[Finding]:
     if before is not None and (decreased := decreased_indexes(before, live)):
         examples = ", ".join(f"{name} from {old} to {current}" for name, old, current in decreased[:3])
-        message = f"The indexes of {counted(len(decreased), 'table')} decreased: {examples}."
+        message = f"The index decreased in {counted(len(decreased), 'table')}: {examples}."
         yield CHECKS["check.index"].finding("table indexes", message)
     for name, in_backup, current in decreased_indexes(expected, live):
         message = f"The last index is {current}, and {in_backup} in the backup."
