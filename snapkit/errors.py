@@ -17,6 +17,8 @@ import re
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
+DID_YOU_MEAN = "Did you mean"
+
 
 def as_sentence(text: str, *, capital: bool = True) -> str:
     """Return the text with a final period, and capitalized if `capital` is true.
@@ -32,15 +34,20 @@ def as_sentence(text: str, *, capital: bool = True) -> str:
     return f"{text}."
 
 
-def suggest(name: str, choices: Sequence[str]) -> str:
-    """Return a suggestion for an unknown name: similar names, or else the first valid ones."""
+def did_you_mean(name: str, choices: Sequence[str]) -> str:
+    """Return a question with the choices that resemble an unknown name, or "" if none does."""
     import difflib
 
     similar = [each for each in choices if each.casefold() == name.casefold()]
     similar = similar or [each for each in choices if name and each.startswith(name)][:3]
     similar = similar or difflib.get_close_matches(name, choices, 3)
-    if similar:
-        return f"Did you mean {', '.join(similar)}?"
+    return f"{DID_YOU_MEAN} {', '.join(similar)}?" if similar else ""
+
+
+def suggest(name: str, choices: Sequence[str]) -> str:
+    """Return a suggestion for an unknown name: similar names, or else the first valid ones."""
+    if question := did_you_mean(name, choices):
+        return question
     if len(choices) > 8:
         choices = [*choices[:8], "…"]
     if choices:

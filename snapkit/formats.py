@@ -63,6 +63,8 @@ PLAN = Format("plan")  # the plan of a restore
 #: `fleet/upgrade.py` converts them. Version 1 has the same tables, but masks other values: see `fleet/old_masks.py`.
 #: Writers of version 2 ignore copies and generations, and some the flat tables. `fleet/schema.py` adds their columns.
 STORE = Format("store", 3, {1: lambda tables: tables, 2: lambda tables: tables})
+#: The store keeps findings as text. These parts of a finding about a root key belong to its format, in all versions.
+BEFORE_KEY_ID, BEFORE_KMS = "root key ", "is wrapped by "
 #: The problems that `fleet check` reported. Version 1 was only the list.
 REPORTED = Format("reported", 2, {1: lambda problems: {"problems": problems}})
 #: A learner's progress in the course.

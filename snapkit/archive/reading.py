@@ -47,7 +47,7 @@ from snapkit.archive.raft import read_raft_directory, read_state
 from snapkit.archive.source import PeekedStream, open_decrypted
 from snapkit.archive.storage import describe
 from snapkit.archive.targz import Inflater, TarReader, read_first_meta
-from snapkit.errors import ArchiveError, LimitError, RecordError, SnapshotError, SourceError, suggest
+from snapkit.errors import ArchiveError, LimitError, RecordError, SnapshotError, SourceError, did_you_mean
 
 _IN_DATA_DIRECTORY = re.compile(r"(^|/)raft/(raft\.db|wal|snapshots)(/|$)")
 
@@ -117,10 +117,7 @@ def _advice(name: str) -> str:
             return f"It is a link to {path.readlink()}, which does not exist."
         if not path.exists():
             others = [each.name for each in path.parent.glob("*.snap*")]
-    advice = suggest(path.name, others)
-    if advice.startswith("Did you mean"):  # otherwise it lists files with other names, which don't help
-        return advice
-    return "Check the path and its permissions."
+    return did_you_mean(path.name, others) or "Check the path and its permissions."
 
 
 def _read_stream(stream: IO[bytes], name: str, options: ReadOptions) -> Archive:

@@ -13,6 +13,7 @@ from snapkit.raftlog.continuity import Run, add_to_runs
 from snapkit.raftlog.damage import Damage
 from snapkit.raftlog.entries import CONFIGURATION, Entry, LogScan, version_of
 from snapkit.raftlog.requests import REQUEST, RequestType, field_of, fields_of, first_release, request_type_of
+from snapkit.raftlog.verbs import Verb
 from snapkit.schema.codec import MSGSPEC_ERRORS, to_json, unpack
 from snapkit.schema.types import ANY, BY_TABLE
 from snapkit.snapshot.root_keys import AEAD, KeyringError, keys_in_record
@@ -114,7 +115,7 @@ def _check_types(request: RequestType, packed: memoryview) -> None:
 def _root_key(request: RequestType, entry: Entry) -> tuple[str, bool]:
     """Return the ID of the root key in a request, and whether it needs a file. Raise KeyringError if it was altered."""
     value = field_of(fields_of(entry), request.field)
-    if request.action == "deleted":
+    if request.action == Verb.DELETED:
         return str(value), False
     record = to_json(value, BY_TABLE[request.table].type)
     if not isinstance(record, dict):

@@ -11,6 +11,7 @@ from snapkit.checks.registry import PlaceAndMessage, check
 from snapkit.checks.state_bin import name_of, place_of
 from snapkit.checks.subject import CheckInput
 from snapkit.errors import RecordError, as_sentence
+from snapkit.formats import BEFORE_KEY_ID
 from snapkit.report.text import counted
 from snapkit.schema.types import BY_TABLE
 from snapkit.snapshot.root_keys import KeyringError
@@ -174,7 +175,7 @@ def variable_key(subject: CheckInput) -> Iterator[PlaceAndMessage]:
     needed = Counter(name_of(key_id) for key_id in subject.column("variables", "KeyID"))
     for key_id, reason in sorted(_unusable_keys(subject, needed).items()):
         users = "1 variable needs" if needed[key_id] == 1 else f"{needed[key_id]:,} variables need"
-        yield f"table variables, root key {key_id}", f"{users} it. {as_sentence(reason)}"
+        yield f"table variables, {BEFORE_KEY_ID}{key_id}", f"{users} it. {as_sentence(reason)}"
 
 
 @check("refs.identity-key", {"allocs": ("SigningKeyID",), "nodes": ("IdentitySigningKeyID",)})
@@ -183,7 +184,7 @@ def identity_key(subject: CheckInput) -> Iterator[PlaceAndMessage]:
     needed = Counter(filter(None, signed))
     for key_id, reason in sorted(_unusable_keys(subject, needed).items()):
         count = f"{needed[key_id]:,} allocations and nodes"
-        yield f"root key {key_id}", f"the identities of {count} need it. {as_sentence(reason)}"
+        yield f"{BEFORE_KEY_ID}{key_id}", f"the identities of {count} need it. {as_sentence(reason)}"
 
 
 # -- leftovers of terminal allocations

@@ -37,6 +37,7 @@ ACTIONS = {
     "skip": ("=", "differs, and is skipped. Add --overwrite to replace it"),
     "blocked": ("!", "can't be recovered"),
 }
+NOT_COMPARED = "may differ, and is skipped. Add --overwrite to replace it"
 MAX_LISTED = 10  # with more objects, unchanged ones are only counted
 
 
@@ -317,7 +318,7 @@ def _show(recovery: Recovery, json_: bool, reveal: bool) -> None:
             continue
         symbol, description = ACTIONS[step["Action"]]
         if step["Action"] == "skip" and not step["Fields"]:
-            description = description.replace("differs", "may differ")
+            description = NOT_COMPARED
         line = f"{symbol} {step['Table']} {'/'.join(step['Target'])}: {step['Result'] or description}"
         if step["Note"]:
             line += f" ({step['Note']})"

@@ -297,11 +297,10 @@ def _problems(
         yield Problem("too-old", name, message, advice, lasting=True)
     for gap in gaps:
         if not gap.open:
-            between = f"between {format_time(gap.start, seconds=False)} and {format_time(gap.end, seconds=False)}"
-            advice = remedy("give_retention")
-            if cluster.keep:
-                advice = ""
-            yield Problem("missing", name, f"About {counted(gap.missing, 'backup')} missing {between}", advice)
+            period = f"{format_time(gap.start, seconds=False)} and {format_time(gap.end, seconds=False)}"
+            message = f"About {counted(gap.missing, 'backup')} missing between {period}"
+            advice = "" if cluster.keep else remedy("give_retention")
+            yield Problem("missing", name, message, advice, period=period)
     for backup in cluster.listed:
         yield from _problems_of_backup(backup, cluster, fail_on, keys)
     yield from _index_problems(cluster)

@@ -42,6 +42,7 @@ class Problem:
     advice: str = ""
     file: str = ""  # empty if it is about the cluster
     lasting: bool = False  # whether it counts each night, also if it was reported before
+    period: str = ""  # for missing backups: the times of the backups around them
 
     def __str__(self) -> str:
         sentences = " ".join(as_sentence(text) for text in (self.message, self.advice) if text)
@@ -50,9 +51,7 @@ class Problem:
     @property
     def key(self) -> str:
         """An identifier that stays the same for as long as the problem lasts."""
-        # `About 3 backups missing between 2026-12-01 03:00 and 2026-12-05 03:00`: how many are missing may change.
-        period = self.message.partition(" between ")[2]
-        return f"{self.kind} {self.cluster} {self.file or period}"
+        return f"{self.kind} {self.cluster} {self.file or self.period}"
 
 
 @with_old_attributes

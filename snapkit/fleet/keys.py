@@ -9,6 +9,7 @@ from pathlib import Path
 
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.fleet.backup import Backup
+from snapkit.formats import BEFORE_KEY_ID, BEFORE_KMS
 from snapkit.report.findings import MORE_FINDINGS, Finding
 from snapkit.snapshot.root_keys import AEAD, SUFFIX, key_in_file
 
@@ -34,7 +35,7 @@ def key_of(finding: Finding) -> str:
     """Return the ID of the root key that a finding is about, or ""."""
     if finding.check not in KEY_CHECKS or finding.place == MORE_FINDINGS:
         return ""
-    return finding.place.rpartition("root key ")[2]
+    return finding.place.rpartition(BEFORE_KEY_ID)[2]
 
 
 def missing_keys(backup: Backup, available: Collection[str] = ()) -> list[str]:
@@ -54,4 +55,4 @@ def has_unlisted_keys(backup: Backup) -> bool:
 
 
 def _is_external(finding: Finding) -> bool:
-    return "is wrapped by" in finding.message
+    return BEFORE_KMS in finding.message

@@ -6,6 +6,7 @@ does not depend on the clock.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
@@ -34,6 +35,7 @@ PlaceAndMessage: TypeAlias = tuple[str, str]
 
 LEVELS = ("archive", "framing", "records", "references")  # the levels of checks; each includes the earlier ones
 MAX_SHOWN = 20  # findings in a notebook's cell; to_html() has all
+TABLE = "table "  # the start of the location of a table or record, as in `table jobs, shop/web`
 MORE_FINDINGS = "and so on"  # the location of a finding that counts a check's omitted findings
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 JOB_LOST = "check.job-lost"  # after a restore: the state is correct, but a job is not running
@@ -75,9 +77,9 @@ class Finding:
 
     @property
     def located(self) -> str:
-        """The message, prefixed with the location unless it already contains it."""
-        is_named = self.place.removeprefix("table ") in self.message  # such as "table jobs"
-        if is_named:
+        """The message, prefixed with the location unless that would repeat a name."""
+        name = self.place.removeprefix(TABLE)
+        if not name or re.search(rf"(?<![\w-]){re.escape(name)}(?![\w-])", self.message):
             return self.message
         return f"{self.place}: {self.message}"
 

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from snapkit.errors import SnapshotError, SourceError
+from snapkit.formats import BEFORE_KMS
 from snapkit.remedies import remedy
 from snapkit.report.frames import typed_frame
 from snapkit.report.text import counted
@@ -101,7 +102,7 @@ class Keyring:
                 )
                 if key.kek_name:
                     advice += f", with its key {key.kek_name!r}"
-                return ExternalKeyError(f"The key is wrapped by {key.provider}.", place, advice)
+                return ExternalKeyError(f"The key {BEFORE_KMS}{key.provider}.", place, advice)
         if key_id in self._invalid:
             return self._invalid[key_id]
         advice = f"Copy server/keystore from a server's data directory, and {remedy('add_keystore')}."

@@ -18,12 +18,12 @@ from snapkit.analysis.access.scopes import MANAGEMENT, explain, explain_acl
 from snapkit.analysis.actions.ledger import all_snapshots, ledger
 from snapkit.analysis.actions.objects import ACL_TABLES, Action, capabilities_of
 from snapkit.analysis.actions.selection import ALL, Selection
-from snapkit.analysis.actions.verbs import BY_NOMAD, Verb
 from snapkit.analysis.records.changed_fields import content_of, describe_changes, describe_programs, noun
 from snapkit.analysis.records.excerpts import Excerpt
 from snapkit.analysis.records.one_cluster import require_one_cluster
 from snapkit.archive import Source
 from snapkit.parameters import normalize_arguments
+from snapkit.raftlog.verbs import BY_NOMAD, Verb
 from snapkit.report.frames import TIME, typed_frame
 from snapkit.report.text import counted, format_time, key_text, told_apart
 from snapkit.schema.codec import NIL, Mask, as_list, is_map, pick, text_field, unpack

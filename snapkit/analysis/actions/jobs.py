@@ -20,7 +20,6 @@ from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.periods import Deletion, Period
 from snapkit.analysis.actions.probes import LOOKALIKE, PROBE_ACTIONS, has_probe_name, is_probe, resembles_probe
 from snapkit.analysis.actions.releases import is_from_garbage_collection, kept_submit_time
-from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.health.records import Periodic, decoded
 from snapkit.analysis.health.schedule import next_run
 from snapkit.analysis.records.changed_fields import changes_of, content_of
@@ -39,6 +38,7 @@ from snapkit.analysis.records.packed import (
     time_of,
     version_tag,
 )
+from snapkit.raftlog.verbs import Verb
 from snapkit.schema.codec import EMPTY_MAP, NIL, Buffer, is_map, pack, pick, split_map, text_field, unpack
 from snapkit.snapshot.actors import job_registrations
 from snapkit.snapshot.ids import RUN, job_of_run
@@ -46,7 +46,9 @@ from snapkit.snapshot.ids import RUN, job_of_run
 #: The detail of a purge that may have come after garbage collection.
 ALREADY_COLLECTED = "perhaps Nomad had already deleted it, because it had ended"
 #: The suffix of the detail of a garbage collection that only a Raft log can distinguish from a purge.
-OR_PURGED = ", or somebody purged it"
+ENDED = "because it had ended"
+ENDED_OR_PURGED = f"{ENDED}, or somebody purged it"
+SCHEDULED = "by its schedule"
 #: The trigger that stands for `job-deregister` in the evaluations that garbage collection created.
 _COLLECTION = "garbage collection"
 RETAINED_VERSIONS = 6  # per job, by default; older versions can't be reverted to
@@ -289,7 +291,7 @@ class JobActions:
         if version is None:
             return self._action(Verb.LAUNCHED, job, "by its schedule, or somebody forced it", index=index, time=time)
         if not launch_time or _next_due(version, launch_time - 10**9) in (0, launch_time):
-            return self._action(Verb.LAUNCHED, job, "by its schedule", index=index, time=time)
+            return self._action(Verb.LAUNCHED, job, SCHEDULED, index=index, time=time)
         # A restore also sets back the time of the last launch.
         was_due = _next_due(version, self._last_launch(job, launch_time, version)) < launch_time
         if not was_due and not self._period.restored:
@@ -406,10 +408,9 @@ class JobActions:
             purge = self._action(Verb.PURGED, job, before=deletion.record)
             purge = replace(purge, between=(self._period.since, deletion.latest))
             if collection := self._collections.get(job):
-                detail = "because it had ended"
-                yield replace(purge, action=Verb.COLLECTED, detail=detail, index=collection.at, time=collection.time)
+                yield replace(purge, action=Verb.COLLECTED, detail=ENDED, index=collection.at, time=collection.time)
             elif self._may_be_collected(job, deletion.record):
-                yield replace(purge, action=Verb.COLLECTED, detail=f"because it had ended{OR_PURGED}", is_unclear=True)
+                yield replace(purge, action=Verb.COLLECTED, detail=ENDED_OR_PURGED, is_unclear=True)
             else:
                 ending = "only ended" if can_end(deletion.record) else "was only stopped"
                 detail = f"perhaps it {ending}, and Nomad deleted it later"

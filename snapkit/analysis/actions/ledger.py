@@ -13,15 +13,15 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 from weakref import WeakKeyDictionary, ref
 
-from snapkit.analysis.actions.jobs import OR_PURGED, JobActions, run_as_job
+from snapkit.analysis.actions.jobs import ENDED, ENDED_OR_PURGED, JobActions, run_as_job
 from snapkit.analysis.actions.nodes import node_actions, with_registrations
 from snapkit.analysis.actions.objects import Action, object_actions
 from snapkit.analysis.actions.periods import Period, indexes_around, log_covers, periods
 from snapkit.analysis.actions.probes import PROBE_ACTIONS, has_probe_name, is_probe
 from snapkit.analysis.actions.selection import ALL, Selection
-from snapkit.analysis.actions.verbs import BY_NOMAD, Verb
 from snapkit.analysis.records.changed_fields import content_of
 from snapkit.analysis.records.packed import Key, index_of
+from snapkit.raftlog.verbs import BY_NOMAD, Verb
 from snapkit.report.text import counted
 from snapkit.schema.codec import pack
 from snapkit.snapshot import Snapshot
@@ -146,9 +146,9 @@ def _with_log(actions: Sequence[Action], log: Log, snapshots: Sequence[Snapshot]
         indexes.sort()
     for action in actions:
         in_log = written[action.table, action.key, action.after is None]
-        if action.detail.endswith(OR_PURGED) and _is_in_log(action, log, in_log):
+        if action.detail == ENDED_OR_PURGED and _is_in_log(action, log, in_log):
             if not _has_index(in_log, *action.limits):  # Otherwise, the log has the purge.
-                combined.append(replace(action, detail=action.detail.removesuffix(OR_PURGED), is_unclear=False))
+                combined.append(replace(action, detail=ENDED, is_unclear=False))
         elif _prefers_snapshots(action) or not _is_in_log(action, log, in_log):
             combined.append(action)
     return combined
@@ -179,7 +179,7 @@ def _collections_only_in_log(actions: Sequence[Action], log: Log) -> list[Action
     for row in log.rows(people=False, table="jobs"):
         key, index = row.write.key, row.entry.index
         if row.type == "JobBatchDeregisterRequestType" and key and key not in known and not RUN.search(str(key[1])):
-            collection = Action(Verb.COLLECTED, "jobs", key, (index - 1, index), "because it had ended", index)
+            collection = Action(Verb.COLLECTED, "jobs", key, (index - 1, index), ENDED, index)
             collections.append(replace(collection, time=row.entry.time, before=row.before))
     return collections
 
@@ -261,7 +261,7 @@ def _from_log(row: LogWrite, period: tuple[int, int], jobs: Mapping[Key, bytes])
     """
     write, entry = row.write, row.entry
     try:
-        verb = Verb(write.action.removesuffix(" the ACLs with"))  # `bootstrapped the ACLs with`
+        verb = Verb.BOOTSTRAPPED if row.type == "ACLTokenBootstrapRequestType" else Verb(write.action)
     except ValueError:  # such as an eligibility that Nomad does not know
         verb = Verb.WROTE
     key, before, after = write.key, row.before, write.record

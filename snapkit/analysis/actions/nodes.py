@@ -14,11 +14,11 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.periods import Period, indexes_around, log_covers
-from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.records.changed_fields import changes_of
 from snapkit.analysis.records.node_fields import AVAILABILITY, is_configured
 from snapkit.analysis.records.packed import Key, index_of, number, time_of
 from snapkit.raftlog.requests import field_of
+from snapkit.raftlog.verbs import Verb
 from snapkit.schema.codec import maps, pack, pick, text_field, unpack
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.actors import node_drains
@@ -188,7 +188,7 @@ def with_registrations(actions: Sequence[Action], log: Log, snapshots: Sequence[
     for row in log.rows(people=False, table="nodes"):
         write = row.write
         version = _Version(row.entry.index, write.record, row.entry.time, is_entry=True)
-        if write.record is not None or write.action == "deleted":
+        if write.record is not None or write.action == Verb.DELETED:
             versions[write.key].append(version)
         if write.record is not None:
             statuses[write.key].append((version, _status(write.record)))

@@ -15,12 +15,12 @@ from snapkit.analysis.access.rules import parse_rules
 from snapkit.analysis.access.scopes import summarize_acl
 from snapkit.analysis.actions.periods import Period
 from snapkit.analysis.actions.root_keys import RootKeys
-from snapkit.analysis.actions.verbs import ROUTINE, Verb
 from snapkit.analysis.records.changed_fields import changes_of
 from snapkit.analysis.records.excerpts import Excerpt
 from snapkit.analysis.records.field_diff import FieldChange
 from snapkit.analysis.records.packed import REPLICATED, Key, index_of, number, replicates_acls, time_of
 from snapkit.errors import SnapshotError
+from snapkit.raftlog.verbs import ROUTINE, Verb
 from snapkit.schema.codec import EMPTY_MAP, pick, text, unpack
 from snapkit.schema.types import TYPES
 from snapkit.snapshot.keyring import VariableReader

@@ -10,8 +10,8 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.records.packed import Key, number
+from snapkit.raftlog.verbs import Verb
 from snapkit.schema.codec import maps, text_field, unpack
 
 PREFIX = "snapkit-probe-"

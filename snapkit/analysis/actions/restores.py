@@ -7,9 +7,9 @@ from collections.abc import Iterator, Sequence
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.periods import Period, periods
 from snapkit.analysis.actions.selection import Selection
-from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.records.changed_fields import changes_of
 from snapkit.analysis.records.packed import Key, index_of, was_restored
+from snapkit.raftlog.verbs import Verb
 from snapkit.snapshot import Snapshot
 
 

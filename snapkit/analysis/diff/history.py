@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING, Any
 import pandas as pd
 
 from snapkit.analysis.actions import ActionTimes, describe_actions, find_actions, frame_of, mask_of, names_of_tokens
+from snapkit.analysis.actions.jobs import SCHEDULED
 from snapkit.analysis.actions.ledger import all_snapshots, ledger
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.restores import restorations
 from snapkit.analysis.actions.selection import ALL, Selection
-from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.diff.changed_object import ChangedObject
 from snapkit.analysis.diff.result import Changes, field_html, field_lines, object_json, text_diff
 from snapkit.analysis.records.changed_fields import changes_of, task_settings
@@ -28,6 +28,7 @@ from snapkit.archive import Source
 from snapkit.archive.locations import shown
 from snapkit.errors import NotInSnapshotError, SnapshotError, suggest
 from snapkit.parameters import normalize_arguments
+from snapkit.raftlog.verbs import Verb
 from snapkit.report.frames import own_frame
 from snapkit.report.html import escaped, plain, table
 from snapkit.schema.codec import Mask
@@ -222,14 +223,9 @@ def _condense(actions: Sequence[Action]) -> Iterator[Action]:
     """Yield actions without the details that their changes repeat. Merge consecutive scheduled runs."""
     for action, group in groupby(actions, key=lambda each: each.action):
         consecutive = list(group)
-        if (
-            action == Verb.LAUNCHED
-            and len(consecutive) > 1
-            and all(each.detail == "by its schedule" for each in consecutive)
-        ):
-            yield replace(
-                consecutive[-1], detail=f"{len(consecutive):,} runs by its schedule, the last one at this time"
-            )
+        are_scheduled = action == Verb.LAUNCHED and all(each.detail == SCHEDULED for each in consecutive)
+        if are_scheduled and len(consecutive) > 1:
+            yield replace(consecutive[-1], detail=f"{len(consecutive):,} runs {SCHEDULED}, the last one at this time")
         elif action == Verb.DISPATCHED:
             yield from (replace(each, detail="") for each in consecutive)
         elif action == Verb.REGISTERED:  # of `version 4, image 1.4.2 → 1.5.0`, keep the version

@@ -106,7 +106,7 @@ class Placement:
     def _why_none_eligible(self, job: Job, ineligible: Sequence[Node]) -> str:
         """Return why no node is eligible for a job."""
         if ineligible:
-            return _why_ineligible(ineligible)
+            return why_ineligible(ineligible)
         if job.NodePool not in ("", "all") and not any(node.NodePool == job.NodePool for node in self._nodes):
             return f"its node pool {job.NodePool} has no node"
         return f"no node is in {' or '.join(job.Datacenters or ('its datacenter',))}"
@@ -185,7 +185,7 @@ class Placement:
         # The scheduler skips ineligible nodes. If one of them is feasible, the constraints are not the cause.
         allowed = self._allowed_nodes(job, group)
         unavailable = [node for node in allowed if not node.is_eligible and not lacking(group, node)]
-        return _why_ineligible(unavailable) if unavailable else ""
+        return why_ineligible(unavailable) if unavailable else ""
 
     def _why_unequipped(self, job: Job, group: JobGroup) -> str:
         """Return what a task group needs and its nodes lack, or ""."""
@@ -207,8 +207,9 @@ class Placement:
             is_absent = all(resolve(implicit[0].left, node) is None for node in nodes)
             summary = f"{subject} {needed.ability}" if is_absent else f"{subject} meets constraint {implicit[0]}"
             return summary, f"Nomad added the constraint {implicit[0]}, because {needed.because}."
-        text = " and ".join(map(str, (written or implicit)[:2]))
-        if text.startswith("driver "):
+        shown = (written or implicit)[:2]
+        text = " and ".join(map(str, shown))
+        if shown and shown[0].driver:
             return f"no node has the {text}", ""
         return f"no node meets constraint {text}", _prerelease_hint(written, eligible)
 
@@ -283,7 +284,7 @@ def _lacking_everywhere(group: JobGroup, nodes: Sequence[Node]) -> str:
     return next((each for each in missing if all(each in lacking(group, node) for node in nodes)), "")
 
 
-def _why_ineligible(nodes: Sequence[Node]) -> str:
+def why_ineligible(nodes: Sequence[Node]) -> str:
     names = name_or_count([node.Name for node in nodes], "node")
     if all(node.is_unreachable for node in nodes):
         return f"{names} {'is' if len(nodes) == 1 else 'are'} unreachable"

@@ -20,6 +20,7 @@ from snapkit.snapshot.reservations import ENDED, PHASES, phases_of
 
 #: The resources, as messages name them. The others are `port 80`, `device nvidia/gpu` and `volume data`.
 MEMORY, CPU, CORES, DISK, ALLOCATIONS = "memory", "CPU", "CPU cores", "disk space", "allocation slots"
+PORT, DEVICE = "port", "device"
 UNITS = {MEMORY: "MB", CPU: "MHz", CORES: "cores", DISK: "MB"}
 UNLIMITED = 2**63
 _PATHS = {MEMORY: ("Memory", "MemoryMB"), CPU: ("Cpu", "CpuShares"), DISK: ("Disk", "DiskMB")}
@@ -44,8 +45,8 @@ class Resources:
             ask[CPU] += ask[CORES] * _number(node.NodeResources, *_PATHS[CPU]) // len(cores)
         for task in tasks:
             for device in task.resources.Devices or ():
-                ask[f"device {device.Name}"] += device.Count
-        ask.update(f"port {port}" for port in set(group.static_ports))
+                ask[f"{DEVICE} {device.Name}"] += device.Count
+        ask.update(f"{PORT} {port}" for port in set(group.static_ports))
         for volume in group.volumes:
             if volume.Type == "host" and not volume.ReadOnly:
                 # A single writer needs the whole volume, and any other writer takes it.
@@ -58,7 +59,7 @@ class Resources:
         held = self.ask(job.group(alloc.TaskGroup) or JobGroup())
         for resource in UNITS:
             held[resource] = self._allocated(alloc, resource)
-        return held | Counter(f"port {port}" for port in alloc.ports)
+        return held | Counter(f"{PORT} {port}" for port in alloc.ports)
 
     def holders(self, node: Node) -> Sequence[Alloc]:
         """Return the allocations that hold resources of a node. A stopped one does until its tasks have ended."""
@@ -108,9 +109,9 @@ class Resources:
 def capacity(node: Node, resource: str) -> int:
     """Return how much of a resource a node offers to allocations. An unknown amount is unlimited."""
     kind, _, name = resource.partition(" ")
-    if kind == "port":
+    if kind == PORT:
         return 0 if _is_reserved(node, int(name)) else 1
-    if kind == "device":
+    if kind == DEVICE:
         return node.resources.count(name) or UNLIMITED  # a node without any lacks equipment
     if resource == ALLOCATIONS:
         return node.NodeMaxAllocs or UNLIMITED

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from snapkit.analysis.health.evidence import Evidence
 from snapkit.analysis.health.faults import Fault, Kind
+from snapkit.analysis.health.placement import why_ineligible
 from snapkit.analysis.health.records import Alloc, Deployment, Eval, Job, JobGroup, Node, TaskRun, nanoseconds
 from snapkit.analysis.health.tasks import (
     failure,
@@ -314,7 +315,7 @@ def _broken_slot(
         fault = Fault(Kind.NODE_LOST, f"its node was lost{where}")
         if node is not None and node.is_unreachable:
             fault = Fault(Kind.NODE_LOST, evidence.describe_outage(node), time=node.since)
-            if unplaced_reason == f"{node.Name} is unreachable":
+            if unplaced_reason == why_ineligible([node]):  # it would only repeat the fault
                 unplaced_reason = "no other node is allowed"
         slot = _retried(evidence, alloc, fault.summary, unplaced_reason)
     return slot._replace(faults=tuple(filter(None, (located(fault, alloc), unplaced))))

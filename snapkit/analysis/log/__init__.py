@@ -26,6 +26,7 @@ from snapkit.progress import with_progress
 from snapkit.raftlog.continuity import continuity
 from snapkit.raftlog.entries import CONFIGURATION, Entries, Entry, read_entries
 from snapkit.raftlog.requests import RequestType, command_type, field_of, fields_of, request_type_of
+from snapkit.raftlog.verbs import Phrase, Verb
 from snapkit.remedies import remedy
 from snapkit.report.dataframe import STR
 from snapkit.report.frames import TIME, typed_frame
@@ -46,12 +47,12 @@ LIMITS = (
 NO_WRITE = ObjectWrite("", (), "")  # of an entry that changes no object, or can't be read
 MAX_MESSAGE_LENGTH = 61  # characters of the message of a scaling event
 #: The verb for a rejected write, by the requested action.
-_ATTEMPTS = {
-    "deleted": "tried to delete",
-    "locked": "tried to lock",
-    "unlocked": "tried to unlock",
-    "tagged a version of": "tried to tag a version of",
-    "removed the tag of a version of": "tried to remove a tag of",
+_ATTEMPTS: Mapping[Phrase, str] = {
+    Verb.DELETED: "tried to delete",
+    Verb.LOCKED: "tried to lock",
+    Verb.UNLOCKED: "tried to unlock",
+    Verb.TAGGED: "tried to tag a version of",
+    Verb.UNTAGGED: "tried to remove a tag of",
 }
 EVAL_GC_THRESHOLD = 3600 * 10**9  # nanoseconds that Nomad retains an evaluation, unless eval_gc_threshold is set
 COLLECTION_WINDOW = 60 * 10**9  # nanoseconds in which all deletions belong to one garbage collection
@@ -401,7 +402,7 @@ def _frame(writes: Iterator[LogWrite]) -> pd.DataFrame:
     for entry, author, type_, write, _, summary in writes:
         token = author if author.kind == "token" else UNKNOWN
         rows.append(
-            (entry.index, entry.time, token.name, token.id, write.action, write.table, write.key, summary,
+            (entry.index, entry.time, token.name, token.id, str(write.action), write.table, write.key, summary,
              author.kind, type_, entry.recovered)
         )  # fmt: skip
     return typed_frame(columns, rows).set_index("Index")
@@ -410,7 +411,7 @@ def _frame(writes: Iterator[LogWrite]) -> pd.DataFrame:
 def _describe(write: ObjectWrite, before: bytes | None, authors: Authors, mask: Mask) -> str:
     """Return a sentence without its subject, such as `registered shop/web, version 4: image 1.4.2 → 1.5.0`."""
     if not write.table:
-        return write.action
+        return str(write.action)
     verb = _ATTEMPTS.get(write.attempt, write.action)
     sentence = mask_credentials(f"{verb} {_name(write, before, authors)}", mask)
     if detail := write.detail + (write.message.shown(mask, MAX_MESSAGE_LENGTH) if write.message else ""):

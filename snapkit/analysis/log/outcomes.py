@@ -17,6 +17,7 @@ from snapkit.analysis.records.packed import Key, index_of
 from snapkit.errors import SnapshotError
 from snapkit.raftlog.entries import Entry
 from snapkit.raftlog.requests import field_of, fields_of, request_type_of
+from snapkit.raftlog.verbs import Phrase, Verb
 from snapkit.schema.codec import EMPTY_LIST, EMPTY_MAP, NIL, Buffer, pick, split_list, text_field
 from snapkit.snapshot import Snapshot
 
@@ -99,13 +100,13 @@ class VariableState(NamedTuple):
         return cls(index_of(variable), lock_of(variable))
 
 
-def variable_verdict(state: VariableState, action: str, expected: int | None, lock: str) -> WriteVerdict:
+def variable_verdict(state: VariableState, action: Phrase, expected: int | None, lock: str) -> WriteVerdict:
     """Return the outcome of a write that has this check-and-set index and lock ID."""
     if expected is not None and state.modify_index not in (None, expected):
         return WriteVerdict("rejected", "rejected because its ModifyIndex did not match")
-    if action in ("deleted", "unlocked") and state.modify_index == 0:
+    if action in (Verb.DELETED, Verb.UNLOCKED) and state.modify_index == 0:
         return MISSING
-    if action == "unlocked":
+    if action == Verb.UNLOCKED:
         if state.lock is None:
             return WriteVerdict("undecidable", "perhaps it was not locked")
         holds_the_lock = state.lock and lock in ("", state.lock)  # A server releases an expired lock without its ID.
@@ -120,7 +121,7 @@ def variable_verdict(state: VariableState, action: str, expected: int | None, lo
         return LOCKED
     if state.modify_index is None and expected is not None:
         return WriteVerdict("undecidable", "perhaps rejected because its ModifyIndex did not match")
-    if state.modify_index is None and action == "deleted":
+    if state.modify_index is None and action == Verb.DELETED:
         return PERHAPS_MISSING
     return ACCEPTED
 

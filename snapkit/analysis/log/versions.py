@@ -34,6 +34,7 @@ from snapkit.analysis.records.excerpts import Excerpt, message_of
 from snapkit.analysis.records.packed import Key, index_of, version_tag
 from snapkit.errors import RecordError
 from snapkit.raftlog.requests import REQUEST, RequestType, field_of, plain
+from snapkit.raftlog.verbs import Phrase, Verb
 from snapkit.report.text import key_text
 from snapkit.schema.codec import (
     EMPTY_MAP,
@@ -54,15 +55,15 @@ from snapkit.snapshot import Snapshot
 from snapkit.snapshot.keys import keys
 
 #: Actions after which an object does not exist.
-DELETIONS = ("deleted", "purged")
+DELETIONS = (Verb.DELETED, Verb.PURGED)
 #: The action of a write that the servers rejected.
 REJECTED = "tried to write"
 #: The tables whose objects are never complete in a request: clients send only the state of their allocations, servers
 #: plan allocations without their job, and they fill in the scheduler configuration.
 _ALWAYS_PARTIAL = ("allocs", "scheduler_config")
 #: The actions whose requests have only some fields of the object.
-_PARTIAL_ACTIONS = ("deleted", "unlocked")
-_TAGGING = ("tagged a version of", "removed the tag of a version of")
+_PARTIAL_ACTIONS = (Verb.DELETED, Verb.UNLOCKED)
+_TAGGING = (Verb.TAGGED, Verb.UNTAGGED)
 
 
 class ObjectWrite(NamedTuple):
@@ -70,14 +71,14 @@ class ObjectWrite(NamedTuple):
 
     table: str  # the object's table; empty if the request changes no table
     key: Key
-    action: str  # a verb, such as `deleted`; empty if the object was created or changed
+    action: Phrase  # a verb, such as `deleted`; empty if the object was created or changed
     record: bytes | None = None  # the complete object, packed; None if the request has only a part of it
     detail: str = ""  # an addition to the action, such as `group cache to 5`
     expected: int | None = None  # the ModifyIndex that the object must have; 0 if it must not exist. None: any
     message: Excerpt | None = None  # the author's message
     request: Mapping[str, Buffer] = MappingProxyType({})  # the packed fields of the whole request
     verdict: WriteVerdict = ACCEPTED  # whether it took effect. `ObjectVersions` decides this
-    attempt: str = ""  # for a rejected write, the action that was requested
+    attempt: Phrase = ""  # for a rejected write, the action that was requested
     version: int | None = None  # the number of the job version that it created. The request does not have it
 
 
@@ -105,41 +106,42 @@ def objects_of(request: RequestType, values: Mapping[str, Buffer]) -> Iterator[O
     job = values.get("Job", NIL)
     if request.table == "deployments" and is_map(memoryview(job)[0]):
         # The deployment failed, and its job has `auto_revert`. So this request also writes the last stable version.
-        yield ObjectWrite("jobs", keys(BY_TABLE["jobs"], [job])[0], "rolled back", bytes(job))
+        yield ObjectWrite("jobs", keys(BY_TABLE["jobs"], [job])[0], Verb.ROLLED_BACK, bytes(job))
 
 
-def _action(request: RequestType, values: Mapping[str, Buffer]) -> str:
+def _action(request: RequestType, values: Mapping[str, Buffer]) -> Phrase:
     """Return the action of a request. For some request types, it depends on a field."""
     match request.name:
         case "JobDeregister" if not field_of(values, "Purge"):
-            return "stopped"
+            return Verb.STOPPED
         case "NodeUpdateDrain" if not field_of(values, "DrainStrategy"):
-            return "ended the drain of"
+            return Verb.ENDED_DRAIN
         case "NodeUpdateEligibility":
             return f"made {field_of(values, 'Eligibility')}"
         case "JobRegister" if "/dispatch-" in text_of(values.get("Job", EMPTY_MAP), "ID"):
-            return "dispatched" if not index_of(values["Job"]) else request.action
+            return Verb.DISPATCHED if not index_of(values["Job"]) else request.action
         case "AllocUpdateDesiredTransition":
             return _transition(values)
         case "JobVersionTag" if not field_of(values, "Tag"):
-            return "removed the tag of a version of"
+            return Verb.UNTAGGED
         case "VarApplyState":
-            operations = {"delete": "deleted", "delete-cas": "deleted", "lock-acquire": "locked"}
-            return (operations | {"lock-release": "unlocked"}).get(str(field_of(values, "Op")), "")
+            operations = {"delete": Verb.DELETED, "delete-cas": Verb.DELETED, "lock-acquire": Verb.LOCKED}
+            return (operations | {"lock-release": Verb.UNLOCKED}).get(str(field_of(values, "Op")), "")
         case "DeploymentStatusUpdate":
             status = field_of(split_map(values.get("DeploymentUpdate", EMPTY_MAP)), "Status")
-            return {"paused": "paused", "failed": "failed", "running": "resumed"}.get(str(status), request.action)
+            verbs = {"paused": Verb.PAUSED, "failed": Verb.FAILED, "running": Verb.RESUMED}
+            return verbs.get(str(status), request.action)
     return request.action
 
 
-def _transition(values: Mapping[str, Buffer]) -> str:
+def _transition(values: Mapping[str, Buffer]) -> Verb:
     """Return the action for the desired transitions of allocations."""
     transitions = field_of(values, "Allocs")
     if isinstance(transitions, dict) and any(
         isinstance(each, dict) and each.get(b"Migrate") for each in transitions.values()
     ):
-        return "stopped"
-    return "asked to reschedule"
+        return Verb.STOPPED
+    return Verb.ASKED_TO_RESCHEDULE
 
 
 def _detail(request: RequestType, values: Mapping[str, Buffer]) -> str:
@@ -261,7 +263,7 @@ class ObjectVersions:
     def add(self, index: int, write: ObjectWrite) -> tuple[ObjectWrite, bytes | None]:
         """Add a write. Return it with its action and verdict, and the object's last complete version before it."""
         if not write.table or not write.key:
-            return write._replace(action=write.action or "changed"), None
+            return write._replace(action=write.action or Verb.CHANGED), None
         while self._ahead and (self._ahead[0].meta.index or 0) < index:
             self._reached = self._ahead.pop(0)
             self._written.clear()  # the snapshot has all of it
@@ -271,7 +273,7 @@ class ObjectVersions:
         write = write._replace(verdict=self._verdict(index, write, before))
         if write.verdict.outcome == "rejected":
             return write._replace(action=REJECTED, attempt=write.action, record=None), before
-        default_action = "changed" if before is not None else self._first_write(index, write.table, write.key)
+        default_action = Verb.CHANGED if before is not None else self._first_write(index, write.table, write.key)
         # Some writes have only a part of the object, such as a node's new status. Then the last complete version stays.
         if write.action in DELETIONS or write.record is not None:
             self._written[write.table, write.key] = write.record
@@ -280,9 +282,9 @@ class ObjectVersions:
         elif write.table == "jobs" and write.action in DELETIONS:
             self._tags[write.key] = {}
             self._newest_version.pop(write.key, None)
-        elif write.table == "jobs" and (write.action == "stopped" or write.record is not None):
-            number = self._number_version(index, write.key, is_new=default_action == "created")
-            if number is not None and write.record is not None and write.action != "dispatched":
+        elif write.table == "jobs" and (write.action == Verb.STOPPED or write.record is not None):
+            number = self._number_version(index, write.key, is_new=default_action == Verb.CREATED)
+            if number is not None and write.record is not None and write.action != Verb.DISPATCHED:
                 write = write._replace(detail=f"version {number}", version=number)
         return write._replace(action=write.action or default_action), before
 
@@ -301,18 +303,18 @@ class ObjectVersions:
         if write.table == "variables":
             lock = lock_of(write.request.get("Var"))
             verdict = variable_verdict(self._variable(write.key), write.action, write.expected, lock)
-        elif write.action == "deleted" and write.table in UNCHECKED_DELETIONS:
+        elif write.action == Verb.DELETED and write.table in UNCHECKED_DELETIONS:
             verdict = self._deletion_verdict(write, exists=before is not None if is_known else None)
-        elif write.action == "promoted":
+        elif write.action == Verb.PROMOTED:
             evaluation = text_of(write.request.get("Eval", EMPTY_MAP), "ID")
             return promotion_verdict(evaluation, self._evidence.evaluations)
         elif write.action in _TAGGING:
             return MISSING if is_known and before is None else self._tag_verdict(write, exists=before is not None)
-        is_undecided = verdict.outcome == "undecidable" or (write.table, write.action) == ("namespaces", "deleted")
+        is_undecided = verdict.outcome == "undecidable" or (write.table, write.action) == ("namespaces", Verb.DELETED)
         # The cluster may have been restored during a gap.
         if is_undecided and self._ahead and index in self._complete and self._ahead[0].meta.index in self._complete:
             later = self._records(self._ahead[0], write.table).get(write.key)
-            return later_verdict(later, index, is_deletion=write.action == "deleted") or verdict
+            return later_verdict(later, index, is_deletion=write.action == Verb.DELETED) or verdict
         return verdict
 
     def _deletion_verdict(self, write: ObjectWrite, exists: bool | None) -> WriteVerdict:
@@ -341,7 +343,7 @@ class ObjectVersions:
 
     def _variable_after(self, index: int, write: ObjectWrite) -> VariableState:
         """Return the state of a variable after a write that was not rejected."""
-        if write.verdict == PERHAPS_MISSING or (write.verdict == ACCEPTED and write.action == "deleted"):
+        if write.verdict == PERHAPS_MISSING or (write.verdict == ACCEPTED and write.action == Verb.DELETED):
             return VariableState(0, "")
         if write.verdict == ACCEPTED:
             return VariableState(index, lock_of(write.record))
@@ -352,7 +354,7 @@ class ObjectVersions:
         name = str(field_of(write.request, "Name"))
         newest = self._newest_version.get(write.key)
         version = None
-        if write.action == "tagged a version of":
+        if write.action == Verb.TAGGED:
             version = field_of(write.request, "Version") or 0
             if not version and field_of(write.request, "Latest"):
                 version = newest or 0
@@ -380,17 +382,17 @@ class ObjectVersions:
             record = self._records(self._reached, table).get(key)
         return None if record is None else bytes(record)
 
-    def _first_write(self, index: int, table: str, key: Key) -> str:
+    def _first_write(self, index: int, table: str, key: Key) -> Verb:
         """Return the action for an object without a known version: `created`, `changed`, or `wrote` if unknown."""
         if (table, key) in self._written or self._has_all_writes:
-            return "created"
+            return Verb.CREATED
         # A later snapshot can show when the object was created. For an entry at index 20, a `CreateIndex` of 10 proves
         # that it existed, and 20 that this entry created it. 30 proves nothing: it may be a new object.
         for snapshot in self._ahead:
             created = index_of(self._records(snapshot, table).get(key), "CreateIndex")
             if 0 < created <= index:
-                return "created" if created == index else "changed"
-        return "wrote"
+                return Verb.CREATED if created == index else Verb.CHANGED
+        return Verb.WROTE
 
     def _number_version(self, index: int, job: Key, is_new: bool) -> int | None:
         """Return the number of the job version that an entry created; None if it is unknown.

@@ -14,8 +14,8 @@ from msgspec.structs import replace
 
 from snapkit.analysis.actions import summary
 from snapkit.analysis.actions.objects import Action
-from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.timeline.events import Event
+from snapkit.raftlog.verbs import Verb
 from snapkit.schema.types import BY_TABLE
 from snapkit.snapshot.ids import job_of_run
 

@@ -18,11 +18,11 @@ from msgspec.structs import replace
 from snapkit.analysis.actions.ledger import actions_in
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.periods import Deletion, Period, periods
-from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.records.packed import MAX_SECONDS, index_of, number, scaling_events
 from snapkit.archive import Progress
 from snapkit.archive.locations import shown
 from snapkit.errors import RecordError
+from snapkit.raftlog.verbs import Verb
 from snapkit.report.text import counted
 from snapkit.schema.codec import go_duration, go_time, moment_field, number_field, pick, text_field
 from snapkit.schema.credentials import Mask, mask_credentials

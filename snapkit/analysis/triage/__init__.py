@@ -19,7 +19,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
 from snapkit.analysis.actions import Action, name_of
-from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.records.changed_fields import content_of, split_path
 from snapkit.analysis.triage.action_texts import MAX_NAMES, ActionTexts
 from snapkit.analysis.triage.context import ClusterActions
@@ -40,6 +39,7 @@ from snapkit.compat.rule_ids import with_old_ids
 from snapkit.errors import SnapshotError
 from snapkit.parameters import normalize_arguments
 from snapkit.progress import phase
+from snapkit.raftlog.verbs import Verb
 from snapkit.report.findings import Severity
 from snapkit.report.text import key_text, listed
 from snapkit.schema.codec import pack

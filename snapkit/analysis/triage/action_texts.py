@@ -12,7 +12,6 @@ from itertools import takewhile
 from snapkit.analysis.access.scopes import explain_acl
 from snapkit.analysis.actions import Action, ActionTimes, name_of, summary, time_text
 from snapkit.analysis.actions.objects import capabilities_of
-from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.records.changed_fields import changes_of, task_settings
 from snapkit.analysis.records.field_diff import FieldChange
 from snapkit.analysis.records.packed import Key, job_of, number, time_of
@@ -20,6 +19,7 @@ from snapkit.analysis.triage.indicators import SELF_EVIDENT
 from snapkit.analysis.triage.rule_files import FactFinder
 from snapkit.analysis.triage.scoring import Match
 from snapkit.analysis.triage.settings import changed_settings
+from snapkit.raftlog.verbs import Verb
 from snapkit.report.html import brief, plain
 from snapkit.report.text import listed
 from snapkit.schema.codec import EMPTY_MAP, Buffer, GoTime, entries, pick, text_field

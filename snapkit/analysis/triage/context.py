@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING
 
 from snapkit.analysis.actions import BY_NOMAD, SAME_CONTENT, Action, find_actions, mask_of, names_of_tokens
 from snapkit.analysis.actions.jobs import ALREADY_COLLECTED
-from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.records.packed import Key
 from snapkit.analysis.triage.changed_values import is_tuning
 from snapkit.analysis.triage.routines import Routines
+from snapkit.raftlog.verbs import Verb
 from snapkit.schema.codec import EMPTY_MAP, Buffer, pick
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.keyring import VariableReader

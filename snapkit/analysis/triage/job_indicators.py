@@ -14,7 +14,6 @@ from typing import Any
 
 from snapkit.analysis.actions import Action
 from snapkit.analysis.actions.jobs import ALREADY_COLLECTED
-from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.health.schedule import NAMED_SCHEDULES
 from snapkit.analysis.records.changed_fields import split_path, task_settings
 from snapkit.analysis.records.packed import Key, index_of, job_of, json_of, number
@@ -30,6 +29,7 @@ from snapkit.analysis.triage.indicators import Indicator
 from snapkit.analysis.triage.job_contents import job_content, services
 from snapkit.analysis.triage.routines import Routines
 from snapkit.analysis.triage.settings import TASKS, ChangedSetting, changed_settings
+from snapkit.raftlog.verbs import Verb
 from snapkit.report.text import key_text
 from snapkit.schema.codec import as_list, entries, pick
 

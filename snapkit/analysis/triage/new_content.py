@@ -9,7 +9,6 @@ from functools import cached_property
 from itertools import chain
 
 from snapkit.analysis.actions import Action
-from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.records.excerpts import Excerpt
 from snapkit.analysis.records.packed import Key
 from snapkit.analysis.triage.changed_values import is_typo, without_numbers
@@ -17,6 +16,7 @@ from snapkit.analysis.triage.context import ClusterActions
 from snapkit.analysis.triage.indicators import HARD_EVIDENCE, Indicator, public
 from snapkit.analysis.triage.job_contents import job_content
 from snapkit.analysis.triage.scripts import indicators_in, is_ip_address
+from snapkit.raftlog.verbs import Verb
 from snapkit.schema.codec import Buffer, pick, text_field
 from snapkit.snapshot.ids import job_of_run
 

@@ -10,12 +10,12 @@ from typing import NamedTuple
 
 from snapkit.analysis.access.acl import Acl
 from snapkit.analysis.actions import SAME_CONTENT, Action, resembles
-from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.records.packed import Key, index_of, json_of
 from snapkit.analysis.triage.changed_values import changed_tenfold, is_other_account, is_tuning, without_numbers
 from snapkit.analysis.triage.context import ClusterActions
 from snapkit.analysis.triage.indicators import Indicator, public
 from snapkit.analysis.triage.permissions import acl_of, permission_indicators, workload_indicators
+from snapkit.raftlog.verbs import Verb
 from snapkit.schema.codec import EMPTY_MAP, maps, pick, text
 
 BULK_DELETION = 3  # tokens deleted between two snapshots

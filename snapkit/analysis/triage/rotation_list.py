@@ -17,10 +17,10 @@ from snapkit.analysis.actions import SAME_CONTENT, ActionTimes, find_actions, ma
 from snapkit.analysis.actions.ledger import all_snapshots
 from snapkit.analysis.actions.objects import Action, capabilities_of
 from snapkit.analysis.actions.selection import Selection
-from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.records.packed import Key, index_of, time_of
 from snapkit.archive import Source
 from snapkit.errors import NotInSnapshotError, SnapshotError
+from snapkit.raftlog.verbs import Verb
 from snapkit.report.frames import typed_frame
 from snapkit.report.text import counted, format_time, key_text
 from snapkit.schema.codec import pick, to_json, unpack

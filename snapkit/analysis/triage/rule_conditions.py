@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
-from snapkit.analysis.actions.verbs import BY_USERS
 from snapkit.analysis.triage.indicators import INDICATORS
-from snapkit.errors import suggest
+from snapkit.errors import DID_YOU_MEAN, suggest
+from snapkit.raftlog.verbs import BY_USERS
 from snapkit.schema.types import BY_TABLE, fields
 from snapkit.snapshot.comparisons import ConditionError, FieldComparison
 from snapkit.snapshot.conditions import Condition, parse_condition
@@ -67,10 +67,10 @@ def _why_missing(path: str, tables: Sequence[str]) -> str:
         spelling = parsed.fold(lambda name, _sign, _value: name, lambda _word, parts: parts[0])
         if spelling == path:
             return ""
-        reasons.append(f"Did you mean {spelling}?")
+        reasons.append(f"{DID_YOU_MEAN} {spelling}?")
     if not reasons:  # the schema does not describe these objects
         return ""
-    hint = next((reason for reason in reasons if reason.startswith("Did you mean")), reasons[0])
+    hint = next((reason for reason in reasons if reason.startswith(DID_YOU_MEAN)), reasons[0])
     return f"unknown field Object.{path}. {hint}"
 
 

@@ -14,10 +14,10 @@ from functools import cached_property
 from typing import NamedTuple
 
 from snapkit.analysis.actions import Action
-from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.triage.context import ClusterActions
 from snapkit.analysis.triage.routines import Routines
 from snapkit.analysis.triage.rule_files import Rule
+from snapkit.raftlog.verbs import Verb
 from snapkit.report.findings import Severity
 
 #: The default weight of a rule, by level.

@@ -8,8 +8,8 @@ from functools import lru_cache
 from typing import Any, NamedTuple
 
 from snapkit.analysis.actions import Action
-from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.records.changed_fields import split_path
+from snapkit.raftlog.verbs import Verb
 
 TASKS = "TaskGroups.Tasks"
 #: The end of the name of a variable or an option that identifies a release.

@@ -7,12 +7,12 @@ from collections.abc import Iterator, Sequence
 from itertools import groupby
 
 from snapkit.analysis.actions import Action, time_text
-from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.records import Job, decoded
 from snapkit.analysis.why.outage import Outage
 from snapkit.analysis.why.series import JobEdit, is_off
 from snapkit.analysis.why.suspects import Rank, Step, Suspect
+from snapkit.raftlog.verbs import Verb
 from snapkit.report.text import key_text, listed
 
 NOTHING = "No change that explains it was found in its versions, nodes, variables and services."

@@ -9,14 +9,14 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from snapkit.analysis.actions import Action
-from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.health.constraints import constraints_of, is_in_datacenter, is_in_pool
 from snapkit.analysis.health.evidence import JobKey
 from snapkit.analysis.health.records import Alloc, Job, JobGroup, Node, decoded, read
-from snapkit.analysis.health.resources import UNLIMITED, capacity
+from snapkit.analysis.health.resources import PORT, UNLIMITED, capacity
 from snapkit.analysis.why.nodes import EVACUATIONS
 from snapkit.analysis.why.outage import Outage
 from snapkit.analysis.why.series import JobEdit, is_off
+from snapkit.raftlog.verbs import Verb
 from snapkit.snapshot.ids import job_of_run
 
 PREEMPTION_MARGIN = 10  # by which a priority has to be higher to preempt
@@ -62,7 +62,7 @@ class Capacity:
     def _held(self, alloc: Alloc) -> Counter[str]:
         """Return what an allocation holds. Those of one version and task group differ only in their ports."""
         key = alloc.Namespace, alloc.JobID, alloc.version, alloc.TaskGroup
-        ports = Counter(f"port {port}" for port in alloc.ports)
+        ports = Counter(f"{PORT} {port}" for port in alloc.ports)
         if key not in self._held_by_group:
             self._held_by_group[key] = self._resources.held(alloc) - ports
         return self._held_by_group[key] + ports

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.health.faults import Kind
 from snapkit.analysis.why import turned_off
 from snapkit.analysis.why.hosts import HostComparison
@@ -18,6 +17,7 @@ from snapkit.analysis.why.providers import ProviderComparison
 from snapkit.analysis.why.series import is_off
 from snapkit.analysis.why.suspects import Rank, Step, Suspect, ranked
 from snapkit.analysis.why.versions import VersionComparison, awaiting_promotion
+from snapkit.raftlog.verbs import Verb
 from snapkit.report.text import counted
 
 _RESUME = Step("Resume the scheduler:", ("nomad", "operator", "scheduler", "set-config", "-pause-eval-broker=false"))

@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterable, Iterator
 from functools import cached_property
 
+from snapkit.analysis.health.equipment import HEALTHY_DRIVER, HOST_VOLUME
 from snapkit.analysis.health.faults import Kind
 from snapkit.analysis.health.records import Node
 from snapkit.analysis.why.job_fields import BEFORE_START, reads_templates
@@ -107,11 +108,11 @@ class HostComparison:
             return None if is_individual and None not in self._failing.of(name) else Rank.FITS
         if fault in _USED_BY_STEP:
             return Rank.UNUSUAL if name.startswith(_USED_BY_STEP[fault]) else None
-        if any(name == f"host volume {request.first_source}" for request in group.volumes):
+        if any(name == f"{HOST_VOLUME} {request.first_source}" for request in group.volumes):
             return Rank.FITS
         may_not_start = fault in (*BEFORE_START, Kind.OTHER, None)
         for task in group.tasks:
-            is_option = name.startswith(f"attr.driver.{task.Driver}.") or name == f"healthy driver {task.Driver}"
+            is_option = name.startswith(f"attr.driver.{task.Driver}.") or name == f"{HEALTHY_DRIVER} {task.Driver}"
             if is_option and name.endswith(".version"):
                 return Rank.UNUSUAL
             if is_option and may_not_start:  # a process that starts has passed the driver's checks

@@ -15,7 +15,6 @@ from functools import cached_property
 import msgspec
 
 from snapkit.analysis.actions import Action
-from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.health.faults import Kind
 from snapkit.analysis.health.records import Job, Variable, decoded
 from snapkit.analysis.why.job_fields import BEFORE_START, reads_templates
@@ -23,6 +22,7 @@ from snapkit.analysis.why.observations import Attempt, TaskKey
 from snapkit.analysis.why.outage import Outage
 from snapkit.analysis.why.reads import Policy, Read, has_token, may_read, named_in, rules_for, tasks_of, variables_read
 from snapkit.analysis.why.suspects import Rank, Suspect
+from snapkit.raftlog.verbs import Verb
 from snapkit.schema.codec import Buffer
 
 _UUID = re.compile(rb"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")

@@ -14,12 +14,13 @@ from itertools import product
 from typing import NamedTuple
 
 from snapkit.analysis.actions import Action, mask_of
-from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.health.constraints import constraints_of
+from snapkit.analysis.health.equipment import HEALTHY_DRIVER, HOST_NETWORK, HOST_VOLUME, WRITABLE
 from snapkit.analysis.health.records import Job, Node, decoded
 from snapkit.analysis.health.resources import CPU, MEMORY, UNLIMITED, capacity
 from snapkit.analysis.why.series import SnapshotSeries
 from snapkit.analysis.why.suspects import Rank, Step, Suspect
+from snapkit.raftlog.verbs import Verb
 from snapkit.report.text import counted, listed
 from snapkit.schema.credentials import mask_credentials
 
@@ -179,7 +180,7 @@ class NodeHistory:
     def suspect(self, change: NodeChange, rank: Rank, need: str, job: Job, first: Collection[str] = ()) -> Suspect:
         """Return the row for a change or replacement. `first` are the properties that matter to the job."""
         names = differing(properties(change.before), properties(change.after))
-        main = [name for name in names if name in first or f"writable {name}" in first]
+        main = [name for name in names if name in first or f"{WRITABLE} {name}" in first]
         if not change.is_replacement:
             link = f"{need}; this node now {self.describe(change, main, job)}" if main else need
             return Suspect(change.action, rank, link, _paths(change.action, first), repair_step(change))
@@ -280,12 +281,12 @@ def properties(node: Node) -> Properties:
         if (amount := capacity(node, resource)) < UNLIMITED:
             values[resource] = f"{amount:,} {unit}"
     for name, volume in node.host_volumes.items():
-        values[f"host volume {name}"] = volume.Path + (" (read-only)" if volume.ReadOnly else "")
+        values[f"{HOST_VOLUME} {name}"] = volume.Path + (" (read-only)" if volume.ReadOnly else "")
     for network in node.resources.NodeNetworks or ():
-        values.update((f"host network {address.Alias}", "yes") for address in network.Addresses or ())
+        values.update((f"{HOST_NETWORK} {address.Alias}", "yes") for address in network.Addresses or ())
     for name, driver in node.drivers.items():
         if driver is not None and driver.Healthy:
-            values[f"healthy driver {name}"] = "yes"
+            values[f"{HEALTHY_DRIVER} {name}"] = "yes"
     return values
 
 

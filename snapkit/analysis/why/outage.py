@@ -8,7 +8,6 @@ from functools import cached_property
 import msgspec
 
 from snapkit.analysis.actions import Action
-from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.health.evidence import JobKey
 from snapkit.analysis.health.faults import Fault
 from snapkit.analysis.health.records import Job, decoded
@@ -18,6 +17,7 @@ from snapkit.analysis.why.job_fields import replaces_allocations
 from snapkit.analysis.why.nodes import NodeHistory
 from snapkit.analysis.why.observations import Attempt, Observation
 from snapkit.analysis.why.series import JobEdit, SnapshotSeries
+from snapkit.raftlog.verbs import Verb
 
 SECOND = 10**9
 SKEW = SECOND  # by which the clocks of a client and a server may differ

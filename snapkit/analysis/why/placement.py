@@ -12,7 +12,7 @@ from functools import cached_property
 from typing import NamedTuple
 
 from snapkit.analysis.actions import Action
-from snapkit.analysis.actions.verbs import Verb
+from snapkit.analysis.health.equipment import HOST_VOLUME, WRITABLE
 from snapkit.analysis.health.records import HostVolume, Job, JobGroup, Node, decoded
 from snapkit.analysis.health.resources import capacity
 from snapkit.analysis.why.capacity import Taker
@@ -22,6 +22,7 @@ from snapkit.analysis.why.obstacles import Check, Obstacle, Obstacles
 from snapkit.analysis.why.outage import Outage
 from snapkit.analysis.why.series import JobEdit
 from snapkit.analysis.why.suspects import Rank, Step, Suspect
+from snapkit.raftlog.verbs import Verb
 from snapkit.report.text import key_text
 
 _SCHEDULERS = {"service": "Service", "batch": "Batch", "system": "System", "sysbatch": "SysBatch"}
@@ -244,7 +245,8 @@ class PlacementComparison:
             volume = decoded(action.before, HostVolume) if action.action == Verb.DELETED and action.before else None
             if volume is None or (volume.NodeID, volume.Namespace) != (node.ID, self._job.Namespace):
                 continue
-            if obstacle.name.endswith(f"host volume {volume.Name.removesuffix('[0]')}"):
+            name = f"{HOST_VOLUME} {volume.Name.removesuffix('[0]')}"
+            if obstacle.name in (name, f"{WRITABLE} {name}"):
                 return action
         return None
 

@@ -7,7 +7,6 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import NamedTuple
 
-from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.health.evidence import JobKey
 from snapkit.analysis.health.records import CsiVolume, Job, JobGroup, decoded
 from snapkit.analysis.why.inputs import may_explain
@@ -16,6 +15,7 @@ from snapkit.analysis.why.outage import Outage
 from snapkit.analysis.why.reads import services_read, tasks_of
 from snapkit.analysis.why.series import is_off
 from snapkit.analysis.why.suspects import Rank, Step, Suspect
+from snapkit.raftlog.verbs import Verb
 from snapkit.report.text import key_text
 
 MAX_HOPS = 3  # from a job to the provider of a service that it reads, and so on

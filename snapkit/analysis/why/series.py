@@ -10,12 +10,12 @@ from typing import TYPE_CHECKING, NamedTuple
 from snapkit.analysis.actions import Action
 from snapkit.analysis.actions.ledger import ledger
 from snapkit.analysis.actions.selection import Selection
-from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.health.evidence import JobKey
 from snapkit.analysis.health.records import Job, Periodic, decoded, read
 from snapkit.analysis.health.workload import ClusterHealth
 from snapkit.analysis.records.packed import Key
 from snapkit.analysis.why.observations import Observation, observe
+from snapkit.raftlog.verbs import Verb
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.ids import job_of_run
 from snapkit.snapshot.keyring import VariableReader

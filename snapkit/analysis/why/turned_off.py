@@ -8,7 +8,6 @@ from itertools import takewhile
 
 import msgspec
 
-from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.health.records import Job, decoded
 from snapkit.analysis.health.schedule import is_parent
 from snapkit.analysis.why.job_fields import is_in
@@ -16,6 +15,7 @@ from snapkit.analysis.why.outage import Outage
 from snapkit.analysis.why.reads import tasks_of
 from snapkit.analysis.why.series import is_off
 from snapkit.analysis.why.suspects import Rank, Suspect
+from snapkit.raftlog.verbs import Verb
 
 
 class NamespaceCapabilities(msgspec.Struct, gc=False):

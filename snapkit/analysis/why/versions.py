@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from functools import cached_property
 
-from snapkit.analysis.actions.verbs import Verb
 from snapkit.analysis.health.faults import Kind
 from snapkit.analysis.records.changed_fields import changes_of
 from snapkit.analysis.records.field_diff import FieldChange
@@ -24,6 +23,7 @@ from snapkit.analysis.why.observations import Attempt
 from snapkit.analysis.why.outage import MARGIN, SECOND, SKEW, Outage
 from snapkit.analysis.why.series import JobEdit
 from snapkit.analysis.why.suspects import Rank, Suspect
+from snapkit.raftlog.verbs import Verb
 from snapkit.schema.codec import pack
 
 START_TIME = 30 * SECOND  # in which a new allocation usually starts

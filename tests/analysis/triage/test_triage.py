@@ -14,7 +14,6 @@ import pytest
 
 import snapkit
 from snapkit.analysis.actions import BY_NOMAD, Action, time_text
-from snapkit.analysis.actions.verbs import ROUTINE
 from snapkit.analysis.triage import load_rules, triage
 from snapkit.analysis.triage.changed_values import is_typo
 from snapkit.analysis.triage.job_contents import without_tag
@@ -25,6 +24,7 @@ from snapkit.analysis.triage.scoring import MAX_JOBS, Match, ObjectScore, find_s
 from snapkit.analysis.triage.scripts import indicators_in
 from snapkit.errors import SnapshotError
 from snapkit.raftlog.requests import REQUESTS
+from snapkit.raftlog.verbs import ROUTINE
 from snapkit.report.findings import Report
 from tests.analysis.timeline.test_timeline import archive
 from tests.conftest import ROOT, path_of

@@ -2,7 +2,12 @@
 
 from __future__ import annotations
 
-from enum import StrEnum
+from typing import TYPE_CHECKING, TypeAlias
+
+if TYPE_CHECKING:  # mypy accepts any string in a comparison with a StrEnum, but rejects `action == "typo"` for an Enum
+    from enum import Enum as StrEnum
+else:
+    from enum import StrEnum
 
 
 class Verb(StrEnum):
@@ -59,6 +64,8 @@ class Verb(StrEnum):
     PLANNED = "planned"
 
 
+#: What a request in the Raft log did. It is a string if no code tells it from others, as `requested an evaluation`.
+Phrase: TypeAlias = Verb | str
 #: System writes that resemble user actions.
 BY_NOMAD = (
     Verb.LAUNCHED, Verb.ROLLED_BACK, Verb.COPIED, Verb.COLLECTED, Verb.REENCRYPTED, Verb.LOST_CONTACT,
