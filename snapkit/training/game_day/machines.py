@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import json
 import re
-import time
 import uuid
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from snapkit.client.agents import LOOPBACK, Agent, Agents, gossip_key, mutual_tls
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError
 from snapkit.client.isolated_server import read_version
+from snapkit.client.polling import poll
 from snapkit.errors import SnapshotError
 from snapkit.progress import phase
 from snapkit.training.game_day.workload import PLACE
@@ -25,8 +25,6 @@ NODE_POOLS = (1, 6)
 KEYS_IN_RAFT = (1, 9)
 TASK_PORTS = 24  # for each client
 CLIENT_MHZ = 19  # The own tasks ask for 1. Others ask for 100 by default, and so fit on no client.
-
-T = TypeVar("T")
 
 
 def release_of(nomad: str) -> tuple[int, int]:
@@ -87,20 +85,22 @@ class Machines:
         address = (agent or self.servers[0]).address
         return Client.from_env(self.tls_variables | {"NOMAD_ADDR": address, "NOMAD_TOKEN": token})
 
-    def wait(self, goal: str, condition: Callable[[], T], needed: Sequence[Agent] = ()) -> T:
-        """Return the first true value of a condition. Raise an error on timeout, or if a needed agent exits."""
-        deadline = time.monotonic() + TIMEOUT
+    def wait(self, goal: str, condition: Callable[[], object], needed: Sequence[Agent] = ()) -> None:
+        """Wait until a condition is true. Raise an error on timeout, or if a needed agent exits."""
+
+        def is_pending() -> bool:
+            with suppress(ClusterError):
+                if condition():
+                    return False
+            for agent in needed:
+                if not agent.is_running:
+                    raise agent.failure()
+            return True
+
         with phase(f"Waiting for {goal}"):
-            while time.monotonic() < deadline:
-                with suppress(ClusterError):
-                    if value := condition():
-                        return value
-                for agent in needed:
-                    if not agent.is_running:
-                        raise agent.failure()
-                time.sleep(0.25)
-        advice = "Close other programs, and start a new practice cluster."
-        raise SnapshotError(f"The practice cluster has waited {TIMEOUT:g} seconds for {goal}.", "", advice)
+            if poll(is_pending, TIMEOUT, pause=0.25):
+                advice = "Close other programs, and start a new practice cluster."
+                raise SnapshotError(f"The practice cluster has waited {TIMEOUT:g} seconds for {goal}.", "", advice)
 
     def start(self, agents: Sequence[Agent]) -> None:
         """Start agents, and wait until each one answers."""

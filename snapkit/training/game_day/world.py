@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import secrets
 import socket
-import time
 from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
@@ -13,6 +12,7 @@ from dataclasses import dataclass
 from snapkit.client.agents import Agent
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError
+from snapkit.client.polling import poll
 from snapkit.training.game_day.machines import Machines, server_directory
 from snapkit.training.game_day.workload import (
     GREETING,
@@ -138,15 +138,15 @@ class World:
 
     def _run_new_job(self) -> list[str]:
         name = f"check-{secrets.token_hex(4)}"
-        waiting = {client.name for client in self._machines.clients}
-        deadline = time.monotonic() + NEW_JOB_TIMEOUT
+        clients = {client.name for client in self._machines.clients}
+
+        def without_process() -> set[str]:
+            return clients - {each.client for each in self._workload.processes() if each.job == name}
+
         self._workload.run(self._api, name, "sysbatch")
         try:
-            while waiting and time.monotonic() < deadline:
-                time.sleep(0.25)
-                waiting -= {each.client for each in self._workload.processes() if each.job == name}
-            while not waiting and not self.is_settled() and time.monotonic() < deadline:
-                time.sleep(0.25)
+            poll(lambda: without_process() or not self.is_settled(), NEW_JOB_TIMEOUT, pause=0.25)
+            waiting = without_process()
         finally:
             self._api.delete(f"/v1/job/{name}", purge="true")
         return [f"{client} did not start it within {NEW_JOB_TIMEOUT:g} seconds." for client in sorted(waiting)]
