@@ -9,13 +9,14 @@ from snapkit.archive import created_milliseconds
 from snapkit.bundled import INSTALLED
 from snapkit.checks.registry import PlaceAndMessage, check
 from snapkit.checks.subject import CheckInput
-from snapkit.remedies import remedy
 
 
 @check("archive.member-missing")
 def member_missing(subject: CheckInput) -> Iterator[PlaceAndMessage]:
     if subject.archive.kind == "state file":
-        message = f"This is only the state.bin of a snapshot. {remedy('salvage')} writes a complete archive"
+        message = (
+            "This is only the state.bin of a snapshot. `snapkit verify FILE --salvage OUT` writes a complete archive"
+        )
         yield str(subject.path or "byte 0"), message
 
 

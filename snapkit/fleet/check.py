@@ -251,7 +251,7 @@ def _why_not_restorable(good: Backup, catalog: Catalog, keys: Collection[str] | 
         return SnapshotError("The newest good backup can't be read now, so nothing was removed", "", reread.error)
     if reread.verdict != "ok" or reread.cluster_id != good.cluster_id:
         message = "The newest good backup is damaged now, so nothing was removed"
-        return SnapshotError(message, good.file, remedy("check_all_again"))
+        return SnapshotError(message, good.file, "Run the check with --again. In Python, pass again=True")
     return None
 
 
@@ -267,7 +267,10 @@ def _misplaced(catalog: Catalog) -> Iterator[Problem]:
                 name = f"an unknown cluster ({short_id})"
             advice = "Move it to the directory of its cluster. If a test cluster saved it, move it out of the backups"
             if backup.cluster_id in sharing:
-                advice = remedy("name_cluster", id=short_id)
+                advice = (
+                    "If it belongs there, give its cluster a unique name: "
+                    f"`--name {short_id}=cluster-{short_id}` (in Python: names=[…])"
+                )
             yield Problem("wrong-folder", owner, f"{backup.file} is a backup of {name}", advice, backup.file)
 
 
@@ -278,7 +281,7 @@ def _problems(
     name, age, gaps = cluster.name, cluster.age, cluster.gaps
     if not cluster.listed:
         last = cluster.newest_good or cluster.backups[-1]
-        advice = remedy("forget_cluster", name=shlex.quote(name))
+        advice = f"If the cluster was retired, run `snapkit fleet check … --forget {shlex.quote(name)}`"
         message = f"All backups were deleted. The last one was {last.file} from {created_at(last):%Y-%m-%d}"
         yield Problem("gone", name, message, advice, lasting=True)
         return
@@ -335,7 +338,7 @@ def _problems_of_backup(
         message = f"{backup.file} can't be restored, because Nomad rejects it: {errors[0].message}"
         yield Problem("damaged", cluster.name, message, errors[0].advice, backup.file)
     elif backup.verdict == "damaged":
-        advice = f"Keep it until a newer backup is good. To salvage its records: {remedy('salvage')}"
+        advice = "Keep it until a newer backup is good. To salvage its records: `snapkit verify FILE --salvage OUT`"
         if backup.is_only_wrong_for_target:
             advice = errors[0].advice
         yield Problem("damaged", cluster.name, f"{backup.file} is damaged: {backup.error}", advice, backup.file)
@@ -361,7 +364,8 @@ def _key_notes(clusters: Sequence[Cluster], keys: Collection[str] | None) -> Ite
                 f"restore without a copy of server/keystore. {remedy('check_keystore')}"
             )
         elif keys is not None and has_unlisted_keys(good):
-            yield f"{cluster.name}: Not all root keys were checked. {remedy('verify_keys', file=good.file)}"
+            command = f"snapkit verify {shlex.quote(good.file)} --keystore DIR"
+            yield f"{cluster.name}: Not all root keys were checked. Run `{command}`."
         if needs_kms(good):
             yield f"{cluster.name}: Only your KMS can decrypt the variables of {good.name}. Decryption was not tested."
 
@@ -440,4 +444,5 @@ def _notes(clusters: Sequence[Cluster], max_age: timedelta | None, foreign: Sequ
             )
         growth, good = cluster.weekly_growth, cluster.newest_good
         if growth and good is not None and growth > FAST_GROWTH * (good.state_bytes or 0):
-            yield f"{cluster.name} is growing fast. Details: {remedy('growth_by_job', cluster=cluster.name)}"
+            command = f"snapkit fleet growth … --by job --cluster {shlex.quote(cluster.name)}"
+            yield f"{cluster.name} is growing fast. Details: `{command}`"

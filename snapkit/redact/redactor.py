@@ -32,7 +32,6 @@ from snapkit.redact.batches import Batch, RecordRedactor, Redacted
 from snapkit.redact.encrypted import EncryptedRecordRedactor
 from snapkit.redact.known_secrets import collect_secrets, decode_peers
 from snapkit.redact.profiles import Profile, kept_fields
-from snapkit.remedies import remedy
 from snapkit.report.frames import typed_frame
 from snapkit.report.html import plain
 from snapkit.report.text import counted
@@ -314,7 +313,7 @@ class Redactor:
 
 
 def _report_killed(batch: Batch | Redacted, reason: str) -> Redacted:
-    raise SnapshotError(reason, "redaction", remedy("one_worker"))
+    raise SnapshotError(reason, "redaction", "Use one process: --workers 1, in Python workers=1.")
 
 
 def _count_processes(requested: int | None, size: int) -> int:

@@ -14,7 +14,6 @@ import pandas as pd
 from snapkit import archive
 from snapkit.errors import SnapshotError
 from snapkit.parameters import normalize_arguments
-from snapkit.remedies import remedy
 from snapkit.report.text import duration_text
 from snapkit.snapshot import Snapshot
 
@@ -70,7 +69,7 @@ def write_raft_snapshot(
         raise SnapshotError(
             "The snapshot was salvaged.",
             snapshot.meta.source,
-            f"{remedy('salvage')} writes the salvaged records.",
+            "`snapkit verify FILE --salvage OUT` writes the salvaged records.",
         )
     meta = snapshot.archive.meta
     if not meta.get("ID") or snapshot.meta.index is None:
