@@ -30,6 +30,7 @@ NAMES = {
     "snapkit.analysis.compare": "snapkit.analysis.diff.compare",
     "snapkit.analysis.events": "snapkit.analysis.timeline.events",
     "snapkit.analysis.field_diff": "snapkit.analysis.records.field_diff",
+    "snapkit.analysis.health.scheduling": "snapkit.analysis.health.inconsistencies",
     "snapkit.analysis.history": "snapkit.analysis.diff.history",
     "snapkit.analysis.job_actions": "snapkit.analysis.actions.jobs",
     "snapkit.analysis.job_signs": "snapkit.analysis.triage.job_indicators",
@@ -93,6 +94,7 @@ NAMES = {
     "snapkit.state.sizes.garbage": "snapkit.analysis.sizes.garbage",
     "snapkit.state.snapshot": "snapkit.snapshot",
     "snapkit.state.verify": "snapkit.checks",
+    "snapkit.training.game_day.workload:Workload": "snapkit.training.game_day.workload:PracticeJobs",
     # attributes
     "Archive.oddities": "warnings",
     "Catalog.anomalies": "snapkit.compat.adapters.anomalies:anomalies",

@@ -34,7 +34,7 @@ _ROWS_OF_JOBS = ("jobs", "job_summaries", "scaling_events")
 
 def periods(snapshots: Sequence[Snapshot], selection: Selection = ALL) -> Iterator[Period]:
     """Yield the period before each snapshot. The earliest snapshot comes first."""
-    series = Series(snapshots, selection)
+    series = SeriesScope(snapshots, selection)
     before: Snapshot | None = None
     state_before: State = lambda _: {}  # noqa: E731
     for after in snapshots:
@@ -63,7 +63,7 @@ def _state_of(snapshot: Snapshot, state_before: State) -> State:
     return cache(lambda table: {**state_before(table), **snapshot.records(table)})
 
 
-class Series:
+class SeriesScope:
     """The snapshots that some periods are between, and the objects whose actions are requested."""
 
     def __init__(self, snapshots: Sequence[Snapshot], selection: Selection) -> None:
@@ -104,7 +104,7 @@ class Period:
     after: Snapshot  # the snapshot at its end
     state_before: State  # the records at its beginning; none before the first snapshot
     state: State  # the records at its end
-    series: Series
+    series: SeriesScope
 
     @cached_property
     def since(self) -> int:

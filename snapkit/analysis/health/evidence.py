@@ -30,7 +30,7 @@ from snapkit.snapshot.reservations import BEFORE_POSTSTART
 
 JobKey = tuple[str, str]  # the namespace and the ID of a job
 MAX_PREDECESSORS = 1_000  # of an allocation that are counted
-Record = TypeVar("Record", Alloc, Eval)
+AllocOrEval = TypeVar("AllocOrEval", Alloc, Eval)
 
 
 class Evidence:
@@ -163,7 +163,7 @@ class Evidence:
         return f"{node.Name or node.ID[:8]} {state} since {clock_time(node.since, self.now)}"
 
 
-def _by_job(records: Iterable[Record]) -> Mapping[JobKey, list[Record]]:
+def _by_job(records: Iterable[AllocOrEval]) -> Mapping[JobKey, list[AllocOrEval]]:
     grouped = defaultdict(list)
     for record in records:
         grouped[record.Namespace, record.JobID].append(record)

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from snapkit.analysis.health.evidence import Evidence
-from snapkit.analysis.health.failures import quoted
+from snapkit.analysis.health.exit_reasons import quoted
 from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.records import Alloc, Deployment, Job, JobGroup, Rollout, decoded, nanoseconds
 from snapkit.analysis.health.slots import Slot, current_deployment, live_slot

@@ -9,7 +9,7 @@ import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import NamedTuple
 
-from snapkit.analysis.health.failures import last_failure, quoted, restarts, root_cause, unplanned_events
+from snapkit.analysis.health.exit_reasons import last_failure, quoted, restarts, root_cause, unplanned_events
 from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.records import Alloc, TaskEvent, TaskRun
 from snapkit.analysis.health.words import clock_time, reason

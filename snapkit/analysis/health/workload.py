@@ -15,16 +15,16 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from snapkit.analysis.health.evidence import Evidence, JobKey
 from snapkit.analysis.health.faults import Fault, Kind
-from snapkit.analysis.health.notes import restart_note, rollback_note
-from snapkit.analysis.health.records import Alloc, Job, Node, read
-from snapkit.analysis.health.rollout import outdated_version, rollout_health
-from snapkit.analysis.health.schedule import is_parent, parent_health
-from snapkit.analysis.health.scheduling import (
+from snapkit.analysis.health.inconsistencies import (
     duplicate_indexes,
     missing_registrations,
     outside_pool,
     unscheduled_version,
 )
+from snapkit.analysis.health.notes import restart_note, rollback_note
+from snapkit.analysis.health.records import Alloc, Job, Node, read
+from snapkit.analysis.health.rollout import outdated_version, rollout_health
+from snapkit.analysis.health.schedule import is_parent, parent_health
 from snapkit.analysis.health.slots import Slot, slots
 from snapkit.analysis.health.words import JobHealth, clock_time, reason, waiting_time
 from snapkit.archive import Source

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from snapkit.analysis.health.evidence import Evidence, JobKey
-from snapkit.analysis.health.failures import unplanned_events
+from snapkit.analysis.health.exit_reasons import unplanned_events
 from snapkit.analysis.health.faults import Kind
 from snapkit.analysis.health.records import Alloc, Job, JobVersion, TaskRun, decoded
 from snapkit.analysis.health.schedule import is_parent

@@ -28,7 +28,7 @@ from snapkit.report.text import key_text
 _SCHEDULERS = {"service": "Service", "batch": "Batch", "system": "System", "sysbatch": "SysBatch"}
 
 
-class Remedy(NamedTuple):
+class NodeFix(NamedTuple):
     """The changes that have to be undone for one node to fit."""
 
     suspects: list[Suspect]
@@ -55,11 +55,11 @@ class PlacementComparison:
         if self._has_free_node and not any(seen.found_no_node for seen in outage.since_good):
             return [each for each in self._losses if each.action.key[0] in outage.now.allocs.values()]
         demands = [*self._evacuations, *self._growth]  # they made it need a node
-        remedies = self._remedies(outage.baseline)
-        if not remedies and not self._losses and not self._growth and outage.last_good:
-            remedies = self._remedies(0)  # a cause can be dormant since before the first snapshot
+        fixes = self._fixes(outage.baseline)
+        if not fixes and not self._losses and not self._growth and outage.last_good:
+            fixes = self._fixes(0)  # a cause can be dormant since before the first snapshot
         causes, others = [], []
-        for suspect in _fewest(remedies):
+        for suspect in _fewest(fixes):
             if outage.is_late(suspect.action):
                 others.append(suspect.at_best(Rank.LATE))
             elif suspect.rank >= Rank.WEAK:
@@ -71,11 +71,11 @@ class PlacementComparison:
             return [*unexplained, *demands, *others]
         if self._job.is_system:  # it needs each of its nodes
             return [*causes, *self._losses, *others]
-        if self._is_demand_the_cause(causes, remedies, missing):
+        if self._is_demand_the_cause(causes, fixes, missing):
             return [*demands, *(each.at_best(Rank.WEAK) for each in causes), *others]
         return [*causes, *(each.at_best(Rank.TRIGGER) for each in demands), *others]
 
-    def _is_demand_the_cause(self, causes: Sequence[Suspect], remedies: Sequence[Remedy], missing: int) -> bool:
+    def _is_demand_the_cause(self, causes: Sequence[Suspect], fixes: Sequence[NodeFix], missing: int) -> bool:
         """Whether the loss of its node, or its new count, explains the outage better than what keeps it from others."""
         outage = self._outage
         if any(each.action in self._new_versions for each in causes):
@@ -87,7 +87,7 @@ class PlacementComparison:
             return False
         grown = self._growth[0].action.latest_index
         is_ordinary_use = all(each.action.table == "jobs" and each.action.latest_index < grown for each in causes)
-        return missing > len(remedies) or (is_ordinary_use and self._is_record_count)
+        return missing > len(fixes) or (is_ordinary_use and self._is_record_count)
 
     @cached_property
     def _new_versions(self) -> set[Action]:
@@ -165,12 +165,12 @@ class PlacementComparison:
 
     # -- what keeps it from each node
 
-    def _remedies(self, since: int) -> list[Remedy]:
-        """Return the remedy of each node that has one, the best first. Only changes after a Raft index count."""
+    def _fixes(self, since: int) -> list[NodeFix]:
+        """Return the fix of each node that has one, the best first. Only changes after a Raft index count."""
         outage, history = self._outage, self._history
         served = {node.ID for node in self._obstacles.occupied} if self._job.is_system else set()
         evacuations = {each.action for each in self._losses}
-        remedies = []
+        fixes = []
         for node in (*history.current.values(), *history.removed.values()):
             departure = history.departure(node.ID)
             is_missed = node.ID in outage.nodes or (departure is not None and outage.is_untested(departure))
@@ -186,10 +186,10 @@ class PlacementComparison:
                 link = "it ran on this node" if node.ID in outage.nodes else "it could use this node"
                 suspects.append(Suspect(departure, Rank.PROVEN, link))
             if suspects:
-                remedies.append(Remedy(suspects, is_own_node))
+                fixes.append(NodeFix(suspects, is_own_node))
         if self._has_free_node:  # Nomad disagrees, so it only matters what happened to the nodes that it ran on
-            remedies = [remedy for remedy in remedies if remedy.is_own_node]
-        return sorted(remedies, key=lambda remedy: (not remedy.is_own_node, len(remedy.suspects)))
+            fixes = [fix for fix in fixes if fix.is_own_node]
+        return sorted(fixes, key=lambda fix: (not fix.is_own_node, len(fix.suspects)))
 
     def _blame(self, node: Node, since: int) -> list[Suspect] | None:
         """Return the changes behind all obstacles of a node. None if one of them has none."""
@@ -333,15 +333,15 @@ def _taken(taker: Taker, resource: str, node: Node) -> Suspect:
     return Suspect(taker.action, Rank.PROVEN, link, step=Step(text, ("nomad", "node", "status", node.ID)))
 
 
-def _fewest(remedies: Sequence[Remedy]) -> list[Suspect]:
-    """Return the suspects of the remedies, without those of a remedy that includes a better one."""
-    kept: list[Remedy] = []
+def _fewest(fixes: Sequence[NodeFix]) -> list[Suspect]:
+    """Return the suspects of the fixes, without those of a fix that includes a better one."""
+    kept: list[NodeFix] = []
     suspects = []
-    for remedy in remedies:
-        if len(remedy.suspects) > 1 and any(other.actions <= remedy.actions for other in kept):
+    for fix in fixes:
+        if len(fix.suspects) > 1 and any(other.actions <= fix.actions for other in kept):
             continue
         # If something happened to its own node, it matters less that others are full.
-        is_second_best = bool(kept) and kept[0].is_own_node and not remedy.is_own_node
-        suspects += [each.at_best(Rank.WEAK) if is_second_best else each for each in remedy.suspects]
-        kept.append(remedy)
+        is_second_best = bool(kept) and kept[0].is_own_node and not fix.is_own_node
+        suspects += [each.at_best(Rank.WEAK) if is_second_best else each for each in fix.suspects]
+        kept.append(fix)
     return suspects

@@ -12,7 +12,7 @@ from snapkit.client.agents import Agent, inherited_environment
 from snapkit.client.client import Client
 from snapkit.runbooks.verdict import Code
 from snapkit.training.game_day.machines import KEYS_IN_RAFT, NODE_POOLS, Machines, server_directory
-from snapkit.training.game_day.workload import SHOP, Workload
+from snapkit.training.game_day.workload import SHOP, PracticeJobs
 from snapkit.training.game_day.world import Goal, World
 
 ON_CALL = "on-call-laptop"  # the name of the trainee's token
@@ -24,7 +24,7 @@ class Scene:
     """Everything that a disaster can touch."""
 
     machines: Machines
-    workload: Workload
+    workload: PracticeJobs
     admin: str = field(repr=False)  #: The first management token. It is in every backup, and the trainee never sees it
     token: str = field(repr=False)  #: The token of the person on call
     goal: Goal
@@ -63,7 +63,7 @@ def create_on_call_token(api: Client) -> str:
 
 def set_scene(machines: Machines, folder: Path) -> Scene:
     """Start the agents and the jobs, take two backups, and let a day pass."""
-    workload = Workload(folder / "tasks", has_node_pools=machines.release >= NODE_POOLS)
+    workload = PracticeJobs(folder / "tasks", has_node_pools=machines.release >= NODE_POOLS)
     backups = folder / "backups"
     backups.mkdir()
     machines.start(machines.servers)

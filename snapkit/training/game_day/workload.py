@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from snapkit.client.client import Client
+from snapkit.compat import with_moved_names
 
 TASK = Path(__file__).with_name("task.py")
 PLACE = "practice"  # the datacenter and the node pool of the clients
@@ -24,6 +25,8 @@ DAY_WRITES = 500  # Clients ignore restored servers until these have made up for
 NAMESPACES = {"web": SHOP, "report": SHOP, "logs": "default", "promo": "default"}
 WEB_COUNT = 2
 SECOND = 10**9
+
+__getattr__ = with_moved_names(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +41,7 @@ class Process:
     is_alive: bool
 
 
-class Workload:
+class PracticeJobs:
     """Registers the jobs, and finds their processes."""
 
     def __init__(self, records: Path, *, has_node_pools: bool) -> None:

@@ -21,7 +21,7 @@ from snapkit.training.game_day.workload import (
     ORDERS_PATH,
     SHOP,
     WEB_COUNT,
-    Workload,
+    PracticeJobs,
 )
 
 NEW_JOB_TIMEOUT = 60.0  # seconds
@@ -40,7 +40,7 @@ class Goal:
 class World:
     """The checks. Each returns its problems, as sentences."""
 
-    def __init__(self, machines: Machines, workload: Workload, goal: Goal, token: str) -> None:
+    def __init__(self, machines: Machines, workload: PracticeJobs, goal: Goal, token: str) -> None:
         self._machines = machines
         self._workload = workload
         self._goal = goal
