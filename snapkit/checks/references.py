@@ -14,6 +14,7 @@ from snapkit.errors import RecordError, as_sentence
 from snapkit.formats import BEFORE_KEY_ID
 from snapkit.report.text import counted
 from snapkit.schema.types import BY_TABLE
+from snapkit.snapshot.reservations import ENDED
 from snapkit.snapshot.root_keys import KeyringError
 
 
@@ -189,12 +190,10 @@ def identity_key(subject: CheckInput) -> Iterator[PlaceAndMessage]:
 
 # -- leftovers of terminal allocations
 
-TERMINAL = ("complete", "failed", "lost")
-
 
 def _terminal_allocs(subject: CheckInput) -> set[str]:
     """Return the IDs of the terminal allocations."""
-    return {key for key, status in subject.keyed("allocs", ("ClientStatus",)) if status in TERMINAL}
+    return {key for key, status in subject.keyed("allocs", ("ClientStatus",)) if status in ENDED}
 
 
 @check("refs.volume-claim", {"csi_volumes": ("ReadAllocs", "WriteAllocs"), "allocs": ("ClientStatus",)})

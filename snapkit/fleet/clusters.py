@@ -17,9 +17,10 @@ from snapkit.fleet.protection import Cluster
 from snapkit.fleet.retention import Keep
 from snapkit.fleet.safeguards import find_safeguards, moments_of, without_copies
 from snapkit.report.text import listed
-from snapkit.snapshot.lineages import Lineage, lineages
+from snapkit.snapshot.lineages import lineages
 
 SHORT_ID = 8  # length of a shortened ClusterID
+Clones = dict[str, list[list[Backup]]]  # a ClusterID -> the backups of each cluster that has it
 
 
 def clusters_of(
@@ -85,22 +86,26 @@ def cluster_names(backups: Collection[Backup], names: Mapping[str, str], now: da
     for backup in backups:
         cluster_id = backup.cluster_id or owners.get(backup.folder)
         by_path[backup.path] = by_id[cluster_id] if cluster_id else _directory_name([backup.folder])
-    return by_path | _names_of_clones(backups, lineages(moments_of(originals, now)), by_path, names)
+    return by_path | _names_of_clones(backups, clones_of(originals, now), by_path, names)
+
+
+def clones_of(backups: Collection[Backup], now: datetime | None = None) -> Clones:
+    """Return the backups of each cluster, for the ClusterIDs that several clusters have."""
+    by_path = {backup.path: backup for backup in backups}
+    clusters = defaultdict(list)
+    for lineage in lineages(moments_of(backups, now)):
+        members = [by_path[path] for generation in lineage for path in generation.paths]
+        clusters[members[0].cluster_id].append(members)
+    return {cluster_id: clones for cluster_id, clones in clusters.items() if len(clones) > 1}
 
 
 def _names_of_clones(
-    backups: Collection[Backup], all_clusters: Iterable[Lineage], by_path: Mapping[str, str], names: Mapping[str, str]
+    backups: Collection[Backup], clones: Clones, by_path: Mapping[str, str], names: Mapping[str, str]
 ) -> dict[str, str]:
     """Return names by path for the clusters that share a ClusterID: their directory, or `prod (server 1c0ffee5)`."""
     known = {backup.path: backup for backup in backups if backup.cluster_id}
-    clones: dict[str, list[list[Backup]]] = defaultdict(list)
-    for lineage in all_clusters:
-        members = [known[path] for generation in lineage for path in generation.paths]
-        clones[members[0].cluster_id].append(members)
     result: dict[str, str] = {}
     for cluster_id, clusters in clones.items():
-        if len(clusters) == 1:
-            continue
         taken = {name for path, name in by_path.items() if path in known and known[path].cluster_id != cluster_id}
         directories = [_directory_name([backup.folder for backup in members]) for members in clusters]
         uses = Counter([*directories, *taken])

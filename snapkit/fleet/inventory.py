@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
 from contextlib import closing
 from dataclasses import replace
@@ -14,12 +13,11 @@ from snapkit.archive.locations import BackupAccess, Location, covers
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.fleet.backup import Backup, created_at, servers_text
 from snapkit.fleet.backup_reader import Task, read_backup, unread
-from snapkit.fleet.clusters import parse_names
-from snapkit.fleet.safeguards import moments_of, with_generations, without_copies
+from snapkit.fleet.clusters import clones_of, parse_names
+from snapkit.fleet.safeguards import with_generations, without_copies
 from snapkit.fleet.schema import StoreMetadata
 from snapkit.fleet.store import Store, StoreError
 from snapkit.fleet.writer import Writer
-from snapkit.snapshot.lineages import lineages
 from snapkit.workers import Workers, run
 
 MAX_FAILURES = 3  # consecutive storage errors that abort a run
@@ -269,14 +267,10 @@ class Inventory:
 
 def _clusters(backups: Sequence[Backup]) -> list[list[Backup]]:
     """Group backups by ClusterID, and those of clones by their servers."""
-    clones: dict[str, list[list[Backup]]] = defaultdict(list)
-    by_path = {backup.path: backup for backup in backups}
-    for lineage in lineages(moments_of(backups)):
-        members = [by_path[path] for generation in lineage for path in generation.paths]
-        clones[members[0].cluster_id].append(members)
+    clones = clones_of(backups)
     clusters = []
     for cluster_id in {backup.cluster_id for backup in backups} - {""}:
-        if len(clones[cluster_id]) > 1:
+        if cluster_id in clones:
             clusters += clones[cluster_id]
         else:
             clusters.append([backup for backup in backups if backup.cluster_id == cluster_id])

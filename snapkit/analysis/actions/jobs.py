@@ -45,10 +45,10 @@ from snapkit.snapshot.ids import RUN, job_of_run
 
 #: The detail of a purge that may have come after garbage collection.
 ALREADY_COLLECTED = "perhaps Nomad had already deleted it, because it had ended"
-#: The suffix of the detail of a garbage collection that only a Raft log can distinguish from a purge.
 ENDED = "because it had ended"
+#: The detail of a garbage collection that only a Raft log can distinguish from a purge.
 ENDED_OR_PURGED = f"{ENDED}, or somebody purged it"
-SCHEDULED = "by its schedule"
+SCHEDULED = "by its schedule"  # the detail of a launch
 #: The trigger that stands for `job-deregister` in the evaluations that garbage collection created.
 _COLLECTION = "garbage collection"
 RETAINED_VERSIONS = 6  # per job, by default; older versions can't be reverted to

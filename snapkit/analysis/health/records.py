@@ -53,6 +53,14 @@ class JobGroup(msgspec.Struct, gc=False):
         return decoded(self.Services, list[Service]) or []
 
     @property
+    def all_services(self) -> list[Service]:
+        """The services of the group and of its tasks."""
+        services = self.services
+        for task in self.tasks:
+            services += task.Services or ()
+        return services
+
+    @property
     def static_ports(self) -> list[int]:
         of_tasks = [network for task in self.tasks for network in task.resources.Networks or ()]
         return [port for network in (*self.networks, *of_tasks) for port in network.ports]

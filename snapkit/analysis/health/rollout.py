@@ -170,11 +170,8 @@ def _checks(alloc: Alloc) -> list[str]:
     """Return the health checks of an allocation, such as `http check of the service web`."""
     job: Job = decoded(alloc.Job, Job) or Job()
     group = job.group(alloc.TaskGroup) or JobGroup()
-    services = group.services
-    for task in group.tasks:
-        services += task.Services or ()
     checks = []
-    for service in services:
+    for service in group.all_services:
         checks += [f"{check.Type} check of the service {service.Name}" for check in service.Checks or ()]
     return checks
 

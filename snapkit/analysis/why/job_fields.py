@@ -37,13 +37,17 @@ _HEALTH = (
     "Networks", "Services.Checks", "Services.PortLabel", "Services.Address", "Services.AddressMode", "Config.ports",
     "Update.HealthCheck", "Update.HealthyDeadline", "Update.MinHealthyTime", "Update.ProgressDeadline",
 )  # fmt: skip
-#: The fields that Nomad's report of a fault points to.
-_REPORTED = {
+#: A failed download -> the fields that define it.
+_DOWNLOADS: dict[Kind, tuple[str, ...]] = {
     Kind.IMAGE: ("Config.image",),
     Kind.REGISTRY_AUTH: ("Config.auth", "Config.image"),
     Kind.REGISTRY_DOWN: ("Config.image", "Config.image_pull_timeout"),
-    Kind.VAULT: ("Vault", "Identities"),
     Kind.ARTIFACT: ("Artifacts",),
+}
+#: The fields that Nomad's report of a fault points to.
+_REPORTED = {
+    **_DOWNLOADS,
+    Kind.VAULT: ("Vault", "Identities"),
     Kind.OUT_OF_MEMORY: ("Resources.MemoryMB", "Resources.MemoryMaxMB"),
     Kind.CHECK_FAILED: _HEALTH,
     Kind.UNHEALTHY: _HEALTH,
@@ -52,12 +56,9 @@ _REPORTED = {
 }
 #: The faults before the start of a process -> the only fields that this step of the start uses.
 _USED_BY_STEP = {
-    Kind.IMAGE: ("Config.image",),
-    Kind.REGISTRY_AUTH: ("Config.auth", "Config.image"),
-    Kind.REGISTRY_DOWN: ("Config.image", "Config.image_pull_timeout"),
+    **_DOWNLOADS,
     Kind.VAULT: ("Vault", "Identities", "Templates", "Secrets"),
     Kind.TEMPLATE: ("Templates", "Secrets", "Consul", "Identities"),
-    Kind.ARTIFACT: ("Artifacts",),
 }
 REGISTRY = (Kind.REGISTRY_AUTH, Kind.REGISTRY_DOWN)
 #: The faults with which no process starts.
@@ -119,7 +120,7 @@ def adds_task(change: FieldChange, failure: Attempt) -> bool:
 
 def reads_templates(job: bytes, fault: Kind | None) -> bool:
     """Whether the step that fails can depend on what a template renders."""
-    if fault in (Kind.IMAGE, *REGISTRY, Kind.ARTIFACT):
+    if fault in _DOWNLOADS:
         return b"${" in _settings(job, fault)
     return fault not in (Kind.VAULT, Kind.SETUP)
 

@@ -95,10 +95,14 @@ class PlacementComparison:
         return {edit.action for edit in self._outage.edits if edit.version > self._outage.deployed_version}
 
     @cached_property
+    def _served(self) -> set[str]:
+        """The IDs of the nodes on which a system job needs no further allocation."""
+        return {node.ID for node in self._obstacles.occupied} if self._job.is_system else set()
+
+    @cached_property
     def _has_free_node(self) -> bool:
         """Whether a node passes all the checks that are repeated here."""
-        served = {node.ID for node in self._obstacles.occupied} if self._job.is_system else set()
-        nodes = (node for node in self._history.current.values() if node.is_eligible and node.ID not in served)
+        nodes = (node for node in self._history.current.values() if node.is_eligible and node.ID not in self._served)
         return any(next(self._obstacles.of(self._job, node), None) is None for node in nodes)
 
     def departures(self) -> Iterator[Suspect]:
@@ -168,14 +172,13 @@ class PlacementComparison:
     def _fixes(self, since: int) -> list[NodeFix]:
         """Return the fix of each node that has one, the best first. Only changes after a Raft index count."""
         outage, history = self._outage, self._history
-        served = {node.ID for node in self._obstacles.occupied} if self._job.is_system else set()
         evacuations = {each.action for each in self._losses}
         fixes = []
         for node in (*history.current.values(), *history.removed.values()):
             departure = history.departure(node.ID)
             is_missed = node.ID in outage.nodes or (departure is not None and outage.is_untested(departure))
             is_long_gone = node.ID in history.removed and not is_missed
-            if node.ID in served or node.ID in history.replacements or is_long_gone:
+            if node.ID in self._served or node.ID in history.replacements or is_long_gone:
                 continue
             suspects = self._blame(node, since)
             is_available = node.is_eligible and node.ID in history.current

@@ -126,10 +126,7 @@ def _endpoints(query: str, namespace: str, job: Job | None) -> list[Endpoint]:
     tag, _, name = query.rpartition(".")
     endpoints = []
     for group in job.TaskGroups or ():
-        services = group.services
-        for task in group.tasks:
-            services += task.Services or ()
-        for service in services if group.Count > 0 else ():
+        for service in group.all_services if group.Count > 0 else ():
             is_visible = job.Namespace == namespace or service.Provider != "nomad"
             has_name = _JOB_NAME.sub(lambda _: job.ID, service.Name) == name
             if is_visible and has_name and (not tag or tag in (service.Tags or ())):

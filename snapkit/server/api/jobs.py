@@ -16,6 +16,7 @@ from snapkit.server.api.lists import Selection, full_list, in_namespaces, namesp
 from snapkit.server.api.table import Row
 from snapkit.server.go import TRUE, zero_struct
 from snapkit.server.job_diff import diff_jobs
+from snapkit.snapshot.reservations import ENDED
 
 #: The fields of a job in a list, beside `JobSummary`.
 JOB_STUB = (
@@ -272,7 +273,7 @@ def alloc_stub(request: Request) -> Stub:
 def is_terminal(alloc: Object) -> bool:
     """Whether an allocation is terminal: it has ended, or its desired status is stop or evict."""
     must_stop = alloc.get("DesiredStatus") in ("stop", "evict")
-    return must_stop or alloc.get("ClientStatus") in ("complete", "failed", "lost")
+    return must_stop or alloc.get("ClientStatus") in ENDED
 
 
 @route("/allocation/{id}")
