@@ -44,11 +44,6 @@ def job_of_run(job: str) -> str:
     return RUN.split(job, maxsplit=1)[0]
 
 
-def is_id_prefix(text: str) -> bool:
-    """Whether a string can be a UUID or a prefix of one, ignoring case."""
-    return re.fullmatch(r"[0-9a-fA-F-]{1,36}", text) is not None
-
-
 def match_prefix(key: tuple[str, ...], keys: Iterable[tuple[str, ...]]) -> list[tuple[str, ...]]:
     """Return the keys that match a key with short IDs: the exact match if there is one, or else all prefix matches."""
     matches = []

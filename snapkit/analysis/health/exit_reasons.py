@@ -96,7 +96,7 @@ def _fault_of(event: TaskEvent) -> Fault:
     message = next((text for name in ERRORS if (text := getattr(event, name))), "")
     kind, step = _step(event, message)
     summary = ": ".join(filter(None, (step, root_cause(message)))) or event.Type.lower()
-    return Fault(kind, summary, f"Nomad reports: {quoted(message) or event.Type}", message)
+    return Fault(kind, summary, f"Nomad reports: {quoted(message) or event.Type}")
 
 
 def _step(event: TaskEvent, message: str) -> tuple[Kind, str]:
@@ -125,7 +125,7 @@ def _failed_check(event: TaskEvent) -> Fault:
         check = f"the health check of its service {name}" if match["service"] else f"its health check {name}"
     summary = " ".join(filter(None, ("killed by Nomad: health check", name, "failed")))
     detail = f"Nomad restarts the task because {check} fails (check_restart)."
-    return Fault(Kind.CHECK_FAILED, summary, detail, event.RestartReason, started=True)
+    return Fault(Kind.CHECK_FAILED, summary, detail, started=True)
 
 
 def _exit(event: TaskEvent) -> Fault:
@@ -145,7 +145,7 @@ def _exit(event: TaskEvent) -> Fault:
             "The process exited with code 0, but the task of a service must keep running. Run it in the foreground. "
             "If it is meant to end, give it a lifecycle block, or use a batch job."
         )
-    return Fault(kind, summary, detail, event.DisplayMessage, started=True)
+    return Fault(kind, summary, detail, started=True)
 
 
 def root_cause(message: str) -> str:

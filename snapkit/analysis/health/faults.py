@@ -47,15 +47,12 @@ class Fault(NamedTuple):
     kind: Kind
     summary: str  # a few words, for a table
     detail: str = ""  # sentences that name the task, the check and the amounts
-    message: str = ""  # Nomad's own text
     job: str = ""  # the ID of the job. In the health of a parent job, that of its run
-    version: int | None = None  # of that job
     group: str = ""
     task: str = ""
-    alloc: str = ""  # an ID, like the next two
-    node: str = ""
-    deployment: str = ""
-    time: int = 0  # Unix nanoseconds. 0: unknown
+    alloc: str = ""  # an ID
+    deployment: str = ""  # the ID of the active deployment that it is about
+    time: int = 0  # of its task event, in Unix nanoseconds. 0: unknown
     started: bool = False  # whether a process ran, so that it can have logs
     #: What the scheduler recorded against the nodes, such as `meta.rack`, `distinct_hosts` or `memory`.
     blockers: tuple[str, ...] = ()

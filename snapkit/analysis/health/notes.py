@@ -51,7 +51,7 @@ def _last_restart(task: TaskRun) -> Fault:
     if not message:
         return Fault(Kind.OTHER, "")
     requester = next((who for start, who in _REQUESTERS.items() if message.startswith(start)), "Nomad")
-    return Fault(Kind.OTHER, f"by {requester}", f"Nomad reports: {quoted(message)}", message, time=event.Time)
+    return Fault(Kind.OTHER, f"by {requester}", f"Nomad reports: {quoted(message)}", time=event.Time)
 
 
 def rollback_note(evidence: Evidence, job: Job, allocs: Sequence[Alloc]) -> Fault | None:
@@ -66,11 +66,4 @@ def rollback_note(evidence: Evidence, job: Job, allocs: Sequence[Alloc]) -> Faul
     crashed = [alloc for alloc in allocs if alloc.ClientStatus == "failed" and alloc.version == failed]
     if crashed:
         fault = failure_of(max(crashed, key=lambda alloc: alloc.CreateIndex))
-    return fault._replace(
-        kind=Kind.ROLLED_BACK,
-        summary=summary,
-        detail=f"{detail} {fault.detail}".strip(),
-        version=deployment.JobVersion,
-        deployment=deployment.ID,
-        time=job.SubmitTime,
-    )
+    return fault._replace(kind=Kind.ROLLED_BACK, summary=summary, detail=f"{detail} {fault.detail}".strip())

@@ -83,10 +83,7 @@ class Placement:
             summary = self._why_given_up(group, evals, eligible)
         if not summary:
             return None
-        time = 0 if failed is None else failed.CreateTime
-        return Fault(
-            Kind.UNPLACED, summary, detail, version=job.Version, group=group.Name, time=time, blockers=blockers
-        )
+        return Fault(Kind.UNPLACED, summary, detail, group=group.Name, blockers=blockers)
 
     def _why_given_up(self, group: JobGroup, evals: Sequence[Eval], nodes: Sequence[Node]) -> str:
         for each in evals:

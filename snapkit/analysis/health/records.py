@@ -397,8 +397,6 @@ class Deployment(msgspec.Struct, gc=False):
 class GroupSummary(msgspec.Struct, gc=False):
     """How many allocations a task group has had in each state. Nomad also counts garbage-collected ones."""
 
-    Running: int = 0
-    Complete: int = 0
     Failed: int = 0
     Lost: int = 0
 
@@ -417,8 +415,6 @@ class NodePool(msgspec.Struct, gc=False):
 class Registration(msgspec.Struct, gc=False):
     """An instance of a service in Nomad's service discovery."""
 
-    Namespace: str = ""
-    ServiceName: str = ""
     AllocID: str = ""
 
 

@@ -62,7 +62,7 @@ def rollout_health(evidence: Evidence, job: Job, allocs: Sequence[Alloc], slots:
 
 def _active_health(evidence: Evidence, job: Job, deployment: Deployment, next_step: str) -> JobHealth:
     """Return the health of a job whose deployment is under way, and has no failed allocation."""
-    fault = Fault(Kind.OTHER, next_step, version=job.Version, deployment=deployment.ID)
+    fault = Fault(Kind.OTHER, next_step, deployment=deployment.ID)
     if stuck := _stuck(evidence, deployment):
         return JobHealth("degraded", stuck, faults=(fault._replace(summary=stuck),))
     if deployment.Status == "paused":
@@ -71,7 +71,7 @@ def _active_health(evidence: Evidence, job: Job, deployment: Deployment, next_st
     if not canaries or not _are_healthy(canaries) or all(group.AutoPromote for group in canaries):
         return JobHealth("deploying", next_step, works=None)
     detail = f"Version {job.Version} runs only as a canary until somebody promotes its deployment."
-    fault = fault._replace(kind=Kind.AWAITS_PROMOTION, detail=detail, time=job.SubmitTime)
+    fault = fault._replace(kind=Kind.AWAITS_PROMOTION, detail=detail)
     if 0 < job.SubmitTime < evidence.now - FORGOTTEN:
         why = f"version {job.Version} has waited {waiting_time(evidence.now - job.SubmitTime)} for manual promotion"
         return JobHealth("waiting", reason(why, "its canary is healthy"), faults=(fault,))
@@ -102,7 +102,7 @@ def outdated_version(evidence: Evidence, job: Job, allocs: Sequence[Alloc]) -> J
         return JobHealth("deploying", f"version {job.Version} is deploying: {replaced}", proof, works=None)
     why = f"version {job.Version} is not running" if len(old) == len(live) else f"version {job.Version}: {replaced}"
     detail = f"Version {old_version} runs in place of version {job.Version}, and no deployment is under way."
-    fault = Fault(Kind.NEVER_RAN, why, detail, version=job.Version, group=old[0].TaskGroup)
+    fault = Fault(Kind.NEVER_RAN, why, detail, group=old[0].TaskGroup)
     return JobHealth("degraded", reason(why, f"version {old_version} still runs"), proof, faults=(fault,))
 
 
@@ -137,7 +137,7 @@ def _failed_deployment(deployment: Deployment) -> tuple[str, Fault] | None:
     # For example `Failed due to unhealthy allocations - rolling back to job version 3`.
     message = deployment.StatusDescription
     why = f"version {deployment.JobVersion} {message.partition(' - ')[0].lower() or 'failed'}"
-    return why, Fault(Kind.NEVER_RAN, why, message=message, version=deployment.JobVersion, deployment=deployment.ID)
+    return why, Fault(Kind.NEVER_RAN, why)
 
 
 def _unhealthy(alloc: Alloc) -> Fault:
@@ -163,7 +163,7 @@ def _unhealthy(alloc: Alloc) -> Fault:
     elif not task.Restarts and (checks := _checks(alloc)):
         detail = f"It runs, but its health checks did not pass by healthy_deadline: {listed(checks, 4)}."
     detail += f" Nomad reports: {quoted(event.DisplayMessage)}."
-    return located(fault._replace(detail=detail, message=event.DisplayMessage, task=name, time=event.Time), alloc)
+    return located(fault._replace(detail=detail, task=name), alloc)
 
 
 def _checks(alloc: Alloc) -> list[str]:

@@ -74,7 +74,7 @@ def _periodic_health(evidence: Evidence, job: Job, children: Sequence[tuple[Job,
     schedule = decoded(job.Periodic, Periodic) or Periodic()
     if not schedule.Enabled:
         why = "its schedule is disabled"
-        return JobHealth("stopped", why, faults=(Fault(Kind.STOPPED, why, job=job.ID, version=job.Version),))
+        return JobHealth("stopped", why, faults=(Fault(Kind.STOPPED, why, job=job.ID),))
     upcoming = f"schedule: {' and '.join(_specs(schedule))}"
     if due := next_run(schedule, now):
         upcoming = f"next run at {clock_time(due, now)}"
@@ -124,10 +124,10 @@ def _hung_run(evidence: Evidence, schedule: Periodic, children: Sequence[tuple[J
         why = reason(why, "launches are skipped")
         since = clock_time(first, evidence.now)
         detail += f" Because of prohibit_overlap, Nomad has skipped every launch since {since}."
-    fault = Fault(Kind.HUNG_RUN, why, detail, job=run.ID, time=run.SubmitTime, started=True)
+    fault = Fault(Kind.HUNG_RUN, why, detail, job=run.ID, started=True)
     for alloc in evidence.allocs_of.get(run.key, ()):
         if alloc.is_live:
-            fault = fault._replace(group=alloc.TaskGroup, alloc=alloc.ID, node=alloc.NodeID)
+            fault = fault._replace(group=alloc.TaskGroup, alloc=alloc.ID)
     return JobHealth("degraded", why, (run.path,), faults=(fault,))
 
 

@@ -314,7 +314,7 @@ def _broken_slot(
     else:
         fault = Fault(Kind.NODE_LOST, f"its node was lost{where}")
         if node is not None and node.is_unreachable:
-            fault = Fault(Kind.NODE_LOST, evidence.describe_outage(node), time=node.since)
+            fault = Fault(Kind.NODE_LOST, evidence.describe_outage(node))
             if unplaced_reason == why_ineligible([node]):  # it would only repeat the fault
                 unplaced_reason = "no other node is allowed"
         slot = _retried(evidence, alloc, fault.summary, unplaced_reason)

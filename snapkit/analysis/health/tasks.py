@@ -88,16 +88,7 @@ def located(fault: Fault, alloc: Alloc) -> Fault:
         detail = f"Task {fault.task}: {detail}"
     if fault.task and _needs_name(fault, alloc):
         summary = f"{fault.task}: {summary}"
-    _, version = alloc.version
-    return fault._replace(
-        summary=summary,
-        detail=detail,
-        version=version,
-        group=alloc.TaskGroup,
-        alloc=alloc.ID,
-        node=alloc.NodeID,
-        deployment=alloc.DeploymentID,
-    )
+    return fault._replace(summary=summary, detail=detail, group=alloc.TaskGroup, alloc=alloc.ID)
 
 
 def _needs_name(fault: Fault, alloc: Alloc) -> bool:
@@ -156,7 +147,7 @@ def _missing(events: Sequence[TaskEvent], created: _Created) -> Fault | None:
         elif since is not None:
             summary = f"its variable {name} exists, but it can't read it"
             detail = f"A template waits for the variable {name}. It exists, so the servers refuse the task's requests."
-        return Fault(kind, summary, detail, event.DisplayMessage, time=event.Time)
+        return Fault(kind, summary, detail, time=event.Time)
     return None
 
 
@@ -177,7 +168,7 @@ def start_delay(tasks: Mapping[str, TaskRun], now: int) -> Fault | None:
             return Fault(Kind.SLOW_START, summary, detail, task=others[0], time=step.Time, started=True)
         summary = f"stuck since {since}: {root_cause(step.DisplayMessage)}"
         detail = f"It has not started. Its last event, at {since}: {quoted(step.DisplayMessage)}"
-        return Fault(Kind.SLOW_START, summary, detail, step.DisplayMessage, task=name, time=step.Time)
+        return Fault(Kind.SLOW_START, summary, detail, task=name, time=step.Time)
     return None
 
 

@@ -185,7 +185,7 @@ class ClusterHealth:
             if job.Stop:
                 state, why = "stopped", "it was stopped"
             live = [alloc for alloc in allocs if alloc.ClientStatus == "running"]
-            fault = Fault(Kind.STOPPED, why, job=job.ID, version=job.Version)
+            fault = Fault(Kind.STOPPED, why, job=job.ID)
             return JobHealth(state, reason(why, _still_run(live)), (job.path, *_proof(live)), faults=(fault,))
         job_slots = [slot for group in groups for slot in slots(self.evidence, job, group, allocs)]
         health = rollout_health(self.evidence, job, allocs, job_slots) or _summary(job, job_slots)
@@ -219,8 +219,7 @@ class ClusterHealth:
             return text and mask_credentials(text, self.snapshot.mask, free_text=True)
 
         def shown(fault: Fault) -> Fault:
-            summary, detail, message = map(mask, (fault.summary, fault.detail, fault.message))
-            return fault._replace(job=job.ID, summary=summary, detail=detail, message=message)
+            return fault._replace(job=job.ID, summary=mask(fault.summary), detail=mask(fault.detail))
 
         faults, notes = tuple(map(shown, health.faults)), tuple(map(shown, health.notes))
         return health._replace(why=mask(health.why), faults=faults, notes=notes)
@@ -238,7 +237,7 @@ def _with_extent(health: JobHealth, job: Job, job_slots: Sequence[Slot]) -> JobH
     return health._replace(
         missing=max(health.missing, missing / len(job_slots)),
         is_down=not job.is_batch and not any(slot.may_serve for slot in job_slots),
-        faults=health.faults or (Fault(Kind.OTHER, health.why, version=job.Version),),
+        faults=health.faults or (Fault(Kind.OTHER, health.why),),
     )
 
 

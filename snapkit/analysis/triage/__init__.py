@@ -227,7 +227,7 @@ def _finding(
 
 def _checks(matches: Sequence[Match]) -> tuple[str, ...]:
     """Return the distinct rule IDs of the matches."""
-    ids = [id_ for rule, action, _ in matches for id_ in with_old_ids(rule.id, action.table, action.action)]
+    ids = [id_ for rule, action, _ in matches for id_ in with_old_ids(rule.id, action.table, action.action.value)]
     return tuple(f"triage.{id_}" for id_ in dict.fromkeys(ids))
 
 

@@ -165,7 +165,7 @@ def _review_rows(objects: Sequence[Sequence[Action]], states: Sequence[Snapshot]
         name = key_text(last.key)
         if record.get("Name") not in (None, name):
             name = f"{record['Name']} ({name})"
-        why = " and ".join(dict.fromkeys(write.action for write in writes))
+        why = " and ".join(dict.fromkeys(write.action.value for write in writes))
         authors = dict.fromkeys(tokens.get(write.accessor) or write.accessor for write in writes if write.accessor)
         if authors:
             why += f" by {', '.join(authors)}"
