@@ -105,7 +105,11 @@ class Cluster:
     @cached_property
     def schedule(self) -> Schedule | None:
         """The schedule of the backups, without the oldest ones if pruning may have left them as safeguards."""
-        backups = list(dropwhile(lambda backup: backup.path in self.safeguards.needed, self.regular))
+
+        def is_safeguard(backup: Backup) -> bool:
+            return backup.path in self.safeguards.needed
+
+        backups = list(dropwhile(is_safeguard, self.regular))
         if len(backups) < MIN_SERIES:
             backups = self.regular
         times = [created_at(backup) for backup in backups]
@@ -113,7 +117,8 @@ class Cluster:
         if days >= MIN_SERIES:  # before these days, the rule has left only weekly or monthly backups
             recent_days = sorted({time.date() for time in times})[-days:]
             times = [time for time in times if time.date() >= recent_days[0]]
-        return find_schedule(times)
+        # If the rule keeps too few backups to show a schedule, those that are not pruned yet may show it.
+        return find_schedule(times) or find_schedule(map(created_at, dropwhile(is_safeguard, self.dated)))
 
     @property
     def interval(self) -> timedelta | None:

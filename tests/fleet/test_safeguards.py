@@ -126,6 +126,14 @@ def test_the_headline_says_if_the_age_was_not_checked(tmp_path):
     assert not check(Catalog(tmp_path), now=START + 50 * DAY, max_age=99 * DAY).age_not_checked
 
 
+@pytest.mark.parametrize("keep", [{"daily": 2}, {"last": 1}, {"weekly": 1}])
+def test_a_short_retention_rule_does_not_hide_that_the_backups_have_stopped(keep, tmp_path):
+    for day in range(1, 5):
+        save(tmp_path, f"prod/{day}.snap", day)
+    assert alarms(check(Catalog(tmp_path), keep=keep, now=START + 4.5 * DAY)) == []
+    assert alarms(check(Catalog(tmp_path), keep=keep, now=START + 20 * DAY)) == [("too-old", "prod")]
+
+
 def test_monthly_backups_do_not_loosen_the_default_age_limit(tmp_path):
     for day in (0, 29, 60, 91, 119, 130, 131, 132):
         save(tmp_path, f"{day}.snap", day)
