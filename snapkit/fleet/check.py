@@ -36,9 +36,9 @@ _KEPT = {
         "pruned. Move the copy out of the backups."
     ),
     MISDATED: "Not pruned, because the timestamp contradicts the Raft index of other backups: {files}.",
-    LAST_OF_SERVERS: "Not pruned, as the last good backup of servers that no longer save any: {files}.",
-    LAST_OF_DIRECTORY: "Not pruned, as the newest good backup of its directory: {files}.",
-    PROOF: "Not pruned, as evidence that this cluster ran at the same time as another: {files}.",
+    LAST_OF_SERVERS: "Not pruned, because each is the last good backup of its servers: {files}.",
+    LAST_OF_DIRECTORY: "Not pruned, because each is the newest good backup in its directory: {files}.",
+    PROOF: "Not pruned, because they show that this cluster ran at the same time as another: {files}.",
 }
 
 
@@ -294,7 +294,7 @@ def _problems(
         advice = "Check the job that takes the backups"
         if is_clone:
             advice += (
-                ". If these servers were retired, move their backups away. "
+                ". If these servers were retired, move their backups elsewhere. "
                 f"With a store, then run the check once with `--forget {shlex.quote(name)}`"
             )
         yield Problem("too-old", name, message, advice, lasting=True)

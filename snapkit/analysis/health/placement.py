@@ -156,20 +156,22 @@ class Placement:
             nodes = [node for node in nodes if not lacking(group, node)]
         needs = " and ".join(f"{ask[resource]:,} {UNITS[resource]}" for resource in asked)
         sentences = [self._amounts(group, resource, ask[resource], nodes) for resource in asked]
-        return reason(summary, f"needs {needs}"), " ".join([*sentences, "Nomad counts reservations, not use."])
+        return reason(summary, f"needs {needs}"), " ".join(
+            [*sentences, "Nomad counts reserved resources, not actual usage."]
+        )
 
     def _amounts(self, group: JobGroup, resource: str, ask: int, nodes: Sequence[Node]) -> str:
         """Compare what a task group asks for with what its nodes have. A figure that contradicts Nomad is omitted."""
         unit = UNITS[resource]
-        asks = f"Group {group.Name} asks for {ask:,} {unit}" + ("" if resource == CORES else f" of {resource}")
+        asks = f"Group {group.Name} requests {ask:,} {unit}" + ("" if resource == CORES else f" of {resource}")
         largest = max((capacity(node, resource) for node in nodes), default=UNLIMITED)
         if largest < ask:
             which = "only" if len(nodes) == 1 else "largest"
-            return f"{asks}, and the {which} node that it may use has {largest:,} {unit}."
+            return f"{asks}, and the {which} feasible node has {largest:,} {unit}."
         best = max(nodes, key=lambda node: self._resources.free(node, resource), default=None)
         if best is None or (free := self._resources.free(best, resource)) >= ask:
             return f"{asks}."
-        return f"{asks}, and at most {max(free, 0):,} {unit} are free on a node that it may use ({best.Name})."
+        return f"{asks}, and at most {max(free, 0):,} {unit} are free on a feasible node ({best.Name})."
 
     def _why_filtered(self, job: Job, group: JobGroup, filter_reasons: Sequence[str]) -> str:
         """Return why no node is feasible, unless constraints or equipment are the cause."""

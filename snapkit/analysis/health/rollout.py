@@ -70,7 +70,7 @@ def _active_health(evidence: Evidence, job: Job, deployment: Deployment, next_st
     canaries = _unpromoted(deployment)
     if not canaries or not _are_healthy(canaries) or all(group.AutoPromote for group in canaries):
         return JobHealth("deploying", next_step, works=None)
-    detail = f"Version {job.Version} runs only as a canary until somebody promotes its deployment."
+    detail = f"Version {job.Version} runs only as a canary until its deployment is promoted."
     fault = fault._replace(kind=Kind.AWAITS_PROMOTION, detail=detail)
     if 0 < job.SubmitTime < evidence.now - FORGOTTEN:
         why = f"version {job.Version} has waited {waiting_time(evidence.now - job.SubmitTime)} for manual promotion"
@@ -101,7 +101,7 @@ def outdated_version(evidence: Evidence, job: Job, allocs: Sequence[Alloc]) -> J
     if any(each.Status == "pending" for each in evidence.evals_of.get(job.key, ())):
         return JobHealth("deploying", f"version {job.Version} is deploying: {replaced}", proof, works=None)
     why = f"version {job.Version} is not running" if len(old) == len(live) else f"version {job.Version}: {replaced}"
-    detail = f"Version {old_version} runs in place of version {job.Version}, and no deployment is under way."
+    detail = f"Version {old_version} runs instead of version {job.Version}, and no deployment is in progress."
     fault = Fault(Kind.NEVER_RAN, why, detail, group=old[0].TaskGroup)
     return JobHealth("degraded", reason(why, f"version {old_version} still runs"), proof, faults=(fault,))
 

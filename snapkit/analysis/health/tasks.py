@@ -85,7 +85,7 @@ def located(fault: Fault, alloc: Alloc) -> Fault:
     if fault.kind == Kind.OUT_OF_MEMORY and (task := alloc.allocated.tasks.get(fault.task)):
         detail += f" Its limit is {max(task.Memory.MemoryMB, task.Memory.MemoryMaxMB):,} MB."
     if fault.task and detail:
-        detail = f"Task {fault.task}: {detail}"
+        detail = f'Task "{fault.task}": {detail}'
     if fault.task and _needs_name(fault, alloc):
         summary = f"{fault.task}: {summary}"
     return fault._replace(summary=summary, detail=detail, group=alloc.TaskGroup, alloc=alloc.ID)
@@ -146,7 +146,7 @@ def _missing(events: Sequence[TaskEvent], created: _Created) -> Fault | None:
             return None
         elif since is not None:
             summary = f"its variable {name} exists, but it can't read it"
-            detail = f"A template waits for the variable {name}. It exists, so the servers refuse the task's requests."
+            detail = f"A template waits for the variable {name}. It exists, so the servers deny the task access to it."
         return Fault(kind, summary, detail, time=event.Time)
     return None
 

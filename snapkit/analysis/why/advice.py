@@ -15,7 +15,7 @@ from snapkit.analysis.why.suspects import Rank, Step, Suspect
 from snapkit.raftlog.verbs import Verb
 from snapkit.report.text import key_text, listed
 
-NOTHING = "No change that explains it was found in its versions, nodes, variables and services."
+NOTHING = "No cause was found in the job's versions, nodes, variables and services."
 MAX_RANGES = 4  # of versions that are not listed
 _WITHOUT_EVIDENCE = (Kind.COLLECTED, Kind.NEVER_RAN)
 #: The tables whose objects `snapkit recover` can bring back.
@@ -26,9 +26,9 @@ _OUTSIDE = {
     Kind.REGISTRY_AUTH: "Check the credentials for the registry, in the job and on the node.",
     Kind.REGISTRY_DOWN: "Check that the node can reach the registry.",
     Kind.VAULT: "Check the job's role, policy and secret in Vault.",
-    Kind.TEMPLATE: "Provide what its template reads.",
+    Kind.TEMPLATE: "Check that the variables, services and keys in its template exist.",
     Kind.ARTIFACT: "Check that the node can download the artifact.",
-    Kind.OUT_OF_MEMORY: "Raise its memory, or find out why it uses more.",
+    Kind.OUT_OF_MEMORY: "Increase its memory limit, or find out why its memory usage has grown.",
     Kind.EXITED_ZERO: "Run the task in the foreground, or give it a lifecycle block.",
     Kind.DRIVER: "Check the task's config, and the driver on its node.",
     Kind.SETUP: "Read the log of the Nomad client on its node.",
@@ -132,15 +132,15 @@ def _versions_ruled_out(outage: Outage, suspects: Sequence[Suspect], *, is_expla
         if edit.version <= outage.deployed_version:
             return "passed the deployment" if outage.stable_versions else "worked"
         if edit.version > failed_version or outage.is_late(edit.action):
-            return "came after the failure"
+            return "after the first failure"
         return "routine, or unrelated to the fault"
 
     edits = [edit for edit in outage.edits if edit.version > good_index and edit.action.action != Verb.ROLLED_BACK]
     parts = [f"{_version_range(list(same))} ({text})" for text, same in groupby(edits, reason) if text]
     if parts:
-        yield f"Not listed: {listed(parts, MAX_RANGES)}."
+        yield f"Other job versions: {listed(parts, MAX_RANGES)}."
     elif not is_explained and not edits:
-        yield f"It still has version {outage.spec.Version}, with which it worked."
+        yield f"The job is unchanged: version {outage.spec.Version} worked before."
 
 
 def _version_range(edits: Sequence[JobEdit]) -> str:
@@ -152,11 +152,11 @@ def _nodes_ruled_out(outage: Outage) -> Iterator[str]:
     if not outage.failures or (node := outage.node_history.node(outage.failures[0].node)) is None:
         return
     if any(each.node == node.ID for each in outage.successes):
-        yield f"It first failed on {node.Name}, where it had worked."
+        yield f"It first failed on {node.Name}, where it had run successfully before."
     elif outage.successes:
         yield (
-            f"It first failed on {node.Name}. No snapshot shows it working there, and none shows the files on a node: "
-            "compare it with the earlier nodes."
+            f"It first failed on {node.Name}. No snapshot shows it working there. Snapshots do not contain a node's "
+            "files, so compare this node with the earlier ones."
         )
 
 
@@ -194,7 +194,7 @@ def _investigate(outage: Outage, fault: Fault) -> Step:
     has_alloc = fault.alloc in outage.evidence.allocs_by_id
     if outage.now.unplaced:
         return Step(
-            "Add a node that fits, or change what the job needs. To see the scheduler's report:",
+            "Add a suitable node, or change the job's requirements. To see the placement failures:",
             outage.command("status"),
         )
     if fault.kind in _OUTSIDE:
@@ -203,13 +203,13 @@ def _investigate(outage: Outage, fault: Fault) -> Step:
     if fault.started and has_alloc:
         subject = "its health check fails" if fault.kind in (Kind.CHECK_FAILED, Kind.UNHEALTHY) else "a process exits"
         command = ("nomad", "alloc", "logs", "-stderr", namespace, fault.alloc, *filter(None, [fault.task]))
-        return Step(f"Snapshots can't tell why {subject}. Check what it uses outside Nomad, and its output:", command)
+        return Step(f"Snapshots can't tell why {subject}. Check its external dependencies and its logs:", command)
     if Kind.COLLECTED in outage.now.kinds and not outage.spec.is_batch:
         return Step(
-            "Nomad has deleted its logs. Start it again, and then read them:",
+            "Its allocations were garbage-collected with their logs. Reschedule it, and read the new logs:",
             outage.command("eval", flags=["-force-reschedule"]),
         )
-    return Step("Look at its present state:", outage.command("status"))
+    return Step("Check its current status:", outage.command("status"))
 
 
 def _undo(outage: Outage, action: Action) -> Step:
@@ -217,16 +217,16 @@ def _undo(outage: Outage, action: Action) -> Step:
     if action.table == "nodes":
         return _undo_departure(outage, action)
     if action.table == "jobs" and outage.reverted and action.key == outage.owner:
-        return Step("Nomad has already reverted it. Correct this change before the next release.")
+        return Step("Nomad has already rolled the job back. Fix this change before the next deployment.")
     if action.table == "jobs" and (revert := _revert(outage, action)):
         return revert
     if action.table == "acl_policies" and action.action == Verb.CREATED:
-        return Step("Correct the policy, or delete it:", ("nomad", "acl", "policy", "delete", "--", *action.key))
+        return Step("Fix the policy, or delete it:", ("nomad", "acl", "policy", "delete", "--", *action.key))
     earlier = outage.series.snapshots[: outage.series.position(action)]
     if action.table in _RECOVERABLE and earlier and action.key in earlier[-1].records(action.table):
         path = f"{action.table}/{key_text(action.key)}"
         command = ("snapkit", "recover", earlier[-1].meta.source, path, "--overwrite", "--dry-run")
-        return Step("Undo this change. To preview the recovery of the earlier state:", command)
+        return Step("Undo this change. To preview the recovery from the snapshot before it:", command)
     return Step("Undo this change, or adapt the job to it.")
 
 
@@ -238,14 +238,14 @@ def _revert(outage: Outage, action: Action) -> Step | None:
         job: Job | None = decoded(record, Job) if key[:2] == action.key else None
         if before is not None and job is not None and job.version == before.version:
             command = ("nomad", "job", "revert", f"-namespace={job.Namespace}", "--", job.ID, str(job.Version))
-            return Step("Correct this change, or revert to the version before it:", command)
+            return Step("Fix this change, or revert the job to the version before it:", command)
     return None
 
 
 def _undo_departure(outage: Outage, action: Action) -> Step:
     node = outage.evidence.nodes.get(action.key[0]) if action.key else None
     if node is None:
-        return Step("Add a node like this one, or change what the job needs.")
+        return Step("Add a node like this one, or change the job's requirements.")
     if node.is_unreachable:
         return Step(f"Start the Nomad client on {node.Name}, or add a node like it.")
     command = (

@@ -166,7 +166,7 @@ def _releases(outage: Outage, failure: Attempt) -> Iterator[Suspect]:
     for edit in outage.edits if not outage.spec.is_batch else ():
         is_new = outage.passed_version < edit.version <= (failure.version or edit.version)
         if is_new and edit.action.action == Verb.REGISTERED and replaces_allocations(edit):
-            yield Suspect(edit.action, Rank.TRIGGER, "this version needed new allocations")
+            yield Suspect(edit.action, Rank.TRIGGER, "this version replaced its allocations")
 
 
 def _moves(outage: Outage) -> Iterator[Suspect]:

@@ -92,7 +92,7 @@ class Explanation:
             yield "Last worked", _named(self.last_worked) if self.last_worked else "in none of these snapshots"
         first = self.first_failed
         if first is not None and first is not now:
-            yield "First failed", f"{first.state}: {first.why} ({_named(first)})"
+            yield "First failed", f"{_named(first)} ({first.state}: {first.why})"
         if len(self.moments) > 1:
             states = [moment.state for moment in self.moments]
             runs = [(state, len(list(same))) for state, same in groupby(states)]
@@ -107,7 +107,7 @@ class Explanation:
         lines = [f"Job {self.job}", *(f"{label + ':':<13} {text}" for label, text in self._facts())]
         for number, change in enumerate(self.changes, 1):
             lines += ["", f"{number}. {change.role.upper()}: {change.summary}"]
-            lines += [f"   Link:  {change.link}", f"   When:  {change.when}", f"   Token: {change.token}"]
+            lines += [f"   Why:   {change.link}", f"   When:  {change.when}", f"   Token: {change.token}"]
         if ending := self._ending():
             lines += ["", *ending]
         return "".join(f"{html.plain(line)}\n" for line in lines)
@@ -123,7 +123,7 @@ class Explanation:
             for number, change in enumerate(self.changes, 1)
         ]
         if rows:
-            parts.append(html.table(rows, ("", "Role", "Change", "Link", "When (UTC)", "Token")))
+            parts.append(html.table(rows, ("", "Role", "Change", "Why", "When (UTC)", "Token")))
         parts += [f"<p>{html.escaped(line)}</p>" for line in self._ending()]
         return "\n".join(parts)
 

@@ -196,7 +196,7 @@ class InputComparison:
             each for each in self._outage.actions("variables", action.key) if each.latest_index < action.latest_index
         ]
         if any(self._changed_items(each) >= set(items) for each in earlier):
-            return Suspect(action, Rank.ROUTINE, f"{link}; it survived earlier changes of the same items")
+            return Suspect(action, Rank.ROUTINE, f"{link}; earlier changes of the same items caused no outage")
         return Suspect(action, Rank.UNUSUAL, link)
 
     def _changed_items(self, action: Action) -> set[str]:

@@ -183,9 +183,9 @@ class NodeHistory:
         main = [name for name in names if name in first or f"{WRITABLE} {name}" in first]
         if not change.is_replacement:
             link = f"{need}; this node now {self.describe(change, main, job)}" if main else need
-            return Suspect(change.action, rank, link, _paths(change.action, first), repair_step(change))
+            return Suspect(change.action, rank, link, _paths(change.action, first), repair_step(change, main))
         count = self._batch_sizes[self._batch(change)]
-        link = f"{need}; it was replaced by {change.after.Name}"
+        link = f"{need}; this node was replaced by {change.after.Name}"
         if count > 1:
             link = f"{need}; {counted(count, 'node')} were replaced, this one by {change.after.Name}"
         main = main or [name for name in names if not name.startswith("meta.")]
@@ -215,7 +215,9 @@ class NodeHistory:
         parts = []
         for name in names:
             is_secret = name.startswith("meta.") and name not in public and not self._series.reveal
-            if name not in now:
+            if name not in now and name.startswith(HEALTHY_DRIVER):
+                parts.append(f"has no {name}")
+            elif name not in now:
                 parts.append(f"lacks the {name}" if " " in name else f"lacks {name}")
             elif is_secret:
                 parts.append(f"has another {name}" if name in was else f"has {name}")
@@ -294,9 +296,11 @@ def differing(was: Properties, now: Properties) -> list[str]:
     return sorted(name for name in {*was, *now} if was.get(name) != now.get(name))
 
 
-def repair_step(change: NodeChange) -> Step:
-    """Return how to undo the change of a node."""
+def repair_step(change: NodeChange, names: Collection[str] = ()) -> Step:
+    """Return how to undo the change of a node. `names` are the changed properties that matter to the job."""
     text = f"Restore the setting on {change.after.Name}, or adapt the job to it. To see the node:"
+    if any(name.startswith(HEALTHY_DRIVER) for name in names):
+        text = f"Check the driver on {change.after.Name}, and the service behind it. To see its health:"
     if change.is_replacement:
         text = "Fix the image or launch template of the new nodes, or adapt the job to them. To see one:"
     return Step(text, ("nomad", "node", "status", "-verbose", change.after.ID))

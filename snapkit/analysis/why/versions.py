@@ -167,7 +167,7 @@ class VersionComparison:
         unusual = [change for change in changes if not self._routine.has(change)]
         link = "no snapshot shows it working since this version"
         if any(map(self._routine.has, edit.action.changes)):
-            link += ", which changed more than routine releases do"
+            link += ", which has changes beyond a routine release"
         return Suspect(edit.action, Rank.NEW_VERSION, link, _paths(unusual)) if unusual else None
 
     def _reported(self, edit: JobEdit, changes: Sequence[FieldChange]) -> Suspect:
@@ -176,7 +176,7 @@ class VersionComparison:
         if new_task := [change for change in changes if adds_task(change, failure)]:
             link = f"this version added the task {failure.task[1]}, which fails"
             return Suspect(edit.action, Rank.PROVEN, link, _paths(new_task))
-        link = _EVIDENCE.get(failure.fault or Kind.OTHER, "this version changed the step at which it fails")
+        link = _EVIDENCE.get(failure.fault or Kind.OTHER, "this version changed a setting that Nomad's error points to")
         return Suspect(edit.action, Rank.PROVEN, link, _paths(changes))
 
     def _routine_releases(self, releases: Sequence[JobEdit], unusual: list[Suspect]) -> Iterator[Suspect]:

@@ -66,7 +66,7 @@ def test_metadata_is_masked_unless_a_constraint_refers_to_it(explain):
 def test_routine_releases_are_one_row_and_one_line(explain):
     explanation = explain("bad-release")
     assert roles(explanation) == ["likely cause"]
-    assert sum(note.startswith("Not listed:") for note in explanation.notes) == 1
+    assert sum(note.startswith("Other job versions:") for note in explanation.notes) == 1
 
 
 def test_an_earlier_snapshot_has_the_first_failure(explain):
