@@ -439,3 +439,16 @@ def test_generated_reports_are_well_formed_and_reproducible(report: Report) -> N
     Page(report.to_html())
     data: Any = report.to_json()
     assert [f["message"] for f in data["findings"]] == [plain(f.message) for f in report.finding_list]
+
+
+@pytest.mark.parametrize(
+    ("place", "message", "shown"),
+    [
+        ("table jobs", "A record was deleted from jobs", "A record was deleted from jobs"),
+        ("shop/web", "Its port is used by shop/web-2", "shop/web: Its port is used by shop/web-2"),
+        ("client1", "client10 has its address", "client1: client10 has its address"),
+        ("", "It is empty", "It is empty"),
+    ],
+)
+def test_the_place_is_omitted_only_if_the_message_has_that_name(place, message, shown):
+    assert Finding("a.b", "error", place, message, "").located == shown
