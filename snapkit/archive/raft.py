@@ -175,7 +175,8 @@ def _no_snapshot(folder: Path, unfinished: list[Path]) -> SourceError:
         advice = f"Without {META}, specify the file: {folder / STATE}"
     for pattern in ("*/*.snap", "*.snap"):
         if archive := min(folder.glob(pattern), default=None):
-            advice = f"It contains archives. Specify one of them, such as {archive}"
+            message = "This is a directory, not a snapshot file."
+            advice = f"Specify one of its snapshots, such as {archive}"
     return SourceError(message, "", advice)
 
 

@@ -748,7 +748,7 @@ def test_a_folder_without_a_snapshot_is_refused(tmp_path: Path) -> None:
     assert "has no snapshot" in error.message
     assert "meta.json and state.bin" in error.advice
     (tmp_path / "monday.snap").touch()
-    assert "It contains archives. Specify one of them" in refused(tmp_path, SourceError).advice
+    assert "Specify one of its snapshots" in refused(tmp_path, SourceError).advice
 
 
 def test_a_wrong_size_in_a_raft_directory_is_refused(tmp_path: Path) -> None:
