@@ -300,7 +300,7 @@ def repair_step(change: NodeChange, names: Collection[str] = ()) -> Step:
     """Return how to undo the change of a node. `names` are the changed properties that matter to the job."""
     text = f"Restore the setting on {change.after.Name}, or adapt the job to it. To see the node:"
     if any(name.startswith(HEALTHY_DRIVER) for name in names):
-        text = f"Check the driver on {change.after.Name}, and the service behind it. To see its health:"
+        text = f"Fix the task driver on {change.after.Name}. To see why it is unhealthy:"
     if change.is_replacement:
         text = "Fix the image or launch template of the new nodes, or adapt the job to them. To see one:"
     return Step(text, ("nomad", "node", "status", "-verbose", change.after.ID))

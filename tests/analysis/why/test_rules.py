@@ -280,3 +280,16 @@ def test_a_canary_needs_the_port_of_the_old_version():
     blocked(cluster, "network: reserved port collision p=80")
     cluster.allocs = old
     assert cluster.rows()[0] == ("cause", version(2))
+
+
+def test_an_unhealthy_driver_is_no_setting_to_restore():
+    cluster = Cluster()
+    cluster.nodes[0]["Drivers"] = {"docker": {"Detected": True, "Healthy": True}}
+    cluster.save()
+    cluster.run()
+    cluster.save()
+    cluster.nodes[0] |= {"Drivers": {"docker": {"Detected": True}}, "ModifyIndex": cluster.write()["ModifyIndex"]}
+    cluster.run(driver_failure("Cannot connect to the Docker daemon"))
+    *_, step, command = cluster.why().notes
+    assert "task driver on old" in step
+    assert command == "nomad node status -verbose old"
