@@ -17,6 +17,7 @@ from snapkit.report.text import key_text, listed
 
 NOTHING = "No cause was found in the job's versions, nodes, variables and services."
 MAX_RANGES = 4  # of versions that are not listed
+_WITHOUT_NODE = (Kind.UNPLACED, Kind.NODE_LOST, Kind.PREEMPTED)
 _WITHOUT_EVIDENCE = (Kind.COLLECTED, Kind.NEVER_RAN)
 #: The tables whose objects `snapkit recover` can bring back.
 _RECOVERABLE = ("jobs", "variables", "namespaces", "acl_policies", "acl_roles", "acl_tokens")
@@ -103,7 +104,7 @@ def _comparison(outage: Outage, suspects: Sequence[Suspect], *, is_explained: bo
     if is_off(outage.now.spec) and suspects:
         return
     if good is None and len(outage.observations) == 1:
-        yield "One snapshot has few earlier versions of anything. Add one from a time when the job worked."
+        yield "A single snapshot has little history. Add one from a time when the job worked."
     elif good is None:
         yield "No snapshot shows it working. If it ever did, add a snapshot from that time."
     elif not is_explained:
@@ -192,11 +193,10 @@ def _investigate(outage: Outage, fault: Fault) -> Step:
     """Return where to look if no change explains a fault."""
     namespace = f"-namespace={outage.spec.Namespace}"
     has_alloc = fault.alloc in outage.evidence.allocs_by_id
-    if outage.now.unplaced:
-        return Step(
-            "Add a suitable node, or change the job's requirements. To see the placement failures:",
-            outage.command("status"),
-        )
+    # An allocation can crash, and lose its node later. Another node would not help then.
+    if outage.now.unplaced and not outage.now.kinds.isdisjoint(_WITHOUT_NODE):
+        text = "Provide the missing node, capacity or volume, or change the job. To see the placement failures:"
+        return Step(text, outage.command("status"))
     if fault.kind in _OUTSIDE:
         status = ("nomad", "alloc", "status", namespace, fault.alloc)
         return Step(f"{_OUTSIDE[fault.kind]} To see the events:", status) if has_alloc else Step(_OUTSIDE[fault.kind])

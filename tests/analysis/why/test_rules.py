@@ -293,3 +293,11 @@ def test_an_unhealthy_driver_is_no_setting_to_restore():
     *_, step, command = cluster.why().notes
     assert "task driver on old" in step
     assert command == "nomad node status -verbose old"
+
+
+def test_a_task_that_crashed_before_its_node_went_down_needs_no_other_node():
+    cluster = Cluster()
+    cluster.run(EXIT)
+    cluster.nodes[0]["Status"] = "disconnected"
+    cluster.archives.clear()
+    assert cluster.why().notes[-1].startswith("nomad alloc logs")
