@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 import snapkit
+from tests.conftest import ROOT
 from tests.support import forge, samples
 
 SECOND = 10**9
@@ -295,9 +296,6 @@ def test_an_unhealthy_driver_is_no_setting_to_restore():
     assert command == "nomad node status -verbose old"
 
 
-def test_a_task_that_crashed_before_its_node_went_down_needs_no_other_node():
-    cluster = Cluster()
-    cluster.run(EXIT)
-    cluster.nodes[0]["Status"] = "disconnected"
-    cluster.archives.clear()
-    assert cluster.why().notes[-1].startswith("nomad alloc logs")
+def test_a_task_that_crashed_before_its_node_was_disconnected_needs_no_other_node():
+    explanation = snapkit.why("data/etl-refunds", ROOT / "tests/analysis/health/tuesday-noon.snap")
+    assert explanation.notes[-1].startswith("nomad alloc logs")
