@@ -23,6 +23,8 @@ def with_links(fragment: str, workload: ClusterHealth) -> str:
         name = token[0]
         if name not in targets or name.startswith(("<", "&")):
             return name
+        if name.isalpha() and not fragment.endswith("node ", 0, token.start()):  # such as `a`: it may be English
+            return name
         target = html.escape(json.dumps(targets[name]))
         return f'<button type="button" class="snapkit-open" data-open="{target}">{name}</button>'
 

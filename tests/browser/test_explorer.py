@@ -93,6 +93,10 @@ def test_the_overview_stays_readable_beside_an_object_on_a_laptop(lab: Lab, brow
         record.get_by_role("table", name="Placement").get_by_role("button").last.click()
         expect(record.get_by_role("table", name="Capacity")).to_be_visible()
         picture(page, "laptop-node")
+        job.click()
+        record.get_by_role("button", name="Why?").click()
+        viewer.locator(".snapkit-explanation").get_by_role("button", name="app-3").first.click()
+        expect(record.get_by_role("heading")).to_contain_text("nodesapp-3")
         page.set_viewport_size(SCREEN)
 
 

@@ -100,6 +100,7 @@ def compare_two_nights(page, panel) -> None:
     expect(calendar.get_by_text("sample-month, Tuesday 2026-11-17")).to_be_visible()
     expect(calendar.get_by_role("button", name="Compare 2026-11-16 with 2026-11-17")).to_be_enabled()
     calendar.evaluate("element => element.scrollIntoView({block: 'start'})")
+    expect(calendar.get_by_role("columnheader", name="Sun")).to_be_in_viewport(ratio=1)
     picture(page, "calendar")
     calendar.get_by_role("grid", name="Backups by day").focus()
     for key in ("ArrowDown", "ArrowLeft", "Enter"):

@@ -162,12 +162,12 @@ def test_jobs_and_nodes_in_alerts_and_explanations_are_links() -> None:
 
 
 def test_links_leave_markup_and_ambiguous_names_alone() -> None:
-    names = ["td", "amp", "<td>", "twin", "twin", "web-1.dc"]
+    names = ["td", "amp", "<td>", "twin-1", "twin-1", "web-1.dc", "a"]
     nodes = [{"ID": f"n{number}", "Name": name} for number, name in enumerate(names)]
     workload = ClusterHealth(snapkit.open(samples.archive({"nodes": nodes})))
-    linked = with_links("<td>twin &amp; web-1.dc2, web-1.dc.</td>", workload)
-    assert links(linked) == {"web-1.dc": ["nodes", "n5"]}
-    assert linked.count("<button") == 1
+    linked = with_links("<td>a twin-1 &amp; node a, web-1.dc2, web-1.dc.</td>", workload)
+    assert links(linked) == {"web-1.dc": ["nodes", "n5"], "a": ["nodes", "n6"]}
+    assert linked.count("<button") == 2
 
 
 def nodes(found: list[Node]) -> Iterator[Node]:
