@@ -179,8 +179,8 @@ class RestoreLesson:
         from snapkit.jupyter.wizard import RestoreWizard
 
         self.wizard = RestoreWizard(client, backup, self.journal, timeout=timeout)
+        sys.stdout.write("Running this cell restores nothing. Only the wizard's buttons do.\n")
         _show(self.wizard)
-        sys.stdout.write("Nothing was restored yet. Continue in the wizard.\n")
 
 
 def _begin(run: Runbook) -> None:
