@@ -17,7 +17,7 @@ function render({ model, el }) {
     if (panel && !panel.querySelector(".snapkit-clock-pinned")) panel.append(pinned); // one for several cells
   };
   tick();
-  const timer = setInterval(tick, 1000);
+  const timer = setInterval(tick, 100); // often, so that the clocks of several cells agree
   model.on("change:begun", tick);
   model.on("change:ended", tick);
   return () => {
