@@ -186,14 +186,19 @@ def _sources(files: list[str], identity: str | None) -> _Sources:
             matches, unmatched = ([name], []) if Path(name).is_dir() else expanded([name])
             sources += matches
             unread += unmatched
+        not_decrypted = []
         for file in found:
             if file.found_by != "name":
                 backups.add(file.address)
                 with suppress(SourceError):  # verifying it reports the error
                     if reason := why_not_decrypted(file):
-                        encrypted.append(UnreadableSource(file.file, f"{file.file}: {reason}"))
+                        not_decrypted.append(UnreadableSource(file.file, f"{file.file}: {reason}"))
                         continue
             sources.append(file.address)
+        if len(not_decrypted) == len(found):  # a good backup in another argument is not beside them
+            unread += not_decrypted
+        else:
+            encrypted += not_decrypted
     return _Sources(list(dict.fromkeys(sources)), backups, unread, encrypted)
 
 

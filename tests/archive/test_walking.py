@@ -77,6 +77,7 @@ def test_an_encrypted_file_is_a_note_only_beside_a_good_backup(name, data, tmp_p
     done = run("verify", tmp_path)
     assert (done.status, name in done.err) == (0, True)
     assert run("verify", good, encrypted).status != 0
+    assert run("verify", good, encrypted.parent).status == 2
 
 
 def test_a_zero_filled_file_is_a_damaged_backup(tmp_path):
