@@ -311,8 +311,11 @@ def _problems(
 
 def _index_problems(cluster: Cluster) -> Iterator[Problem]:
     """Yield a problem for each decrease of the Raft index, until the retention rule has moved past it."""
-    lowest = min((backup.index or 0 for backup in cluster.regular), default=0) if cluster.keep else 0
-    misdated = [b for b in cluster.listed if b.path in cluster.safeguards.misdated and (b.index or 0) >= lowest]
+    misdated = [backup for backup in cluster.listed if backup.path in cluster.safeguards.misdated]
+    if cluster.keep and cluster.regular:
+        lowest = min(backup.index or 0 for backup in cluster.regular)
+        oldest = created_at(cluster.regular[0])
+        misdated = [backup for backup in misdated if (backup.index or 0) >= lowest or created_at(backup) >= oldest]
     backups = sorted([*cluster.regular, *misdated], key=lambda backup: (created_at(backup), backup.index or 0))
     for old, new in pairwise(backup for backup in backups if backup.index is not None):
         if (new.index or 0) < (old.index or 0) and not _have_different_cluster_ids(old, new):

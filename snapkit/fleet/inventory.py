@@ -235,7 +235,7 @@ class Inventory:
                 if reading.was_deleted:
                     del self.by_path[backup.path]
                     continue
-                backups[backup.path] = backup
+                backups[backup.path] = _in_generation_of(backups.get(backup.path), backup)
                 if reading.flat_error:
                     self.flat_errors[backup.path] = reading.flat_error
                 if backup.cluster_id:
@@ -263,6 +263,13 @@ class Inventory:
             f"Storage requests failed {MAX_FAILURES} times in a row, and {len(files):,} more backups were not read"
         )
         self.errors.append(str(SnapshotError(message, "", f"Last error: {reason}")))
+
+
+def _in_generation_of(before: Backup | None, backup: Backup) -> Backup:
+    """Return a file that was overwritten or read again with what the store remembers, if it has the same servers."""
+    if before is None or before.cluster_id != backup.cluster_id or before.server_ids.isdisjoint(backup.server_ids):
+        return backup
+    return replace(backup, founder=before.founder, since=before.since)
 
 
 def _clusters(backups: Sequence[Backup]) -> list[list[Backup]]:

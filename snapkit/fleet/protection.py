@@ -109,15 +109,17 @@ class Cluster:
         def is_safeguard(backup: Backup) -> bool:
             return backup.path in self.safeguards.needed
 
-        backups = list(dropwhile(is_safeguard, self.regular))
+        # Backups that are not pruned yet count too: the rule may keep too few to show the schedule.
+        regular = {backup.path for backup in self.regular}
+        scheduled = [backup for backup in self.dated if backup.path in regular or not is_safeguard(backup)]
+        backups = list(dropwhile(is_safeguard, scheduled))
         if len(backups) < MIN_SERIES:
-            backups = self.regular
+            backups = scheduled
         times = [created_at(backup) for backup in backups]
         days = (self.keep or {}).get("daily", 0)
         if days >= MIN_SERIES:  # before these days, the rule has left only weekly or monthly backups
             recent_days = sorted({time.date() for time in times})[-days:]
             times = [time for time in times if time.date() >= recent_days[0]]
-        # If the rule keeps too few backups to show a schedule, those that are not pruned yet may show it.
         return find_schedule(times) or find_schedule(map(created_at, dropwhile(is_safeguard, self.dated)))
 
     @property

@@ -64,6 +64,15 @@ def _twins(backups: Iterable[Backup]) -> frozenset[str]:
     return frozenset(paths)
 
 
+def _real_servers(backups: Collection[Backup], twins: Collection[str]) -> frozenset[str]:
+    """Return the servers that are not made up. Of twins with unknown servers, the file written first is believed."""
+    known = frozenset[str]().union(*(backup.server_ids for backup in backups if backup.path not in twins))
+    files = sorted((backup for backup in backups if backup.path in twins), key=by_time)
+    placed = {file.snapshot for file in files if file.server_ids & known}
+    written_first = {file.snapshot: file for file in files if file.snapshot not in placed}
+    return known.union(*(file.server_ids for file in written_first.values()))
+
+
 def moments_of(backups: Collection[Backup], now: datetime | None = None) -> list[Moment]:
     """Return the moments of the backups whose time and cluster are known.
 
@@ -71,7 +80,7 @@ def moments_of(backups: Collection[Backup], now: datetime | None = None) -> list
     """
     twins = _twins(backups)
     named = {backup.cluster_id for backup in backups if backup.servers}
-    real_servers = frozenset[str]().union(*(backup.server_ids for backup in backups if backup.path not in twins))
+    real_servers = _real_servers(backups, twins)
     moments = []
     for backup in backups:
         servers = backup.server_ids if backup.cluster_id in named else frozenset([backup.cluster_id])

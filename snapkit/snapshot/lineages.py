@@ -21,7 +21,8 @@ _NUMBERING = re.compile(
     r"[a-f]{4,}|(mon|tues?|wed(nes)?|thu(rs)?|fri|sat(ur)?|sun)(day)?|jan(uary)?|feb(ruary)?|mar(ch)?|apr(il)?|may|june?|july?"
     r"|aug(ust)?|sep(tember)?|oct(ober)?|nov(ember)?|dec(ember)?"
 )
-_PERIOD = re.compile(r"\d{1,3}[hdwmy]")  # such as the directories `1h` and `30d`
+_PERIOD = re.compile(r"\d{1,3}[-_ ]?([hdwmy]|(hour|day|week|month|year)s?)")  # directories such as `1h` and `30-days`
+_TOKEN = re.compile(r"\d+[-_ ](?:hour|day|week|month|year)s\b|[^\W_]+")
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +71,7 @@ Lineage: TypeAlias = list[Generation]  # one cluster over time, the oldest gener
 def words_of(path: str) -> tuple[str, ...]:
     """Return the words of a path, without what numbers hosts or dates: `prod` for `prod/s1`, `prod/b` or `prod/Dec`."""
     words = []
-    for token in re.findall(r"[^\W_]+", path.lower()):
+    for token in _TOKEN.findall(path.lower()):
         is_word = len(token) > 1 and token.isalpha() and not _NUMBERING.fullmatch(token)
         if is_word or _PERIOD.fullmatch(token):
             words.append(token)

@@ -2,6 +2,7 @@
 
 import gzip
 import json
+import os
 import shutil
 from datetime import timedelta
 from pathlib import Path
@@ -55,6 +56,37 @@ def test_a_stopped_clone_has_an_alarm_until_it_is_removed_and_forgotten(tmp_path
     assert alarms(night(root, 9, store=store)) == [("gone", "prod")]
     command = ["fleet", "check", root, "--store", store, "--max-age", "26h", "--now", "2026-11-10T05:00"]
     assert run(*command, "--forget", "prod").status == 0
+
+
+@pytest.mark.parametrize("again", [False, True])
+def test_a_store_remembers_clones_whose_files_are_overwritten_or_read_again(again, tmp_path):
+    root, store = tmp_path / "b", tmp_path / "store"
+    for day in range(4):
+        if day < 2:
+            save(root, "prod/latest.snap", day)
+        save(root, "standby/latest.snap", day + 0.1, "x")
+        catalog = Catalog(root, store=store)
+        result = check(catalog, again=again, max_age=26 * HOUR, now=START + (day + 0.2) * DAY)
+    assert alarms(result) == [("too-old", "prod")]
+
+
+@pytest.mark.parametrize("servers_of_copy", ["a", "q"])
+def test_a_stopped_clone_has_an_alarm_if_each_backup_has_an_unmarked_copy(servers_of_copy, tmp_path):
+    os.utime(save(tmp_path, "prod/1.snap", 1), (1, 1))
+    with open_snapshot(save(tmp_path, "prod/shared.snap", 1, servers_of_copy)) as snapshot:
+        meta = snapshot.archive.meta
+    state = forge.LITTLE + forge.record(14, {"ClusterID": HERE, "CreateTime": 1})
+    written(tmp_path / "prod", "shared.snap", forge.archive(state, json.dumps({**meta, "Size": len(state)}).encode()))
+    for day in (0, 8, 9):
+        save(tmp_path, f"standby/{day}.snap", day + 0.1, "x")
+    assert alarms(night(tmp_path, 9)) == [("too-old", "prod")]
+
+
+def test_an_index_below_that_of_all_retained_backups_is_reported(tmp_path):
+    for day in range(4):
+        save(tmp_path, f"prod/{day}.snap", day)
+    save(tmp_path, "prod/reset.snap", 3.1, index=5)
+    assert alarms(night(tmp_path, 3, {"daily": 3})) == [("index", "prod")]
 
 
 def test_forget_works_in_the_first_check_after_the_removal(tmp_path):
@@ -132,6 +164,23 @@ def test_a_short_retention_rule_does_not_hide_that_the_backups_have_stopped(keep
         save(tmp_path, f"prod/{day}.snap", day)
     assert alarms(check(Catalog(tmp_path), keep=keep, now=START + 4.5 * DAY)) == []
     assert alarms(check(Catalog(tmp_path), keep=keep, now=START + 20 * DAY)) == [("too-old", "prod")]
+
+
+@pytest.mark.parametrize("keep", [{"daily": 2}, {"last": 3}])
+def test_a_short_retention_rule_does_not_turn_offsets_of_writers_into_the_interval(keep, tmp_path):
+    for day in range(4):
+        for writer in range(3):
+            save(tmp_path, f"prod/{day}-{writer}.snap", day + writer / 72)
+    assert alarms(check(Catalog(tmp_path), keep=keep, now=START + 3.5 * DAY)) == []
+
+
+@pytest.mark.parametrize(("short", "long"), [("7d", "365d"), ("7days", "12months"), ("keep-7-days", "keep-90-days")])
+def test_directories_named_after_periods_are_tiers(short, long, tmp_path):
+    for number in range(4):
+        save(tmp_path, f"{short}/{number}.snap", 88 + number)
+        save(tmp_path, f"{long}/{number}.snap", 30 * number + 0.5)
+    assert night(tmp_path, 91).status == 2
+    assert len(left(tmp_path)) == 8
 
 
 def test_monthly_backups_do_not_loosen_the_default_age_limit(tmp_path):
