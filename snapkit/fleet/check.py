@@ -220,7 +220,7 @@ def _prune(
 
     Return the paths of the removed backups, each with whether the storage retains a noncurrent version.
     """
-    if directories := series.mixed_folders:
+    if directories := series.mixed_folders or series.numbered_tiers(to_remove):
         message = f"No backups of {series.name} were removed: {' and '.join(directories)} have the same ClusterID"
         errors.append(str(SnapshotError(message, "", remedy("separate_stores"))))
         return {}

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Collection, Iterator, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from functools import cached_property
@@ -90,6 +90,26 @@ class Cluster:
             return sorted({backup.folder for backup in self.dated})
         return []
 
+    def numbered_tiers(self, to_remove: Iterable[Backup]) -> list[str]:
+        """Return two directories such as `7` and `365`, if pruning would remove the long-term backups of the second.
+
+        Pruned writers have different intervals too, but they lose only a few old backups each night.
+        """
+        by_folder = defaultdict(list)
+        for backup in self.dated:
+            by_folder[backup.folder].append(backup)
+        folders = [replace(self, backups=tuple(each)) for each in by_folder.values() if len(each) >= MIN_SERIES]
+        if not folders:
+            return []
+        short = min(folders, key=_recent_interval)
+        oldest = short.backups[0]
+        losses = Counter(backup.folder for backup in to_remove if created_at(backup) < created_at(oldest))
+        for long in folders:
+            name = long.backups[0].folder
+            if losses[name] >= MIN_SERIES and _overlap(short, long) and not _are_writers(short, long):
+                return sorted([oldest.folder, name])
+        return []
+
     @property
     def newest_good(self) -> Backup | None:
         """The newest backup that can be restored; it may be a deleted one if the cluster has no other."""
@@ -169,11 +189,15 @@ def _overlap(one: Cluster, other: Cluster) -> bool:
     return first <= min(created_at(each.backups[-1]) for each in (one, other))
 
 
+def _recent_interval(directory: Cluster) -> timedelta:
+    return usual_interval(map(created_at, directory.backups), recent=3) or timedelta(0)
+
+
 def _are_writers(one: Cluster, other: Cluster) -> bool:
     """Whether two directories get their own snapshots at the same interval, as far as they have enough to tell."""
     shared = {backup.snapshot for backup in one.backups} & {backup.snapshot for backup in other.backups}
     series = [each for each in (one, other) if len(each.backups) >= MIN_SERIES]
-    intervals = [usual_interval(map(created_at, each.backups), recent=3) or timedelta(0) for each in series]
+    intervals = [_recent_interval(each) for each in series]
     return len(shared) < 2 and (not intervals or max(intervals) < MIN_GAP * min(intervals))
 
 

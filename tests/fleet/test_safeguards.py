@@ -174,8 +174,9 @@ def test_a_short_retention_rule_does_not_turn_offsets_of_writers_into_the_interv
     assert alarms(check(Catalog(tmp_path), keep=keep, now=START + 3.5 * DAY)) == []
 
 
-@pytest.mark.parametrize(("short", "long"), [("7d", "365d"), ("7days", "12months"), ("keep-7-days", "keep-90-days")])
-def test_directories_named_after_periods_are_tiers(short, long, tmp_path):
+@pytest.mark.parametrize("tiers", ["7d 365d", "7days 12months", "keep-7-days keep-90-days", "7 365", "tier1 tier2"])
+def test_directories_named_after_periods_are_tiers(tiers, tmp_path):
+    short, long = tiers.split()
     for number in range(4):
         save(tmp_path, f"{short}/{number}.snap", 88 + number)
         save(tmp_path, f"{long}/{number}.snap", 30 * number + 0.5)
