@@ -204,18 +204,19 @@ def _masked_fields(record: Any) -> Iterator[str]:
     return (field for field, text in text_fields(record) if "masked:" in text)
 
 
-def text_fields(value: Any, parent: str = "", name: str = "") -> Iterator[tuple[str, str]]:
-    """Yield each string with the last two names on its path, such as `Env.DB_PASSWORD`.
+def text_fields(record: Any) -> Iterator[tuple[str, str]]:
+    """Yield each string that is not empty with the last two names on its path, such as `Env.DB_PASSWORD`.
 
     A list of strings counts as one, because an option and its value are separate arguments.
     """
-    if isinstance(value, list) and all(isinstance(item, str) for item in value):
-        value = " ".join(value)
-    if isinstance(value, dict):
-        for key, item in value.items():
-            yield from text_fields(item, name, str(key))
-    elif isinstance(value, list):
-        for item in value:
-            yield from text_fields(item, parent, name)
-    elif isinstance(value, str):
-        yield f"{parent}.{name}".lstrip("."), value
+    pending = [("", "", record)]
+    while pending:
+        parent, name, value = pending.pop()
+        if isinstance(value, list) and all(isinstance(item, str) for item in value):
+            value = " ".join(value)
+        if isinstance(value, str):
+            yield f"{parent}.{name}".lstrip("."), value
+        elif isinstance(value, dict):
+            pending += [(name, str(key), item) for key, item in value.items() if item]
+        elif isinstance(value, list):
+            pending += [(parent, name, item) for item in value if item]

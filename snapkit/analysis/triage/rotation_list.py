@@ -7,6 +7,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, suppress
 from datetime import datetime
+from functools import cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import pandas as pd
@@ -251,9 +252,10 @@ def _probable_secrets(states: Sequence[Snapshot]) -> dict[tuple[str, ...], set[s
     """Return the fields of each job that look like credentials, in any of its versions."""
     fields: dict[tuple[str, ...], set[str]] = defaultdict(set)
     seen: set[bytes] = set()
+    is_credential = cache(_is_credential)  # Versions of a job share most of their fields.
     for state in states:
         for key, job in unseen_jobs(state, seen, reveal=True):
-            fields[key].update(field for field, text in text_fields(job) if _is_credential(field, text))
+            fields[key].update(field for field, text in text_fields(job) if is_credential(field, text))
     return fields
 
 
