@@ -10,7 +10,7 @@ _RECORDS = "snapkit.compat.adapters.records"
 _BUNDLED = ("IN_LAB", "notebook_for_this_python", "notebook_metadata", "shared")
 _COURSE = ("answers", "drill_timer", "exercises", "learner", "live", "results", "setup", "story")
 _FLEET = ("anomalies", "check", "extract", "growth", "history", "list", "sql", "when")
-#: The modules that were directly in `snapkit.restore`, by their folder.
+#: The modules that also import as `snapkit.restore.NAME`, by their folder.
 _RESTORE = {
     "clients": ("client_probe", "ghosts", "raised_index", "workloads"),
     "planning": ("impact", "plan", "preflight", "preflight_inputs"),
