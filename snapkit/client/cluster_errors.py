@@ -73,6 +73,7 @@ _PROXY_ERRORS = {
     504: ("A proxy timed out waiting for the server", f"Raise the proxy's timeout, or {_OWN_ADDRESS}."),
 }
 _TOKEN = "Set NOMAD_TOKEN to a management token of this cluster."
+SNAPSHOT_NOT_YET = "cannot take snapshot now"  # Nomad's error from a change of the servers until the next Raft entry
 #: A substring of Nomad's response -> the exception class, and the advice.
 _NOMAD_ERRORS: dict[str, tuple[type[ServerError], str]] = {
     "token expired": (PermissionDeniedError, "Set NOMAD_TOKEN to another token."),
@@ -81,7 +82,7 @@ _NOMAD_ERRORS: dict[str, tuple[type[ServerError], str]] = {
     "No cluster leader": (NoLeaderError, "Wait for an election. Until then, `snapkit save --stale` saves the state."),
     "failed to get conn": (NoLeaderError, "The leader may have stopped. Wait for an election."),
     "Not ready to serve consistent reads": (NoLeaderError, "The cluster has a new leader. Try again in a minute."),
-    "cannot take snapshot now": (ServerError, "Run `nomad system reconcile summaries`, and try again."),
+    SNAPSHOT_NOT_YET: (ServerError, "Run `nomad system reconcile summaries`, and try again."),
     "open is not supported": (  # Raft's store that discards snapshots
         ServerError,
         "An agent with -dev keeps its state in memory, and can't save snapshots. Use a server with a data_dir.",

@@ -29,6 +29,7 @@ from urllib3 import exceptions as urllib3_errors
 from urllib3.connection import HTTPConnection, HTTPSConnection
 
 from snapkit.client.cluster_errors import (
+    SNAPSHOT_NOT_YET,
     ClusterError,
     ClusterTimeoutError,
     InterruptedStreamError,
@@ -434,7 +435,7 @@ def _delays(error: ClusterError) -> tuple[float, ...]:
     if isinstance(error, ServerError):
         if error.status >= 500 and _LEADER_FAILED.search(error.body):
             return (*RETRY_DELAYS, 3 * RETRY_DELAYS[-1])
-        is_transient = isinstance(error, NoLeaderError) or "cannot take snapshot now" in error.body
+        is_transient = isinstance(error, NoLeaderError) or SNAPSHOT_NOT_YET in error.body
         if is_transient or error.status in RETRY_STATUSES:
             return RETRY_DELAYS
         return ()

@@ -164,6 +164,9 @@ def check_goal(replacement: Replacement, checked: Checked) -> Checked:
     if repair is not None or has_woken or is_too_early:
         checked.watch.start_over()  # A check can begin to fail because another job has stopped.
         workloads = wait_for_jobs(checked.watch, run.timeout if repair is None else 0)
+        # The repair has waited only for the jobs that were down then. A deployment may have gone on since.
+        if repair is not None and set(workloads.down) - set(checked.workloads.down):
+            workloads = wait_for_jobs(checked.watch, run.timeout)
     findings: list[Finding] = []
     if repair is not None:
         client = run.find_client()

@@ -297,7 +297,7 @@ class LostQuorum(Runbook):
             )
         text = f"The cluster has a leader and {counted(len(peers), 'server')}."
         if self._saved is not None:
-            with open_snapshot(self._saved) as saved, self.client.snapshot() as live:
+            with open_snapshot(self._saved) as saved, self._state_after_join() as live:
                 is_same = live.meta.cluster_id == saved.meta.cluster_id
                 if not is_same or not grew_from(live, saved, saved.meta.index or 0):
                     advice = f"Restore {self._saved} with the runbook restore-cluster."

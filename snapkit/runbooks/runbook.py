@@ -27,7 +27,7 @@ from snapkit.archive.age import IdentityError, IdentityMissingError
 from snapkit.archive.finding import why_not_checked
 from snapkit.checks import verify
 from snapkit.client.client import Client
-from snapkit.client.cluster_errors import ClusterError, TLSError
+from snapkit.client.cluster_errors import SNAPSHOT_NOT_YET, ClusterError, ServerError, TLSError
 from snapkit.client.connection import parse_address
 from snapkit.client.polling import poll
 from snapkit.errors import SnapshotError, SourceError, as_sentence, suggest
@@ -55,6 +55,7 @@ from snapkit.snapshot import Snapshot, open_snapshot
 if TYPE_CHECKING:
     from snapkit.server.server import ServedCluster
 
+BARRIER_TIMEOUT = 75.0  # seconds. The leader adds a Raft entry each minute: ReconcileInterval in Nomad
 INCIDENTS = Path("~/snapkit-incidents")  # the parent of the default work directories
 #: The keys of the parameter `tls` -> the environment variables that they replace.
 TLS_VARIABLES = {
@@ -467,6 +468,22 @@ class Runbook(StepRunner):
     def _first_state(self) -> AbstractContextManager[Snapshot]:
         """Download the state for `connect()`. A subclass may keep it open for a later step."""
         return self.client.snapshot()
+
+    def _state_after_join(self) -> Snapshot:
+        """Download the state. If a server has just joined, wait until Nomad can take a snapshot again."""
+        states: list[Snapshot] = []
+
+        def is_refused() -> bool:
+            try:
+                states.append(self.client.snapshot())
+            except ServerError as error:
+                if SNAPSHOT_NOT_YET not in error.body:
+                    raise
+            return not states
+
+        if poll(is_refused, BARRIER_TIMEOUT, pause=1):
+            return self.client.snapshot()  # Its error has the advice.
+        return states[0]
 
     def candidates(self) -> list[ListedBackup]:
         """Return the backups to choose from, the newest first."""

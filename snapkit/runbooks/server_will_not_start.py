@@ -358,7 +358,7 @@ class ServerWillNotStart(Runbook):
         return tasks
 
     def _require_rescued_state(self, text: str) -> None:
-        with self.client.snapshot() as live, open_snapshot(self._rescued) as rescued:
+        with self._state_after_join() as live, open_snapshot(self._rescued) as rescued:
             if rescued.meta.cluster_id not in (None, live.meta.cluster_id):
                 self.fail(f"{text} But it is another cluster.", "Check `address`, and the server's data_dir.")
             if not grew_from(live, rescued, rescued.meta.index or 0):

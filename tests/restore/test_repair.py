@@ -12,7 +12,7 @@ from snapkit.restore.clients.client_probe import probe_clients
 from snapkit.restore.clients.job_findings import crowded_jobs, job_findings
 from snapkit.restore.clients.last_reports import LastReports
 from snapkit.restore.clients.operator_steps import operator_steps
-from snapkit.restore.clients.repair import Repairer
+from snapkit.restore.clients.repair import Repair, Repairer
 from snapkit.restore.clients.stubs import claimed
 from snapkit.restore.clients.workloads import JobWatch
 from snapkit.restore.journal import Journal
@@ -72,6 +72,18 @@ def test_a_second_look_waits_for_a_job_that_is_still_starting():
     cluster.checks["web"] = "success"
     replacement = SimpleNamespace(run=SimpleNamespace(timeout=60))
     assert check_goal(replacement, checked).report.finding_list == ()
+
+
+def test_the_last_look_waits_for_a_job_that_went_down_after_the_repair(monkeypatch):
+    cluster = MockCluster()
+    cluster.add_job("web", ["n0"])
+    cluster.checks["web"] = "success"
+    watch = JobWatch(cluster, cluster.goals())
+    checked = Checked(Report("backup", ()), None, watch.look(), watch, repair=Repair())
+    cluster.checks["web"] = "pending"
+    monkeypatch.setattr(time, "sleep", lambda _: cluster.checks.update(web="success"))
+    run = SimpleNamespace(timeout=60, find_client=lambda: cluster)
+    assert check_goal(SimpleNamespace(run=run, index_before=0), checked).report.finding_list == ()
 
 
 def test_an_allocation_claims_the_resources_of_its_largest_phase():

@@ -1418,9 +1418,8 @@ def test_a_500_answer_after_a_replaced_state_is_recognised(tmp_path: Path) -> No
         outcome = apply(first, planned, odd, journal=tmp_path / "j", **options)
         assert outcome.status == "restored"
         # This server keeps failing to establish its leadership, so it serves reads only now and then.
-        assert "returned an error during the restore, but the backup was applied" in outcome.message or errors(
-            outcome.report
-        ) == ["check.unreadable"]
+        is_recognised = "returned an error during the restore, but the backup was applied" in outcome.message
+        assert is_recognised or set(errors(outcome.report)) == {"check.unreadable"}
         steps = [f"{e.step} {e.event}" for e in read(tmp_path / "j")]
         assert "upload failed" in steps
         assert "read-back done" in steps
