@@ -101,7 +101,7 @@ def probe_clients(client: Client, journal: Journal, timeout: float, connect_time
         return sorted(found)
 
     if len(silent) == len(ready):  # such as the clients of a served snapshot
-        return results({}, "it did not respond in time")
+        return results({}, "it was not ready when the clients were queried")
     with journal.step(STEP) as details:
         seconds = min(max(timeout, WAIT[0]), WAIT[1])
         probes = results(*_run_probe(client, targets, seconds)) if targets else results({}, "")
