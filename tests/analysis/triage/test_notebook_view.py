@@ -6,7 +6,7 @@ import re
 import pytest
 
 import snapkit
-from snapkit.analysis.triage import _in_python
+from snapkit.analysis.triage.next_steps import _in_python
 from snapkit.analysis.triage.rule_files import load_rules
 
 from ...conftest import DATA
