@@ -19,7 +19,7 @@ SUBCOMMANDS = {
     "cluster": ("save", "serve"),
     "fleet": ("fleet",),
     "full_restore": ("restore",),
-    "investigate": ("diff", "history", "triage"),
+    "investigate": ("diff", "history"),
     "learn": ("demo", "lab"),
     "log": ("log",),
     "pages": ("case", "report"),
@@ -29,6 +29,7 @@ SUBCOMMANDS = {
     "rights": ("who",),
     "show": ("show",),
     "timeline": ("timeline",),
+    "triage": ("triage",),
     "verify": ("verify",),
     "why": ("why",),
 }

@@ -1,9 +1,9 @@
-"""The commands that compare snapshots: `triage`, `diff` and `history`."""
+"""The commands that compare snapshots: `diff` and `history`."""
 
 from __future__ import annotations
 
 import shlex
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Literal
 
@@ -12,9 +12,8 @@ import typer
 from snapkit.cli.app import app
 from snapkit.cli.inputs import opened, opened_all, opened_log, require_free
 from snapkit.cli.options import FILE, Identity, Json, Output, Overwrite, RaftLog, Reveal, Tables, argument, option
-from snapkit.cli.output import echo, json_text, output_format, print_json, print_prose, write_document
+from snapkit.cli.output import echo, json_text, output_format, print_prose, write_document
 from snapkit.cli.tables import draw_actions, show_frame
-from snapkit.cli.why import why_command
 from snapkit.errors import SnapshotError
 from snapkit.report.html import plain
 from snapkit.report.text import counted, listed
@@ -27,57 +26,6 @@ if TYPE_CHECKING:
     from snapkit.snapshot import Snapshot
 
 MAX_DIFFERENT = 10  # names of objects after "Different now:"
-
-
-@app.subcommand(
-    "triage friday.snap",
-    "triage monday.snap tuesday.snap wednesday.snap",
-    "triage backups/*.snap --log /var/lib/nomad/server",
-)
-def triage(
-    files: Annotated[list[str], argument(f"Snapshots of one cluster. {FILE}", "FILE")],
-    log: RaftLog = None,
-    rules: Annotated[
-        Path | None, option("Use the rules in this directory or file instead of the built-in ones.", "DIR")
-    ] = None,
-    add_rules: Annotated[Path | None, option("Also use the rules in this directory or file.", "DIR")] = None,
-    all_: Annotated[bool, option("List all findings, including notes.")] = False,
-    reveal: Reveal = False,
-    identity: Identity = None,
-    json_: Json = False,
-) -> None:
-    """List suspicious changes by priority, with the evidence and the next command.
-
-    Exits 1 if a finding has the severity error, such as anonymous write access or a reverse shell. With several
-    snapshots, only what happened after the first one counts.
-    """
-    from snapkit.analysis.health.workload import NOT_FINE, ClusterHealth, headline, ranked
-    from snapkit.analysis.triage import triage as run_triage
-    from snapkit.analysis.triage.rule_files import load_rules
-
-    added = load_rules(add_rules) if add_rules else []
-    chosen = list({rule.id: rule for rule in (*load_rules(rules), *added)}.values())
-    with opened_all(files, identity) as snapshots, opened_log(log, snapshots) as raft_log:
-        report = run_triage(*snapshots, log=raft_log, rules=chosen, reveal=reveal)
-        newest = max(snapshots, key=lambda snapshot: snapshot.meta.index or 0)
-        jobs = []
-        with suppress(SnapshotError):  # a damaged record
-            if not json_:
-                health = ClusterHealth(newest).jobs
-                jobs = [f"Jobs: {headline(job.state for job in health.values())}"]
-                down = [key for key, job in ranked(health) if job.state in NOT_FINE and not job.parent]
-                jobs += [f"For the cause of an outage: {why_command(key, files)}" for key in down[:1]]
-    if json_:
-        print_json(report.findings.to_dict("records"))
-    else:
-        print_prose(report.to_text(details=all_, hint="--all lists them"))
-        echo("", *jobs, f"For job health, run `snapkit {shlex.quote(newest.meta.source)}`.")
-        if log is None and any("unknown" in finding.who for finding in report.finding_list):
-            echo("", "Some authors are unknown. A server's Raft log records the token of each action: add --log DIR.")
-        if report.finding_list and not reveal:
-            echo("", "--reveal shows the values that changed, secrets included.")
-    if not report.ok:
-        raise typer.Exit(1)
 
 
 @app.subcommand(

@@ -1,0 +1,84 @@
+"""Lists the user actions with their details, as objects and as a DataFrame."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack
+from functools import partial
+from typing import TYPE_CHECKING
+
+from snapkit.analysis.actions.details import Describer
+from snapkit.analysis.actions.ledger import all_snapshots, ledger
+from snapkit.analysis.actions.objects import Action
+from snapkit.analysis.actions.selection import ALL, Selection
+from snapkit.analysis.actions.summaries import names_of_tokens, summary
+from snapkit.analysis.actions.times import ActionTimes
+from snapkit.analysis.records.one_cluster import require_one_cluster
+from snapkit.archive import Source
+from snapkit.parameters import normalize_arguments
+from snapkit.report.frames import TIME, typed_frame
+from snapkit.snapshot import Snapshot, enter_series
+
+if TYPE_CHECKING:
+    import pandas as pd
+
+    from snapkit.analysis.log import Log
+
+
+@normalize_arguments
+def actions(*snapshots: Source | Snapshot, log: Log | None = None, reveal: bool = False) -> pd.DataFrame:
+    """Return the user actions, one row each.
+
+    Args:
+        snapshots: One or more snapshots of a cluster, in any order.
+        log: The Raft log of one of its servers, from `snapkit.open_log()`. It adds exact times and authors.
+        reveal: Show secrets in the summaries.
+
+    Returns:
+        Time, TimeEarliest, TimeLatest (datetime64[ns, UTC]; Time is NaT if only the window is known), Token (str; its
+        name, empty if unknown), Action, Table (str), Key (object; tuples), Summary (str; a sentence without its
+        subject), Accessor (str), Index (UInt64; without a log, that of a deletion or of a changed node is the highest
+        possible one), Rights (boolean; whether it changed permissions), Consequences (Int64; how many evaluations and
+        allocations followed from it). In order of time.
+
+    Raises:
+        SnapshotError: A snapshot can't be read, or they are from different clusters.
+    """
+    with ExitStack() as stack:
+        opened = enter_series(stack, snapshots)
+        return frame_of(find_actions(opened, log, reveal=reveal), names_of_tokens(opened, log), ActionTimes(opened))
+
+
+def frame_of(actions: Sequence[Action], tokens: Mapping[str, str], times: ActionTimes) -> pd.DataFrame:
+    """Return actions as `actions()` does."""
+    columns = {
+        "Time": TIME, "TimeEarliest": TIME, "TimeLatest": TIME, "Token": "str", "Action": "str", "Table": "str",
+        "Key": "object", "Summary": "str", "Accessor": "str", "Index": "UInt64", "Rights": "boolean",
+        "Consequences": "Int64",
+    }  # fmt: skip
+    rows = [
+        (each.time, earliest, latest, tokens.get(each.accessor, ""), each.action.value, each.table, each.key,
+         summary(each, tokens), each.accessor, each.index, each.changes_permissions, each.consequences)
+        for each, (earliest, latest) in zip(actions, times.windows(actions), strict=True)
+    ]  # fmt: skip
+    return typed_frame(columns, rows)
+
+
+def find_actions(
+    snapshots: Sequence[Snapshot],
+    log: Log | None = None,
+    *,
+    reveal: bool = False,
+    between: bool = False,
+    routine: bool = False,
+    selection: Selection = ALL,
+) -> list[Action]:
+    """Return the user actions in order, with their changes in `detail`. See `ledger()` for the filters."""
+    require_one_cluster(snapshots, log)
+    describer = Describer(snapshots or all_snapshots(snapshots, log), reveal)
+    undescribed = ledger(snapshots, log, between=between, routine=routine, selection=selection)
+    return [describer.describe(action) for action in undescribed]
+
+
+#: Returns the user actions after the first snapshot. With only one snapshot, returns all actions in it.
+find_actions_between = partial(find_actions, between=True)

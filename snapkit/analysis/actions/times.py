@@ -1,0 +1,54 @@
+"""Finds and formats the time of an action: exact, or the earliest and the latest possible time."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from datetime import UTC, datetime
+from functools import cached_property
+from typing import TYPE_CHECKING
+
+from snapkit.analysis.actions.objects import Action
+from snapkit.report.text import format_time
+from snapkit.snapshot import Snapshot
+
+if TYPE_CHECKING:
+    from snapkit.analysis.actions.clock import Clock
+
+
+class ActionTimes:
+    """Finds the time of each action: exact, or the earliest and latest possible time."""
+
+    def __init__(self, snapshots: Sequence[Snapshot]) -> None:
+        self._snapshots = snapshots
+
+    @cached_property
+    def _clock(self) -> Clock:
+        from snapkit.analysis.actions.clock import Clock
+
+        return Clock.of(*self._snapshots)
+
+    def windows(self, actions: Sequence[Action]) -> list[tuple[int | None, int | None]]:
+        """Return the earliest and latest possible time of each action, in Unix nanoseconds; None if it is unknown."""
+        undated = [action for action in actions if action.time is None]
+        since, until = ([action.limits[side] for action in undated] for side in (0, 1))
+        limits = iter(self._clock.limits(since, until) if undated else ())  # building the clock is slow
+        return [next(limits) if action.time is None else (action.time, action.time) for action in actions]
+
+    def describe(self, actions: Sequence[Action]) -> Iterator[str]:
+        """Yield the time or time range of each action, to the second."""
+        return (time_text(first, last) for first, last in self.windows(actions))
+
+
+def time_text(first: int | None, last: int | None) -> str:
+    """Format a time or a time range, given in Unix nanoseconds: `2026-12-24 09:00:00 to 10:00:00`."""
+    if last is not None and last != first:
+        last += 10**9 - 1  # round up, because the action may have happened within this second
+    seconds = (None if time is None else datetime.fromtimestamp(time // 10**9, UTC) for time in (first, last))
+    earliest, latest = ("" if time is None else format_time(time) for time in seconds)
+    if earliest == latest:
+        return earliest or "unknown"
+    if not latest:
+        return f"after {earliest}"
+    if not earliest:
+        return f"before {latest}"
+    return f"{earliest} to {latest.removeprefix(earliest[:11])}"  # the same day is not repeated

@@ -1,0 +1,95 @@
+"""Puts the writes of a Raft log into a DataFrame, selects rows of it, and converts them to a timeline."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING
+
+import pandas as pd
+
+from snapkit.analysis.log.authors import UNKNOWN
+from snapkit.parameters import as_text, is_number_of
+from snapkit.report.dataframe import STR
+from snapkit.report.frames import TIME, typed_frame
+from snapkit.schema.types import TYPES
+
+if TYPE_CHECKING:
+    from snapkit.analysis.log.server_log import LogWrite
+
+
+def frame_of(writes: Iterator[LogWrite]) -> pd.DataFrame:
+    columns = {
+        "Index": "UInt64", "Time": TIME, "Token": "str", "Accessor": "str", "Action": "str", "Table": "str",
+        "Key": "object", "Summary": "str", "By": "str", "Type": "str", "Recovered": "boolean",
+    }  # fmt: skip
+    rows = []
+    for entry, author, type_, write, _, summary in writes:
+        token = author if author.kind == "token" else UNKNOWN
+        rows.append(
+            (entry.index, entry.time, token.name, token.id, str(write.action), write.table, write.key, summary,
+             author.kind, type_, entry.recovered)
+        )  # fmt: skip
+    return typed_frame(columns, rows).set_index("Index")
+
+
+def select(
+    frame: pd.DataFrame,
+    *,
+    tokens: Sequence[str] = (),
+    namespace: str | None = None,
+    since: pd.Timestamp | None = None,
+    until: pd.Timestamp | None = None,
+) -> pd.DataFrame:
+    """Return the rows of `Log.writes` that meet all given conditions.
+
+    Args:
+        frame: The rows.
+        tokens: Names of tokens, or at least the first four characters of their AccessorIDs. "" selects writes whose
+            token is unknown.
+        namespace: The namespace of the objects.
+        since: Only writes at this time or later.
+        until: Only writes at this time or earlier.
+    """
+    if tokens:
+        authors = list(zip(frame["Accessor"], frame["Token"], strict=True))
+        chosen = {author for author in set(authors) if any(is_token(token, *author) for token in tokens)}
+        frame = frame.loc[[author in chosen for author in authors]]
+    if namespace is not None:
+        frame = frame.loc[[each == namespace for each in namespaces(frame)]]
+    if since is not None:
+        frame = frame[frame["Time"] >= since]
+    if until is not None:
+        frame = frame[frame["Time"] <= until]
+    return frame
+
+
+def is_token(given: object, accessor: str, name: str) -> bool:
+    """Whether a parameter is the name of a token, or at least the first four characters of its AccessorID."""
+    text = as_text(given)
+    is_prefix = len(text) >= 4 and accessor.lower().startswith(text.lower())
+    return name in (given, text) or is_prefix or is_number_of(given, accessor[:8])
+
+
+def namespaces(frame: pd.DataFrame) -> list[str | None]:
+    """Return the namespace of the object of each row. None if it has none."""
+    in_namespaces = {kind.table for kind in TYPES if kind.key[:1] == ("Namespace",)} | {"namespaces"}
+    objects = zip(frame["Table"], frame["Key"], strict=True)
+    return [str(key[0]) if key and table in in_namespaces else None for table, key in objects]
+
+
+def as_timeline(frame: pd.DataFrame) -> pd.DataFrame:
+    """Return rows of `Log.writes` with the columns of a timeline, so that `timeline.write()` can export them."""
+    rows = frame.reset_index()
+    senders = rows["Token"].where(rows["Token"] != "", "Unknown")
+    jobs = [key[1] if table == "jobs" and key else None for table, key in zip(rows["Table"], rows["Key"], strict=True)]
+    return pd.DataFrame(
+        {
+            **dict.fromkeys(("Time", "TimeEarliest", "TimeLatest"), rows["Time"]),
+            "Kind": "log." + rows["Action"].str.replace(" ", "-"),
+            **{name: rows[name] for name in ("Table", "Key")},
+            "Namespace": pd.array(namespaces(frame), dtype=STR),
+            "Job": pd.array(jobs, dtype=STR),
+            "Message": senders + " " + rows["Summary"],
+            **{name: rows[name] for name in ("Index", "Token", "Accessor")},
+        }
+    )

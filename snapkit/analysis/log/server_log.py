@@ -1,0 +1,378 @@
+"""Opens the Raft log of a server, and lists its entries and the objects that they wrote."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import cached_property
+from pathlib import Path
+from typing import Any, NamedTuple, Self
+
+import pandas as pd
+
+from snapkit.analysis.log.authors import SERVER, UNKNOWN, Author, Authors
+from snapkit.analysis.log.frames import frame_of, is_token
+from snapkit.analysis.log.outcomes import Evidence
+from snapkit.analysis.log.summaries import describe_write
+from snapkit.analysis.log.versions import DELETIONS, REJECTED, ObjectVersions, ObjectWrite, objects_of, request_json
+from snapkit.analysis.records.names import names_in
+from snapkit.analysis.records.one_cluster import require_one_cluster
+from snapkit.archive import Source, copies
+from snapkit.errors import AmbiguousError, NotInSnapshotError, SnapshotError, SourceError, suggest
+from snapkit.parameters import as_text, normalize_arguments
+from snapkit.progress import with_progress
+from snapkit.raftlog.continuity import continuity
+from snapkit.raftlog.entries import CONFIGURATION, Entries, Entry, read_entries
+from snapkit.raftlog.requests import RequestType, command_type, field_of, fields_of, request_type_of
+from snapkit.remedies import remedy
+from snapkit.report.html import plain
+from snapkit.report.text import counted
+from snapkit.schema.codec import to_json, unpack
+from snapkit.schema.types import ANY, BY_TABLE, Type
+from snapkit.snapshot import Snapshot, open_snapshot
+from snapkit.snapshot.ids import key_named
+from snapkit.snapshot.secrets import masker
+
+#: The limitations of every Raft log, as text for reports.
+LIMITS = (
+    "This is a log of authorized writes, not of access. It never contains reads, `alloc exec`, denied requests or "
+    "client addresses. A write may have had no effect, and the newest ones may not be committed."
+)
+NO_WRITE = ObjectWrite("", (), "")  # of an entry that changes no object, or can't be read
+EVAL_GC_THRESHOLD = 3600 * 10**9  # nanoseconds that Nomad retains an evaluation, unless eval_gc_threshold is set
+COLLECTION_WINDOW = 60 * 10**9  # nanoseconds in which all deletions belong to one garbage collection
+
+
+@with_progress("Reading")
+@normalize_arguments
+def open_log(
+    source: str | os.PathLike[str],
+    *snapshots: Source | Snapshot,
+    recovered: bool = False,
+    key: bytes | str | None = None,
+    progress: Any = None,
+) -> Log:
+    """Open the Raft log of a server. The server can be running, because nothing is locked or changed.
+
+    Args:
+        source: The server's data directory, its raft directory, a raft.db, or a wal directory.
+        snapshots: Snapshots of the same cluster. They have the names of tokens that were deleted since.
+        recovered: Include deleted entries that are still in the files. They may be damaged.
+        key: The key for the fingerprints that replace secrets. The default is a new key for each process.
+        progress: Called with the bytes read so far and the total, while snapshots are opened.
+
+    Raises:
+        SnapshotError: There is no log, none of it can be read, or a snapshot can't be opened or is from another
+            cluster.
+    """
+    entries = read_entries(Path(source), recovered=recovered)
+    states, notes, directory = [], list(entries.damage), entries.source.parent
+    if entries.lost_end is not None:
+        notes.append(continuity((), entries.entries[-1].index if entries.entries else 0, entries.lost_end).loss())
+    for state in copies(directory / "snapshots").values() or [directory]:  # older ones have the names of deleted tokens
+        try:
+            states.append(open_snapshot(state, key=key, progress=progress))
+        except SnapshotError as error:
+            # A new server has no snapshot yet. Its log has every write from the beginning.
+            if state != directory or not isinstance(error, SourceError):
+                notes.append(f"A snapshot in the data directory can't be read, so token names may be missing. {error}")
+    log = Log(entries, states, notes, key=key, recovered=recovered)
+    # A snapshot from before a restore can be from another cluster.
+    states = [state for state in states if state.meta.cluster_id == log.cluster_id]
+    given = [s if isinstance(s, Snapshot) else open_snapshot(s, key=key, progress=progress) for s in snapshots]
+    require_one_cluster(given, log)
+    return Log(entries, [*states, *given], notes, key=key, recovered=recovered)
+
+
+class LogWrite(NamedTuple):
+    """An object that an entry wrote."""
+
+    entry: Entry
+    author: Author
+    type: str  # Nomad's name of the request
+    write: ObjectWrite  # the object and the action
+    before: bytes | None = None  # the previous version of the object, packed; None if unknown or if there was none
+    summary: str = ""  # a sentence without its subject, such as `registered shop/web, version 4`
+
+    def __repr__(self) -> str:
+        return plain(f"<LogWrite {self.entry.index}: {self.summary or self.type}>")
+
+    @property
+    def was_refused(self) -> bool:
+        """Whether the servers rejected the request."""
+        return self.write.action == REJECTED
+
+
+class Log:
+    """The Raft log of a server.
+
+    Attributes:
+        source: The raft.db or the WAL directory.
+        first: The index of the first entry.
+        last: The index of the last entry.
+        gaps: The first and last index of each range of missing entries.
+        notes: Warnings about data that could not be read.
+        snapshots: The snapshots in the data directory and the given ones, the newest last.
+    """
+
+    def __init__(
+        self,
+        entries: Entries,
+        snapshots: Sequence[Snapshot],
+        notes: Iterable[str] = (),
+        key: bytes | str | None = None,
+        recovered: bool = False,
+    ) -> None:
+        self._recovered = recovered
+        self.source = str(entries.source)
+        self._entries = {entry.index: entry for entry in entries.entries}
+        self.first, self.last = min(self._entries, default=0), max(self._entries, default=0)
+        self.gaps = entries.gaps
+        self.notes = tuple(notes)
+        self.snapshots = sorted(snapshots, key=lambda snapshot: snapshot.meta.index or 0)
+        self._mask = masker(key)
+
+    def __repr__(self) -> str:
+        return plain(f"<Log {self.source}: entries {self.first:,} to {self.last:,}, {counted(len(self.gaps), 'gap')}>")
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def newer(self) -> Log:
+        """Reread the log, including the entries that the server has written since."""
+        entries = read_entries(Path(self.source), recovered=self._recovered)
+        log = Log(entries, self.snapshots, dict.fromkeys((*self.notes, *entries.damage)), recovered=self._recovered)
+        log._mask = self._mask  # so that a secret keeps its fingerprint
+        return log
+
+    def close(self) -> None:
+        """Close the snapshots from which the log reads names."""
+        for snapshot in self.snapshots:
+            snapshot.close()
+
+    @cached_property
+    def cluster_id(self) -> str | None:
+        """The ID of the cluster; None if unknown. A restore replaces the first one, so the newest state counts."""
+        for snapshot in reversed(self.snapshots):
+            if snapshot.meta.cluster_id:
+                return snapshot.meta.cluster_id
+        for entry in self._entries.values():
+            request = request_type_of(entry)
+            if request is not None and request.name == "ClusterMetadata":
+                return str(field_of(fields_of(entry), "ClusterID") or "") or None
+        return None
+
+    # -- writes and entries
+
+    @cached_property
+    def _authors(self) -> Authors:
+        return Authors(tuple(self._entries.values()), self.snapshots, self._mask)
+
+    @cached_property
+    def _evidence(self) -> Evidence:
+        return Evidence.of(self._entries.values(), self.snapshots)
+
+    @cached_property
+    def writes(self) -> pd.DataFrame:
+        """The user writes, one row for each object.
+
+        A write counts as a user write if it was sent with an ACL token. It also counts if the sender is unknown, and
+        Nomad's servers, clients and tasks do not send such requests by themselves.
+
+        Returns:
+            The index Index (UInt64; the entry, which may have several rows) and these columns:
+
+            - Time (datetime64[ns, UTC]): the time by the leader's clock.
+            - Token, Accessor (str): the name and the AccessorID of the token; empty if unknown.
+            - Action (str): a verb, such as `registered`; `tried to write` if the write had no effect.
+            - Table (str), Key (object; a tuple): the object.
+            - Summary (str): a sentence without its subject.
+            - Recovered (boolean): whether the entry was deleted from the log.
+        """
+        return frame_of(self.rows(people=True)).drop(columns=["By", "Type"])
+
+    @cached_property
+    def entries(self) -> pd.DataFrame:
+        """All entries, including those of Nomad's servers, clients and tasks.
+
+        Returns:
+            The columns of `writes`, and By (str; `token`, `task`, `node`, `server` or `unknown`) and Type (str; Nomad's
+            name of the request).
+        """
+        return frame_of(self.rows(people=False))
+
+    def _of_object(self, table: str, key: tuple[Any, ...]) -> list[LogWrite]:
+        """Return the writes of one object, given by its key, name or ID prefix."""
+        if table not in BY_TABLE:
+            raise NotInSnapshotError(f"There is no table {table!r:.60}.", "", "`snapkit inspect FILE` lists all.")
+        if len(key) == 1 and isinstance(key[0], tuple):
+            key = key[0]  # as in the column Key
+        requested = tuple(map(str, key))
+        rows = list(self.rows(people=False, table=table))
+        keys = [tuple(map(str, row.write.key)) for row in rows]
+        requested = key_named(table, requested, names_in(table, self.snapshots, self))
+        if requested not in keys:
+            advice = f"It covers the entries {self.first:,} to {self.last:,}."
+            raise NotInSnapshotError(f"The log has no write of {table} {'/'.join(requested)!r:.80}.", "", advice)
+        return [row for row, key in zip(rows, keys, strict=True) if key == requested]
+
+    def record(self, table: str, *key: Any, index: int) -> bytes:
+        """Return an object as it was right after an entry, packed as in state.bin.
+
+        Raises:
+            NotInSnapshotError: The log has no complete version of the object, or it was deleted by then.
+        """
+        rows = [row for row in self._of_object(table, key) if row.entry.index <= index]
+        versions = [row for row in rows if row.write.record is not None or row.write.action in DELETIONS]
+        name = f"{table} {'/'.join(map(str, key))}"
+        if not versions:
+            advice = remedy("later_index", first=self.first, last=self.last)
+            raise NotInSnapshotError(f"The log has no version of {name} at index {index:,}.", "", advice)
+        last, record = versions[-1].entry.index, versions[-1].write.record
+        if record is None:
+            message = f"The object {name} was already deleted (at index {last:,})."
+            raise NotInSnapshotError(message, "", remedy("use_index", index=last - 1))
+        return record
+
+    @property
+    def tokens(self) -> Mapping[str, str]:
+        """The name of each ACL token in the log and its snapshots, by AccessorID."""
+        return self._authors.names["acl_tokens"]
+
+    def find_accessor(self, accessor: str) -> str:
+        """Return the AccessorID of a token, given its name or at least the first four characters of this ID.
+
+        Raises:
+            NotInSnapshotError: Neither the log nor its snapshots have such a token.
+            AmbiguousError: Several tokens match.
+        """
+        names = dict(zip(self.writes["Accessor"], self.writes["Token"], strict=True)) | dict(self.tokens)
+        found = [str(id_) for id_, name in names.items() if id_ and is_token(accessor, id_, name)]
+        if not found:
+            advice = suggest(as_text(accessor), sorted(filter(None, set(names.values()))))
+            raise NotInSnapshotError("The log has no token with this name or AccessorID.", "accessor", advice)
+        if len(found) > 1:
+            raise AmbiguousError(f"{len(found)} tokens match.", "accessor", suggest("", found))
+        return found[0]
+
+    def records(self, table: str, index: int) -> dict[tuple[Any, ...], bytes]:
+        """Return the objects of a table as they were right after an entry, by key.
+
+        An object is omitted if the log has no complete version of it.
+        """
+        records: dict[tuple[Any, ...], bytes] = {}
+        for row in self.rows(people=False, table=table):
+            if row.entry.index > index:
+                break
+            if row.write.action in DELETIONS:
+                records.pop(row.write.key, None)
+            elif row.write.record is not None:
+                records[row.write.key] = row.write.record
+        return records
+
+    @normalize_arguments
+    def get(self, index: int, *, reveal: bool = False) -> dict[str, Any]:
+        """Return a complete entry, with the fields that `nomad operator raft logs` prints.
+
+        Args:
+            index: The index of the entry.
+            reveal: Show secrets.
+
+        Raises:
+            NotInSnapshotError: The log has no such entry.
+            RecordError: The entry can't be read.
+        """
+        entry = self._entries.get(index)
+        if entry is None:
+            advice = f"It has the entries {self.first:,} to {self.last:,}."
+            raise NotInSnapshotError(f"The log has no entry {index:,}.", self.source, advice)
+        time = to_json(entry.appended, Type("time"))
+        result: dict[str, Any] = {"Index": index, "Term": entry.term, "LogType": entry.log_type, "Time": time}
+        request = request_type_of(entry)
+        if request is not None:
+            fields = fields_of(entry)
+            author = self._authors.of(request, fields)
+            result |= {"By": author.kind, "ByID": author.id, "ByName": author.name}
+            result["CommandType"] = command_type(request)
+            result["Body"] = request_json(fields, None if reveal else self._mask)
+        elif entry.type == CONFIGURATION:
+            result["Body"] = to_json(unpack(entry.data), ANY)
+        if entry.recovered:
+            result["Recovered"] = True
+        return result
+
+    def forced_collections(self) -> Iterator[tuple[Entry, int]]:
+        """Yield the forced garbage collections, each with the age in seconds of a deleted evaluation.
+
+        Nomad deletes an evaluation an hour after it ended. If newer ones are deleted, a user forced the collection.
+        """
+        written: dict[tuple[Any, ...], int] = {}  # the time of the last write of each evaluation
+        last = 0  # the time of the last forced collection
+        for row in self.rows(people=False, table="evals"):
+            key, time = row.write.key, row.entry.time
+            if time is None:
+                continue
+            if row.write.action not in DELETIONS:
+                written[key] = time
+                continue
+            age = time - written.get(key, 0)  # of an evaluation from before the log: more than an hour
+            # `nomad eval delete` also deletes new ones, but it sends a token.
+            if row.author.kind != "token" and age < EVAL_GC_THRESHOLD and time - last > COLLECTION_WINDOW:
+                yield row.entry, age // 10**9
+                last = time
+
+    # -- rows
+
+    @normalize_arguments
+    def rows(self, people: bool, table: str | None = None) -> Iterator[LogWrite]:
+        """Yield the writes in the log, in order.
+
+        Args:
+            people: Only user writes, as in `writes`.
+            table: Only writes to this table.
+        """
+        first = self.gaps[-1][1] + 1 if self.gaps else self.first
+        versions = ObjectVersions(self.snapshots, range(first, self.last + 1), self._evidence)
+        written_by = {table}
+        if table == "jobs":
+            written_by.add("deployments")  # a deployment that fails can roll back its job
+        elif table == "namespaces":
+            written_by.add("variables")  # they prevent the deletion of a namespace
+        for entry in self._entries.values():
+            request = request_type_of(entry)
+            if request is None:
+                if not people and table is None:
+                    yield LogWrite(entry, SERVER, entry.log_type, NO_WRITE, summary="wrote an internal Raft entry")
+            elif table is None or request.table in written_by:
+                try:
+                    rows = self._writes(entry, request, versions, people)
+                    yield from (row for row in rows if table in (None, row.write.table))
+                except (SnapshotError, KeyError, TypeError, ValueError) as error:
+                    reason = error.message if isinstance(error, SnapshotError) else "its fields have other types"
+                    summary = f"sent a damaged request: {reason}"
+                    yield LogWrite(entry, UNKNOWN, command_type(request), NO_WRITE, summary=summary)
+
+    def _writes(
+        self, entry: Entry, request: RequestType, versions: ObjectVersions, users_only: bool
+    ) -> Iterator[LogWrite]:
+        """Yield the objects that a request wrote, and add them to `versions`. `users_only`: yield only user writes."""
+        fields = fields_of(entry)
+        author = self._authors.of(request, fields)
+        by_user = author.kind in ("token", "unknown")
+        if users_only and not by_user and request.sender == "nomad" and request.table not in ("deployments", "jobs"):
+            return  # users do not write these objects, so their previous versions are not needed
+        for write in objects_of(request, fields):
+            write, before = versions.add(entry.index, write)
+            if by_user or not users_only:
+                compared = before if by_user else None  # other summaries do not list changes
+                summary = describe_write(write, compared, self._authors, self._mask)
+                if entry.index in self._authors.scaled_versions:
+                    summary += " (part of the scaling that follows)"
+                yield LogWrite(entry, author, command_type(request), write, before, summary)
+
+    def to_frame(self) -> pd.DataFrame:
+        """Return `writes`."""
+        return self.writes

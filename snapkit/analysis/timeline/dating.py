@@ -1,0 +1,172 @@
+"""Gives each event its time or time range, and puts the events in order."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack
+from typing import TYPE_CHECKING, Any
+
+import numpy as np
+import pandas as pd
+
+from snapkit.analysis.actions import Action, author_of, find_actions, names_of_tokens, summary
+from snapkit.analysis.actions.clock import NAT, Clock, times
+from snapkit.analysis.records.one_cluster import require_one_cluster
+from snapkit.analysis.timeline.action_events import with_actions
+from snapkit.analysis.timeline.events import Event, events_of
+from snapkit.archive import Progress, Source
+from snapkit.errors import SnapshotError
+from snapkit.parameters import normalize_arguments
+from snapkit.progress import with_progress
+from snapkit.report.dataframe import STR
+from snapkit.report.frames import own_frame
+from snapkit.report.text import told_apart
+from snapkit.snapshot import Snapshot, enter_series
+
+if TYPE_CHECKING:
+    from numpy.typing import NDArray
+
+    from snapkit.analysis.log import Log
+
+
+@with_progress("Building the timeline")
+@normalize_arguments
+def timeline(
+    *sources: Source | Snapshot, log: Log | None = None, clock: Clock | None = None, progress: Progress | None = None
+) -> pd.DataFrame:
+    """Build the timeline of a cluster from one or more of its snapshots.
+
+    Several snapshots give more exact times. They also show deletions: records that are missing in the next snapshot.
+    For a salvaged snapshot no deletions are reported, because its missing records may have been in the damaged parts.
+
+    Args:
+        sources: Anything that `snapkit.open()` takes, or open snapshots, in any order.
+        log: The Raft log of one of its servers, from `snapkit.open_log()`. It adds writes, exact times and authors.
+        clock: The clock that estimates the times of Raft indexes. By default it is built from all given snapshots.
+        progress: Called with the bytes read so far and the total while files are opened, then with steps of the work.
+
+    Returns:
+        One row for each event, in order of time. Events without a time are placed by their index. Expiry times may be
+        in the future. The columns:
+
+        - Time (datetime64[ns, UTC]): when it happened; NaT if unknown.
+        - TimeEarliest, TimeLatest (datetime64[ns, UTC]): the bounds of an unknown time, NaT if there is no bound. If
+          Time is known, both are the same as Time.
+        - Kind (str): one word, such as `job.submitted`.
+        - Table (str), Key (object; a tuple): the record with the event; the key is () if unknown.
+        - Namespace, Job, Node (str): the job's namespace and ID, and the node's ID.
+        - Message (str): one sentence.
+        - Index (UInt64): the Raft index of the write. That of a deleted record is the highest possible one, and Message
+          also has the lowest. It is missing if several deletions could be the last write to the table.
+        - Token (str): the AccessorID of the token that was used. Without a log, only registrations of job versions
+          and the last request to drain a node can have one, and only if the attribution is certain.
+        - Action, Summary (str): as in `actions()` and `history()`, each of whose rows is one event. Missing for other
+          events, like the next two columns.
+        - Author (str): the name of the token, `Nomad` or `unknown`.
+        - Object (str): the object of the action as `history()` takes it, such as `jobs/shop/web`.
+
+    Raises:
+        SnapshotError: There is no source, one can't be opened or read, or they are from different clusters.
+    """
+    if not sources:
+        raise SnapshotError("timeline() needs at least one snapshot.")
+    with ExitStack() as stack:
+        snapshots = enter_series(stack, sources, progress=progress)
+        return dated_events(snapshots, log=log, clock=clock, progress=progress)
+
+
+def dated_events(
+    snapshots: Sequence[Snapshot],
+    max_messages: int | None = None,
+    *,
+    log: Log | None = None,
+    only_actions: bool = False,
+    clock: Clock | None = None,
+    progress: Progress | None = None,
+) -> pd.DataFrame:
+    """Return the timeline of open snapshots.
+
+    With `max_messages`, only that many rows at the end have a Message. With `only_actions`, it has only the rows of
+    `actions()`, in their order, which is much faster. These have the table and the key of their object.
+    """
+    ordered = sorted(snapshots, key=lambda each: (each.meta.index or 0, getattr(each.meta.created, "value", 0)))
+    require_one_cluster(ordered, log)
+    events = [] if only_actions else events_of(ordered, progress)
+    tokens = names_of_tokens(ordered, log)
+    events = with_actions(events, find_actions(ordered, log, routine=not only_actions), tokens)
+    return _date(events, clock or Clock.of(*ordered), max_messages, tokens, in_order=only_actions)
+
+
+def _date(
+    events: Sequence[Event],
+    clock: Clock,
+    max_messages: int | None,
+    tokens: Mapping[str, str],
+    *,
+    in_order: bool = False,
+) -> pd.DataFrame:
+    """Return the timeline of some events, with times or time ranges from the clock.
+
+    With `in_order`, the events keep their order.
+    """
+    timestamps, indexes = _times_and_indexes(events, clock)
+    exact = timestamps != NAT
+    # A deletion or restore happened between two indexes, such as 100 and 200, those of two snapshots. Other events have
+    # one index, which is both bounds.
+    bounds = [event.between or (index, index) for event, index in zip(events, indexes.tolist(), strict=True)]
+    since, until = np.array(bounds, np.uint64).reshape(-1, 2).T
+    earliest, latest = clock.windows(since, until)
+    # An event without a time is placed by the last known time up to its index. If only its bounds are known, this is
+    # the time of the first snapshot, which is later than write 100.
+    last_known = clock.last_known(np.where(indexes > 0, indexes, since), after=(indexes == 0) & (since < until))
+    order = np.lexsort((until, np.where(exact, timestamps, last_known)))
+    if in_order:
+        order = np.arange(len(events))
+    messages: list[str | None] = [None] * len(events)
+    for position in order[::-1][:max_messages].tolist():
+        messages[position] = events[position].message
+    frame = pd.DataFrame(
+        {
+            "Time": times(timestamps),
+            "TimeEarliest": times(np.where(exact, timestamps, earliest)),
+            "TimeLatest": times(np.where(exact, timestamps, latest)),
+            "Kind": pd.array([event.kind for event in events], dtype=STR),
+            "Table": pd.array([event.table for event in events], dtype=STR),
+            "Key": pd.Series([event.key for event in events], dtype="object"),
+            "Namespace": pd.array([event.namespace for event in events], dtype=STR),
+            "Job": pd.array([event.job for event in events], dtype=STR),
+            "Node": pd.array([event.node for event in events], dtype=STR),
+            "Message": pd.array(messages, dtype=STR),
+            "Index": pd.array([index or None for index in indexes.tolist()], dtype="UInt64"),
+            "Token": pd.array([event.token for event in events], dtype=STR),
+        }
+    )
+    frame = own_frame(frame.iloc[order].reset_index(drop=True))
+    return frame.assign(**_action_columns([events[position].action for position in order.tolist()], tokens))
+
+
+def _action_columns(actions: Sequence[Action | None], tokens: Mapping[str, str]) -> dict[str, Any]:
+    """Return the columns that describe the action of each event."""
+    authors = told_apart(tokens)
+    columns = {
+        "Action": [action and action.action.value for action in actions],
+        "Summary": [action and summary(action, authors) for action in actions],
+        "Author": [action and author_of(action, authors) for action in actions],
+        "Object": [action and "/".join((action.table, *map(str, action.key))) for action in actions],
+    }
+    return {name: pd.array(values, dtype=STR) for name, values in columns.items()}
+
+
+def _times_and_indexes(events: Sequence[Event], clock: Clock) -> tuple[NDArray[np.int64], NDArray[np.uint64]]:
+    """Return the time of each event, or `NAT`, and its index, or 0.
+
+    If the index and the time contradict the clock, the uncertain one of the two is dropped.
+    """
+    timestamps = np.array([NAT if event.time is None else event.time for event in events], np.int64)
+    indexes = np.array([event.index for event in events], np.uint64)
+    time_is_uncertain = np.array([event.time_may_be_older for event in events], bool)
+    index_is_uncertain = np.array([event.index_may_be_later for event in events], bool)
+    contradicts = (indexes > 0) & (timestamps != NAT) & ~clock.agrees(indexes, timestamps)
+    timestamps[contradicts & time_is_uncertain] = NAT
+    indexes[contradicts & index_is_uncertain] = 0
+    return timestamps, indexes

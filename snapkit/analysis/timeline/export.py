@@ -1,0 +1,103 @@
+"""Writes a timeline as CSV, JSON lines or Parquet."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import pandas as pd
+import pyarrow as pa
+import pyarrow.compute as pc
+import pyarrow.csv
+import pyarrow.parquet
+
+from snapkit.errors import SnapshotError
+from snapkit.files import publish, refuse_existing, temporary_name
+from snapkit.parameters import normalize_arguments
+from snapkit.report.frames import KEY_TEXT
+from snapkit.report.spreadsheets import sanitize_table
+from snapkit.report.text import printable_json
+
+if TYPE_CHECKING:
+    pass
+
+
+@normalize_arguments
+def write(frame: pd.DataFrame, target: str | Path, *, format: str | None = None, overwrite: bool = False) -> None:
+    """Write a timeline atomically to a file with permissions 0600.
+
+    CSV and JSON lines begin with the columns that Timesketch needs, and Parquet has the columns of `timeline()`:
+
+    - `message`: the event's message.
+    - `datetime` (ISO 8601, UTC): when it happened. If that is unknown, the earliest time, else the latest, else 1970.
+    - `timestamp_desc`: which of these times it is.
+
+    Keys are lists of strings.
+
+    Args:
+        frame: The result of `timeline()`, or some rows of it.
+        target: The file.
+        format: `csv`, `jsonl` or `parquet`. The default is the target's suffix.
+        overwrite: Whether to replace an existing file.
+
+    Raises:
+        TargetExistsError: The target exists.
+        SnapshotError: The format is unknown, or the directory is not writable.
+    """
+    target = Path(target)
+    file_format = format or _FORMATS.get(target.suffix.lower(), target.suffix)
+    if file_format not in _FORMATS.values():
+        advice = f"Use one of: {', '.join(dict.fromkeys(_FORMATS.values()))}"
+        raise SnapshotError(f"A timeline can't be written as {file_format!r}.", str(target), advice)
+    refuse_existing(target, overwrite)
+    with temporary_name(target) as temporary:
+        if file_format == "parquet":
+            pyarrow.parquet.write_table(_arrow(frame), temporary)
+        elif file_format == "csv":
+            _write_csv(_for_timesketch(frame), temporary)
+        else:
+            _write_jsonl(_for_timesketch(frame), temporary)
+        publish(temporary, target, overwrite)
+
+
+#: A file's suffix -> its format.
+_FORMATS = {".csv": "csv", ".jsonl": "jsonl", ".ndjson": "jsonl", ".parquet": "parquet"}
+#: The columns that can give the time for Timesketch, in order of preference -> the text for `timestamp_desc`.
+_TIME_DESCRIPTIONS = {"Time": "Event Time", "TimeEarliest": "Start of Window", "TimeLatest": "End of Window"}
+
+
+def _for_timesketch(frame: pd.DataFrame) -> pa.Table:
+    """Return a timeline with the columns that Timesketch needs first."""
+    events = _arrow(frame)
+    timestamps = pc.coalesce(*(events[name] for name in _TIME_DESCRIPTIONS), pa.scalar(0, pa.timestamp("ns", "UTC")))
+    descriptions = [
+        pc.if_else(pc.is_valid(events[name]), meaning, None) for name, meaning in _TIME_DESCRIPTIONS.items()
+    ]
+    head = {
+        "message": events["Message"],
+        "datetime": pc.strftime(pc.cast(timestamps, pa.timestamp("us", "UTC"), safe=False), "%Y-%m-%dT%H:%M:%S+00:00"),
+        "timestamp_desc": pc.coalesce(*descriptions, "Not Known"),
+    }
+    rest = {name: events[name] for name in events.column_names if name != "Message"}
+    formatted_times = {name: pc.strftime(events[name], "%Y-%m-%dT%H:%M:%SZ") for name in _TIME_DESCRIPTIONS}
+    return pa.table(head | rest | formatted_times)
+
+
+def _arrow(frame: pd.DataFrame) -> pa.Table:
+    """Return a timeline as an Arrow table, with its keys as lists of strings."""
+    keys = pa.array([[str(part) for part in key] for key in frame["Key"]], pa.list_(pa.string()))
+    events = pa.Table.from_pandas(frame.drop(columns=["Key", KEY_TEXT], errors="ignore"), preserve_index=False)
+    return events.add_column(list(frame.columns).index("Key"), "Key", keys)
+
+
+def _write_csv(events: pa.Table, path: Path) -> None:
+    keys = pa.array([json.dumps(key, ensure_ascii=False) for key in events["Key"].to_pylist()], pa.large_string())
+    events = events.set_column(events.column_names.index("Key"), "Key", keys)
+    pyarrow.csv.write_csv(sanitize_table(events), path)
+
+
+def _write_jsonl(events: pa.Table, path: Path) -> None:
+    with path.open("w", encoding="utf-8") as file:
+        for batch in events.to_batches(max_chunksize=10_000):
+            file.writelines(printable_json(row) + "\n" for row in batch.to_pylist())

@@ -1,0 +1,87 @@
+"""Selects events of a timeline, and formats their times."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from fnmatch import fnmatchcase
+from typing import TYPE_CHECKING, Any
+
+import pandas as pd
+
+from snapkit.report.dataframe import STR
+from snapkit.snapshot.ids import job_of_run
+
+if TYPE_CHECKING:
+    pass
+
+
+def select(
+    frame: pd.DataFrame,
+    *,
+    kinds: Sequence[str] = (),
+    tables: Sequence[str] = (),
+    jobs: Sequence[str] = (),
+    nodes: Sequence[str] = (),
+    since: pd.Timestamp | None = None,
+    until: pd.Timestamp | None = None,
+) -> pd.DataFrame:
+    """Return the events that meet all given conditions.
+
+    Args:
+        frame: The result of `timeline()`.
+        kinds: Kinds, or their prefixes, such as `acl_token`. `*` and `?` work.
+        tables: Tables. An action is also in the table of its object: a new version of a job is in `jobs`.
+        jobs: IDs of jobs, also with their namespace. `*` and `?` work. The start of a run also belongs to its job.
+        nodes: Node IDs or ID prefixes.
+        since: Only events that happened, or may have happened, at this time or later.
+        until: Only events that happened, or may have happened, at this time or earlier.
+    """
+    if kinds:
+        words = [(kind, kind.split(".")[0]) for kind in frame["Kind"]]
+        frame = frame.loc[[any(fnmatchcase(word, kind) for kind in kinds for word in each) for each in words]]
+    if tables:
+        frame = frame[frame["Table"].isin(tables) | _objects(frame).str.replace("/.*", "", regex=True).isin(tables)]
+    if jobs:
+        names = zip(frame["Namespace"].fillna(""), frame["Job"].fillna(""), strict=True)
+        is_selected = [
+            matches_job(jobs, namespace, job) or (bool(name) and matches_job(jobs, namespace, job_of_run(job)))
+            for (namespace, job), name in zip(names, _objects(frame), strict=True)
+        ]
+        frame = frame.loc[is_selected]
+    if nodes:
+        frame = frame[frame["Node"].fillna("").str.startswith(tuple(nodes))]
+    if since is not None:
+        frame = frame[frame["TimeLatest"].isna() | (frame["TimeLatest"] >= since)]
+    if until is not None:
+        frame = frame[frame["TimeEarliest"].isna() | (frame["TimeEarliest"] <= until)]
+    return frame.reset_index(drop=True)
+
+
+def _objects(frame: pd.DataFrame) -> pd.Series[str]:
+    """Return the column Object, with "" for events that are no action. A stored timeline may lack it."""
+    if "Object" in frame:
+        return frame["Object"].fillna("")
+    return pd.Series("", index=frame.index, dtype=STR)
+
+
+def matches_job(patterns: Iterable[str], namespace: str, job: str) -> bool:
+    """Whether one of some patterns, such as `web*` or `shop/web`, matches a job."""
+    return any(fnmatchcase(name, pattern) for pattern in patterns for name in (job, f"{namespace}/{job}"))
+
+
+def format_time_range(
+    event: Mapping[Any, Any],
+    format_time: Callable[[pd.Timestamp], str],
+    format_range: Callable[[pd.Timestamp, pd.Timestamp], str],
+) -> str:
+    """Return the time of an event as text: a time, a range, or `before` or `after` a time."""
+    if pd.notna(event["Time"]):
+        return format_time(event["Time"])
+    earliest, latest = event["TimeEarliest"], event["TimeLatest"]
+    if pd.isna(earliest):
+        if pd.notna(latest):
+            return f"before {format_time(latest)}"
+        return "unknown"
+    if pd.isna(latest):
+        return f"after {format_time(earliest)}"
+    return format_range(earliest, latest)
