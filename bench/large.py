@@ -1,6 +1,6 @@
 """Measures what users wait for at 16 and 160 MB of state, in CPU time against an earlier commit in the same run.
 
-    python -m bench.large                                # the main operations, against 943e0e47
+    python -m bench.large                                # the main operations, against 4979528b
     python -m bench.large export diff --megabytes 16     # all with one of these words, at 1.6 and 16 MB
 
 `bench/month.py` creates the inputs. One file is Friday's, and two are Thursday's and Friday's. Each measurement is a
@@ -255,7 +255,7 @@ def lowest(operation: Operation, codes: list[Path], inputs: Path, rounds: int) -
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("words", nargs="*", help="Measure only the operations with one of these words.")
-    parser.add_argument("--against", default="943e0e47", help="The commit to compare with.")
+    parser.add_argument("--against", default="4979528b", help="The commit to compare with.")
     parser.add_argument("--megabytes", type=int, default=160, help="The larger size. The smaller one is a tenth.")
     parser.add_argument("--rounds", type=int, default=2)
     parser.add_argument("--inputs", type=Path, help="Keep the inputs in this directory, or use those that it has.")

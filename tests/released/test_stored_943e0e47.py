@@ -3,9 +3,6 @@
 import json
 import os
 import shutil
-import tarfile
-from contextlib import ExitStack
-from dataclasses import replace
 from pathlib import Path
 
 import duckdb
@@ -16,16 +13,9 @@ from snapkit.restore.journal import read
 from snapkit.restore.restore import Plan, journal_html
 from tests.cli import failed, output_of, run
 
+from .work_directories import FRIDAY, MONDAY, RESTORES, plan_in, unpack
+
 HERE = Path(__file__).parent
-FRIDAY, MONDAY = "backups/friday.snap", "backups/monday.snap"
-#: A work directory -> the cluster's state at that time, and the backup.
-RESTORES = {
-    "total-loss": ("total-loss/after-restore.snap", "night.snap"),
-    "killed/probe": ("killed/probe.snap", "night.snap"),
-    "killed/raise-index": ("killed/raise-index.snap", "night.snap"),
-    "killed/ineligible": ("killed/ineligible.snap", "night.snap"),
-    "uploaded": ("uploaded-cluster.snap", MONDAY),
-}
 
 
 @pytest.fixture(autouse=True)
@@ -37,57 +27,6 @@ def stored(tmp_path, monkeypatch):
     for name in list(os.environ):
         if name.startswith(("NOMAD_", "SNAPKIT_")):
             monkeypatch.delenv(name)
-
-
-def unpack(file):
-    with tarfile.open(file) as tar:
-        tar.extractall(filter="data")
-
-
-class Served:
-    """A served state, whose server has the ID that a stored plan or journal is valid for."""
-
-    def __init__(self, cluster, confirm):
-        self.client = snapkit.Client(cluster.address, token=cluster.token)
-        self.parameters = {"address": cluster.address, "confirm": confirm, "timeout": 0}
-        self.options = ("--confirm", confirm, "--timeout", "0")
-        self.uploads = 0
-
-    def ineligible(self):
-        return [node["Name"] for node in self.client.nodes() if node["SchedulingEligibility"] == "ineligible"]
-
-    def tokens(self):
-        return {token["AccessorID"] for token in self.client.get("/v1/acl/tokens").value}
-
-
-@pytest.fixture
-def serve(monkeypatch):
-    upload = snapkit.Client.restore
-
-    def start(state, plan=None):
-        with snapkit.open(state) as snapshot:
-            confirm = snapshot.meta.cluster_id[:8]
-        cluster = stack.enter_context(snapkit.serve(state, version="2.0.5"))
-        if plan is not None:
-            cluster.server = replace(cluster.server, id=plan["live"]["server_ids"][0])
-        served = Served(cluster, confirm)
-
-        def counted_upload(*args, **options):
-            served.uploads += 1
-            return upload(*args, **options)
-
-        monkeypatch.setattr(snapkit.Client, "restore", counted_upload)
-        monkeypatch.setenv("NOMAD_ADDR", cluster.address)
-        monkeypatch.setenv("NOMAD_TOKEN", cluster.token)
-        return served
-
-    with ExitStack() as stack:
-        yield start
-
-
-def plan_in(work):
-    first_line = Path(work, "restore.jsonl").read_text().splitlines()[0]
-    return json.loads(first_line)["about"]["plan"]
 
 
 def test_a_plan_can_be_applied(serve):

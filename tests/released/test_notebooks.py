@@ -1,4 +1,4 @@
-"""Copies of the notebooks and runbooks of 943e0e47 still run. `notebooks-943e0e47.json` has their code cells."""
+"""Copies of released notebooks and runbooks still run. `notebooks-COMMIT.json` has their code cells."""
 
 import ast
 import json
@@ -10,19 +10,39 @@ import pytest
 
 from tests.conftest import DATA
 
-NOTEBOOKS = json.loads(Path(__file__).with_name("notebooks-943e0e47.json").read_bytes())
-RUNBOOKS = [name for name in NOTEBOOKS if name.startswith("runbooks/")]
-EXERCISES = [name for name in NOTEBOOKS if re.match("training/0[1-6]", name)]
+
+def released_notebooks():
+    """Return the cells of each notebook by `COMMIT/NAME`. One that several releases have unchanged occurs once."""
+    notebooks = {}
+    for file in sorted(Path(__file__).parent.glob("notebooks-*.json")):
+        release = file.stem.removeprefix("notebooks-")
+        for name, cells in json.loads(file.read_bytes()).items():
+            if cells not in notebooks.values():
+                notebooks[f"{release}/{name}"] = cells
+    return notebooks
+
+
+NOTEBOOKS = released_notebooks()
+RUNBOOKS = [name for name in NOTEBOOKS if "/runbooks/" in name]
+EXERCISES = [name for name in NOTEBOOKS if re.search("/training/0[1-6]", name)]
 #: A notebook -> expressions, and their values after its last cell.
 RESULTS = {
-    "01-open-and-verify": {"len(snap.jobs) > 0": True},
-    "02-explore-state": {"len(snap.jobs) > 0": True},
-    "03-compare-snapshots": {"len(changes.objects)": 48},
-    "04-restore-runbook": {"outcome.status": "restored", "back.status": "rolled back"},
-    "05-forensics": {"len(snaps)": 5, "len(rotate) > 0": True, "os.path.exists(report)": True},
-    "06-fleet": {"len(catalog.backups)": 3, "len(periods)": 1},
-    "07-who-did-it": {"len(by_suspect) > 0": True},
-    "08-why-is-it-down": {"len(changes) > 0": True},
+    "943e0e47/01-open-and-verify": {"len(snap.jobs) > 0": True},
+    "943e0e47/02-explore-state": {"len(snap.jobs) > 0": True},
+    "943e0e47/03-compare-snapshots": {"len(changes.objects)": 48},
+    "943e0e47/04-restore-runbook": {"outcome.status": "restored", "back.status": "rolled back"},
+    "943e0e47/05-forensics": {"len(snaps)": 5, "len(rotate) > 0": True, "os.path.exists(report)": True},
+    "943e0e47/06-fleet": {"len(catalog.backups)": 3, "len(periods)": 1},
+    "943e0e47/07-who-did-it": {"len(by_suspect) > 0": True},
+    "943e0e47/08-why-is-it-down": {"len(changes) > 0": True},
+    "4979528b/01-open-and-verify": {"len(snap.jobs) > 0": True},
+    "4979528b/02-explore-state": {"len(snap.jobs) > 0": True},
+    "4979528b/03-compare-snapshots": {"len(changes.objects) > 0": True, "len(memory) > 0": True},
+    "4979528b/04-restore-runbook": {"outcome.status": "restored"},
+    "4979528b/05-forensics": {"len(snaps)": 5, "len(focus.places) > 0": True, "os.path.exists(report)": True},
+    "4979528b/06-fleet": {"len(catalog.backups)": 3, "check.errors": []},
+    "4979528b/07-who-did-it": {"len(suspect.places) > 0": True, "len(rotate) > 0": True},
+    "4979528b/08-why-is-it-down": {"answer.place.startswith('jobs/')": True},
 }
 PARAMETERS = {"06-fleet": {"backups": "../data/v2.0.5/[tw]*.snap"}}  # its sample takes long to write
 
@@ -45,7 +65,7 @@ def execute(name):
     values = {"display": repr}
     first, *others = NOTEBOOKS[name]
     exec(first, values)
-    values.update(PARAMETERS.get(name, {}))
+    values.update(PARAMETERS.get(name.partition("/")[2], {}))
     for cell in others:
         exec(cell, values)
     return values
