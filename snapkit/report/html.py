@@ -13,15 +13,17 @@ from functools import cache
 from typing import TYPE_CHECKING, Any
 
 from snapkit.report.text import format_time
+from snapkit.report.theme import text_colour
 
 if TYPE_CHECKING:
     from jinja2 import Environment
 
-#: CSS colours for text. Each is mixed with the colour of the text around it, so that the contrast is at least 4.5 to 1
-#: on a light and on a dark page. Browsers without `color-mix` show the text in its usual colour.
-RED, AMBER, BLUE, GREEN = (
-    f"color-mix(in srgb,{colour} 65%,currentColor)" for colour in ("#e5484d", "#b26a00", "#3f7fd0", "#2f8f4e")
-)
+#: CSS colours for text, with a contrast of at least 4.5 to 1 on a light and on a dark page. Browsers without
+#: `color-mix` show the text in its usual colour.
+RED = text_colour("down")
+AMBER = text_colour("impaired-text")
+BLUE = text_colour("note")
+GREEN = text_colour("good")
 #: The colour of each word that names a state or a change.
 COLOURS: Mapping[str, str] = {
     **dict.fromkeys(("added", "back", "comes back", "created", "done", "ok", "written"), GREEN),
