@@ -1,7 +1,17 @@
 """Opens snapshots: tables, single objects, root keys, search and export."""
 
+from snapkit.snapshot.arguments import opens_snapshots
 from snapkit.snapshot.opening import enter_snapshot, open_snapshot
 from snapkit.snapshot.series import enter_series
 from snapkit.snapshot.snapshot import SAMPLES, Meta, Snapshot, refuse_flat_table
 
-__all__ = ["SAMPLES", "Meta", "Snapshot", "enter_series", "enter_snapshot", "open_snapshot", "refuse_flat_table"]
+__all__ = [
+    "SAMPLES",
+    "Meta",
+    "Snapshot",
+    "enter_series",
+    "enter_snapshot",
+    "open_snapshot",
+    "opens_snapshots",
+    "refuse_flat_table",
+]

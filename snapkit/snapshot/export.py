@@ -26,6 +26,7 @@ from snapkit.report.frames import KEY_TEXT
 from snapkit.report.spreadsheets import sanitize_table
 from snapkit.report.text import printable_json
 from snapkit.snapshot import Snapshot
+from snapkit.snapshot.arguments import opens_snapshots
 from snapkit.snapshot.arrow_frames import json_values, to_frame
 from snapkit.snapshot.tables import TEXT, json_columns
 
@@ -70,6 +71,7 @@ def records(frame: pd.DataFrame) -> Iterator[dict[str, Any]]:
 
 @phase("Exporting")
 @normalize_arguments
+@opens_snapshots
 def export(
     snapshot: Snapshot,
     target: str | Path,

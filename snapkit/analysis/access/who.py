@@ -28,11 +28,12 @@ from snapkit.errors import NotInSnapshotError, SnapshotError
 from snapkit.parameters import normalize_arguments
 from snapkit.report.frames import TIME, typed_frame
 from snapkit.schema.types import BY_TABLE
-from snapkit.snapshot import Snapshot, enter_snapshot
+from snapkit.snapshot import Snapshot, enter_snapshot, opens_snapshots
 
 # -- permissions
 
 
+@opens_snapshots
 def subjects(snapshot: Snapshot, *, now: datetime | None = None) -> pd.DataFrame:
     """Return all holders of permissions, with a summary of their permissions.
 
@@ -60,6 +61,7 @@ def subjects(snapshot: Snapshot, *, now: datetime | None = None) -> pd.DataFrame
     return typed_frame(("Kind", "ID", "Name", "Through", "Rights", "May", "Valid", "Problem"), rows)
 
 
+@opens_snapshots
 def rights(snapshot: Snapshot, kind: str = ANONYMOUS, id: str = "", *, now: datetime | None = None) -> pd.DataFrame:
     """Return the permissions of a token, role, policy or workload, or of anonymous requests.
 
@@ -113,6 +115,7 @@ def rights(snapshot: Snapshot, kind: str = ANONYMOUS, id: str = "", *, now: date
 
 
 @normalize_arguments
+@opens_snapshots
 def rights_changes(
     before: Snapshot, after: Snapshot, subjects: Iterable[tuple[str, str]] | None = None, *, fold: bool = False
 ) -> pd.DataFrame:
@@ -266,6 +269,7 @@ def who_could(
     return typed_frame(dict.fromkeys(PossibleActor._fields, "str") | dtypes, rows)
 
 
+@opens_snapshots
 def who_could_write(
     snapshot: Snapshot, table: str, key: tuple[str, ...], *, since: Snapshot | None = None
 ) -> pd.DataFrame:

@@ -59,6 +59,8 @@ def ledger(
     since = (ordered[0].meta.index or 0) if between and len(ordered) > 1 else 0
     given = [snapshot.meta.index or 0 for snapshot in ordered]
     states = all_snapshots(ordered, log)
+    if log is not None:
+        log = log._with_snapshots(ordered)
     recent = (period for period in periods(states, selection) if period.until > since)
     actions = [action for period in recent for action in actions_in(period)]
     if log is not None:

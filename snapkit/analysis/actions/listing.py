@@ -13,6 +13,7 @@ from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.selection import ALL, Selection
 from snapkit.analysis.actions.summaries import names_of_tokens, summary
 from snapkit.analysis.actions.times import ActionTimes
+from snapkit.analysis.log import Log, LogSource, enter_log
 from snapkit.analysis.records.one_cluster import require_one_cluster
 from snapkit.archive import Source
 from snapkit.parameters import normalize_arguments
@@ -22,16 +23,14 @@ from snapkit.snapshot import Snapshot, enter_series
 if TYPE_CHECKING:
     import pandas as pd
 
-    from snapkit.analysis.log import Log
-
 
 @normalize_arguments
-def actions(*snapshots: Source | Snapshot, log: Log | None = None, reveal: bool = False) -> pd.DataFrame:
+def actions(*snapshots: Source | Snapshot, log: LogSource | None = None, reveal: bool = False) -> pd.DataFrame:
     """Return the user actions, one row each.
 
     Args:
         snapshots: One or more snapshots of a cluster, in any order.
-        log: The Raft log of one of its servers, from `snapkit.open_log()`. It adds exact times and authors.
+        log: The Raft log of one of its servers: its path, or an open log. It adds exact times and authors.
         reveal: Show secrets in the summaries.
 
     Returns:
@@ -46,6 +45,7 @@ def actions(*snapshots: Source | Snapshot, log: Log | None = None, reveal: bool 
     """
     with ExitStack() as stack:
         opened = enter_series(stack, snapshots)
+        log = enter_log(stack, log, opened)
         return frame_of(find_actions(opened, log, reveal=reveal), names_of_tokens(opened, log), ActionTimes(opened))
 
 

@@ -50,7 +50,7 @@ def compare(
     Args:
         a: The earlier snapshot: anything that `open()` takes, or an open Snapshot (which stays open).
         b: The later snapshot.
-        tables: Compare only these tables.
+        tables: Compare only these tables, or this one.
         noise: Include routine updates, such as new indexes and times, heartbeats, the Index table, copies of jobs in
             allocations, and objects that were rewritten with the same content.
         reveal: Show secrets.
@@ -79,7 +79,7 @@ def _tables(a: Snapshot, b: Snapshot, names: Iterable[str] | None) -> list[str]:
     known = [kind.table for kind in TYPES if kind.table in available]
     if names is None:
         return known + sorted(available - set(known))
-    names = list(dict.fromkeys(names))
+    names = [names] if isinstance(names, str) else list(dict.fromkeys(names))
     for name in names:
         a.records(name)  # raises an error if there is no such stored table
     return names

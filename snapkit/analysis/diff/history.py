@@ -8,7 +8,7 @@ from contextlib import ExitStack
 from dataclasses import replace
 from functools import cache
 from itertools import groupby
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pandas as pd
 
@@ -20,6 +20,7 @@ from snapkit.analysis.actions.restores import restorations
 from snapkit.analysis.actions.selection import ALL, Selection
 from snapkit.analysis.diff.changed_object import ChangedObject
 from snapkit.analysis.diff.result import Changes, field_html, field_lines, object_json, text_diff
+from snapkit.analysis.log import Log, LogSource, enter_log
 from snapkit.analysis.records.changed_fields import changes_of, task_settings
 from snapkit.analysis.records.names import names_in
 from snapkit.analysis.records.one_cluster import require_one_cluster
@@ -37,12 +38,11 @@ from snapkit.snapshot import Snapshot, enter_series, refuse_flat_table
 from snapkit.snapshot.ids import job_of_run, key_named, split_key
 from snapkit.snapshot.keyring import VariableReader
 
-if TYPE_CHECKING:
-    from snapkit.analysis.log import Log
-
 
 @normalize_arguments
-def history(name: str, *snapshots: Source | Snapshot, log: Log | None = None, reveal: bool = False) -> ActionTable:
+def history(
+    name: str, *snapshots: Source | Snapshot, log: LogSource | None = None, reveal: bool = False
+) -> ActionTable:
     """Return every version of an object, with its time, its author and all changed fields.
 
     The history of a parameterized or periodic job includes its child jobs.
@@ -51,7 +51,7 @@ def history(name: str, *snapshots: Source | Snapshot, log: Log | None = None, re
         name: The table and the key of the object, such as `jobs/shop/web`. Short IDs and names work, as in
             `Snapshot.find()`.
         snapshots: Snapshots of a cluster, in any order. Optional if there is a log.
-        log: The Raft log of one of its servers, from `snapkit.open_log()`. It adds exact times and authors.
+        log: The Raft log of one of its servers: its path, or an open log. It adds exact times and authors.
         reveal: Show secrets.
 
     Raises:
@@ -62,6 +62,7 @@ def history(name: str, *snapshots: Source | Snapshot, log: Log | None = None, re
         opened = enter_series(stack, snapshots)
         if not opened and log is None:
             raise SnapshotError("history() needs a snapshot or a log.")
+        log = enter_log(stack, log, opened)
         actions = _actions_on(name, opened, log)
         versions = ActionTable(list(_condense(actions)), opened, log, reveal)
         versions.to_frame()  # caches all changes: variables can't be decrypted after the snapshots are closed

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import ExitStack
 from functools import cached_property
 from pathlib import Path
-from typing import Any, NamedTuple, Self
+from typing import Any, NamedTuple, Self, TypeAlias, overload
 
 import pandas as pd
 
@@ -81,7 +82,32 @@ def open_log(
     states = [state for state in states if state.meta.cluster_id == log.cluster_id]
     given = [s if isinstance(s, Snapshot) else open_snapshot(s, key=key, progress=progress) for s in snapshots]
     require_one_cluster(given, log)
-    return Log(entries, [*states, *given], notes, key=key, recovered=recovered)
+    log = Log(entries, [*states, *given], notes, key=key, recovered=recovered)
+    log._borrowed = [snapshot for snapshot in snapshots if isinstance(snapshot, Snapshot)]
+    return log
+
+
+@overload
+def enter_log(stack: ExitStack, log: LogSource, snapshots: Sequence[Snapshot]) -> Log: ...
+@overload
+def enter_log(stack: ExitStack, log: LogSource | None, snapshots: Sequence[Snapshot]) -> Log | None: ...
+def enter_log(stack: ExitStack, log: LogSource | None, snapshots: Sequence[Snapshot]) -> Log | None:
+    """Return the argument `log` of a public function as a log that has read the snapshots of the same call.
+
+    A path is open until the stack closes. A log that is open already stays open, and so do the snapshots.
+
+    Raises:
+        SnapshotError: There is no log at this path, or it is from another cluster.
+    """
+    if log is None:
+        return None
+    if isinstance(log, Log):
+        require_one_cluster(snapshots, log)
+        return log._with_snapshots(snapshots)
+    if not isinstance(log, str | os.PathLike):
+        advice = "Pass a server's data directory, or the result of `snapkit.open_log()`."
+        raise SnapshotError(f"The parameter log has the type {type(log).__name__}.", "", advice)
+    return stack.enter_context(open_log(log, *snapshots))
 
 
 class LogWrite(NamedTuple):
@@ -124,6 +150,7 @@ class Log:
         recovered: bool = False,
     ) -> None:
         self._recovered = recovered
+        self._stored = entries
         self.source = str(entries.source)
         self._entries = {entry.index: entry for entry in entries.entries}
         self.first, self.last = min(self._entries, default=0), max(self._entries, default=0)
@@ -131,6 +158,8 @@ class Log:
         self.notes = tuple(notes)
         self.snapshots = sorted(snapshots, key=lambda snapshot: snapshot.meta.index or 0)
         self._mask = masker(key)
+        self._borrowed: Sequence[Snapshot] = ()  # those that were open already, and that their owner closes
+        self._extended: Log | None = None  # the last result of `_with_snapshots()`
 
     def __repr__(self) -> str:
         return plain(f"<Log {self.source}: entries {self.first:,} to {self.last:,}, {counted(len(self.gaps), 'gap')}>")
@@ -146,12 +175,28 @@ class Log:
         entries = read_entries(Path(self.source), recovered=self._recovered)
         log = Log(entries, self.snapshots, dict.fromkeys((*self.notes, *entries.damage)), recovered=self._recovered)
         log._mask = self._mask  # so that a secret keeps its fingerprint
+        log._borrowed = self._borrowed
         return log
 
+    def _with_snapshots(self, snapshots: Sequence[Snapshot]) -> Log:
+        """Return the log as if `open_log()` had also got these snapshots, which show what existed before an entry."""
+        known = {snapshot.meta.index for snapshot in self.snapshots}
+        missing = [snapshot for snapshot in snapshots if snapshot.meta.index not in known]
+        if not missing:
+            return self
+        together = [*self.snapshots, *missing]
+        if self._extended is None or set(self._extended.snapshots) != set(together):
+            extended = Log(self._stored, together, self.notes, recovered=self._recovered)
+            extended._mask = self._mask
+            extended._borrowed = together
+            self._extended = extended  # Finding the authors is slow, and a notebook asks several questions in a row.
+        return self._extended
+
     def close(self) -> None:
-        """Close the snapshots from which the log reads names."""
+        """Close the snapshots from which the log reads names. Those that `open_log()` got open stay open."""
         for snapshot in self.snapshots:
-            snapshot.close()
+            if snapshot not in self._borrowed:
+                snapshot.close()
 
     @cached_property
     def cluster_id(self) -> str | None:
@@ -376,3 +421,7 @@ class Log:
     def to_frame(self) -> pd.DataFrame:
         """Return `writes`."""
         return self.writes
+
+
+#: An open log, or what `open_log()` takes.
+LogSource: TypeAlias = Log | str | os.PathLike[str]

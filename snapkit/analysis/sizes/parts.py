@@ -17,6 +17,7 @@ from snapkit.report.dataframe import STR
 from snapkit.report.frames import own_frame, typed_frame
 from snapkit.schema.codec import Buffer, number_field, text
 from snapkit.schema.types import BY_TABLE, RecordType, fields, record_type
+from snapkit.snapshot import opens_snapshots
 from snapkit.snapshot.ids import job_of_run
 
 if TYPE_CHECKING:
@@ -25,6 +26,7 @@ if TYPE_CHECKING:
 By: TypeAlias = Literal["table", "namespace", "job", "parent", "version", "group", "field", "object"]
 
 
+@opens_snapshots
 def sizes(snapshot: Snapshot, by: By = "table") -> pd.DataFrame:
     """Return the largest parts of the state, the largest first.
 
@@ -67,6 +69,7 @@ def sizes(snapshot: Snapshot, by: By = "table") -> pd.DataFrame:
     return own_frame(frame.sort_values("Bytes", ascending=False, kind="stable", ignore_index=by == "object"))
 
 
+@opens_snapshots
 def growth(before: Snapshot, after: Snapshot, by: By = "table") -> pd.DataFrame:
     """Return how sizes changed between two snapshots, the largest growth first.
 
@@ -98,6 +101,7 @@ def growth(before: Snapshot, after: Snapshot, by: By = "table") -> pd.DataFrame:
     return own_frame(frame.reset_index() if by == "object" else frame)
 
 
+@opens_snapshots
 def duplication(snapshot: Snapshot) -> pd.DataFrame:
     """Return how often each version of a job is stored: as a job, as a version, and in each of its allocations.
 

@@ -11,6 +11,7 @@ import pandas as pd
 
 from snapkit.analysis.actions import Action, author_of, find_actions, names_of_tokens, summary
 from snapkit.analysis.actions.clock import NAT, Clock, times
+from snapkit.analysis.log import Log, LogSource, enter_log
 from snapkit.analysis.records.one_cluster import require_one_cluster
 from snapkit.analysis.timeline.action_events import with_actions
 from snapkit.analysis.timeline.events import Event, events_of
@@ -26,13 +27,14 @@ from snapkit.snapshot import Snapshot, enter_series
 if TYPE_CHECKING:
     from numpy.typing import NDArray
 
-    from snapkit.analysis.log import Log
-
 
 @with_progress("Building the timeline")
 @normalize_arguments
 def timeline(
-    *sources: Source | Snapshot, log: Log | None = None, clock: Clock | None = None, progress: Progress | None = None
+    *sources: Source | Snapshot,
+    log: LogSource | None = None,
+    clock: Clock | None = None,
+    progress: Progress | None = None,
 ) -> pd.DataFrame:
     """Build the timeline of a cluster from one or more of its snapshots.
 
@@ -41,7 +43,7 @@ def timeline(
 
     Args:
         sources: Anything that `snapkit.open()` takes, or open snapshots, in any order.
-        log: The Raft log of one of its servers, from `snapkit.open_log()`. It adds writes, exact times and authors.
+        log: The Raft log of one of its servers: its path, or an open log. It adds writes, exact times and authors.
         clock: The clock that estimates the times of Raft indexes. By default it is built from all given snapshots.
         progress: Called with the bytes read so far and the total while files are opened, then with steps of the work.
 
@@ -72,6 +74,7 @@ def timeline(
         raise SnapshotError("timeline() needs at least one snapshot.")
     with ExitStack() as stack:
         snapshots = enter_series(stack, sources, progress=progress)
+        log = enter_log(stack, log, snapshots)
         return dated_events(snapshots, log=log, clock=clock, progress=progress)
 
 
