@@ -75,6 +75,7 @@ class Backups:
         """
         count = as_count("newest", newest)
         self._checked: list[CheckedSource] = []
+        self._skipped: list[CheckedSource] = []  # the damaged files, oldest first
         self.snapshots: list[Snapshot] = []
         self._masked_triage: Triage | None = None  # for the report
         self._series = SeriesOpener()
@@ -89,6 +90,8 @@ class Backups:
                     if snapshot is not None:
                         self._add(checked, snapshot)
                         stack.enter_context(own.pop_all())
+                    else:
+                        self._skipped.insert(0, checked._replace(snapshot=None))
                 is_intact = snapshot is not None
                 rows.insert(0, (file.file, "ok" if is_intact else "damaged", is_intact, checked.sha256))
                 if len(self.snapshots) == count:

@@ -9,7 +9,7 @@ import pytest
 
 import snapkit
 from snapkit import archive
-from snapkit.analysis import triage
+from snapkit.analysis.triage import ranking
 from snapkit.overview.incident import Backups
 from snapkit.training.story import material
 
@@ -33,14 +33,14 @@ def test_05_lists_the_client_token_that_did_it(shell):
 
 def test_05_follows_a_job_and_reads_each_chosen_file_once(shell, monkeypatch):
     reads, triages = Counter(), []
-    read, findings = archive.read, triage._findings
+    read, findings = archive.read, ranking._findings
 
     def counted_read(source, *arguments, **options):
         reads[Path(source).name] += 1
         return read(source, *arguments, **options)
 
     monkeypatch.setattr(archive, "read", counted_read)
-    monkeypatch.setattr(triage, "_findings", lambda *arguments: triages.append(1) or findings(*arguments))
+    monkeypatch.setattr(ranking, "_findings", lambda *arguments: triages.append(1) or findings(*arguments))
     run(shell, "05-forensics", {"backups": str(DATA / "v2.0.5/*.snap"), "newest": 4, "job": "payments"})
     assert reads == {path.name: 1 for path in WEEK[1:]}
     assert len(triages) == 1

@@ -2,20 +2,28 @@
 
 from __future__ import annotations
 
+import re
+import shlex
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack
 from datetime import datetime
 from hashlib import sha256
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+import msgspec
+
 from snapkit.analysis.access.acl import Acl
 from snapkit.analysis.access.holders import Holder
 from snapkit.analysis.access.permissions import Access
+from snapkit.analysis.records.packed import json_of
 from snapkit.archive import Source
 from snapkit.archive.age import Identity
+from snapkit.errors import SnapshotError
 from snapkit.report.frames import typed_frame
 from snapkit.report.text import key_text
+from snapkit.schema.codec import MSGSPEC_ERRORS, Buffer, split_map
 from snapkit.snapshot import Snapshot, enter_snapshot
+from snapkit.snapshot.release import allows, parse
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -28,13 +36,19 @@ _CLUSTER_SECRETS = {
     "csi_volumes": ("CSI volume", "Rotate the credentials at the storage provider, and register the volume again."),
 }
 _ROTATE_VALUE = "Rotate each value where it was issued."
+_REPLACE_TOKEN = "Create a new token for its owner, then delete this one"
+_ROTATE_KEY = "nomad operator root keyring rotate -full"
+_NOW_SINCE = "1.8.3"  # the release that added `-now`, and refuses to rotate a key without it
+_LAST_WITHOUT_NOW = "1.8.2"
 _HOW = {
-    "token": "Create a new token for its owner, then delete this one: nomad acl token delete ACCESSOR",
-    "root key": "First replace the tokens. Then: nomad operator root keyring rotate -full (since 1.8.3, add -now)",
+    "token": f"{_REPLACE_TOKEN}: nomad acl token delete ACCESSOR",
+    "root key": f"First replace the tokens. Then: {_ROTATE_KEY} -now (before {_NOW_SINCE}, omit -now)",
     "variable": f"{_ROTATE_VALUE} Store it after rotating the root key.",
     "job": "Rotate the passwords and keys in these fields, if there are any, and submit the job again.",
     "node": "Drain and purge the client, and start it again with a new node ID and secret.",
 }
+#: Fields in which the same version of a job differs between snapshots and tables. None of them is secret.
+_STATUS = ("Status", "Stable", "ModifyIndex")
 _BY_MANAGEMENT = "a management token can read it"
 _COLUMNS = ("Kind", "Name", "What", "Why", "How")
 
@@ -49,6 +63,9 @@ class Secret(NamedTuple):
     how: str
     key: tuple[str, ...] = ()  # of a token or a job
     fields: frozenset[str] = frozenset()  # the masked fields of a job
+    label: str = ""  # `name` without its ID, if it has one
+    instruction: str = ""  # `how` without its command, if it has one
+    command: str = ""  # with its arguments
 
 
 def secrets_to_rotate(
@@ -122,7 +139,7 @@ def _everything(access: Access, why: str, seen: set[bytes] | None) -> Iterator[S
         if holder.subject.kind == "token" and holder.validity(access.holders.now) != "expired":
             yield _token(holder, why)
     for key in dict.fromkeys([*snapshot.records("root_keys"), *snapshot.records("root_key_meta")]):
-        yield Secret("root key", key_text(key), "decrypts variables, signs identities", why, _HOW["root key"])
+        yield _root_key(key_text(key), snapshot.meta.version_range, why)
     for key in snapshot.records("variables"):
         yield Secret("variable", key_text(key), "all items", why, _HOW["variable"])
     for key, fields in _job_fields(snapshot, seen).items():
@@ -133,7 +150,8 @@ def _everything(access: Access, why: str, seen: set[bytes] | None) -> Iterator[S
                 name = key_text(filter(None, (record.get("Namespace"), record.get("ID") or record.get("Name"))))
                 yield Secret(kind, name, ", ".join(names), why, how)
     for node in snapshot.objects("nodes", {"ID": None, "Name": None}):
-        yield Secret("node", f"{node.get('Name')} ({node.get('ID')})", "SecretID", why, _HOW["node"])
+        name = str(node.get("Name"))
+        yield Secret("node", f"{name} ({node.get('ID')})", "SecretID", why, _HOW["node"], label=name)
 
 
 def _readable(access: Access, holder: Holder, acl: Acl, seen: set[bytes] | None) -> Iterator[Secret]:
@@ -166,8 +184,54 @@ def _token(holder: Holder, why: str) -> Secret:
     kind = "management" if holder.management else "client"
     accessor = holder.subject.id
     return Secret(
-        "token", f"{holder.name} ({accessor})", f"SecretID of a {kind} token", why, _HOW["token"], (accessor,)
+        kind="token",
+        name=f"{holder.name} ({accessor})",
+        what=f"SecretID of a {kind} token",
+        why=why,
+        how=_HOW["token"],
+        key=(accessor,),
+        label=holder.name or accessor[:8],
+        instruction=f"{_REPLACE_TOKEN}.",
+        command=delete_command("token", accessor),
     )
+
+
+def delete_command(subcommand: str, name: str) -> str:
+    """Return the command that deletes an ACL object. Empty if its name can't be shown, and so can't be pasted."""
+    if not name or not name.isprintable():
+        return ""
+    words = ["nomad", "acl", subcommand, "delete"]
+    if name.startswith("-"):  # it would be parsed as an option
+        words.append("--")
+    return shlex.join([*words, name])
+
+
+def _root_key(key_id: str, releases: str, why: str) -> Secret:
+    """Return the row of a root key. `releases` can have written its snapshot, which rarely proves an exact one."""
+    instruction = "First replace the tokens. Then rotate the root key."
+    command = f"{_ROTATE_KEY} -now"
+    if is_older(releases, _NOW_SINCE):
+        command = _ROTATE_KEY
+    elif allows(releases, _LAST_WITHOUT_NOW):
+        instruction += f" Before Nomad {_NOW_SINCE}, omit -now."
+    return Secret(
+        kind="root key",
+        name=key_id,
+        what="decrypts variables, signs identities",
+        why=why,
+        how=_HOW["root key"],
+        label=key_id[:8],
+        instruction=instruction,
+        command=command,
+    )
+
+
+def is_older(releases: str, release: str) -> bool:
+    """Whether a version specifier has only releases before one."""
+    for sign, bound in re.findall(r"(<=?)([\d.]+)", releases):
+        if parse(bound) < parse(release) or (bound == release and sign == "<"):
+            return True
+    return False
 
 
 def _job(key: tuple[str, str], fields: set[str], why: str) -> Secret:
@@ -192,12 +256,34 @@ def unseen_jobs(
     """
     for table in ("jobs", "job_versions"):
         for position, (_, record) in enumerate(snapshot.raw(table)):
-            digest = sha256(record).digest()
-            if digest in seen:
+            if not _is_new(sha256(record).digest(), seen):
                 continue
-            seen.add(digest)
-            job = snapshot.at(table, position, reveal=reveal)
+            if not _is_new(_content_digest(record), seen):
+                continue
+            job = json_of("jobs", bytes(record)) if reveal else {}  # much faster, but it can't mask
+            if not job:
+                job = snapshot.at(table, position, reveal=reveal)
             yield (str(job.get("Namespace")), str(job.get("ParentID") or job.get("ID"))), job
+
+
+def _is_new(digest: bytes, seen: set[bytes]) -> bool:
+    """Add a digest to `seen`, and return whether it was missing."""
+    if digest in seen:
+        return False
+    seen.add(digest)
+    return True
+
+
+def _content_digest(job: Buffer) -> bytes:
+    """Return a digest of a job that ignores its status, and the order of maps, which differs in each snapshot."""
+    try:
+        fields = dict(split_map(job))
+        payload = bytes(fields.pop("Payload", b""))  # It is not UTF-8, so the decoder would reject it.
+        content = {name: msgspec.msgpack.decode(value) for name, value in fields.items() if name not in _STATUS}
+        canonical = msgspec.msgpack.encode([content, payload], order="deterministic")
+    except (*MSGSPEC_ERRORS, SnapshotError, TypeError):
+        canonical = bytes(job)
+    return sha256(b"content" + canonical).digest()
 
 
 def _masked_fields(record: Any) -> Iterator[str]:

@@ -3,18 +3,21 @@
 from __future__ import annotations
 
 import re
+from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from datetime import UTC, datetime
 from functools import cached_property
 from itertools import takewhile
 
 from snapkit.analysis.access.scopes import explain_acl
-from snapkit.analysis.actions import Action, ActionTimes, name_of, summary, time_text
+from snapkit.analysis.actions import BY_NOMAD, Action, ActionTimes, author_of, name_of, summary, time_text
 from snapkit.analysis.actions.objects import capabilities_of
 from snapkit.analysis.records.changed_fields import changes_of, task_settings
 from snapkit.analysis.records.field_diff import FieldChange
 from snapkit.analysis.records.packed import Key, job_of, number, time_of
+from snapkit.analysis.triage.findings import Event, RecordedToken
 from snapkit.analysis.triage.indicators import SELF_EVIDENT
 from snapkit.analysis.triage.rule_files import FactFinder
 from snapkit.analysis.triage.scoring import Match
@@ -45,9 +48,37 @@ class ActionTexts:
         for rule, action, _ in matches:
             self._suspicious.setdefault(action, set()).update(rule.condition.values_of("Indicators"))
         #: The earliest and the latest possible time of each action.
-        self._windows = dict(
-            zip(cluster.user_actions, ActionTimes(cluster.snapshots).windows(cluster.user_actions), strict=True)
+        self._times = ActionTimes(cluster.snapshots)
+        self._windows = dict(zip(cluster.user_actions, self._times.windows(cluster.user_actions), strict=True))
+
+    def event(self, action: Action) -> Event:
+        """Return the verb, the time and the author of an action, also of one by Nomad."""
+        earliest, latest = self._windows.get(action) or self._times.windows([action])[0]
+        indexes = [snapshot.meta.index or 0 for snapshot in self._cluster.snapshots]
+        position = bisect_left(indexes, action.latest_index)
+        return Event(
+            verb=action.action.value,
+            raft_index=action.latest_index,
+            snapshot=position if position < len(indexes) else None,
+            earliest=_as_datetime(earliest),
+            latest=_as_datetime(latest),
+            when=time_text(earliest, latest),
+            token=self.token(action),
+            author=self.known_author(action),
         )
+
+    def token(self, action: Action) -> RecordedToken | None:
+        """Return the token that Nomad recorded for an action."""
+        if not action.accessor or action.action in BY_NOMAD:
+            return None
+        name = self._cluster.tokens.get(action.accessor) or action.accessor[:8]
+        return RecordedToken(action.accessor, plain(name))
+
+    def known_author(self, action: Action) -> str:
+        """Return the name of an action's author. Empty if it is unknown."""
+        if not action.accessor and action.action not in BY_NOMAD:
+            return ""
+        return plain(author_of(action, self._cluster.tokens))
 
     def _time(self, action: Action) -> str:
         """Return the time of an action as text: a timestamp or a time range."""
@@ -274,6 +305,12 @@ class ActionTexts:
         if change.path.endswith("Config.image"):  # within one repository, show only the new tag
             now = now.removeprefix(f"{was.rpartition(':')[0]}:")
         return was, now
+
+
+def _as_datetime(nanoseconds: int | None) -> datetime | None:
+    if nanoseconds is None:
+        return None
+    return datetime.fromtimestamp(nanoseconds // SECOND, UTC)
 
 
 def _changed_permissions(before: bytes, after: bytes) -> list[str]:

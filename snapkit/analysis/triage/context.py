@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from functools import cached_property
+from functools import cache, cached_property
 from typing import TYPE_CHECKING
 
 from snapkit.analysis.actions import BY_NOMAD, SAME_CONTENT, Action, find_actions, mask_of, names_of_tokens
@@ -34,6 +34,8 @@ class ClusterActions:
         self.tokens: Mapping[str, str] = names_of_tokens(snapshots, log)  # by AccessorID
         self.mask = mask_of(snapshots, reveal)
         self._variables = VariableReader(snapshots)
+        #: Returns the records of a table in the last snapshot.
+        self.remaining = cache(snapshots[-1].records)
         #: The Raft index of the first snapshot. 0 if there is no later snapshot to compare with it.
         self.baseline = (snapshots[0].meta.index or 0) if len(snapshots) > 1 else 0
         #: User and system actions, in order. Secrets are always masked, so that `reveal` does not affect the rules.

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+from datetime import datetime
+from typing import TYPE_CHECKING, NamedTuple
 
 from snapkit.archive.locations import shown
 from snapkit.compat import with_old_arguments
@@ -18,9 +19,38 @@ if TYPE_CHECKING:
     import pandas as pd
 
     from snapkit.analysis.actions import Action
+    from snapkit.analysis.triage.outcomes import Outcome
 
 MAX_FINDINGS = 15  # listed by default
 MAX_TITLES = 3  # of additional rules in the text of a finding
+
+
+class ExaminedSnapshot(NamedTuple):
+    """A snapshot that triage examined."""
+
+    source: str
+    time: datetime | None
+    raft_index: int
+
+
+class RecordedToken(NamedTuple):
+    """A token that Nomad recorded for an action."""
+
+    accessor: str
+    name: str  # the start of its accessor ID if it has no name, or no snapshot has it
+
+
+class Event(NamedTuple):
+    """The action with which a change begins or ends."""
+
+    verb: str  # such as `registered` or `purged`
+    raft_index: int  # of the write, or the highest possible one
+    snapshot: int | None  # the position of the first snapshot after it. None: only the Raft log has it
+    earliest: datetime | None  # None: unknown
+    latest: datetime | None
+    when: str  # the time or the range of times, in UTC
+    token: RecordedToken | None  # None unless Nomad recorded one
+    author: str  # the name of the token, task or node, or `Nomad`. Empty if it is unknown
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +74,12 @@ class TriageFinding(Finding):
     trail: str = ""  # a suspect token's actions and grants, one line each
     #: Whether the actions that give its severity happened up to the first of several snapshots.
     in_baseline: bool = False
+    named_title: str = ""  # the title with the name of the object: `Job shop/web was stopped (and 2 more)`
+    benign: str = ""  # `innocent` as a short clause, without a capital letter and a full stop
+    tokens: tuple[RecordedToken, ...] = ()  # those that Nomad recorded for `actions`
+    start: Event | None = None  # the change that gives the title. For a revert, the change that it undid
+    outcome: Outcome = ""  # what became of `start`
+    end: Event | None = None  # the action that undid `start`, or else the next change of its object
 
     def __repr__(self) -> str:
         return plain(f"<TriageFinding {self.check}, {self.severity}: {self.title} ({self.place})>")
@@ -54,6 +90,7 @@ class Triage(Report):
     """The result of triage: the findings, the most urgent first."""
 
     finding_list: tuple[TriageFinding, ...]
+    snapshots: tuple[ExaminedSnapshot, ...] = ()  # the oldest first
 
     def __repr__(self) -> str:
         return plain(f"<Triage {self.source}: {self.summary}>")

@@ -5,17 +5,12 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from functools import cache
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TypeAlias
 
 from snapkit.analysis.actions import Action
 from snapkit.analysis.triage.rule_files import FactFinder, Facts, Rule
-from snapkit.analysis.triage.scoring import (
-    Match,
-)
+from snapkit.analysis.triage.scoring import Match
 from snapkit.snapshot.conditions import Condition
-
-if TYPE_CHECKING:
-    pass
 
 _Conditions: TypeAlias = Sequence[tuple[Rule, Condition]]
 

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import pandas as pd
 
 from snapkit.analysis.access.holders import Holders, field_of
-from snapkit.analysis.access.rotation import Secret, exposed, text_fields, unseen_jobs
+from snapkit.analysis.access.rotation import Secret, delete_command, exposed, text_fields, unseen_jobs
 from snapkit.analysis.actions import SAME_CONTENT, ActionTimes, find_actions, mask_of, names_of_tokens
 from snapkit.analysis.actions.ledger import all_snapshots
 from snapkit.analysis.actions.objects import Action, capabilities_of
@@ -32,13 +32,14 @@ from snapkit.snapshot import Snapshot, enter_series
 if TYPE_CHECKING:
     from snapkit.analysis.log import Log
 
-#: The kind of each ACL object, and how to revoke it. Logins come first, because they create new tokens.
+#: The kind of each ACL object, and the subcommand of `nomad acl` and the argument that delete it. Logins come first,
+#: because they create new tokens.
 _REVOKE = {
-    "acl_auth_methods": ("auth method", "nomad acl auth-method delete NAME"),
-    "acl_binding_rules": ("binding rule", "nomad acl binding-rule delete ID"),
-    "acl_policies": ("policy", "nomad acl policy delete NAME"),
-    "acl_roles": ("role", "nomad acl role delete ID"),
-    "acl_tokens": ("token", "nomad acl token delete ACCESSOR"),
+    "acl_auth_methods": ("auth method", "auth-method", "NAME"),
+    "acl_binding_rules": ("binding rule", "binding-rule", "ID"),
+    "acl_policies": ("policy", "policy", "NAME"),
+    "acl_roles": ("role", "role", "ID"),
+    "acl_tokens": ("token", "token", "ACCESSOR"),
 }
 #: The kinds of secrets, in the order of rotation.
 _KINDS = ("token", "root key", "variable", "job", "auth method", "CSI volume", "node")
@@ -49,14 +50,19 @@ _REFERENCE = re.compile(r"\{\{[^{}]*\}\}|\$\{[^{}]*\}")
 _SWITCHES = ("", "true", "false", "yes", "no", "on", "off", "none")
 
 
-class _Row(NamedTuple):
+class RotationRow(NamedTuple):
+    """A row of `rotation_list()`."""
+
     step: str
     kind: str
     name: str
     what: str
     when: str
     why: str
-    how: str
+    how: str  # the same for all rows of a step and a kind, so its command has a placeholder
+    instruction: str  # `how` without the command
+    command: str  # with its arguments. Empty if there is none
+    label: str  # `name` without the ID
 
 
 def rotation_list(
@@ -80,8 +86,9 @@ def rotation_list(
         now: Tokens that have expired at this time are omitted. Default: the time of the newest snapshot.
 
     Returns:
-        Step, Kind, Name, What, When (the last write of an object to review, or the creation of a token), Why, How (all
-        str).
+        Step, Kind, Name, What, When (the last write of an object to review, or the creation of a token), Why, How (an
+        instruction for all rows of this step and kind), Instruction (How without its command), Command (that command
+        for this row, ready to paste; empty if there is none), Label (Name without the ID). All are str.
 
     Raises:
         NotInSnapshotError: No snapshot has the token.
@@ -104,8 +111,20 @@ def rotation_list(
         if log is not None and log.last > last_index:
             what = f"secrets that were written after index {last_index:,}"
             how = "Save a new snapshot, and list again with it."
-            rows.append(_Row("check", "snapshot", "", what, "", "the log is newer than every snapshot", how))
-        return typed_frame([name.capitalize() for name in _Row._fields], rows)
+            rows.append(_check_row("snapshot", "", what, "the log is newer than every snapshot", how))
+        return typed_frame([name.capitalize() for name in RotationRow._fields], rows)
+
+
+def review_rows(snapshots: Sequence[Snapshot], log: Log | None = None) -> list[RotationRow]:
+    """Return only the `review` rows of `rotation_list()`. They cost little, because no job is read."""
+    states = all_snapshots(snapshots, log)
+    now = states[-1].meta.created if states else None
+    writes = list(_acl_writes(snapshots, states, log, now))
+    return list(_review_rows(writes, states, log))
+
+
+def _check_row(kind: str, name: str, what: str, why: str, how: str) -> RotationRow:
+    return RotationRow("check", kind, name, what, "", why, how, instruction=how, command="", label=name)
 
 
 # -- ACL objects
@@ -155,25 +174,36 @@ def _has_expired(write: Action, now: datetime | None) -> bool:
     return expires is not None and expires <= pd.to_datetime(now, utc=True).value
 
 
-def _review_rows(objects: Sequence[Sequence[Action]], states: Sequence[Snapshot], log: Log | None) -> Iterator[_Row]:
+def _review_rows(
+    objects: Sequence[Sequence[Action]], states: Sequence[Snapshot], log: Log | None
+) -> Iterator[RotationRow]:
     tokens = names_of_tokens(states, log)
     times = ActionTimes(states).describe([writes[-1] for writes in objects])
     mask = mask_of(states, reveal=False)
     for writes, when in zip(objects, times, strict=True):
         last = writes[-1]
-        kind, command = _REVOKE[last.table]
+        kind, subcommand, placeholder = _REVOKE[last.table]
         record = to_json(unpack(last.after or b""), BY_TABLE[last.table].type, mask)
         name = key_text(last.key)
+        command = delete_command(subcommand, name)
+        label = record.get("Name") or name[:8]
         if record.get("Name") not in (None, name):
             name = f"{record['Name']} ({name})"
         why = " and ".join(dict.fromkeys(write.action.value for write in writes))
         authors = dict.fromkeys(tokens.get(write.accessor) or write.accessor for write in writes if write.accessor)
         if authors:
             why += f" by {', '.join(authors)}"
-        how = f"Unless you know who wrote it and why, revert the change, or delete the {kind}: {command}"
-        if last.table == "acl_tokens":
-            how = f"Delete the token: {command}. Create a new one only if you know its owner, and who asked for it."
-        yield _Row("review", kind, name, _grant(last, record), when, why, how)
+        how, instruction = _how_to_revoke(kind, f"nomad acl {subcommand} delete {placeholder}")
+        yield RotationRow("review", kind, name, _grant(last, record), when, why, how, instruction, command, label)
+
+
+def _how_to_revoke(kind: str, command: str) -> tuple[str, str]:
+    """Return the instruction for an ACL object, with the command and without it."""
+    if kind == "token":
+        afterwards = "Create a new one only if you know its owner, and who asked for it."
+        return f"Delete the token: {command}. {afterwards}", f"Delete the token. {afterwards}"
+    instruction = f"Unless you know who wrote it and why, revert the change, or delete the {kind}"
+    return f"{instruction}: {command}", f"{instruction}."
 
 
 def _grant(write: Action, record: dict[str, Any]) -> str:
@@ -224,7 +254,7 @@ def _newest_with(token: str, states: Sequence[Snapshot]) -> Snapshot:
     return states[0]
 
 
-def _secret_rows(secrets: Sequence[Secret], states: Sequence[Snapshot]) -> Iterator[_Row]:
+def _secret_rows(secrets: Sequence[Secret], states: Sequence[Snapshot]) -> Iterator[RotationRow]:
     tokens = Holders(states[-1], None).tokens
     probable = _probable_secrets(states)
     other_fields: dict[str, int] = {}  # by job
@@ -240,12 +270,23 @@ def _secret_rows(secrets: Sequence[Secret], states: Sequence[Snapshot]) -> Itera
             if others := secret.fields - probable[secret.key]:
                 other_fields[secret.name] = len(others)
         if what:
-            yield _Row("rotate", secret.kind, secret.name, what, when, secret.why, secret.how)
+            yield RotationRow(
+                step="rotate",
+                kind=secret.kind,
+                name=secret.name,
+                what=what,
+                when=when,
+                why=secret.why,
+                how=secret.how,
+                instruction=secret.instruction or secret.how,
+                command=secret.command,
+                label=secret.label or secret.name,
+            )
     if other_fields:
         what = counted(sum(other_fields.values()), "other masked field")
         why = "neither their names nor their values look like credentials"
         how = "Check them for secrets: snapkit.secrets_to_rotate() names them."
-        yield _Row("check", "job", counted(len(other_fields), "job"), what, "", why, how)
+        yield _check_row("job", counted(len(other_fields), "job"), what, why, how)
 
 
 def _probable_secrets(states: Sequence[Snapshot]) -> dict[tuple[str, ...], set[str]]:

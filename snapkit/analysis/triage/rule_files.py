@@ -92,7 +92,7 @@ PLACEHOLDERS = {"file", "files", "first", "last", "table", "key", "name", "token
 MAX_RULE_SIZE = 100_000  # bytes
 #: The name of a rule's file. Some editors add `.txt`. Dotfiles are ignored.
 _FILE_NAME = re.compile(r"(?i)([^.].*?)\.toml(?:\.txt)?")
-FIELDS = ("title", "level", "when", "why", "innocent", "next", "needs_baseline", "at_most", "weight")
+FIELDS = ("title", "named_title", "level", "when", "why", "innocent", "next", "needs_baseline", "at_most", "weight")
 #: The accepted spellings of booleans.
 BOOLEANS = {"true": True, "yes": True, "on": True, "1": True, "false": False, "no": False, "off": False, "0": False}
 EXAMPLE = "docs/triage.md has an example."
@@ -139,6 +139,22 @@ class Rule:
     #: the rule is ignored there. 0: no limit.
     at_most: int = 0
     weight: int = 0  # the points that a match adds to the rank of a finding. 0: the default for its level
+    named_title: str = ""  # the title with `{object}` for the name of the object. Empty: the name follows the title
+
+    def title_for(self, name: str) -> str:
+        """Return the title with the name of an object: `Job shop/web was stopped`."""
+        if not self.named_title:
+            return f"{self.title}: {name}"
+        title = self.named_title.replace("{object}", name)
+        return title[:1].upper() + title[1:]
+
+    @property
+    def benign(self) -> str:
+        """The first sentence of `innocent` as a clause: `a planned upgrade`."""
+        clause = self.innocent.partition(". ")[0].removesuffix(".")
+        if clause[1:2].isupper():  # an abbreviation
+            return clause
+        return clause[:1].lower() + clause[1:]
 
     @property
     def is_about_author(self) -> bool:
@@ -192,6 +208,7 @@ def _rule(id: str, name: str, content: str) -> Rule:
             needs_baseline=_is_true(fields.get("needs_baseline", False)),
             at_most=int(fields.get("at_most", 0)),
             weight=int(fields.get("weight", 0)),
+            named_title=str(fields.get("named_title", "")).strip(),
             next=_valid_command(str(fields["next"]).strip()),
             **{field: str(fields[field]).strip() for field in ("title", "why", "innocent")},
         )

@@ -1,0 +1,125 @@
+"""Writes the finding for a group of objects: its actions, its texts, its start and end, and its next step."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from snapkit.analysis.actions import Action, name_of
+from snapkit.analysis.triage.action_texts import MAX_NAMES, ActionTexts
+from snapkit.analysis.triage.findings import TriageFinding
+from snapkit.analysis.triage.next_steps import Holder, next_step
+from snapkit.analysis.triage.outcomes import Outcome, Outcomes
+from snapkit.analysis.triage.rule_files import FactFinder
+from snapkit.analysis.triage.scoring import Match, ObjectScore
+from snapkit.compat.rule_ids import with_old_ids
+from snapkit.report.findings import Severity
+from snapkit.report.text import listed
+
+_REVERTS = ("setting-reverted", "variable-reverted")
+
+
+class FindingWriter:
+    """Writes the findings about one cluster."""
+
+    def __init__(self, finder: FactFinder, texts: ActionTexts, holders: Mapping[Action, Holder]) -> None:
+        self._finder = finder
+        self._cluster = finder.cluster
+        self._texts = texts
+        self._holders = holders
+        self._outcomes = Outcomes(finder.cluster)
+
+    def finding(self, severity: Severity, group: Sequence[ObjectScore]) -> TriageFinding:
+        """Return the finding for objects with the same change. It describes the first, and names the others."""
+        cluster, texts = self._cluster, self._texts
+        matches = group[0].described  # the matches of its highest-scoring actions; the first match gives the title
+        rule, action, _ = matches[0]
+        actions = self._described_actions(matches)
+        others = [score.matches[0].action for score in group[1:]]
+
+        subject = name_of(action, cluster.tokens)
+        named_title = rule.title_for(subject)
+        message = " ".join(map(texts.sentence, actions))
+        what = texts.what(actions)
+        if others:
+            names = [name_of(other, cluster.tokens) for other in others]
+            subject += f" and {len(others):,} more"
+            named_title += f" (and {len(others):,} more)"
+            message += f" The same change was made to {listed(names, MAX_NAMES)}."
+            what += f"\nsame change: {texts.names_with_times(others, actions[0])}"
+
+        also = "; ".join(dict.fromkeys(match.rule.title for match in matches if match.rule.id != rule.id))
+        all_matches = [match for score in group for match in score.matches]
+        decisive = [match for match in all_matches if match.is_hard_evidence] or all_matches
+        command, code = next_step(rule, action, self._holders.get(action), cluster.snapshots, cluster.log)
+        tokens = filter(None, map(texts.token, (*actions, *others)))
+        start = self._start(action)
+        outcome, end = self._outcome(start, others)
+        return TriageFinding(
+            check=f"triage.{rule.id}",
+            severity=severity,
+            place="/".join((action.table, *map(str, action.key))),
+            message=message,
+            advice=command,
+            title=rule.title,
+            also=also and f"{also}.",
+            why=rule.why,
+            innocent=rule.innocent,
+            who=texts.who(actions),
+            when=texts.when(actions),
+            what=what,
+            between=action.between,
+            subject=subject,
+            code=code,
+            actions=(*actions, *others),
+            checks=_checks([matches[0], *all_matches]),
+            in_baseline=not any(cluster.is_recent(match.action) for match in decisive),
+            named_title=named_title,
+            benign=rule.benign,
+            tokens=tuple(dict.fromkeys(tokens)),
+            start=texts.event(start),
+            outcome=outcome,
+            end=None if end is None else texts.event(end),
+        )
+
+    def _described_actions(self, matches: Sequence[Match]) -> list[Action]:
+        """Return the actions of the matches in order, with the changes that they undid, and the object's deletion."""
+        actions = [match.action for match in matches]
+        reverts = list(filter(self._is_revert, actions))
+        actions += filter(None, map(self._cluster.undone_by, reverts))
+        actions = sorted(dict.fromkeys(actions), key=lambda action: action.latest_index)
+        last = actions[-1]
+        deletion = self._cluster.deletion_after(last, last.table, last.key)
+        if deletion is not None and deletion.accessor:
+            actions.append(deletion)
+        return actions
+
+    def _is_revert(self, action: Action) -> bool:
+        return action.is_revert or any(indicator.id in _REVERTS for indicator in self._finder.indicators(action))
+
+    def _start(self, action: Action) -> Action:
+        """Return the change that an action undid, or else the action."""
+        if not self._is_revert(action):
+            return action
+        undone = self._cluster.undone_by(action)
+        if undone is not None and self._outcomes.of(undone) == ("undone", action):
+            return undone
+        return action
+
+    def _outcome(self, start: Action, others: Sequence[Action]) -> tuple[Outcome, Action | None]:
+        """Return what became of a change, if the same became of it in the other objects of the finding."""
+        outcome, end = self._outcomes.of(start)
+        if end is None and self._is_revert(start):  # It would read as if the reverted change were still there.
+            return "", None
+        for other in others:
+            other_outcome, other_end = self._outcomes.of(self._start(other))
+            if other_outcome != outcome:
+                return "", None
+            if end is not None and other_end is not None and other_end.latest_index > end.latest_index:
+                end = other_end
+        return outcome, end
+
+
+def _checks(matches: Sequence[Match]) -> tuple[str, ...]:
+    """Return the distinct rule IDs of the matches."""
+    ids = [id_ for rule, action, _ in matches for id_ in with_old_ids(rule.id, action.table, action.action.value)]
+    return tuple(f"triage.{id_}" for id_ in dict.fromkeys(ids))
