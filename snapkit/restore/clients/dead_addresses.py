@@ -5,15 +5,37 @@ A restore brings back the registrations of the backup, and a client deletes a re
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from typing import NamedTuple
 from urllib.parse import quote
 
 from snapkit.client.client import Client
-from snapkit.client.cluster_errors import ServerError
+from snapkit.client.cluster_errors import ClusterError, ServerError
 from snapkit.progress import phase
+from snapkit.report.findings import Finding
+from snapkit.report.text import key_text, listed
 from snapkit.restore.clients.stubs import Stub, list_allocations, should_run
 from snapkit.restore.clients.workloads import Allocation
 from snapkit.restore.journal import Journal
+from snapkit.restore.wording import CHECKS
+
+ADDRESS_KEPT = "check.address-kept"
+MAX_LISTED = 5  # addresses in one finding
+
+
+class KeptAddress(NamedTuple):
+    """A dead registration that could not be deleted."""
+
+    registration: Stub
+    reason: str  # a sentence
+
+    @property
+    def endpoint(self) -> str:
+        host = self.registration.get("Address") or ""
+        if ":" in host:
+            host = f"[{host}]"
+        return f"{host}:{self.registration.get('Port') or 0}"
 
 
 def dead_addresses(client: Client, allocations: Iterable[Allocation]) -> list[Stub]:
@@ -35,16 +57,43 @@ def dead_addresses(client: Client, allocations: Iterable[Allocation]) -> list[St
 
 
 @phase("Deleting dead service addresses")
-def delete_addresses(client: Client, journal: Journal, registrations: Sequence[Stub]) -> None:
-    """Delete service registrations. A client may have deleted some of them in the meantime."""
+def delete_addresses(client: Client, journal: Journal, registrations: Sequence[Stub]) -> list[KeptAddress]:
+    """Delete service registrations, and return those that remain. A failure must not keep the jobs from restarting."""
+    kept: list[KeptAddress] = []
     if not registrations:
-        return
-    with journal.step("delete-addresses", registrations=[registration["ID"] for registration in registrations]):
-        for registration in registrations:
-            name = quote(registration["ServiceName"], safe="")
-            path = f"/v1/service/{name}/{quote(registration['ID'], safe='')}"
+        return kept
+    identifiers = [registration["ID"] for registration in registrations]
+    with journal.step("delete-addresses", registrations=identifiers) as details:
+        for position, registration in enumerate(registrations):
             try:
-                client.delete(path, namespace=registration["Namespace"])
+                _delete(client, registration)
             except ServerError as error:
-                if "service registration not found" not in error.body:
-                    raise
+                kept.append(KeptAddress(registration, f"The server responded with HTTP {error.status}."))
+            except ClusterError:  # Each further request would wait for its timeout.
+                kept += [KeptAddress(untried, "The request failed.") for untried in registrations[position:]]
+                break
+        if kept:
+            details["kept"] = [address.registration["ID"] for address in kept]
+    return kept
+
+
+def _delete(client: Client, registration: Stub) -> None:
+    """Nomad refuses an ID with a slash, as from the name of a group: it splits the path after decoding it."""
+    name = quote(registration["ServiceName"], safe="")
+    path = f"/v1/service/{name}/{quote(registration['ID'], safe='')}"
+    try:
+        client.delete(path, namespace=registration["Namespace"])
+    except ServerError as error:
+        if "service registration not found" not in error.body:  # Otherwise its client has deleted it since.
+            raise
+
+
+def address_findings(kept: Sequence[KeptAddress]) -> Iterator[Finding]:
+    """Warn once about each service that still lists addresses without a process."""
+    by_service = defaultdict(list)
+    for address in kept:
+        by_service[address.registration["Namespace"], address.registration["ServiceName"]].append(address)
+    for service, addresses in by_service.items():
+        endpoints = listed([address.endpoint for address in addresses], MAX_LISTED)
+        message = f"Nomad still lists {endpoints}, where nothing runs. The deletion failed. {addresses[0].reason}"
+        yield CHECKS[ADDRESS_KEPT].finding(f"service {key_text(service)}", message)

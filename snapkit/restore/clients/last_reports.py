@@ -50,8 +50,16 @@ def client_work(snapshot: Snapshot, seen_idle: Mapping[str, int]) -> ClientWork:
     for alloc in read(snapshot, "allocs", Alloc):
         if not alloc.is_live or alloc.ClientStatus != "running" or alloc.NodeID not in work:
             continue
-        last_idle = max(seen_idle.get(alloc.ID, 0), last_event_time(alloc, "Received"))
-        started = last_event_time(alloc, "Started")
-        if started >= last_idle or started == 0:  # 0: clients keep only the last 10 events, so it started long ago
+        if _has_started(alloc, seen_idle.get(alloc.ID, 0)):
             work[alloc.NodeID].append(alloc.ID)
     return work
+
+
+def _has_started(alloc: Alloc, seen_idle: int) -> bool:
+    """Whether an allocation started after its client received it, and after it was last seen without a process."""
+    started = last_event_time(alloc, "Started")
+    for task in alloc.tasks.values():
+        received = [event.Time for event in task.Events or () if event.Type == "Received"]
+        if task.State == "running" and max(received, default=0) > started:  # as in `stubs.was_received_again()`
+            return False
+    return started >= seen_idle or started == 0  # 0: clients keep only the last 10 events, so it started long ago

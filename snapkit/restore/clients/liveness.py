@@ -48,6 +48,7 @@ class Observation(NamedTuple):
 
     sign: Sign
     checks: Mapping[str, str] | None = None  # the status of each check that does not pass. None: unreadable
+    has_checks: bool = False  # whether the client has results of Nomad's checks
 
 
 class _SilentError(Exception):
@@ -131,9 +132,9 @@ class _NomadClient:
         self._node = node
 
     def observe(self, allocations: Sequence[Stub]) -> dict[str, Observation]:
-        signs = {each["ID"]: self._socket_sign(each) for each in allocations}
-        ended = [each for each in allocations if signs[each["ID"]] == "ended"]
-        without_socket = [each for each in allocations if signs[each["ID"]] == "unknown"]
+        signs = {allocation["ID"]: self._socket_sign(allocation) for allocation in allocations}
+        ended = [allocation for allocation in allocations if signs[allocation["ID"]] == "ended"]
+        without_socket = [allocation for allocation in allocations if signs[allocation["ID"]] == "unknown"]
         if ended or without_socket:
             host_before = self._host_time() if without_socket else 0
             time.sleep(PAUSE)
@@ -232,4 +233,4 @@ class _NomadClient:
                 # Nomad calls a check without a name `service: "web" check`.
                 name = re.sub(r'^service: (".*") check$', r"of the service \1", result.get("Check") or "")
                 not_passing[name] = result["Status"]
-        return Observation("alive" if results else sign, not_passing)
+        return Observation("alive" if results else sign, not_passing, has_checks=bool(results))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Mapping
-from typing import Any, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 from snapkit.analysis.health.records import Alloc
 from snapkit.client.client import Client
@@ -12,6 +12,13 @@ from snapkit.restore.clients.job_goals import JobKey
 from snapkit.snapshot.reservations import PHASES, phases_of
 
 Stub: TypeAlias = Mapping[str, Any]  # an object as a list of the API has it
+
+
+class StaticPort(NamedTuple):
+    """A static port as a job asks for it. The host network can have several addresses on one node."""
+
+    host_network: str
+    number: int
 
 
 def list_allocations(client: Client) -> list[Stub]:
@@ -66,6 +73,20 @@ def ports(allocation: Stub, *, only_static: bool = False) -> frozenset[tuple[str
     return frozenset(port for port in found if port[1] in static or not only_static)
 
 
+def static_addresses(allocation: Stub) -> dict[StaticPort, str]:
+    """Return the address that the scheduler chose for each static port of an allocation."""
+    address_of = {number: address for address, number in ports(allocation, only_static=True)}
+    shared = (allocation.get("AllocatedResources") or {}).get("Shared") or {}
+    # Two ports of a group can have the same number in different host networks. Their labels differ.
+    address_of_label = {port.get("Label"): port.get("HostIP") or "" for port in shared.get("Ports") or ()}
+    addresses = {}
+    for network in _networks(allocation.get("AllocatedResources") or {}):
+        for port in network.get("ReservedPorts") or ():
+            static_port = StaticPort(port.get("HostNetwork") or "default", port["Value"])
+            addresses[static_port] = address_of_label.get(port.get("Label")) or address_of.get(port["Value"], "")
+    return addresses
+
+
 def claimed(allocation: Stub) -> Counter[str]:
     """Return the CPU and memory that the scheduler counts for an allocation."""
     resources = allocation.get("AllocatedResources") or {}
@@ -96,15 +117,27 @@ def _networks(resources: Stub) -> Iterator[Stub]:
 
 
 def was_received_again(allocation: Stub) -> bool:
-    """Whether a client that had forgotten an allocation received it again. It then never starts the tasks."""
-    return last_event_time(allocation, "Received") > last_event_time(allocation, "Started")
+    """Whether a client that had forgotten an allocation received it again. It then never starts the tasks.
+
+    Only a task in the state `running` can show that, because it must have started once. Nomad keeps ten events for each
+    task, so a task that waits for its turn still has its first `Received` when the `Started` of another is gone.
+    """
+    last_start = last_event_time(allocation, "Started")
+    for task in (allocation.get("TaskStates") or {}).values():
+        if task["State"] == "running" and _last_time_in(task, "Received") > last_start:
+            return True
+    return False
 
 
 def last_event_time(allocation: Stub, event_type: str = "") -> int:
     """Return when a task last had an event of this type, or of any, in Unix nanoseconds; 0 for never."""
+    tasks = (allocation.get("TaskStates") or {}).values()
+    return max((_last_time_in(task, event_type) for task in tasks), default=0)
+
+
+def _last_time_in(task: Stub, event_type: str) -> int:
     latest = 0
-    for task in (allocation.get("TaskStates") or {}).values():
-        for event in task.get("Events") or ():
-            if event_type in ("", event["Type"]):
-                latest = max(latest, event["Time"])
+    for event in task.get("Events") or ():
+        if event_type in ("", event["Type"]):
+            latest = max(latest, event["Time"])
     return latest

@@ -19,7 +19,7 @@ from snapkit.restore.clients import stubs
 from snapkit.restore.clients.job_goals import LONG_RUNNING_TYPES, Goals, JobCount, JobGoal, JobKey
 from snapkit.restore.clients.last_reports import LastReports
 from snapkit.restore.clients.liveness import Observation, Sign, observe
-from snapkit.restore.clients.stubs import Stub, job_of
+from snapkit.restore.clients.stubs import StaticPort, Stub, job_of
 
 MAX_LISTED = 5  # degraded jobs named in a summary
 
@@ -28,6 +28,15 @@ MAX_LISTED = 5  # degraded jobs named in a summary
 #: `starting`: a main task is not running yet, or a check does not pass.
 State: TypeAlias = Literal["running", "degraded", "starting", "unknown", "failed", "lost"]
 _WORST_LAST: Sequence[State] = ("running", "starting", "unknown", "failed", "lost")
+
+
+class DisplacedPort(NamedTuple):
+    """A static port that Nomad put on another address of the node, because a leftover holds the first one."""
+
+    number: int
+    address: str
+    expected_address: str
+    leftover_id: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,6 +58,9 @@ class Allocation:
     static_ports: frozenset[tuple[str, int]] = frozenset()
     claimed: Counter[str] = field(default_factory=Counter, compare=False)  # its CPU and memory
     is_superseded: bool = False  # whether its replacement would run a newer version, whose deployment has failed
+    has_checks: bool = field(default=False, compare=False)  # whether its client runs Nomad's checks for it
+    static_addresses: Mapping[StaticPort, str] = field(default_factory=dict, compare=False)
+    displaced_ports: tuple[DisplacedPort, ...] = ()  # With one, its callers may not reach it, so it does not count
 
     @property
     def job_names(self) -> tuple[str, str]:
@@ -82,6 +94,8 @@ class Workloads:
     steps: tuple[OperatorStep, ...] = ()  # what a repair has left to the operator, in order
     #: The leftovers with which a node has more CPU or memory reserved than it has. Nomad places nothing on that node.
     overbooking: tuple[Allocation, ...] = ()
+    #: The jobs that may still run on clients that can't be reached, with the names of these clients.
+    elsewhere: Mapping[JobKey, tuple[str, ...]] = field(default_factory=dict)
 
     @property
     def summary(self) -> str:
@@ -98,13 +112,18 @@ class Workloads:
         return f"<Workloads {self.summary}>"
 
     def to_restart(self, jobs: Collection[str] = ()) -> list[Allocation]:
-        """Choose the lost and failed allocations of service and system jobs, and unknown ones of the named jobs."""
+        """Choose the lost and failed allocations of service and system jobs, and unknown ones of the named jobs.
+
+        A job that may still run elsewhere is only chosen by name, because a restart could start a second copy.
+        """
         names = set(jobs)
         chosen = []
         for allocation in self.allocations:
-            states: Collection[State] = ("lost", "failed") if allocation.job_type in LONG_RUNNING_TYPES else ()
+            states: Collection[State] = ()
             if not names.isdisjoint(allocation.job_names):
                 states = ("lost", "failed", "unknown")
+            elif allocation.job_type in LONG_RUNNING_TYPES and allocation.job not in self.elsewhere:
+                states = ("lost", "failed")
             if allocation.state in states:
                 chosen.append(allocation)
         return chosen
@@ -126,8 +145,15 @@ class Workloads:
 class JobWatch:
     """Compares what a cluster runs with the goals of a snapshot, as often as `look()` is called."""
 
-    def __init__(self, client: Client, goals: Goals, reports: LastReports | None = None) -> None:
-        """Take the goals, and what the clients had reported just before the restore, if that is known."""
+    def __init__(
+        self,
+        client: Client,
+        goals: Goals,
+        reports: LastReports | None = None,
+        elsewhere: Mapping[JobKey, tuple[str, ...]] | None = None,
+    ) -> None:
+        """Take the goals, what the clients had reported just before the restore, and `Workloads.elsewhere`."""
+        self._elsewhere = elsewhere or {}
         self._client = client
         self._goals = goals
         self._job_goals = dict(goals.jobs)
@@ -138,6 +164,15 @@ class JobWatch:
         """Ask for all allocations again at the next look. Otherwise, only unsettled and changed ones are queried."""
         self._settled = {}
 
+    def check_again(self) -> None:
+        """Like `start_over()`, but keep the running allocations without checks.
+
+        A check can begin to fail without a report. The end of a process is reported, which changes the ModifyIndex.
+        """
+        for key, allocation in list(self._settled.items()):
+            if allocation.state != "running" or allocation.has_checks:
+                del self._settled[key]
+
     @phase("Reading the allocations")
     def look(self, only: Collection[JobKey] | None = None) -> Workloads:
         """Query the clients for each allocation that Nomad lists as running. `only` selects jobs."""
@@ -146,38 +181,86 @@ class JobWatch:
         if only is not None:
             jobs = {key: job for key, job in jobs.items() if key in only}
             listed_stubs = [stub for stub in listed_stubs if job_of(stub) in only]
-        all_nodes = self._client.get("/v1/nodes", os="true", resources="true").value or ()
-        nodes = {node["ID"]: node for node in all_nodes if node["Status"] == "ready"}
-        goals = {key: self._goal(key, job) for key, job in jobs.items() if _needs_allocation(job)}
-        goals = {key: goal for key, goal in goals.items() if goal.places}  # otherwise it is scaled to zero
+        ready_nodes = self._ready_nodes()
+        goals = self._current_goals(jobs)
 
-        not_ended = [stub for stub in listed_stubs if stubs.should_run(stub) or stubs.is_stopping(stub)]
-        by_job = defaultdict(list)
-        leftovers = []
-        for stub, allocation in zip(not_ended, self._judge_all(not_ended, jobs, nodes), strict=True):
-            if stubs.should_run(stub):
-                by_job[allocation.job].append(allocation)
-            elif allocation.state == "lost":
-                leftovers.append(allocation)
-        for stub in self._not_replaced(listed_stubs, goals, nodes):
+        by_job, leftovers = self._live_and_leftovers(listed_stubs, jobs, ready_nodes)
+        for stub in self._not_replaced(listed_stubs, goals, ready_nodes):
             by_job[job_of(stub)].append(_allocation(stub, jobs, "failed"))
 
         counts = {}
-        down = []
+        down = set()
         for key, goal in goals.items():
-            count = counts[key] = _count(goal, by_job[key], nodes)
-            if count.running >= count.desired:  # such as a job that was scaled down
-                by_job[key] = [each for each in by_job[key] if each.state != "failed"]
-            unknown = sum(self._may_run(each) for each in by_job[key])
-            if not count._replace(running=count.running + unknown).is_recovered:
-                down.append(key)
-        job_states = {key: _job_state(by_job[key], counts.get(key)) for key in {**goals, **by_job}}
-        allocations = tuple(each for of_job in by_job.values() for each in of_job)
-        oldest_first = sorted(listed_stubs, key=lambda stub: stub["CreateIndex"])
-        newest = {job_of(stub): stub["CreateIndex"] for stub in oldest_first}
-        halted = frozenset(key for key, goal in goals.items() if goal.failed_version is not None)
-        workloads = Workloads(allocations, job_states, counts, newest, tuple(leftovers), tuple(sorted(down)), halted)
-        return replace(workloads, overbooking=_overbooking(workloads, nodes))
+            count = _count(goal, by_job[key], ready_nodes)
+            counts[key] = count
+            if count.running >= count.desired:  # Nothing has to replace a failed one, as in a job that was scaled down.
+                by_job[key] = [allocation for allocation in by_job[key] if allocation.state != "failed"]
+            if self._is_down(count, by_job[key]):
+                down.add(key)
+
+        job_states = {}
+        for key in (*goals, *by_job):  # Batch jobs have allocations, but no goal.
+            job_states[key] = _job_state(by_job[key], counts.get(key))
+            if key in self._elsewhere and job_states[key] in ("lost", "failed"):
+                job_states[key] = "unknown"
+                down.discard(key)
+        allocations: list[Allocation] = []
+        for of_job in by_job.values():
+            allocations += of_job
+        return Workloads(
+            allocations=tuple(allocations),
+            jobs=job_states,
+            counts=counts,
+            newest=_newest_indexes(listed_stubs),
+            leftovers=tuple(leftovers),
+            down=tuple(sorted(down)),
+            halted=frozenset(key for key, goal in goals.items() if goal.failed_version is not None),
+            overbooking=_overbooking(allocations, leftovers, ready_nodes),
+            elsewhere=self._elsewhere,
+        )
+
+    def _ready_nodes(self) -> dict[str, Stub]:
+        nodes = self._client.get("/v1/nodes", os="true", resources="true").value or ()
+        return {node["ID"]: node for node in nodes if node["Status"] == "ready"}
+
+    def _current_goals(self, jobs: Mapping[JobKey, Stub]) -> dict[JobKey, JobGoal]:
+        """Return the goal of each job that should have an allocation now."""
+        goals = {}
+        for key, job in jobs.items():
+            if not _needs_allocation(job):
+                continue
+            goal = self._goal(key, job)
+            if goal.places:  # Otherwise it is scaled to zero.
+                goals[key] = goal
+        return goals
+
+    def _live_and_leftovers(
+        self, listed_stubs: Sequence[Stub], jobs: Mapping[JobKey, Stub], ready_nodes: Mapping[str, Stub]
+    ) -> tuple[defaultdict[JobKey, list[Allocation]], list[Allocation]]:
+        """Return the allocations that should run, by job, and the stopped ones whose end no client will report."""
+        not_ended = [stub for stub in listed_stubs if stubs.should_run(stub) or stubs.is_stopping(stub)]
+        judged = self._judge_all(not_ended, jobs, ready_nodes)
+        live = []
+        leftovers = []
+        for stub, allocation in zip(not_ended, judged, strict=True):
+            if stubs.should_run(stub):
+                live.append(allocation)
+            elif allocation.state == "lost":
+                leftovers.append(allocation)
+
+        holders = _port_holders(leftovers)
+        by_job = defaultdict(list)
+        for allocation in live:
+            # An allocation of the snapshot got its addresses before there were leftovers.
+            is_new = allocation.id not in self._goals.started
+            by_job[allocation.job].append(_with_displaced_ports(allocation, holders) if is_new else allocation)
+        return by_job, leftovers
+
+    def _is_down(self, count: JobCount, allocations: Sequence[Allocation]) -> bool:
+        """Whether a job has too few working allocations, even if all unknown ones work."""
+        unknown = sum(self._may_run(allocation) for allocation in allocations)
+        best_case = count._replace(running=count.running + unknown)
+        return not best_case.is_recovered
 
     def _may_run(self, allocation: Allocation) -> bool:
         """Whether its state is unknown. A service does not run on a node that was gone before, and is still silent."""
@@ -206,7 +289,10 @@ class JobWatch:
         for stub in details:
             observation = observations.get(stub["ID"], Observation("unknown"))
             judged[stub["ID"]] = self._judge(stub, jobs, observation)
-        self._settled = {(each.id, each.index): each for each in judged.values() if each.state in ("running", "lost")}
+        self._settled = {}
+        for allocation in judged.values():
+            if allocation.state in ("running", "lost"):
+                self._settled[allocation.id, allocation.index] = allocation
         # Without details, it has ended between the two lists.
         return [judged.get(stub["ID"]) or _allocation(stub, jobs, "starting") for stub in listed_stubs]
 
@@ -221,6 +307,8 @@ class JobWatch:
             sign=sign,
             ports=stubs.ports(stub),
             static_ports=stubs.ports(stub, only_static=True),
+            static_addresses=stubs.static_addresses(stub),
+            has_checks=observation.has_checks,
             claimed=stubs.claimed(stub),
             is_superseded=failed_version is not None and stub["JobVersion"] < failed_version,
         )
@@ -277,35 +365,82 @@ def _allocation(stub: Stub, jobs: Mapping[JobKey, Stub], state: State) -> Alloca
     return Allocation(stub["ID"], job, job_type, state, *place, stub["ModifyIndex"], stub.get("NodeName") or "")
 
 
-def _overbooking(workloads: Workloads, ready_nodes: Mapping[str, Stub]) -> tuple[Allocation, ...]:
+def _newest_indexes(listed_stubs: Sequence[Stub]) -> dict[JobKey, int]:
+    """Return the CreateIndex of each job's newest allocation."""
+    newest: dict[JobKey, int] = {}
+    for stub in listed_stubs:
+        job = job_of(stub)
+        newest[job] = max(newest.get(job, 0), stub["CreateIndex"])
+    return newest
+
+
+def _port_holders(leftovers: Sequence[Allocation]) -> dict[tuple[str, StaticPort], Allocation]:
+    """Return the leftovers by their node and static port."""
+    holders = {}
+    for leftover in leftovers:
+        for port in leftover.static_addresses:
+            holders[leftover.node, port] = leftover
+    return holders
+
+
+def _with_displaced_ports(allocation: Allocation, holders: Mapping[tuple[str, StaticPort], Allocation]) -> Allocation:
+    """Note the static ports that a leftover holds on another address of the same host network.
+
+    The scheduler does not wait for such a port, but tries the next address, such as that of IPv6.
+    Source: NetworkIndex.AssignPorts in Nomad's nomad/structs/network.go.
+    """
+    displaced = []
+    for port, address in allocation.static_addresses.items():
+        leftover = holders.get((allocation.node, port))
+        if leftover is not None and leftover.static_addresses[port] != address:
+            displaced.append(DisplacedPort(port.number, address, leftover.static_addresses[port], leftover.id))
+    return replace(allocation, displaced_ports=tuple(displaced)) if displaced else allocation
+
+
+def _overbooking(
+    allocations: Sequence[Allocation], leftovers: Sequence[Allocation], ready_nodes: Mapping[str, Stub]
+) -> tuple[Allocation, ...]:
     """Return the leftovers of overbooked nodes. Nomad ignores a ghost only in the plan that stops and replaces it."""
     claimed: defaultdict[str, Counter[str]] = defaultdict(Counter)
-    for allocation in (*workloads.allocations, *workloads.leftovers):
+    for allocation in (*allocations, *leftovers):
         claimed[allocation.node] += allocation.claimed
     overbooked = set()
     for node_id, node in ready_nodes.items():
         if any(claimed[node_id][kind] > amount for kind, amount in stubs.capacity(node).items()):
             overbooked.add(node_id)
-    return tuple(leftover for leftover in workloads.leftovers if leftover.node in overbooked)
+    return tuple(leftover for leftover in leftovers if leftover.node in overbooked)
 
 
 def _count(goal: JobGoal, allocations: Sequence[Allocation], ready_nodes: Collection[str]) -> JobCount:
-    existing = [(each.group, each.node) for each in allocations]
-    running = [(each.group, each.node) for each in allocations if each.state == "running"]
-    count = goal.count(existing, running, ready_nodes)
+    existing = []
+    working = []
+    unhealthy = 0
+    for allocation in allocations:
+        place = allocation.group, allocation.node
+        existing.append(place)
+        if allocation.state == "running" and not allocation.displaced_ports:
+            working.append(place)
+        if allocation.failing_checks and not allocation.waiting_tasks:
+            unhealthy += 1
+    count = goal.count(existing, working, ready_nodes)
     # A snapshot has no results of checks. They may have failed already if no deployment had seen them pass.
-    unhealthy = sum(bool(each.failing_checks) and not each.waiting_tasks for each in allocations)
-    return count._replace(in_snapshot=count.in_snapshot - min(unhealthy, goal.unproven))
+    failed_before = min(unhealthy, goal.unproven)
+    return count._replace(in_snapshot=count.in_snapshot - failed_before)
 
 
 def _job_state(allocations: Sequence[Allocation], count: JobCount | None) -> State:
-    worst: State = max((each.state for each in allocations), key=_WORST_LAST.index) if allocations else "starting"
-    others = [each for each in allocations if each.state != "running"]
-    if count is not None and count.running and all(each.failing_checks for each in others):
-        worst = "running"
-    if worst == "running" and count is not None and count.running < count.desired:
-        return "degraded"
-    return worst
+    """Return the worst state of a job's allocations, or `degraded` if too few work. A batch job has no count."""
+    if not allocations:
+        return "starting"
+    worst = max((allocation.state for allocation in allocations), key=_WORST_LAST.index)
+    if count is None:
+        return worst
+    not_running = [allocation for allocation in allocations if allocation.state != "running"]
+    only_checks_fail = all(allocation.failing_checks for allocation in not_running)
+    is_serving = worst == "running" or (count.running > 0 and only_checks_fail)
+    if not is_serving:
+        return worst
+    return "degraded" if count.running < count.desired else "running"
 
 
 def _needs_allocation(job: Stub) -> bool:
