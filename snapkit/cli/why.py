@@ -36,11 +36,12 @@ def why(
 
     with opened_all(files, identity) as snapshots, opened_log(log, snapshots) as raft_log:
         explanation = explain(job, *snapshots, log=raft_log, reveal=reveal)
+        has_tokens = any(snapshot.records("acl_tokens") for snapshot in snapshots)
     if json_:
         print_json(explanation.to_json())
     else:
         print_prose(explanation.to_text())
-        if log is None and any(change.token == "unknown" for change in explanation.changes):
+        if log is None and has_tokens and any(change.token == "unknown" for change in explanation.changes):
             echo("", "Some authors are unknown. A server's Raft log records the token of most actions: add --log DIR.")
     if explanation.works is False or explanation.changes:
         raise typer.Exit(1)

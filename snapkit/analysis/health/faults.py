@@ -41,6 +41,10 @@ class Kind(StrEnum):
     ROLLED_BACK = auto()
 
 
+#: The faults that say nothing about what went wrong.
+WITHOUT_EVIDENCE = (Kind.COLLECTED, Kind.NEVER_RAN)
+
+
 class Fault(NamedTuple):
     """One thing that is wrong with a job, with Nomad's evidence."""
 

@@ -62,16 +62,17 @@ def health(snapshot: Source | Snapshot) -> pd.DataFrame:
     Returns:
         Index Namespace, ID; State (healthy, degraded, failed, recovering, deploying, waiting, finished, scheduled,
         stopped, scaled down or unknown), Why (the reason, in at most 12 words), Proof (paths for `snapkit show`,
-        such as `allocs/8f3c12ab-…`), Type, ParentID (all str).
+        such as `allocs/8f3c12ab-…`), Type, ParentID (all str); Down (bool; it should run all the time, and no
+        allocation does).
 
     Raises:
         SnapshotError: The snapshot can't be opened, or a record can't be decoded.
     """
     with ExitStack() as stack:
         jobs = ranked(ClusterHealth(enter_snapshot(stack, snapshot)).jobs)
-    rows = [(*key, job.state, job.why, " ".join(job.proof), job.type, job.parent) for key, job in jobs]
-    names = ("Namespace", "ID", "State", "Why", "Proof", "Type", "ParentID")
-    return typed_frame(names, rows).set_index(["Namespace", "ID"])
+    rows = [(*key, job.state, job.why, " ".join(job.proof), job.type, job.parent, job.is_down) for key, job in jobs]
+    texts = dict.fromkeys(("Namespace", "ID", "State", "Why", "Proof", "Type", "ParentID"), "str")
+    return typed_frame(texts | {"Down": "bool"}, rows).set_index(["Namespace", "ID"])
 
 
 def ranked(jobs: Mapping[JobKey, JobHealth]) -> list[tuple[JobKey, JobHealth]]:

@@ -2,35 +2,36 @@
 
 `outage.py` establishes both sides from the `observations.py` of each snapshot. `causes.py` ranks their differences: in
 `versions.py`, `hosts.py`, `inputs.py` and `providers.py` for a task that fails, and in `placement.py` for one that has
-no node. `advice.py` adds the next step.
+no node. `caveats.py` says what was compared, and `advice.py` adds the next step.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from contextlib import ExitStack, suppress
 from difflib import get_close_matches
 from functools import partial
-from os import PathLike
 
-from snapkit.analysis.actions import ActionTimes, Describer, describe_actions, frame_of, mask_of, names_of_tokens
+from snapkit.analysis.actions import frame_of
 from snapkit.analysis.health.evidence import JobKey
 from snapkit.analysis.health.workload import ranked
-from snapkit.analysis.log import Log, open_log
+from snapkit.analysis.log import LogSource, enter_log
 from snapkit.analysis.records.one_cluster import require_one_cluster
 from snapkit.analysis.records.packed import Key
-from snapkit.analysis.why.advice import evidence, notes
+from snapkit.analysis.why.advice import next_step
 from snapkit.analysis.why.causes import suspects_of
-from snapkit.analysis.why.explanation import Change, Explanation, moment_of
+from snapkit.analysis.why.caveats import caveats, evidence
+from snapkit.analysis.why.changes import described_changes
+from snapkit.analysis.why.explanation import Explanation, Moment, utc_time
+from snapkit.analysis.why.observations import Observation
 from snapkit.analysis.why.outage import Outage
 from snapkit.analysis.why.series import SnapshotSeries, is_off
-from snapkit.analysis.why.suspects import Rank, Suspect
+from snapkit.analysis.why.suspects import Rank
 from snapkit.archive import Source
 from snapkit.errors import AmbiguousError, NotInSnapshotError, SnapshotError
 from snapkit.parameters import as_text, normalize_arguments
 from snapkit.progress import phase
 from snapkit.report.text import key_text, listed
-from snapkit.schema.credentials import mask_credentials
 from snapkit.snapshot import Snapshot, enter_series
 from snapkit.snapshot.ids import job_of_run, key_named, split_key
 
@@ -42,7 +43,7 @@ MAX_CHANGES = 5
 def why(
     job: str | tuple[str, str] | None,
     *snapshots: Source | Snapshot,
-    log: Log | str | PathLike[str] | None = None,
+    log: LogSource | None = None,
     reveal: bool = False,
 ) -> Explanation:
     """Return when a job last worked, what is wrong now, and the changes that can explain it, the most likely first.
@@ -62,13 +63,11 @@ def why(
     with ExitStack() as stack:
         opened = enter_series(stack, snapshots)
         opened.sort(key=lambda snapshot: snapshot.meta.index or 0)
-        if isinstance(log, str | PathLike):
-            log = stack.enter_context(open_log(log, *opened))
+        log = enter_log(stack, log, opened)
         require_one_cluster(opened, log)
         series = SnapshotSeries(opened, log, reveal=reveal)
         name = key_text(job) if isinstance(job, tuple) else as_text(job)
-        outage = Outage(series, _find(series, name) if name else _worst(series))
-        return _explanation(outage, suspects_of(outage), log)
+        return explain(series, _find(series, name) if name else _worst(series))
 
 
 def _find(series: SnapshotSeries, name: str) -> JobKey:
@@ -101,34 +100,37 @@ def _worst(series: SnapshotSeries) -> JobKey:
     return jobs[0]
 
 
-def _explanation(outage: Outage, suspects: Sequence[Suspect], log: Log | None) -> Explanation:
-    series = outage.series
-    shown = list(suspects[:MAX_CHANGES])
+def explain(series: SnapshotSeries, key: JobKey) -> Explanation:
+    """Return the explanation of one job. Several jobs can share a series."""
+    outage = Outage(series, key)
+    suspects = suspects_of(outage)
+    shown = suspects[:MAX_CHANGES]
     if suspects and suspects[-1].rank == Rank.TRIGGER and shown[-1].rank != Rank.TRIGGER:
         shown[-1] = suspects[-1]
-    describer = Describer(series.snapshots, series.reveal)
-    actions = [describer.describe(suspect.action, suspect.fields) for suspect in shown]
-    tokens, times = names_of_tokens(series.snapshots, log), ActionTimes(series.snapshots)
-    mask = mask_of(series.snapshots, series.reveal)
-    changes = []
-    for suspect, texts in zip(shown, describe_actions(actions, tokens, times), strict=True):
-        action = suspect.action
-        link = mask_credentials(suspect.link, mask, free_text=True)
-        place = f"{action.table}/{key_text(action.key)}" if action.key else ""
-        changes.append(Change(suspect.rank.role, link, *texts, series.position(action), place))
-    moments = {}
-    for seen in outage.observations:
-        moments[id(seen)] = moment_of(seen.source, seen.time, seen.health.state, seen.health.why)
-    is_down = outage.first_bad.works is False and not outage.now.works and not is_off(outage.now.spec)
+    actions = [series.describer.describe(suspect.action, suspect.fields) for suspect in shown]
+    moments = {id(seen): _moment(seen) for seen in outage.observations}
+    is_failing = outage.first_bad.works is False and not outage.now.works and not is_off(outage.now.spec)
+    remarks = list(caveats(outage, suspects))
+    step = next_step(outage, suspects)
+    step_lines = [f"Next step: {step.text}", step.command_line] if step.text else []
     return Explanation(
         job=key_text(outage.key),
         works=outage.now.works,
         moments=list(moments.values()),
         last_worked=moments.get(id(outage.now if outage.now.works else outage.last_good)),
-        changes=changes,
+        changes=list(described_changes(outage, shown, actions)),
         left_out=len(suspects) - len(shown),
-        notes=list(notes(outage, suspects)),
-        _actions=partial(frame_of, actions, tokens, times),
-        first_failed=moments[id(outage.first_bad)] if is_down else None,
+        notes=[*remarks, *filter(None, step_lines)],
+        _actions=partial(frame_of, actions, series.tokens, series.times),
+        first_failed=moments[id(outage.first_bad)] if is_failing else None,
         evidence=evidence(outage),
+        advice=step.text,
+        command=step.command_line,
+        caveats=remarks,
     )
+
+
+def _moment(seen: Observation) -> Moment:
+    moment = Moment(seen.source, utc_time(seen.time), seen.health.state, seen.health.why)
+    moment.is_down = seen.health.is_down
+    return moment

@@ -1,24 +1,19 @@
-"""Writes the end of an answer: what was compared, what the snapshots can't tell, and the next step."""
+"""Chooses the next step. Its command writes only if it is exact, and harms no other job."""
 
 from __future__ import annotations
 
-import shlex
-from collections.abc import Iterator, Sequence
-from itertools import groupby
+from collections.abc import Sequence
 
-from snapkit.analysis.actions import Action, time_text
-from snapkit.analysis.health.faults import Fault, Kind
+from snapkit.analysis.actions import Action
+from snapkit.analysis.health.faults import WITHOUT_EVIDENCE, Fault, Kind
 from snapkit.analysis.health.records import Job, decoded
 from snapkit.analysis.why.outage import Outage
-from snapkit.analysis.why.series import JobEdit, is_off
+from snapkit.analysis.why.series import is_off
 from snapkit.analysis.why.suspects import Rank, Step, Suspect
 from snapkit.raftlog.verbs import Verb
-from snapkit.report.text import key_text, listed
+from snapkit.report.text import key_text
 
-NOTHING = "No cause was found in the job's versions, nodes, variables and services."
-MAX_RANGES = 4  # of versions that are not listed
 _WITHOUT_NODE = (Kind.UNPLACED, Kind.NODE_LOST, Kind.PREEMPTED)
-_WITHOUT_EVIDENCE = (Kind.COLLECTED, Kind.NEVER_RAN)
 #: The tables whose objects `snapkit recover` can bring back.
 _RECOVERABLE = ("jobs", "variables", "namespaces", "acl_policies", "acl_roles", "acl_tokens")
 #: A fault -> where to look, if no change in Nomad explains it.
@@ -36,135 +31,11 @@ _OUTSIDE = {
 }
 
 
-def evidence(outage: Outage) -> str:
-    """Return Nomad's evidence of the worst fault. After a garbage collection, an earlier snapshot has it."""
-    for seen in () if is_off(outage.now.spec) else reversed(outage.since_good):
-        reverts = [note for note in seen.health.notes if note.kind == Kind.ROLLED_BACK and seen is not outage.now]
-        for fault in (*seen.health.faults, *reverts):
-            if fault.kind not in _WITHOUT_EVIDENCE:
-                return fault.detail if seen is outage.now else f"{fault.detail or fault.summary} (from {seen.source})"
-    return ""
-
-
-def notes(outage: Outage, suspects: Sequence[Suspect]) -> Iterator[str]:
-    """Yield the lines after the changes."""
-    now = outage.now
-    yield from _history_notes(outage)
-    if now.works and not suspects:
-        down = [seen for seen in outage.observations if seen.works is False and seen.spec is not None]
-        if down:
-            yield f"It works now. To explain its last outage, use the snapshots up to {down[-1].source}."
-        else:
-            yield "As far as Nomad knows, it works. A snapshot has no results of health checks."
-        return
+def next_step(outage: Outage, suspects: Sequence[Suspect]) -> Step:
+    """Return what to do next. It has no text if there is nothing to do."""
+    if outage.now.works and not suspects:
+        return Step("")
     causes = [suspect for suspect in suspects if suspect.rank < Rank.LATE]
-    if now.works is None and not outage.failures:
-        yield "The last snapshot does not show whether it works."
-    elif not now.works or outage.reverted:
-        yield from _comparison(outage, suspects, is_explained=bool(causes))
-    if any(snapshot.salvage is not None for snapshot in outage.series.snapshots):
-        yield "A salvaged snapshot lacks records, so changes may be missing."
-    if causes and _has_masked_values(outage, causes[0]):
-        yield "Secret values are masked. To see them, add --reveal (in Python, reveal=True)."
-    step = _next_step(outage, causes)
-    yield f"Next step: {step.text}"
-    if step.command:
-        yield _command_line(step.command)
-
-
-def _command_line(words: Sequence[str]) -> str:
-    """Return a command for a shell. It keeps its `--` only if a name after it looks like an option."""
-    names = words[words.index("--") + 1 :] if "--" in words else ()
-    needs_separator = any(name.startswith("-") for name in names)
-    return shlex.join(word for word in words if word != "--" or needs_separator)
-
-
-def _has_masked_values(outage: Outage, suspect: Suspect) -> bool:
-    action, mask = suspect.action, outage.evidence.snapshot.mask
-    is_hidden = any(change.is_hidden(mask) for change in action.changes if change.path in suspect.fields)
-    return not outage.series.reveal and (is_hidden or (action.table, action.action) == ("variables", Verb.CHANGED))
-
-
-def _history_notes(outage: Outage) -> Iterator[str]:
-    """Yield the restarts of a job, and the automatic reverts since the first snapshot."""
-    health_notes = outage.now.health.notes
-    yield from (note.detail or note.summary for note in health_notes)
-    if len(outage.observations) > 1 and all(note.kind != Kind.ROLLED_BACK for note in health_notes):
-        reverts = [edit for edit in outage.edits if edit.action.action == Verb.ROLLED_BACK]
-        reverts = [edit for edit in reverts if edit.version > outage.observations[0].index]
-        if reverts:
-            yield f"Nomad rolled it back {reverts[-1].action.detail}."
-
-
-# -- what was compared
-
-
-def _comparison(outage: Outage, suspects: Sequence[Suspect], *, is_explained: bool) -> Iterator[str]:
-    good = outage.last_good
-    if is_off(outage.now.spec) and suspects:
-        return
-    if good is None and len(outage.observations) == 1:
-        yield "A single snapshot has little history. Add one from a time when the job worked."
-    elif good is None:
-        yield "No snapshot shows it working. If it ever did, add a snapshot from that time."
-    elif not is_explained:
-        yield NOTHING
-    if good is None:
-        return
-    yield from _versions_ruled_out(outage, suspects, is_explained=is_explained)
-    if not is_explained:
-        yield from _nodes_ruled_out(outage)
-    stops = []
-    for seen in outage.since_good:
-        stops += [time for time in seen.stops if time > good.time]
-    if stops and not outage.reverted and all(each.rank != Rank.TRIGGER for each in suspects):
-        yield f"Trigger: somebody stopped an allocation of it at {time_text(min(stops), min(stops))} UTC."
-
-
-def _versions_ruled_out(outage: Outage, suspects: Sequence[Suspect], *, is_explained: bool) -> Iterator[str]:
-    """Yield one line for the versions since the job last worked that are no row."""
-    listed_actions = {suspect.action for suspect in suspects}
-    good_index = outage.last_good.index if outage.last_good else 0
-    failed_version = outage.failures[0].version if outage.failures else 2**64
-
-    def reason(edit: JobEdit) -> str:
-        if edit.action in listed_actions:
-            return ""
-        if edit.version <= outage.deployed_version:
-            return "passed the deployment" if outage.stable_versions else "worked"
-        if edit.version > failed_version or outage.is_late(edit.action):
-            return "after the first failure"
-        return "routine, or unrelated to the fault"
-
-    edits = [edit for edit in outage.edits if edit.version > good_index and edit.action.action != Verb.ROLLED_BACK]
-    parts = [f"{_version_range(list(same))} ({text})" for text, same in groupby(edits, reason) if text]
-    if parts:
-        yield f"Other job versions: {listed(parts, MAX_RANGES)}."
-    elif not is_explained and not edits:
-        yield f"The job is unchanged: version {outage.spec.Version} worked before."
-
-
-def _version_range(edits: Sequence[JobEdit]) -> str:
-    first, last = ((edit.after or Job()).Version for edit in (edits[0], edits[-1]))
-    return f"version {first}" if first == last else f"versions {first} to {last}"
-
-
-def _nodes_ruled_out(outage: Outage) -> Iterator[str]:
-    if not outage.failures or (node := outage.node_history.node(outage.failures[0].node)) is None:
-        return
-    if any(each.node == node.ID for each in outage.successes):
-        yield f"It first failed on {node.Name}, where it had run successfully before."
-    elif outage.successes:
-        yield (
-            f"It first failed on {node.Name}. No snapshot shows it working there. Snapshots do not contain a node's "
-            "files, so compare this node with the earlier ones."
-        )
-
-
-# -- the next step
-
-
-def _next_step(outage: Outage, causes: Sequence[Suspect]) -> Step:
     fault = _fault(outage)
     namespace = f"-namespace={outage.spec.Namespace}"
     if fault.kind == Kind.AWAITS_PROMOTION:
@@ -184,7 +55,7 @@ def _next_step(outage: Outage, causes: Sequence[Suspect]) -> Step:
 
 def _fault(outage: Outage) -> Fault:
     """Return the worst fault, from the last snapshot that still has its evidence."""
-    faults = (fault for fault in outage.faults if fault.kind not in _WITHOUT_EVIDENCE)
+    faults = (fault for fault in outage.faults if fault.kind not in WITHOUT_EVIDENCE)
     kind = outage.failures[-1].fault if outage.failures else None
     return next(faults, Fault(kind or Kind.OTHER, ""))
 

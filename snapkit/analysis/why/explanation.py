@@ -15,19 +15,33 @@ from snapkit.report.text import counted, format_time
 if TYPE_CHECKING:
     import pandas as pd
 
+#: A state -> what a sentence says of the job, unless that is `is STATE`.
+_PREDICATES = {
+    "absent": "does not exist",
+    "failed": "has failed",
+    "finished": "has finished",
+    "recovering": "is failing",
+    "unknown": "is in an unknown state",
+}
 
-class Moment(NamedTuple):
-    """The health of the job in one snapshot."""
 
+# Programs unpack moments and changes. So later facts are attributes beside the tuple, as in `os.stat_result`.
+
+
+class _MomentFields(NamedTuple):
     source: str
     time: datetime
     state: str  # as in `health()`, or `absent`
     why: str
 
 
-class Change(NamedTuple):
-    """A change that can explain the outage, as it is displayed."""
+class Moment(_MomentFields):
+    """The health of the job in one snapshot."""
 
+    is_down: bool = False  # as the column Down of `health()`
+
+
+class _ChangeFields(NamedTuple):
     role: str  # `cause`, `likely cause`, `further obstacle` or `trigger`
     link: str  # how the job depends on the object
     when: str
@@ -35,6 +49,19 @@ class Change(NamedTuple):
     summary: str
     snapshot: int  # the position of the first snapshot that has it
     place: str = ""  # the path of its object for `history()`, such as `jobs/shop/web`; empty if it has none
+
+
+class Change(_ChangeFields):
+    """A change that can explain the outage. The tuple has its texts, and the other attributes have their parts."""
+
+    verb: str = ""  # as the column Action of `actions()`
+    object: str = ""  # such as `policy db`
+    headline: str = ""  # both as a clause: `policy db was changed`
+    difference: str = ""  # such as `MemoryMB 256 → 16`; empty if there is no short one
+    earliest: datetime | None = None  # to the second; None if it is unknown
+    latest: datetime | None = None  # equal to `earliest` if the time is exact
+    token_name: str = ""  # empty unless Nomad recorded the token
+    by_nomad: bool = False  # whether Nomad itself made the change
 
 
 @dataclass(frozen=True, repr=False)
@@ -51,6 +78,30 @@ class Explanation:
     _actions: Callable[[], pd.DataFrame] = field(compare=False)  # on demand, because pandas takes long to import
     first_failed: Moment | None = None
     evidence: str = ""  # what Nomad recorded of the fault
+    advice: str = ""  # the next step, without its command; empty if there is nothing to do
+    command: str = ""  # the command of the next step, as one line for a shell; empty if it has none
+    caveats: Sequence[str] = ()  # the notes without the next step
+
+    @property
+    def cause(self) -> Change | None:
+        """The first change that is a cause or a likely cause."""
+        return next((change for change in self.changes if change.role in ("cause", "likely cause")), None)
+
+    @property
+    def answer(self) -> str:
+        """The state of the job, and its most likely cause."""
+        return f"Job {self.job} {self._verdict()}"
+
+    def _verdict(self) -> str:
+        """Return the answer without its subject."""
+        now, cause = self.moments[-1], self.cause
+        state = "is down" if now.is_down else _PREDICATES.get(now.state, f"is {now.state}")
+        if cause is None:
+            return f"{state}. No change in these snapshots explains it." if self.works is False else f"{state}."
+        reason = f"{cause.headline} ({cause.difference})" if cause.difference else cause.headline
+        if self.works is not False:
+            return f"{state}. {cause.role.capitalize()} of a fault: {reason}."
+        return f"{state}, {'because' if cause.role == 'cause' else 'probably because'} {reason}."
 
     @property
     def place(self) -> str:
@@ -70,7 +121,9 @@ class Explanation:
 
     def to_json(self) -> dict[str, Any]:
         """Return the explanation as JSON values."""
-        moments = [{**moment._asdict(), "time": moment.time.isoformat()} for moment in self.moments]
+        moments = []
+        for moment in self.moments:
+            moments.append({**moment._asdict(), "time": moment.time.isoformat(), "is_down": moment.is_down})
         return {
             "job": self.job,
             "works": self.works,
@@ -81,6 +134,8 @@ class Explanation:
             "changes": json.loads(self.to_frame().to_json(orient="records", date_format="iso", date_unit="ns")),
             "left_out": self.left_out,
             "notes": list(self.notes),
+            "advice": self.advice,
+            "command": self.command,
         }
 
     def _facts(self) -> Iterator[tuple[str, str]]:
@@ -104,7 +159,9 @@ class Explanation:
 
     def to_text(self) -> str:
         """Return the explanation for a terminal."""
-        lines = [f"Job {self.job}", *(f"{label + ':':<13} {text}" for label, text in self._facts())]
+        lines = [f"Job {self.job}"]
+        for label, text in (("Answer", f"It {self._verdict()}"), *self._facts()):
+            lines.append(f"{label + ':':<13} {text}")
         for number, change in enumerate(self.changes, 1):
             lines += ["", f"{number}. {change.role.upper()}: {change.summary}"]
             lines += [f"   Why:   {change.link}", f"   When:  {change.when}", f"   Token: {change.token}"]
@@ -116,6 +173,9 @@ class Explanation:
         return self.to_text().rstrip("\n")
 
     def _repr_html_(self) -> str:
+        return self._evidence_html()
+
+    def _evidence_html(self) -> str:
         facts = [(html.label(label), html.escaped(text)) for label, text in (("Job", self.job), *self._facts())]
         parts = [html.table(facts)]
         rows = [
@@ -128,9 +188,9 @@ class Explanation:
         return "\n".join(parts)
 
 
-def moment_of(source: str, time: int, state: str, why: str) -> Moment:
-    """Return a moment. `time` is in Unix nanoseconds."""
-    return Moment(source, datetime.fromtimestamp(min(time, 2**63) // 10**9, UTC), state, why)
+def utc_time(nanoseconds: int) -> datetime:
+    """Return a time in Unix nanoseconds, to the second."""
+    return datetime.fromtimestamp(min(nanoseconds, 2**63) // 10**9, UTC)
 
 
 def _named(moment: Moment) -> str:

@@ -13,7 +13,7 @@ from functools import cached_property
 from itertools import product
 from typing import NamedTuple
 
-from snapkit.analysis.actions import Action, mask_of
+from snapkit.analysis.actions import Action
 from snapkit.analysis.health.constraints import constraints_of
 from snapkit.analysis.health.equipment import HEALTHY_DRIVER, HOST_NETWORK, HOST_VOLUME, WRITABLE
 from snapkit.analysis.health.records import Job, Node, decoded
@@ -182,8 +182,10 @@ class NodeHistory:
         names = differing(properties(change.before), properties(change.after))
         main = [name for name in names if name in first or f"{WRITABLE} {name}" in first]
         if not change.is_replacement:
-            link = f"{need}; this node now {self.describe(change, main, job)}" if main else need
-            return Suspect(change.action, rank, link, _paths(change.action, first), repair_step(change, main))
+            difference = f"now {self.describe(change, main, job)}" if main else ""
+            link = f"{need}; this node {difference}" if main else need
+            paths = _paths(change.action, first)
+            return Suspect(change.action, rank, link, paths, repair_step(change, main), difference)
         count = self._batch_sizes[self._batch(change)]
         link = f"{need}; this node was replaced by {change.after.Name}"
         if count > 1:
@@ -231,7 +233,7 @@ class NodeHistory:
 
     def _shown(self, node: Node, names: Sequence[str]) -> Properties:
         """Return some properties of a node. A value is masked if it, or its name, looks like a credential."""
-        mask = mask_of(self._series.snapshots, self._series.reveal)
+        mask = self._series.mask
         values = properties(node)
         shown = {}
         for name in values.keys() & names:

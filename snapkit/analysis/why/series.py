@@ -5,9 +5,10 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
+from functools import cached_property
 from typing import TYPE_CHECKING, NamedTuple
 
-from snapkit.analysis.actions import Action
+from snapkit.analysis.actions import Action, ActionTimes, Describer, mask_of, names_of_tokens
 from snapkit.analysis.actions.ledger import ledger
 from snapkit.analysis.actions.selection import Selection
 from snapkit.analysis.health.evidence import JobKey
@@ -55,14 +56,33 @@ class SnapshotSeries:
     def __init__(self, snapshots: Sequence[Snapshot], log: Log | None, *, reveal: bool) -> None:
         self.snapshots = snapshots
         self.reveal = reveal
+        self.mask = mask_of(snapshots, reveal)
+        self.times = ActionTimes(snapshots)
         self.latest = ClusterHealth(snapshots[-1])
         self.variables = VariableReader(snapshots)
         self._indexes = [snapshot.meta.index or 0 for snapshot in snapshots]
         self._log = log
+        self._earlier_healths: list[ClusterHealth] = []
         self._logged_actions: list[Action] | None = None
         self._tables: dict[str, Mapping[Key, Sequence[Action]]] = {}
         self._edits: dict[JobKey, list[JobEdit]] = {}
         self._observations: dict[JobKey, list[Observation]] = {}
+
+    @property
+    def healths(self) -> list[ClusterHealth]:
+        """The health of each snapshot. From now on the series retains their records, which speeds up further jobs."""
+        if not self._earlier_healths:
+            self._earlier_healths = [ClusterHealth(snapshot) for snapshot in self.snapshots[:-1]]
+        return [*self._earlier_healths, self.latest]
+
+    @cached_property
+    def describer(self) -> Describer:
+        return Describer(self.snapshots, self.reveal)
+
+    @cached_property
+    def tokens(self) -> Mapping[str, str]:
+        """The name of each token, by AccessorID."""
+        return names_of_tokens(self.snapshots, self._log)
 
     def position(self, action: Action) -> int:
         """Return the position of the first snapshot that has an action."""
@@ -111,7 +131,8 @@ class SnapshotSeries:
     def observations(self, job: JobKey) -> list[Observation]:
         """Return what each snapshot shows of a job."""
         if job not in self._observations:
-            earlier = [observe(ClusterHealth(snapshot), job) for snapshot in self.snapshots[:-1]]
+            healths = self._earlier_healths or map(ClusterHealth, self.snapshots[:-1])  # one at a time saves memory
+            earlier = [observe(health, job) for health in healths]
             self._observations[job] = [*earlier, observe(self.latest, job)]
         return self._observations[job]
 

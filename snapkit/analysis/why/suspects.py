@@ -7,6 +7,7 @@ from enum import IntEnum, auto
 from typing import NamedTuple
 
 from snapkit.analysis.actions import Action
+from snapkit.analysis.why.shell import shell_line
 
 
 class Rank(IntEnum):
@@ -32,6 +33,12 @@ class Step(NamedTuple):
 
     text: str
     command: tuple[str, ...] = ()
+    then: tuple[tuple[str, ...], ...] = ()  # the commands that follow if it succeeds
+
+    @property
+    def command_line(self) -> str:
+        """The commands as one line for a shell."""
+        return " && ".join(shell_line(words) for words in (self.command, *self.then))
 
 
 class Suspect(NamedTuple):
@@ -42,6 +49,7 @@ class Suspect(NamedTuple):
     link: str  # how the job depends on the object, such as `it reads this variable`
     fields: tuple[str, ...] = ()  # the paths of the changed fields that matter. The summary starts with them
     step: Step | None = None  # None: undo the action
+    difference: str = ""  # a few words, if they say it better than the first of `fields`
 
     def at_best(self, rank: Rank) -> Suspect:
         """Return the suspect with a rank that is no better than this one."""
