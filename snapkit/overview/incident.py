@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from contextlib import ExitStack
 from functools import cached_property
 from itertools import chain
-from typing import TYPE_CHECKING, NamedTuple, Self, cast
+from typing import NamedTuple, Self, cast
 
 import pandas as pd
 
@@ -16,6 +16,7 @@ from snapkit.analysis.access.scopes import MANAGEMENT
 from snapkit.analysis.access.who import who_could, who_could_write
 from snapkit.analysis.actions import Action, names_of_tokens
 from snapkit.analysis.actions.ledger import ledger
+from snapkit.analysis.log import Log, LogSource, enter_log
 from snapkit.analysis.records.one_cluster import backups_of_one_cluster, require_one_cluster
 from snapkit.analysis.records.packed import Key
 from snapkit.analysis.timeline import timeline
@@ -33,9 +34,6 @@ from snapkit.report.text import counted, key_text
 from snapkit.schema.types import BY_TABLE
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.series import SeriesOpener
-
-if TYPE_CHECKING:
-    from snapkit.analysis.log import Log
 
 
 class Focus(NamedTuple):
@@ -215,11 +213,11 @@ class Backups:
         return write_handout(SectionWriter(self._checked, None, None, ROWS, None, found, self.timeline))
 
 
-def follow_token(log: Log, accessor: object = "", found: Triage | None = None) -> Suspect:
+def follow_token(log: LogSource, accessor: object = "", found: Triage | None = None) -> Suspect:
     """Return a token of a Raft log, with the objects that it wrote.
 
     Args:
-        log: The result of `open_log()`.
+        log: The path of a log, or the result of `open_log()`.
         accessor: The token's name or AccessorID. Default: the token of the most urgent finding, or else the last one
             that wrote something.
         found: The result of `triage()` with this log.
@@ -227,6 +225,11 @@ def follow_token(log: Log, accessor: object = "", found: Triage | None = None) -
     Raises:
         NotInSnapshotError: The log has no such token.
     """
+    with ExitStack() as stack:
+        return _follow_token(enter_log(stack, log, ()), accessor, found)
+
+
+def _follow_token(log: Log, accessor: object, found: Triage | None) -> Suspect:
     flagged = _actions_of(found.finding_list if found is not None else ())
     writes = log.writes[::-1]
     if as_text(accessor):

@@ -22,7 +22,7 @@ from snapkit.errors import SnapshotError
 from snapkit.report.frames import typed_frame
 from snapkit.report.text import key_text
 from snapkit.schema.codec import MSGSPEC_ERRORS, Buffer, split_map
-from snapkit.snapshot import Snapshot, enter_snapshot
+from snapkit.snapshot import Snapshot, enter_snapshot, opens_snapshots
 from snapkit.snapshot.release import allows, parse
 
 if TYPE_CHECKING:
@@ -68,6 +68,7 @@ class Secret(NamedTuple):
     command: str = ""  # with its arguments
 
 
+@opens_snapshots
 def secrets_to_rotate(
     src: Source | Snapshot,
     token: str | None = None,

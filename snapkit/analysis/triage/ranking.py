@@ -6,9 +6,9 @@ from collections import defaultdict
 from collections.abc import Hashable, Iterator, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from snapkit.analysis.actions import Action
+from snapkit.analysis.log import LogSource, enter_log
 from snapkit.analysis.records.changed_fields import content_of, split_path
 from snapkit.analysis.triage.action_texts import ActionTexts
 from snapkit.analysis.triage.context import ClusterActions
@@ -34,16 +34,16 @@ from snapkit.raftlog.verbs import Verb
 from snapkit.schema.codec import pack
 from snapkit.snapshot import Snapshot, enter_series
 
-if TYPE_CHECKING:
-    from snapkit.analysis.log import Log
-
 _IDENTITY = (b"ID", b"Name", b"Namespace", b"AccessorID", b"SecretID", b"Hash")  # fields that differ in any two objects
 
 
 @phase("Ranking suspicious actions")
 @normalize_arguments
 def triage(
-    *snapshots: Source | Snapshot, log: Log | None = None, rules: Sequence[Rule] | None = None, reveal: bool = False
+    *snapshots: Source | Snapshot,
+    log: LogSource | None = None,
+    rules: Sequence[Rule] | None = None,
+    reveal: bool = False,
 ) -> Triage:
     """Return the suspicious actions, the most urgent first.
 
@@ -51,7 +51,7 @@ def triage(
         snapshots: One or more snapshots of a cluster, in any order. The earliest is the baseline. Rules that need a
             baseline are skipped if there is no later snapshot. The other rules also examine the baseline, but what
             they find there does not affect `ok`.
-        log: The Raft log of one of its servers, from `snapkit.open_log()`. It adds exact times and authors.
+        log: The Raft log of a server, as a path or from `snapkit.open_log()`. It adds exact times and authors.
         rules: The rules to apply. Default: the built-in rules.
         reveal: Show secrets in the messages.
 
@@ -63,6 +63,7 @@ def triage(
         opened.sort(key=lambda snapshot: snapshot.meta.index or 0)
         if not opened:
             raise SnapshotError("triage() needs at least one snapshot.")
+        log = enter_log(stack, log, opened)
         cluster = ClusterActions(opened, log, reveal)
         source = opened[-1].meta.source
         if len(opened) > 1:

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, suppress
 from datetime import datetime
 from functools import cache
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 import pandas as pd
 
@@ -18,6 +18,7 @@ from snapkit.analysis.actions import SAME_CONTENT, ActionTimes, find_actions, ma
 from snapkit.analysis.actions.ledger import all_snapshots
 from snapkit.analysis.actions.objects import Action, capabilities_of
 from snapkit.analysis.actions.selection import Selection
+from snapkit.analysis.log import Log, LogSource, enter_log
 from snapkit.analysis.records.packed import Key, index_of, time_of
 from snapkit.archive import Source
 from snapkit.errors import NotInSnapshotError, SnapshotError
@@ -28,9 +29,6 @@ from snapkit.schema.codec import pick, to_json, unpack
 from snapkit.schema.credentials import mask_credentials, names_credential
 from snapkit.schema.types import BY_TABLE
 from snapkit.snapshot import Snapshot, enter_series
-
-if TYPE_CHECKING:
-    from snapkit.analysis.log import Log
 
 #: The kind of each ACL object, and the subcommand of `nomad acl` and the argument that delete it. Logins come first,
 #: because they create new tokens.
@@ -66,7 +64,7 @@ class RotationRow(NamedTuple):
 
 
 def rotation_list(
-    *snapshots: Source | Snapshot, log: Log | None = None, token: str | None = None, now: datetime | None = None
+    *snapshots: Source | Snapshot, log: LogSource | None = None, token: str | None = None, now: datetime | None = None
 ) -> pd.DataFrame:
     """List what locks an intruder out, in order. No secret is shown.
 
@@ -81,7 +79,7 @@ def rotation_list(
     Args:
         snapshots: Snapshots of a cluster, in any order. The oldest should be from before the leak, and the newest as
             recent as possible. With only one, all ACL objects are listed for review.
-        log: The Raft log of one of its servers, from `snapkit.open_log()`. It adds later writes, and their authors.
+        log: The Raft log of a server, as a path or from `snapkit.open_log()`. It adds later writes, and their authors.
         token: The leaked token's accessor ID, a prefix of it, or its name. Default: a management token or a backup.
         now: Tokens that have expired at this time are omitted. Default: the time of the newest snapshot.
 
@@ -99,6 +97,7 @@ def rotation_list(
         raise SnapshotError("No snapshot is specified.", advice="Pass one from before the leak, and a current one.")
     with ExitStack() as stack:
         given = enter_series(stack, snapshots)
+        log = enter_log(stack, log, given)
         states = all_snapshots(given, log)
         now = now or (states[-1].meta.created if states else None)
         writes = list(_acl_writes(given, states, log, now))
