@@ -10,10 +10,11 @@ import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from datetime import datetime
 from functools import cache
+from importlib.resources import files
 from typing import TYPE_CHECKING, Any
 
 from snapkit.report.text import format_time
-from snapkit.report.theme import text_colour
+from snapkit.report.theme import notebook_css, text_colour
 
 if TYPE_CHECKING:
     from jinja2 import Environment
@@ -32,6 +33,9 @@ COLOURS: Mapping[str, str] = {
     **dict.fromkeys(("moved", "note"), BLUE),
 }
 
+_PAGES = ("page.html", "handout.html")  # the templates of whole pages; all others are fragments
+_CSS_COMMENT = re.compile(r"/\*.*?\*/", re.DOTALL)
+_CSS_SPACE = re.compile(r"\s*([{};,])\s*|(:) ")
 _MATH = re.compile(r"[$\\]")  # each of MathJax's delimiters and escapes has one of these
 _JOINER = "\N{ZERO WIDTH JOINER}"
 _EMOJI = "[\u2190-\u2bff\ufe0f\U0001f000-\U0001faff]"
@@ -78,7 +82,20 @@ def _environment() -> Environment:
 def render(template: str, **values: Any) -> str:
     """Render a template as HTML."""
     rendered = _environment().get_template(template).render(values)
-    return rendered if template == "page.html" else without_math(rendered)
+    return rendered if template in _PAGES else without_math(rendered)
+
+
+@cache
+def style_sheet(package: str, name: str) -> str:
+    """Return a CSS file of a package, without its comments and its layout."""
+    css = files(package).joinpath(name).read_text("utf-8")
+    return _CSS_SPACE.sub(r"\1\2", _CSS_COMMENT.sub("", css)).strip()
+
+
+def display(body: str) -> str:
+    """Return HTML for a notebook, with the shared style sheet. `body` has to be readable without it."""
+    style = notebook_css() + style_sheet("snapkit.report", "display.css")
+    return f'<style>{style}</style><div class="sk">{body}</div>'
 
 
 def without_math(fragment: str) -> str:
