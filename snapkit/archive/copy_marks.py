@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, Literal
+from typing import Any, Literal, Protocol, TypeVar
 
 from snapkit.archive.locations import Location, shown
 from snapkit.errors import SourceError
@@ -25,6 +25,43 @@ _JOURNAL_START = b'{"about":{'  # the keys of a line are sorted
 _HEAD = 16  # bytes: the start, and a BOM
 #: The steps of a restore that name a safety snapshot -> the detail with its path.
 _SAVES = {"begin": "safety", "safety-save": "path", "rollback-save": "path", "raise-index": "saved"}
+#: A kind of copy -> how it differs from the backup.
+_DIFFERENCES = {
+    "redacted copy": "its secrets, and many other values, are made up",
+    "salvaged copy": "it lacks the records that were damaged",
+}
+
+
+class Candidate(Protocol):
+    """A file that may count as a backup."""
+
+    @property
+    def path(self) -> str: ...
+
+    @property
+    def copy(self) -> str | None:
+        """Its kind, such as `redacted copy`. Empty for an original."""
+
+    @property
+    def cluster_id(self) -> str:
+        """Empty if it is unknown, as it is from a header. Such files count as one cluster."""
+
+
+CandidateT = TypeVar("CandidateT", bound=Candidate)
+
+
+def without_copies(files: Collection[CandidateT]) -> list[CandidateT]:
+    """Return the files that count as backups. A copy does only if its cluster and its directory have no original."""
+    originals = [file for file in files if not file.copy]
+    cluster_ids = {file.cluster_id for file in originals}
+    folders = tuple({file.path.rpartition("/")[0] + "/" for file in originals})
+
+    def has_original(copy: Candidate) -> bool:
+        if copy.copy == SAFETY:  # after a total loss, it has the ID of the new, empty cluster
+            return bool(originals)
+        return copy.cluster_id in cluster_ids or copy.path.startswith(folders)
+
+    return [file for file in files if not file.copy or not has_original(file)]
 
 
 def marked(meta: Mapping[str, Any], kind: Literal["redacted", "salvaged", "rebuilt"]) -> dict[str, Any]:
@@ -39,6 +76,14 @@ def kind_of_copy(meta: Mapping[str, Any]) -> str:
     if meta[MARK] in ("redacted", "salvaged", "rebuilt"):
         return f"{meta[MARK]} copy"
     return "copy"
+
+
+def describe_copy(meta: Mapping[str, Any]) -> str:
+    """Return a phrase such as `a redacted copy: its secrets…` if a file differs from a real state. Otherwise ""."""
+    kind = kind_of_copy(meta)
+    if kind not in _DIFFERENCES:
+        return ""
+    return f"a {kind}: {_DIFFERENCES[kind]}"
 
 
 def is_journal(head: bytes) -> bool:

@@ -9,6 +9,9 @@ A file that the user names, or that a pattern matches, is a backup. In a directo
 | encrypted, or unreadable | if its name suggests it, or if the directory has no other backup |
 | nothing, zeros or text, as after a failed save | if its name ends like `.snap`, `.snapshot` or `.snap.gz` |
 | anything else | if its name ends in `.snap` or `.snap.age` |
+
+`find_backups()` returns all of these, for those who verify files. `choose_backups()` leaves out the copies that snapkit
+wrote, for those who use a backup as the state of a cluster.
 """
 
 from __future__ import annotations
@@ -17,14 +20,15 @@ import re
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from pathlib import Path
+from typing import NamedTuple
 
 from snapkit.archive import age
-from snapkit.archive.copy_marks import safety_snapshots
+from snapkit.archive.copy_marks import SAFETY, kind_of_copy, safety_snapshots, without_copies
 from snapkit.archive.data_directory import find_data_directory
-from snapkit.archive.locations import BackupAccess, Location, list_files
+from snapkit.archive.locations import BackupAccess, Location, is_named, list_files
 from snapkit.archive.model import BLOCK, created_time
 from snapkit.archive.other_files import foreign_encryption
 from snapkit.archive.raft import find_raft_snapshot
@@ -45,6 +49,12 @@ class Found:
     backups: list[Location]
     headers: dict[str, Header]  # by path, of the files that were sniffed
     others: list[Location]
+    copies: dict[str, str] = field(default_factory=dict)  # what `choose_backups()` left out: a file's name -> its kind
+
+    @property
+    def by_content(self) -> frozenset[str]:
+        """The paths of the backups that neither a suffix nor a pattern identifies."""
+        return frozenset(file.path for file in self.backups if file.found_by == "content")
 
     @property
     def foreign(self) -> list[Location]:
@@ -67,6 +77,14 @@ class Found:
                 "Back up the snapshot itself."
             )
         return text
+
+    @property
+    def copies_note(self) -> str:
+        """A sentence about the copies that were left out. Empty if there are none."""
+        if not self.copies:
+            return ""
+        names = [f"{name} ({kind})" for name, kind in self.copies.items()]
+        return f"Not counted as backups: {_listed(names)}."
 
     def with_all_headers(self) -> Found:
         """Return the result with the headers of the files that the user named too."""
@@ -98,10 +116,14 @@ def why_not_decrypted(file: Location) -> str:
 
 
 def _names(files: Sequence[Location]) -> str:
-    names = ", ".join(file.file for file in files[:MAX_LISTED])
-    if len(files) > MAX_LISTED:
-        names += f" and {len(files) - MAX_LISTED:,} more"
-    return names
+    return _listed([file.file for file in files])
+
+
+def _listed(names: Sequence[str]) -> str:
+    text = ", ".join(names[:MAX_LISTED])
+    if len(names) > MAX_LISTED:
+        text += f" and {len(names) - MAX_LISTED:,} more"
+    return text
 
 
 def find_backups(
@@ -126,10 +148,41 @@ def find_backups(
     )
 
 
-def backups_in(folder: Path) -> list[Path]:
+class _Candidate(NamedTuple):
+    path: str
+    copy: str
+    cluster_id: str = ""  # a header lacks it
+
+
+def choose_backups(sources: Sequence[str], access: BackupAccess, *, recursive: bool = True) -> Found:
+    """Return the backups in some sources without the copies, unless a copy is named or there is no original."""
+    found = find_backups(sources, access, recursive=recursive).with_all_headers()
+    safety = found.safety_snapshots()
+    candidates = []
+    for file in found.backups:
+        header = found.headers[file.path]
+        if header.kind != "foreign":  # a pattern can match a snapshot of Consul, which is no original
+            kind = SAFETY if file.path in safety else kind_of_copy(header.meta)
+            candidates.append(_Candidate(file.path, kind))
+    left_out = {candidate.path: candidate.copy for candidate in candidates}
+    for candidate in without_copies(candidates):
+        del left_out[candidate.path]
+
+    backups = []
+    copies = {}
+    for file in found.backups:
+        if file.path in left_out and not is_named(file.path, sources):
+            copies[file.file] = left_out[file.path]
+        else:
+            backups.append(file)
+    return replace(found, backups=backups, copies=copies)
+
+
+def backups_in(folder: Path, *, with_copies: bool = False) -> list[Path]:
     """Return the backups in a local directory, without those of its subdirectories. None if it can't be listed."""
+    search = find_backups if with_copies else choose_backups
     try:
-        found = find_backups([str(folder)], BackupAccess(b""), recursive=False)
+        found = search([str(folder)], BackupAccess(b""), recursive=False)
     except SourceError:
         return []
     return sorted(Path(file.address) for file in found.backups)

@@ -170,6 +170,15 @@ def _in_directory(file: Location) -> Location:
     return replace(file, found_by="suffix" if has_backup_suffix(file.path) else "content")
 
 
+def is_named(path: str, sources: Sequence[str]) -> bool:
+    """Whether a source is this file itself, and not a directory or a pattern that has it."""
+    for source in sources:
+        absolute = _remote_path(source) if "://" in source else _absolute(source)
+        if absolute == path:
+            return True
+    return False
+
+
 def covers(sources: Sequence[str], path: str) -> bool:
     """Whether `list_files()` would return this path if the file existed."""
     from fsspec.utils import glob_translate

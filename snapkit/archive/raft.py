@@ -176,8 +176,18 @@ def _no_snapshot(folder: Path, unfinished: list[Path]) -> SourceError:
     for pattern in ("*/*.snap", "*.snap"):
         if archive := min(folder.glob(pattern), default=None):
             message = "This is a directory, not a snapshot file."
-            advice = f"Specify one of its snapshots, such as {archive}"
+            advice = f"Specify one of its snapshots, such as {_example_backup(archive)}"
     return SourceError(message, "", advice)
+
+
+def _example_backup(archive: Path) -> Path:
+    """Return a file beside an archive that counts as a backup, so that no advice names a redacted copy."""
+    from snapkit.archive.finding import backups_in  # it imports this module
+
+    backups = backups_in(archive.parent)
+    if archive in backups or not backups:
+        return archive
+    return backups[0]
 
 
 def _term_and_index(copy: Path) -> list[int]:

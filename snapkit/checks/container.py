@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from snapkit.archive import created_milliseconds
+from snapkit.archive.copy_marks import describe_copy
 from snapkit.bundled import INSTALLED
 from snapkit.checks.registry import PlaceAndMessage, check
 from snapkit.checks.subject import CheckInput
@@ -60,6 +61,12 @@ def mode(subject: CheckInput) -> Iterator[PlaceAndMessage]:
         # The secrets in the installed samples protect nothing.
         if bits & 0o077 and not subject.path.resolve().is_relative_to(INSTALLED):
             yield "", f"Other users can read {subject.path}, and with it every token of the cluster (mode {bits:03o})"
+
+
+@check("archive.copy")
+def copy(subject: CheckInput) -> Iterator[PlaceAndMessage]:
+    if description := describe_copy(subject.archive.meta):
+        yield "meta.json", f"This is {description}"
 
 
 @check("archive.age")

@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     import pandas as pd
 
     from snapkit.analysis.log import Log
+    from snapkit.archive.finding import Found
     from snapkit.archive.locations import Location
     from snapkit.report.findings import UnreadableSource
     from snapkit.snapshot import Snapshot
@@ -35,7 +36,7 @@ def source_of(file: str, identity: str | None = None) -> Any:
     """Return the source for `snapkit.open()`: standard input for `-`, and the newest snapshot in a directory."""
     if file == "-":
         return sys.stdin.buffer
-    files = _snapshots_in(file)
+    files = _snapshots_in(file, identity)
     if not files:
         return file
     newest = max(files, key=lambda path: time_taken(path, identity))
@@ -44,37 +45,62 @@ def source_of(file: str, identity: str | None = None) -> Any:
     return newest
 
 
-def _snapshots_in(directory: str) -> list[str]:
+def _snapshots_in(directory: str, identity: str | None) -> list[str]:
     """Return the backups in a directory, without its subdirectories. A file and a URL have none."""
     if "://" in directory:
         return []
-    return [file.address for file in backups_below(directory, recursive=False)]
+    return [file.address for file in backups_below(directory, identity, to_verify=False)]
 
 
-def backups_below(directory: str, identity: str | None = None, *, recursive: bool = True) -> list[Location]:
-    """Return the backups in a directory or a bucket, and note the other files. A server's directory is not searched."""
+def backups_below(directory: str, identity: str | None = None, *, to_verify: bool = True) -> list[Location]:
+    """Return the backups in a directory or a bucket, and note the other files. A server's directory is not searched.
+
+    Files that are only to be verified include copies, and those in subdirectories.
+    """
     if not directory:
         advice = "If it comes from a variable, such as $NOMAD_ADDR, set this variable."
         raise SnapshotError("The file name is empty.", advice=advice)
     is_remote = "://" in directory
     if not is_remote and not Path(directory).is_dir():
         return []
-    from snapkit.archive.finding import find_backups, is_server_directory
+    from snapkit.archive.finding import choose_backups, find_backups, is_server_directory
     from snapkit.archive.locations import BackupAccess
 
-    is_server = not is_remote and is_server_directory(Path(directory))
-    found = find_backups([directory], BackupAccess(b"", identity), recursive=recursive and not is_server)
-    if is_server:
+    access = BackupAccess(b"", identity)
+    if not is_remote and is_server_directory(Path(directory)):
+        found = find_backups([directory], access, recursive=False)
         return [file for file in found.backups if file.found_by == "suffix"]
+    if to_verify:
+        found = find_backups([directory], access)
+    else:
+        found = choose_backups([directory], access, recursive=False)
+        _note_copies(found)
     # Opening a pipe would block. A broken symlink is included, so that it causes an error.
     backups = [file for file in found.backups if file.remote or not Path(file.address).is_fifo()]
-    if not recursive:  # the caller opens them all, so a doubtful file would stop it
+    if not to_verify:  # the caller opens them all, so a doubtful file would stop it
         doubtful = [file for file in backups if file.found_by == "content" and found.headers[file.path].kind != "nomad"]
         backups = [file for file in backups if file not in doubtful]
         found = replace(found, others=[*doubtful, *found.others] if doubtful or not backups else [])
     if found.others:
         note(found.note)
     return backups
+
+
+def _note_copies(found: Found) -> None:
+    if found.copies:
+        note(f"{found.copies_note} To use one, specify this file.")
+
+
+def _without_copies(pattern: str, paths: list[str], identity: str | None) -> list[str]:
+    """Return the paths that a pattern matches, without the copies that don't count as backups."""
+    from snapkit.archive.finding import choose_backups
+    from snapkit.archive.locations import BackupAccess, shown
+
+    if len(paths) < 2:
+        return paths
+    found = choose_backups([pattern], BackupAccess(b"", identity))
+    _note_copies(found)
+    return [path for path in paths if shown(path) not in found.copies]
 
 
 def time_taken(file: str, identity: str | None) -> int:
@@ -126,7 +152,24 @@ def opened_all(patterns: list[str], identity: str | None = None) -> Iterator[lis
 
     series = SeriesOpener()
     with ExitStack() as stack:
-        yield [series.add(stack.enter_context(opened(file, identity))) for file in matching(patterns)]
+        snapshots = []
+        for file in matching(patterns, identity):
+            snapshot = stack.enter_context(opened(file, identity))
+            snapshots.append(series.add(snapshot))
+        _note_named_copies(snapshots)
+        yield snapshots
+
+
+def _note_named_copies(snapshots: Sequence[Snapshot]) -> None:
+    """Note the copies among originals. A pattern that the shell expands names them without the user's notice."""
+    from snapkit.archive.copy_marks import describe_copy
+
+    descriptions = [describe_copy(snapshot.archive.meta) for snapshot in snapshots]
+    if all(descriptions):
+        return
+    for snapshot, description in zip(snapshots, descriptions, strict=True):
+        if description:
+            note(f"{snapshot.meta.source} is {description}. So it differs from the backups in ways that nobody caused.")
 
 
 def opened_log(source: str | None, snapshots: Sequence[Snapshot] = ()) -> AbstractContextManager[Log | None]:
@@ -183,12 +226,17 @@ def _local_files(name: str) -> list[Path]:
     paths = [Path(name)]
     with suppress(OSError):  # reading the input reports it
         paths += map(Path, matching_paths(name))
-    paths += [backup for path in paths if path.is_dir() for backup in backups_in(path)]
+    paths += [backup for path in paths if path.is_dir() for backup in backups_in(path, with_copies=True)]
     return [path for path in paths if path.exists()]
 
 
-def expanded(patterns: list[str]) -> tuple[list[str], list[UnreadableSource]]:
-    """Expand glob patterns and directories. Return the unique files, and the patterns that match nothing."""
+def expanded(
+    patterns: list[str], identity: str | None = None, *, to_verify: bool = False
+) -> tuple[list[str], list[UnreadableSource]]:
+    """Expand glob patterns and directories. Return the unique files, and the patterns that match nothing.
+
+    Copies are left out, unless they are named, or are only to be verified.
+    """
     import glob
 
     from snapkit.archive.walking import matching_paths
@@ -200,19 +248,21 @@ def expanded(patterns: list[str]) -> tuple[list[str], list[UnreadableSource]]:
         paths: list[str] = []
         is_name = os.path.lexists(pattern) or not glob.has_magic(pattern)  # a file can have the name `a[1].snap`
         if is_name or "://" in pattern:
-            paths = _snapshots_in(pattern) or [pattern]
+            paths = _snapshots_in(pattern, identity) or [pattern]
         else:
             with suppress(FileNotFoundError):
                 paths = matching_paths(pattern)
+            if not to_verify:
+                paths = _without_copies(pattern, paths, identity)
         sources += paths
         if not paths:
             unread.append(UnreadableSource(pattern, f"{pattern}: matches no file; check the pattern"))
     return list(dict.fromkeys(sources)), unread
 
 
-def matching(patterns: list[str]) -> list[str]:
+def matching(patterns: list[str], identity: str | None = None) -> list[str]:
     """Return the files as `expanded()` does. Raise SnapshotError if a pattern matches nothing."""
-    files, unread = expanded(patterns)
+    files, unread = expanded(patterns, identity)
     if unread:
         raise SnapshotError(f"No file matches {unread[0].source!r}.", "", "Check the pattern.")
     return files

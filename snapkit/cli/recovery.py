@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import shlex
 import sys
+import warnings
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -110,7 +111,8 @@ def recover(
         source = _last_with(file, requested, identity)
     else:
         source = _from_log(from_log, requested, index)
-    with source as snapshot:
+    with source as snapshot, warnings.catch_warnings():
+        _warn_about_copy(snapshot)
         requested = [_with_full_key(snapshot, *one) for one in requested]
         omitted: list[Omitted] = []
         if changed:
@@ -138,32 +140,34 @@ def recover(
 @contextmanager
 def _last_with(file: str, requested: list[tuple[str, ...]], identity: str | None) -> Iterator[Snapshot]:
     """Open a snapshot. For a directory, use the latest one that has all the objects, or else the newest."""
+    from snapkit.restore.objects.sources import has_objects
+
     files: list[str] = []
     if requested and Path(file).is_dir():
-        files, _ = expanded([file])
+        files, _ = expanded([file], identity)
     if len(files) > 1:
-        for each in sorted(files, key=lambda path: time_taken(path, identity), reverse=True):
-            with opened(each, identity) as snapshot:
-                if all(_has(snapshot, *one) for one in requested):
+        files.sort(key=lambda path: time_taken(path, identity), reverse=True)
+        for candidate in files:
+            with opened(candidate, identity) as snapshot:
+                if has_objects(snapshot, requested):
                     what = "/".join(requested[0])
                     if len(requested) > 1:
                         what = f"all {len(requested)} objects"
-                    note(f"{each} is the latest of {len(files)} snapshots that contains {what}.")
+                    note(f"{candidate} is the latest of {len(files)} snapshots that contains {what}.")
                     yield snapshot
                     return
-    with opened(file, identity) as snapshot:
+        note(f"{files[0]} is the newest of {len(files)} snapshots in the directory.")
+    with opened(files[0] if files else file, identity) as snapshot:
         yield snapshot
 
 
-def _has(snapshot: Snapshot, table: str, *key: str) -> bool:
-    from snapkit.restore.objects.selection import is_pattern, matching
+def _warn_about_copy(snapshot: Snapshot) -> None:
+    """Print the library's warning before the preview, and not only before the write."""
+    from snapkit.restore.objects.sources import CopyWarning, copy_warning
 
-    with suppress(NotInSnapshotError):
-        if is_pattern(snapshot, (table, *key)):
-            return bool(matching(snapshot, (table, *key)))
-        snapshot.find(table, *key)
-        return True
-    return False
+    if warning := copy_warning(snapshot):
+        echo(f"snapkit: warning: {warning}", err=True)
+        warnings.simplefilter("ignore", CopyWarning)
 
 
 @contextmanager

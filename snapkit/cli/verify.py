@@ -183,7 +183,7 @@ def _sources(files: list[str], identity: str | None) -> _Sources:
             unread.append(UnreadableSource(describe(name), str(error)))
             continue
         if not found:
-            matches, unmatched = ([name], []) if Path(name).is_dir() else expanded([name])
+            matches, unmatched = ([name], []) if Path(name).is_dir() else expanded([name], identity, to_verify=True)
             sources += matches
             unread += unmatched
         not_decrypted = []

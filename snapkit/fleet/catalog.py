@@ -23,7 +23,8 @@ import pandas as pd
 
 from snapkit.archive import DEFAULT_LIMITS, Limits, Progress
 from snapkit.archive.age import Identity
-from snapkit.archive.locations import BackupAccess, Location, linked_files
+from snapkit.archive.copy_marks import without_copies
+from snapkit.archive.locations import BackupAccess, Location, is_named, linked_files
 from snapkit.checks import parse_target
 from snapkit.compat import with_old_attributes
 from snapkit.errors import SnapshotError, SourceError
@@ -311,11 +312,14 @@ class Catalog:
         backups = [backup for backup in self.mine if not backup.gone and backup.path not in links]
         is_local_clock_wrong = all(from_future(backup, now) for backup in backups)
         omitted = self._omitted_files()
+        counting = {backup.path for backup in without_copies(backups)}
         selected: dict[str, tuple[Backup, str]] = {}
         for backup in backups:
             if backup.skipped or backup.verdict == "unread":
                 reason = (backup.skipped or backup.error).removeprefix(f"{backup.file}: ")
                 omitted.append(f"{backup.file}: {reason}")
+            elif backup.path not in counting and not is_named(backup.path, self._sources):
+                omitted.append(f"{backup.file}: It is a {backup.copy}. To include it, specify this file too")
             elif from_future(backup, now) and not is_local_clock_wrong:
                 omitted.append(f"{backup.file}: Its timestamp is in the future")
             elif not self.known.has_records(backup, tables):

@@ -16,13 +16,13 @@ from snapkit import formats
 from snapkit.compat import with_old_attributes
 from snapkit.errors import as_sentence, requires
 from snapkit.files import atomic
-from snapkit.fleet.backup import VERDICTS, created_at
+from snapkit.fleet.backup import VERDICTS, Backup, created_at
 from snapkit.fleet.protection import Cluster, Decision
 from snapkit.remedies import remedy
 from snapkit.report.findings import Finding, Report, junit
 from snapkit.report.frames import typed_frame
 from snapkit.report.html import plain
-from snapkit.report.text import aligned, counted, duration_text, listed, shortened, size_text, wrapped
+from snapkit.report.text import aligned, counted, duration_text, format_time, listed, shortened, size_text, wrapped
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -71,6 +71,8 @@ class FleetCheck:
     folder: Path  # the directory of the store
     without_keys: Sequence[str] = ()  # clusters whose newest good backup needs root keys that were not found
     age_not_checked: Sequence[str] = ()  # clusters without a schedule, if no age limit was given
+    would_remove: Sequence[Backup] = ()  # if pruning was not asked for: the backups that it would delete
+    only_new: bool = False  # whether only new problems count. Then the text does not list `would_remove`
 
     def __repr__(self) -> str:
         counts = f"{counted(len(self.problems), 'problem')}, {counted(len(self.errors), 'error')}"
@@ -85,8 +87,15 @@ class FleetCheck:
 
     def remember(self) -> None:
         """Record that these problems were reported, so that `only_new` does not count them again."""
-        with atomic(self.folder / REPORTED, overwrite=True) as file:
-            document = {"schema": formats.REPORTED.schema, "problems": [problem.key for problem in self.problems]}
+        path = self.folder / REPORTED
+        keys = [problem.key for problem in self.problems]
+        if self.errors:  # an incomplete check does not show that the other problems have ended
+            earlier = reported_problems(path)
+            if earlier.issuperset(keys):
+                return
+            keys = sorted(earlier.union(keys))
+        with atomic(path, overwrite=True) as file:
+            document = {"schema": formats.REPORTED.schema, "problems": keys}
             file.write(json.dumps(document).encode())
 
     def to_text(self) -> str:
@@ -97,7 +106,18 @@ class FleetCheck:
         sections = {"Errors": self.errors, "Problems": list(self._problem_messages()), "Notes": self.notes}
         for title in (title for title in sections if sections[title]):
             lines += ["", f"{title}:", *(line for text in sections[title] for line in wrapped(plain(text)))]
+        if self.would_remove and not self.only_new:
+            lines += ["", f"{remedy('prune')} would remove:", *self._preview()]
         return "\n".join([*lines, "", *wrapped(plain(self._counts()))]) + "\n"
+
+    def _preview(self) -> list[str]:
+        """Return a line for each backup that pruning would delete."""
+        rows = []
+        for backup in self.would_remove:
+            taken = format_time(created_at(backup), seconds=False)
+            remark = "" if backup.verdict == "ok" else f" ({backup.verdict})"
+            rows.append((taken, size_text(backup.size or 0), plain(backup.file) + remark))
+        return [f"  {line.rstrip()}" for line in aligned(rows, right=[1])]
 
     def _verdict(self) -> Iterator[str]:
         """Return the first lines of the report: the most urgent first."""
@@ -136,17 +156,18 @@ class FleetCheck:
     def _counts(self) -> str:
         total = sum(len(cluster.listed) for cluster in self.clusters)
         text = f"{counted(total, 'backup')}, {self.read:,} read in this run."
-        to_remove = [decision.backup for decision in self.decisions if not decision.keep]
-        if to_remove:
-            reported = [backup for backup in to_remove if backup.path in self.pruned] or to_remove
-            size = size_text(sum(backup.size or 0 for backup in reported))
-            outcome = f"({size}) would be removed by {remedy('prune')}"
-            if self.pruned:
-                outcome = "removed"
-            files = listed([backup.file for backup in reported], LISTED)
-            backups = {backup.path for cluster in self.clusters for backup in cluster.listed}  # without copies
-            kept = sum(decision.keep and decision.backup.path in backups for decision in self.decisions)
-            text += f" Retention: {kept:,} kept, {len(reported):,} {outcome}: {files}."
+        removed = [decision.backup for decision in self.decisions if decision.backup.path in self.pruned]
+        if removed:
+            files = listed([backup.file for backup in removed], LISTED)
+            return f"{text} Retention: {total:,} kept, {len(removed):,} removed: {files}."
+        if self.would_remove:
+            count = len(self.would_remove)
+            size = size_text(sum(backup.size or 0 for backup in self.would_remove))
+            return (
+                f"{text} Retention: {total - count:,} kept, {count:,} ({size}) would be removed by {remedy('prune')}."
+            )
+        if self.decisions:
+            return f"{text} Retention: all kept."
         return text
 
     def to_json(self) -> dict[str, Any]:

@@ -8,14 +8,17 @@ from __future__ import annotations
 import os
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import replace
 from datetime import datetime
 from itertools import pairwise
 
+from snapkit.archive.copy_marks import without_copies
 from snapkit.errors import SnapshotError
 from snapkit.fleet.backup import Backup, by_time
 from snapkit.fleet.protection import Cluster
 from snapkit.fleet.retention import Keep
-from snapkit.fleet.safeguards import find_safeguards, moments_of, without_copies
+from snapkit.fleet.safeguards import find_safeguards, moments_of
+from snapkit.fleet.set_aside import find_set_aside
 from snapkit.report.text import listed
 from snapkit.snapshot.lineages import lineages
 
@@ -31,20 +34,39 @@ def clusters_of(
     A backup in the directory of another cluster belongs to neither, unless its own cluster has no other backups.
     A copy belongs to none if there are originals.
     """
-    by_path = cluster_names(backups, names, now)
-    copies = set(chosen) - {backup.path for backup in without_copies([b for b in backups if b.path in chosen])}
-    backups = [backup for backup in backups if backup.path not in copies]
-    safeguards = find_safeguards(backups, names_by_id(backups, names, shared=True), chosen, now)
-    misplaced_paths = {backup.path for backup, _ in misplaced(backups, names)}
-    groups: dict[str, list[Backup]] = defaultdict(list)
-    misplaced_groups: dict[str, list[Backup]] = defaultdict(list)
-    for backup in sorted(backups, key=by_time):
-        if backup.path in chosen:
-            (misplaced_groups if backup.path in misplaced_paths else groups)[by_path[backup.path]].append(backup)
-    all_groups = misplaced_groups | groups
-    return [
-        Cluster(name, tuple(all_groups[name]), now, keep, name not in groups, safeguards) for name in sorted(all_groups)
-    ]
+    name_of_path = cluster_names(backups, names, now)
+    chosen_files = [backup for backup in backups if backup.path in chosen]
+    counting = without_copies(chosen_files)
+    # Backups that are not chosen are known from the store. They still show the servers and homes of a cluster.
+    counting_paths = {backup.path for backup in counting}
+    known = [backup for backup in backups if backup.path in counting_paths or backup.path not in chosen]
+    safeguards = find_safeguards(known, names_by_id(known, names, shared=True), chosen, now)
+    misplaced_paths = {backup.path for backup, _ in misplaced(known, names)}
+
+    at_home: dict[str, list[Backup]] = defaultdict(list)
+    elsewhere: dict[str, list[Backup]] = defaultdict(list)
+    for backup in sorted(counting, key=by_time):
+        name = name_of_path[backup.path]
+        if backup.path in misplaced_paths:
+            elsewhere[name].append(backup)
+        else:
+            at_home[name].append(backup)
+
+    clusters = []
+    for name in sorted({*at_home, *elsewhere}):
+        is_misplaced = name not in at_home
+        members = elsewhere[name] if is_misplaced else at_home[name]
+        cluster = Cluster(name, tuple(members), now, keep, is_misplaced, safeguards)
+        clusters.append(_with_set_aside(cluster))
+    return clusters
+
+
+def _with_set_aside(cluster: Cluster) -> Cluster:
+    """Return a cluster whose safeguards name the backups that were set aside."""
+    set_aside: dict[str, str] = {}
+    for series in cluster.series:
+        set_aside |= find_set_aside(series.backups, series.dated)
+    return replace(cluster, safeguards=replace(cluster.safeguards, set_aside=set_aside))
 
 
 def misplaced(backups: Collection[Backup], names: Mapping[str, str]) -> list[tuple[Backup, str]]:
@@ -58,13 +80,16 @@ def misplaced(backups: Collection[Backup], names: Mapping[str, str]) -> list[tup
     sharing = usually_sharing(backups)
     result = []
     for backup in backups:
-        cluster_id, owner = backup.cluster_id, owners.get(backup.folder, "")
-        shares_home = homes.get(cluster_id) == backup.folder  # with the owner
-        is_accepted = cluster_id in names and (
-            shares_home or cluster_id in sharing or names[cluster_id] == names.get(owner)
-        )
-        if cluster_id and cluster_id != owner and not is_accepted:
-            result.append((backup, owner))
+        cluster_id = backup.cluster_id
+        owner = owners.get(backup.folder, "")
+        if not cluster_id or cluster_id == owner:
+            continue
+        if cluster_id in names:
+            is_at_home = homes.get(cluster_id) == backup.folder
+            has_name_of_owner = names[cluster_id] == names.get(owner)
+            if is_at_home or has_name_of_owner or cluster_id in sharing:
+                continue
+        result.append((backup, owner))
     return result
 
 
@@ -103,25 +128,31 @@ def _names_of_clones(
     backups: Collection[Backup], clones: Clones, by_path: Mapping[str, str], names: Mapping[str, str]
 ) -> dict[str, str]:
     """Return names by path for the clusters that share a ClusterID: their directory, or `prod (server 1c0ffee5)`."""
-    known = {backup.path: backup for backup in backups if backup.cluster_id}
     result: dict[str, str] = {}
     for cluster_id, clusters in clones.items():
-        taken = {name for path, name in by_path.items() if path in known and known[path].cluster_id != cluster_id}
+        others = [backup for backup in backups if backup.cluster_id not in ("", cluster_id)]
+        taken = {by_path[backup.path] for backup in others}
         directories = [_directory_name([backup.folder for backup in members]) for members in clusters]
         uses = Counter([*directories, *taken])
+        name_of_servers: dict[str | None, str] = {}
+        name_of_folder: dict[str, str] = {}
         for members, name in zip(clusters, directories, strict=True):
             newest = members[-1]
             if uses[name] > 1 or cluster_id in names:
                 name = f"{by_path[newest.path]} (server {min(newest.server_ids)[:SHORT_ID]})"
-            result |= {backup.path: name for backup in members}
+            for backup in members:
+                result[backup.path] = name
+                name_of_servers[backup.servers] = name
+                name_of_folder[backup.folder] = name
+
         # Other files, such as damaged ones, are listed with a clone by their servers or directory, and never pruned.
-        by_servers = {backup.servers: result[backup.path] for members in clusters for backup in members}
-        by_folder = {backup.folder: result[backup.path] for members in clusters for backup in members}
         example = clusters[0][0].path
         for backup in backups:
-            is_related = backup.cluster_id in ("", cluster_id) and by_path[backup.path] == by_path[example]
-            if is_related and backup.path not in result:
-                result[backup.path] = by_servers.get(backup.servers) or by_folder.get(backup.folder, result[example])
+            if backup.path in result or backup.cluster_id not in ("", cluster_id):
+                continue
+            if by_path[backup.path] == by_path[example]:
+                by_folder = name_of_folder.get(backup.folder, result[example])
+                result[backup.path] = name_of_servers.get(backup.servers) or by_folder
     return result
 
 
@@ -136,12 +167,30 @@ def names_by_id(backups: Collection[Backup], names: Mapping[str, str], *, shared
     for directory, owner in owners.items():
         directories[owner].append(directory)
     ids = {backup.cluster_id for backup in backups if backup.cluster_id}
-    defaults = {id_: _directory_name(directories[id_]) if id_ in directories else id_[:SHORT_ID] for id_ in ids}
+    defaults = {}
+    for cluster_id in ids:
+        if cluster_id in directories:
+            defaults[cluster_id] = _directory_name(directories[cluster_id])
+        else:
+            defaults[cluster_id] = cluster_id[:SHORT_ID]
+
     uses = Counter(defaults.values())
-    unique = {id_: f"{name} ({id_[:SHORT_ID]})" if uses[name] > 1 else name for id_, name in defaults.items()}
-    named = unique | {id_: name for id_, name in names.items() if id_ in ids}
-    concurrent = set() if shared else _concurrent_names(backups, named)
-    return {id_: f"{name} ({id_[:SHORT_ID]})" if name in concurrent else name for id_, name in named.items()}
+    named = {}
+    for cluster_id, default in defaults.items():
+        if cluster_id in names:
+            named[cluster_id] = names[cluster_id]
+        elif uses[default] > 1:
+            named[cluster_id] = f"{default} ({cluster_id[:SHORT_ID]})"
+        else:
+            named[cluster_id] = default
+    if shared:
+        return named
+
+    concurrent = _concurrent_names(backups, named)
+    for cluster_id, name in named.items():
+        if name in concurrent:
+            named[cluster_id] = f"{name} ({cluster_id[:SHORT_ID]})"
+    return named
 
 
 def _concurrent_names(backups: Iterable[Backup], names: Mapping[str, str]) -> set[str]:

@@ -7,14 +7,14 @@ from contextlib import closing
 from dataclasses import replace
 
 from snapkit.archive import Progress
-from snapkit.archive.copy_marks import SAFETY, kind_of_copy
+from snapkit.archive.copy_marks import SAFETY, kind_of_copy, without_copies
 from snapkit.archive.finding import Found, find_backups, read_headers
 from snapkit.archive.locations import BackupAccess, Location, covers
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.fleet.backup import Backup, created_at, servers_text
 from snapkit.fleet.backup_reader import Task, read_backup, unread
 from snapkit.fleet.clusters import clones_of, parse_names
-from snapkit.fleet.safeguards import with_generations, without_copies
+from snapkit.fleet.safeguards import with_generations
 from snapkit.fleet.schema import StoreMetadata
 from snapkit.fleet.store import Store, StoreError
 from snapkit.fleet.writer import Writer

@@ -62,9 +62,19 @@ class Cluster:
         if self.keep is None or not self.dated:
             return self.dated
         kept_by = _kept_by(self.dated[::-1], self.keep)
-        oldest = next((backup for backup in self.dated if kept_by[backup.path]), self.dated[-1])
-        recent = self.dated[self.dated.index(oldest) :]
-        return [backup for backup in recent if kept_by[backup.path] or backup.path not in self.safeguards.needed]
+        # An archive of last year does not show that the schedule ran then.
+        scheduled = [backup for backup in self.dated if backup.path not in self.safeguards.set_aside] or self.dated
+        kept_of_schedule = _kept_by(scheduled[::-1], self.keep)
+        oldest = next((backup for backup in scheduled if kept_of_schedule[backup.path]), scheduled[-1])
+        regular = []
+        for backup in self.dated[self.dated.index(oldest) :]:
+            is_in_rule = kept_by[backup.path] or kept_of_schedule.get(backup.path)
+            if is_in_rule or not self._is_safeguard(backup):
+                regular.append(backup)
+        return regular
+
+    def _is_safeguard(self, backup: Backup) -> bool:
+        return backup.path in self.safeguards.needed or backup.path in self.safeguards.set_aside
 
     @property
     def series(self) -> list[Cluster]:
@@ -113,7 +123,22 @@ class Cluster:
     @property
     def newest_good(self) -> Backup | None:
         """The newest backup that can be restored; it may be a deleted one if the cluster has no other."""
-        return next((backup for backup in reversed(self.dated) if backup.verdict == "ok"), None)
+        newest = next((backup for backup in reversed(self.dated) if backup.verdict == "ok"), None)
+        if newest is None:
+            return None
+        for backup in reversed(self.listed):
+            if self._follows_index_reset(backup, newest):
+                return backup
+        return newest
+
+    def _follows_index_reset(self, backup: Backup, newest: Backup) -> bool:
+        """Whether a good backup is later than the newest dated one, and only its Raft index is lower."""
+        if backup.path not in self.safeguards.misdated or backup.verdict != "ok":
+            return False
+        if not created_at(newest) < created_at(backup) <= self.now:
+            return False
+        # The storage has a clock of its own. An old backup from a server with a wrong clock was written earlier.
+        return (backup.modified or 0) > (newest.modified or 0)
 
     @property
     def age(self) -> timedelta | None:
@@ -125,10 +150,7 @@ class Cluster:
     @cached_property
     def schedule(self) -> Schedule | None:
         """The schedule of the backups, without the oldest ones if pruning may have left them as safeguards."""
-
-        def is_safeguard(backup: Backup) -> bool:
-            return backup.path in self.safeguards.needed
-
+        is_safeguard = self._is_safeguard
         # Backups that are not pruned yet count too: the rule may keep too few to show the schedule.
         regular = {backup.path for backup in self.regular}
         scheduled = [backup for backup in self.dated if backup.path in regular or not is_safeguard(backup)]
@@ -215,9 +237,36 @@ def decide(cluster: Cluster, keep: Keep, links: Collection[str] = ()) -> list[De
     The rule applies to each ClusterID separately, and to the good backups as if there were no others. A damaged backup
     is removed if the rule would not keep it if it were good, unless the cluster has no good one. Backups that can't be
     evaluated are retained.
+
+    A backup that was set aside stays, and takes no other one's place: a backup is removed only if the rule removes it
+    both with and without those.
     """
-    decisions = {each.backup.path: each for series in cluster.series for each in _decide_series(series, keep, links)}
+    decisions: dict[str, Decision] = {}
+    for series in cluster.series:
+        for decision in _decide_series(series, keep, links):
+            decisions[decision.backup.path] = decision
+        scheduled = scheduled_part(series)
+        if len(scheduled.backups) == len(series.backups):
+            continue
+        for decision in _decide_series(scheduled, keep, links):
+            if decision.keep:
+                decisions[decision.backup.path] = decision
+        for backup in series.listed:
+            reason = cluster.safeguards.set_aside.get(backup.path)
+            is_kept_duplicate = decisions[backup.path].keep and _is_duplicate(backup, scheduled.newest_good)
+            if reason and not is_kept_duplicate:  # `latest.snap` needs no note
+                decisions[backup.path] = Decision(backup, True, reason)
     return [decisions[backup.path] for backup in cluster.listed]
+
+
+def scheduled_part(series: Cluster) -> Cluster:
+    """Return a cluster without the backups that were set aside."""
+    scheduled = tuple(backup for backup in series.backups if backup.path not in series.safeguards.set_aside)
+    return replace(series, backups=scheduled)
+
+
+def _is_duplicate(backup: Backup, original: Backup | None) -> bool:
+    return original is not None and backup.sha256 == original.sha256
 
 
 def _decide_series(series: Cluster, keep: Keep, links: Collection[str]) -> Iterator[Decision]:
@@ -236,7 +285,7 @@ def _decide_series(series: Cluster, keep: Keep, links: Collection[str]) -> Itera
             yield Decision(backup, True, needed[backup.path])
         elif folders and backup.folder not in folders:
             yield Decision(backup, True, "it mirrors a retained backup in another directory")
-        elif folders and newest is not None and backup.sha256 == newest.sha256:  # such as `latest.snap`
+        elif folders and _is_duplicate(backup, newest):  # such as `latest.snap`
             yield Decision(backup, True, "it is identical to the newest good backup")
         else:
             yield Decision(backup, False, reason)

@@ -1,4 +1,4 @@
-"""Finds the backups that no retention rule may delete, and the copies that don't count as backups.
+"""Finds the backups that no retention rule may delete.
 
 `docs/fleet.md` lists the same rules for operators.
 """
@@ -11,7 +11,6 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from itertools import chain
 
-from snapkit.archive.copy_marks import SAFETY
 from snapkit.fleet.backup import Backup, by_time, from_future
 from snapkit.snapshot.lineages import Lineage, Moment, generations, lineages, proof_of_overlap
 
@@ -26,6 +25,9 @@ class Safeguards:
     twins: frozenset[str] = frozenset()  # good files with one snapshot ID and different states
     misdated: frozenset[str] = frozenset()  # files whose time contradicts their Raft index
     needed: Mapping[str, str] = field(default_factory=dict)  # ordinary backups, with the reason
+    set_aside: Mapping[str, str] = field(
+        default_factory=dict
+    )  # files outside the schedule, with the reason
 
 
 def find_safeguards(
@@ -100,17 +102,3 @@ def with_generations(backups: Collection[Backup]) -> Iterator[Backup]:
         founder = first.founder or min(first.servers)
         for path in generation.paths:
             yield replace(by_path[path], founder=founder, since=generation.start)
-
-
-def without_copies(backups: Collection[Backup]) -> list[Backup]:
-    """Return the files that count as backups. A copy does only if its cluster and its directory have no original."""
-    originals = [backup for backup in backups if not backup.copy]
-    cluster_ids = {backup.cluster_id for backup in originals}
-    folders = tuple({f"{backup.folder}/" for backup in originals})
-
-    def has_original(copy: Backup) -> bool:
-        if copy.copy == SAFETY:  # after a total loss, it has the ID of the new, empty cluster
-            return bool(originals)
-        return copy.cluster_id in cluster_ids or copy.path.startswith(folders)
-
-    return [backup for backup in backups if not backup.copy or not has_original(backup)]

@@ -140,7 +140,7 @@ class Case:
         for snapshot in mark.snapshots:
             refuse_folder_of(Path(snapshot.source), self.path)
         if not mark.snapshots and not self.path.exists():  # a note has no snapshot, but the directory may
-            for evidence in backups_in(self.path.absolute().parent):
+            for evidence in backups_in(self.path.absolute().parent, with_copies=True):
                 refuse_folder_of(evidence, self.path)
         files = [_describe(snapshot) for snapshot in mark.snapshots]
         with ChainWriter(self.path, CASE, timeout=TIMEOUT) as writer:

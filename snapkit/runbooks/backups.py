@@ -12,12 +12,10 @@ from typing import NamedTuple
 
 from snapkit.archive import STATE, describe
 from snapkit.archive.age import Identity, IdentityError, IdentityMissingError
-from snapkit.archive.copy_marks import SAFETY, kind_of_copy
-from snapkit.archive.finding import MAX_LISTED, Found, find_backups
+from snapkit.archive.finding import Found, choose_backups
 from snapkit.archive.locations import BackupAccess, Location
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.parameters import expand_home
-from snapkit.report.text import listed
 from snapkit.restore.planning.plan import CONFIRMATION_LENGTH
 from snapkit.snapshot import open_snapshot
 from snapkit.snapshot.cluster_identity import ClusterIdentity, compare, server_ids
@@ -57,20 +55,15 @@ def newest_first(
         SourceError: There is no backup.
         IdentityMissingError: A backup is encrypted, and there is no identity.
     """
-    found = find_backups([expand_home(source)], BackupAccess(os.urandom(32), identity)).with_all_headers()
+    found = choose_backups([expand_home(source)], BackupAccess(os.urandom(32), identity))
     files = [file for file in found.backups if found.headers[file.path].kind != "foreign"] or found.backups
     if not files:
         raise SourceError(f"There is no backup. {found.note}", describe(source), "Check the parameter `backup`.")
-    kinds = {file.path: kind_of_copy(found.headers[file.path].meta) for file in files}
-    kinds |= dict.fromkeys(found.safety_snapshots(), SAFETY)
-    originals = [file for file in files if not kinds[file.path]]
     note = found.note
-    if 0 < len(originals) < len(files):
-        copies = [f"{file.file} ({kinds[file.path]})" for file in files if kinds[file.path]]
-        note += f" Not counted as backups: {listed(copies, MAX_LISTED)}. To use one, set `backup` to this file."
-        files = originals
+    if found.copies:
+        note += f" {found.copies_note} To use one, set `backup` to this file."
     on_note(note.strip())
-    files.sort(key=lambda file: file.modified or 0, reverse=True)
+    files = sorted(files, key=lambda file: file.modified or 0, reverse=True)
     backups = [_listed(file, found) for file in files]
     return sorted(backups, key=lambda backup: (backup.time, backup.index or 0), reverse=True)
 

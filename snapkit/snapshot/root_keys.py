@@ -17,6 +17,7 @@ from typing import Annotated, Any, Literal, TypeAlias
 
 import msgspec
 
+from snapkit import text_files
 from snapkit.errors import SnapshotError
 from snapkit.files import read_errors
 from snapkit.schema.codec import MSGSPEC_ERRORS
@@ -159,8 +160,8 @@ def key_in_file(file: Path) -> WrappedKey:
     with read_errors(file):
         content = file.read_bytes()
     try:
-        parsed = msgspec.json.decode(content, type=_KeystoreFile)
-    except MSGSPEC_ERRORS as error:
+        parsed = msgspec.json.decode(text_files.decode(content), type=_KeystoreFile)
+    except (*MSGSPEC_ERRORS, ValueError) as error:
         raise _invalid_file(place, str(error)) from error
     # Since 1.8.3, the file name contains the provider's name, and `Provider` may be its name in the configuration.
     provider_id = parsed.ProviderID or parsed.Provider or AEAD
@@ -179,7 +180,8 @@ def key_in_file(file: Path) -> WrappedKey:
 
 
 def _invalid_file(place: str, reason: str) -> KeyringError:
-    return KeyringError(f"This is not a Nomad keyring file ({reason}).", place, "Remove it, or fetch it again.")
+    advice = "Copy it from a server again. Keep this file until you have that copy: it may be the only one of a key."
+    return KeyringError(f"This is not a Nomad keyring file ({reason}).", place, advice)
 
 
 def _read_blobs(

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import os
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from typing import Protocol
 
 from snapkit.archive import describe
-from snapkit.archive.finding import find_backups
+from snapkit.archive.finding import choose_backups
 from snapkit.archive.locations import BackupAccess, Location
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.snapshot import Snapshot, open_snapshot
@@ -48,16 +48,19 @@ def _require_one(sources: Mapping[str, str], advice: str) -> None:
         raise SnapshotError(message, "", advice)
 
 
-def backups_of_one_cluster(source: str) -> list[Location]:
+def backups_of_one_cluster(source: str, on_note: Callable[[str], object] = lambda note: None) -> list[Location]:
     """Return the backups in a directory, pattern or URL, the newest first. Raise if they are from several clusters.
 
     A header has the servers, but no cluster ID. So if the servers differ, one backup of each set is opened.
+    `on_note` receives a sentence about the copies that were left out, if there are any.
     """
     if not source:
         raise SourceError("No backups are specified.", "", _CHECK_PARAMETER)
-    found = find_backups([source], BackupAccess(os.urandom(32))).with_all_headers()
+    found = choose_backups([source], BackupAccess(os.urandom(32)))
     if not found.backups:
         raise SourceError(f"There is no backup. {found.note}".strip(), describe(source), _CHECK_PARAMETER)
+    if found.copies:
+        on_note(found.copies_note)
     backups = sorted(found.backups, key=found.time_of, reverse=True)
     by_servers: dict[frozenset[str], list[Location]] = defaultdict(list)
     for file in backups:
