@@ -46,7 +46,7 @@ def log(
     since: Annotated[str | None, option("Only at this time (UTC) or later.", "TIME")] = None,
     until: Annotated[str | None, option("Only at this time (UTC) or earlier.", "TIME")] = None,
     entry: Annotated[int | None, option("Print this entry in full, as JSON.", "INDEX")] = None,
-    all_: Annotated[bool, option("Include writes by Nomad servers, clients and tasks.")] = False,
+    all_: Annotated[bool, option("Include writes by Nomad's servers and clients.")] = False,
     recovered: Annotated[bool, option("Include deleted entries that are still on disk.")] = False,
     follow: Annotated[bool, option("Stream new writes until Ctrl-C.")] = False,
     append: Annotated[
@@ -170,10 +170,9 @@ def _show(
         when = ""
         if row["Time"] == row["Time"]:  # an unknown time (NaT) does not equal itself
             when = format_time(row["Time"])
-        nameless = "unknown"
-        if row.get("By", "unknown") != "unknown":  # only --all has this column: `server`, `node` or `task`
-            nameless = f"({row['By']})"
-        who = names.get(row["Accessor"]) or row["Token"] or row["Accessor"][:8] or nameless
+        who = names.get(row["Accessor"]) or row["Author"]
+        if row.get("By") == "server":  # only --all has this column
+            who = "(server)"
         mark = " (recovered)" if row.get("Recovered") else ""
         lines.append((when, str(index), cell(who), cell(f"{row['Summary']}{mark}")))
     draw(("When (UTC)", "Entry", "Who", "What"), lines, right=(1,))

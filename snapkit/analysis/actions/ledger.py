@@ -6,32 +6,30 @@ authors. `diff`, `history`, `triage` and the timeline select from this list.
 
 from __future__ import annotations
 
-from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 from weakref import WeakKeyDictionary, ref
 
-from snapkit.analysis.actions.jobs import ENDED, ENDED_OR_PURGED, JobActions, run_as_job
+from snapkit.analysis.actions.from_log import collections_only_in_log
+from snapkit.analysis.actions.jobs import JobActions
+from snapkit.analysis.actions.merge import with_log
 from snapkit.analysis.actions.nodes import node_actions, with_registrations
 from snapkit.analysis.actions.objects import Action, object_actions
-from snapkit.analysis.actions.periods import Period, indexes_around, log_covers, periods
+from snapkit.analysis.actions.periods import Period, indexes_around, periods
 from snapkit.analysis.actions.probes import PROBE_ACTIONS, has_probe_name, is_probe
 from snapkit.analysis.actions.selection import ALL, Selection
 from snapkit.analysis.records.changed_fields import content_of
 from snapkit.analysis.records.packed import Key, index_of
-from snapkit.raftlog.verbs import BY_NOMAD, Verb
+from snapkit.raftlog.verbs import Verb
 from snapkit.report.text import counted
 from snapkit.schema.codec import pack
 from snapkit.snapshot import Snapshot
-from snapkit.snapshot.ids import RUN, job_of_run
 
 if TYPE_CHECKING:
-    from snapkit.analysis.log import Log, LogWrite
+    from snapkit.analysis.log import Log
 
-#: Actions that snapshots identify more precisely. For example, the log records an automatic revert as a registration.
-_PREFER_SNAPSHOTS = (*BY_NOMAD, Verb.FORCED_RUN, Verb.RESTORED)
 SAME_TIME = 10**9  # nanoseconds between two records of one action
 #: For each snapshot, the actions in the period before it, and the series that they were last computed for. A report
 #: needs them for triage, the timeline and its charts. An entry lives as long as its snapshot.
@@ -64,11 +62,11 @@ def ledger(
     recent = (period for period in periods(states, selection) if period.until > since)
     actions = [action for period in recent for action in actions_in(period)]
     if log is not None:
-        actions = _with_probes(_with_log(actions, log, states), actions)
+        actions = _with_probes(with_log(actions, log, states), actions)
         if selection.has_table("nodes"):
             actions = with_registrations(actions, log, states)
         if routine:
-            actions += _collections_only_in_log(actions, log)
+            actions += collections_only_in_log(actions, log)
         actions = [_between_given(action, given) for action in actions]
     actions = [each for each in actions if selection.has(each.table, each.key)]
     actions = [each for each in actions if each.latest_index > since and (routine or not each.is_routine)]
@@ -128,34 +126,6 @@ def _between_given(action: Action, indexes: Sequence[int]) -> Action:
     return replace(action, between=indexes_around(indexes, until))
 
 
-def _with_log(actions: Sequence[Action], log: Log, snapshots: Sequence[Snapshot]) -> list[Action]:
-    """Return the actions of the log, and those that only snapshots have.
-
-    If both have an action, it comes from the log, with details from the snapshots. Those that snapshots identify more
-    precisely come from the snapshots.
-    """
-    in_snapshots = {(action.table, action.key, action.index): action for action in actions}
-    combined = []
-    written: dict[tuple[str, Key, bool], list[int]] = defaultdict(list)  # indexes by object and whether it was deleted
-    for action in _actions_of_log(log, snapshots):
-        written[action.table, action.key, action.after is None].append(action.index or 0)
-        same = in_snapshots.get((action.table, action.key, action.index))
-        if same is None:
-            combined.append(action)
-        elif not _prefers_snapshots(same):
-            combined.append(_with_details(action, same))
-    for indexes in written.values():
-        indexes.sort()
-    for action in actions:
-        in_log = written[action.table, action.key, action.after is None]
-        if action.detail == ENDED_OR_PURGED and _is_in_log(action, log, in_log):
-            if not _has_index(in_log, *action.limits):  # Otherwise, the log has the purge.
-                combined.append(replace(action, detail=ENDED, is_unclear=False))
-        elif _prefers_snapshots(action) or not _is_in_log(action, log, in_log):
-            combined.append(action)
-    return combined
-
-
 def _with_probes(actions: Sequence[Action], of_snapshots: Sequence[Action]) -> list[Action]:
     """Mark the actions on snapkit's probes of the clients. Neither the log nor a snapshot may contradict that."""
     named = [action for action in actions if _has_probe_name(action)]
@@ -172,114 +142,6 @@ def _with_probes(actions: Sequence[Action], of_snapshots: Sequence[Action]) -> l
 
 def _has_probe_name(action: Action) -> bool:
     return action.table == "jobs" and has_probe_name(action.key)
-
-
-def _collections_only_in_log(actions: Sequence[Action], log: Log) -> list[Action]:
-    """Return the garbage collections of jobs that no snapshot shows. Runs are omitted."""
-    known = {action.key for action in actions if action.action == Verb.COLLECTED}
-    collections = []
-    for row in log.rows(people=False, table="jobs"):
-        key, index = row.write.key, row.entry.index
-        if row.type == "JobBatchDeregisterRequestType" and key and key not in known and not RUN.search(str(key[1])):
-            collection = Action(Verb.COLLECTED, "jobs", key, (index - 1, index), ENDED, index)
-            collections.append(replace(collection, time=row.entry.time, before=row.before))
-    return collections
-
-
-def _prefers_snapshots(action: Action) -> bool:
-    """Whether an action comes from the snapshots, although the log covers it.
-
-    A node registers itself, so the log does not count new and changed nodes as user writes.
-    """
-    return action.action in _PREFER_SNAPSHOTS or (
-        action.table == "nodes" and action.action in (Verb.ADDED, Verb.CHANGED)
-    )
-
-
-def _is_in_log(action: Action, log: Log, written: Sequence[int]) -> bool:
-    """Whether the log has an action that snapshots show.
-
-    Example: snapshots show that a policy was deleted after index 50, and by 80. A log from 51 to 80 has this deletion.
-    A log from 60 has it only if one of its entries deleted the policy. `written`: the indexes of such entries, or for
-    other actions, of those that wrote the object.
-    """
-    since, until = action.limits
-    if (action.table, action.action) == ("node_pools", Verb.CREATED):  # a node that moves to a new pool creates it
-        return _has_index(written, until - 1, until)
-    return log_covers(log, min(since + 1, until), until) or _has_index(written, since, until)
-
-
-def _has_index(indexes: Sequence[int], since: int, until: int) -> bool:
-    """Whether one of some sorted indexes is after `since`, and not after `until`."""
-    return bisect_right(indexes, since) < bisect_right(indexes, until)
-
-
-def _with_details(action: Action, same: Action) -> Action:
-    """Return an action of the log with the details of the same action in the snapshots."""
-    if action.action == Verb.LOCKED and same.action in (
-        Verb.CREATED,
-        Verb.CHANGED,
-    ):  # acquiring a lock also writes the items
-        action = replace(action, action=same.action, detail="with a lock")
-    if action.action == same.action == Verb.REGISTERED:
-        # A request lacks what the servers fill in, such as the version. And a stop has no job in its request.
-        is_previous = same.before is not None and index_of(same.before, "Version") + 1 == same.version
-        before = same.before if is_previous or same.version == 0 else action.before
-        action = replace(action, before=before, after=same.after, version=same.version)
-    return replace(
-        action,
-        detail=action.detail if same.is_unclear or same.action != action.action else same.detail or action.detail,
-        is_unclear=False,  # A snapshot confirms this write.
-        doubt="",
-        message=same.message or action.message,
-        before=action.before or same.before,
-        after=action.after or same.after,
-        consequences=same.consequences,
-        counts=same.counts,
-        lost_versions=same.lost_versions if action.before is None else 0,
-    )
-
-
-def _actions_of_log(log: Log, snapshots: Sequence[Snapshot]) -> Iterator[Action]:
-    """Yield the user actions in the log."""
-    indexes = [snapshot.meta.index or 0 for snapshot in snapshots]
-    jobs: dict[Key, bytes] = {}  # the last version of each job
-    for row in log.rows(people=True):
-        is_registration = row.type == "NodeRegisterRequestType"  # `with_registrations()` adds those that change a node
-        if row.write.table and not row.was_refused and not is_registration:
-            yield _from_log(row, indexes_around(indexes, row.entry.index), jobs)
-        if row.write.table == "jobs" and row.write.record is not None:
-            jobs[row.write.key] = row.write.record
-    for entry, age in log.forced_collections():
-        detail = f"an evaluation was deleted after {age:,} seconds, and by default Nomad keeps them for an hour"
-        yield Action(Verb.FORCED, "evals", (), indexes_around(indexes, entry.index), detail, entry.index, entry.time)
-
-
-def _from_log(row: LogWrite, period: tuple[int, int], jobs: Mapping[Key, bytes]) -> Action:
-    """Return a write of the log as an action. `jobs` has the last version of each job.
-
-    The first version of a run, such as `batch/dispatch-1`, means that a user dispatched the job `batch`. Then the
-    action is on this job, and shows how the run differs from it.
-    """
-    write, entry = row.write, row.entry
-    try:
-        verb = Verb.BOOTSTRAPPED if row.type == "ACLTokenBootstrapRequestType" else Verb(write.action)
-    except ValueError:  # such as an eligibility that Nomad does not know
-        verb = Verb.WROTE
-    key, before, after = write.key, row.before, write.record
-    if write.table == "jobs" and before is None and after is not None and RUN.search(str(key[1])):
-        verb, key = Verb.DISPATCHED, (key[0], job_of_run(str(key[1])))
-        before = jobs.get(key)
-        after = run_as_job(after, before)
-    if write.table == "nodes" and verb == Verb.DELETED:
-        verb = Verb.REMOVED
-    elif write.table == "nodes":  # the last registration is not the version before a drain
-        before, after = None, before
-    accessor = row.author.id if row.author.kind == "token" else ""
-    action = Action(verb, write.table, key, period, write.detail, entry.index, entry.time, accessor, before, after)
-    if write.verdict.outcome == "undecidable":
-        action = replace(action, doubt=write.verdict.reason, is_unclear=True)
-    return replace(action, message=write.message, version=write.version)
 
 
 # -- several actions on one object
@@ -334,6 +196,7 @@ def _with_range_of_versions(action: Action) -> Action:
         is_upper_bound=True,
         time=None,
         accessor="",
+        sender="",
     )
 
 
@@ -360,6 +223,7 @@ def _merge_scalings(actions: Sequence[Action]) -> list[Action]:
                 merged[position] = replace(
                     action,
                     accessor=action.accessor or version.accessor,
+                    sender=action.sender or version.sender,
                     before=version.before,
                     after=version.after,
                     lost_versions=version.lost_versions,

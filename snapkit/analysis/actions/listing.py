@@ -11,7 +11,7 @@ from snapkit.analysis.actions.details import Describer
 from snapkit.analysis.actions.ledger import all_snapshots, ledger
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.selection import ALL, Selection
-from snapkit.analysis.actions.summaries import names_of_tokens, summary
+from snapkit.analysis.actions.summaries import author_of, names_of_tokens, summary
 from snapkit.analysis.actions.times import ActionTimes
 from snapkit.analysis.log import Log, LogSource, enter_log
 from snapkit.analysis.records.one_cluster import require_one_cluster
@@ -38,7 +38,10 @@ def actions(*snapshots: Source | Snapshot, log: LogSource | None = None, reveal:
         name, empty if unknown), Action, Table (str), Key (object; tuples), Summary (str; a sentence without its
         subject), Accessor (str), Index (UInt64; without a log, that of a deletion or of a changed node is the highest
         possible one), Rights (boolean; whether it changed permissions), Consequences (Int64; how many evaluations and
-        allocations followed from it). In order of time.
+        allocations followed from it), Author (str; the token's name, `task of shop/deployer`, `node c1`, `Nomad` or
+        `unknown`). In order of time.
+
+        `itertuples()` calls the row's number `Index` too, and renames this column. Use `itertuples(index=False)`.
 
     Raises:
         SnapshotError: A snapshot can't be read, or they are from different clusters.
@@ -54,11 +57,12 @@ def frame_of(actions: Sequence[Action], tokens: Mapping[str, str], times: Action
     columns = {
         "Time": TIME, "TimeEarliest": TIME, "TimeLatest": TIME, "Token": "str", "Action": "str", "Table": "str",
         "Key": "object", "Summary": "str", "Accessor": "str", "Index": "UInt64", "Rights": "boolean",
-        "Consequences": "Int64",
+        "Consequences": "Int64", "Author": "str",
     }  # fmt: skip
     rows = [
         (each.time, earliest, latest, tokens.get(each.accessor, ""), each.action.value, each.table, each.key,
-         summary(each, tokens), each.accessor, each.index, each.changes_permissions, each.consequences)
+         summary(each, tokens), each.accessor, each.index, each.changes_permissions, each.consequences,
+         author_of(each, tokens))
         for each, (earliest, latest) in zip(actions, times.windows(actions), strict=True)
     ]  # fmt: skip
     return typed_frame(columns, rows)

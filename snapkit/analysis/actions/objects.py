@@ -64,6 +64,7 @@ class Action:
     version: int | None = None  # the number of the job version that a registration created; None if unknown
     lost_versions: int = 0  # how many versions of a job came between `before` and `after`, and left no record
     is_probe: bool = False  # whether it is on a job with which snapkit tested the clients after a restore
+    sender: str = ""  # who did it without a token, such as `task of shop/deployer` or `node c1`; empty if unknown
 
     @property
     def changes(self) -> Sequence[FieldChange]:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.times import ActionTimes
+from snapkit.analysis.log.authors import NOMAD
 from snapkit.analysis.records.changed_fields import noun
 from snapkit.analysis.records.excerpts import Excerpt
 from snapkit.raftlog.verbs import BY_NOMAD, Verb
@@ -68,7 +69,12 @@ def describe_actions(
 
 
 def author_of(action: Action, tokens: Mapping[str, str]) -> str:
-    """Return who did something: the name of the token, `Nomad`, or `unknown`."""
+    """Return who did something: the name of the token, `task of shop/deployer`, `node c1`, `Nomad` or `unknown`."""
     if action.action in BY_NOMAD:
-        return "Nomad"
-    return tokens.get(action.accessor) or action.accessor[:8] or "unknown"
+        return NOMAD
+    return tokens.get(action.accessor) or action.accessor[:8] or action.sender or "unknown"
+
+
+def is_by_nomad(action: Action) -> bool:
+    """Whether the servers did it by themselves. Either only they do such things, or the log shows that they did."""
+    return action.action in BY_NOMAD or action.sender == NOMAD

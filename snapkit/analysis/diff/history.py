@@ -208,7 +208,10 @@ def _without_run(key: Key) -> Key:
 def _actions_by_key(table: str, key: Key, snapshots: Sequence[Snapshot], log: Log | None) -> list[Action]:
     """Return the actions on the object with a key of strings."""
     selection = Selection(table, cache(lambda candidate: tuple(map(str, candidate)) == key))
-    actions = find_actions(snapshots, log, routine=True, selection=selection)
+    with_runs = selection
+    if table == "jobs":  # A log can have actions on a single run, such as its stop.
+        with_runs = Selection(table, cache(lambda job: bool(job) and (str(job[0]), job_of_run(str(job[1]))) == key))
+    actions = find_actions(snapshots, log, routine=True, selection=with_runs)
     actions += restorations(all_snapshots(snapshots, log), table, selection)
     return sorted(actions, key=lambda action: action.latest_index)
 

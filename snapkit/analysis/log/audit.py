@@ -78,6 +78,8 @@ def _json_rows(rows: pd.DataFrame) -> Iterator[dict[str, Any]]:
     for index, row in zip(rows.index, rows.to_dict("records"), strict=True):
         time = None if pd.isna(row["Time"]) else row["Time"].isoformat().replace("+00:00", "Z")
         strings = {name.lower(): row[name] for name in STRING_COLUMNS}
+        if not row["Accessor"] and row["Author"] != "unknown":  # a task or a node
+            strings["sender"] = row["Author"]
         yield {"index": int(index), "time": time, "key": [str(part) for part in row["Key"]], **strings}
 
 
@@ -106,9 +108,12 @@ def read(path: str | os.PathLike[str]) -> tuple[pd.DataFrame, list[tuple[int, in
     require_end(chain, Path(path), AUDIT)
     gaps = [tuple(line["missing"]) for line in chain.lines if line.get("missing")]
     columns = {"Index": "UInt64", "Time": TIME, **dict.fromkeys(STRING_COLUMNS, "str"), "Key": "object"}
-    writes = [
-        (row["index"], pd.Timestamp(row["time"]), *(row[name.lower()] for name in STRING_COLUMNS), tuple(row["key"]))
-        for row in chain.lines
-        if row["kind"] == WRITE
-    ]
+    columns["Author"] = "str"
+    writes = []
+    for line in chain.lines:
+        if line["kind"] != WRITE:
+            continue
+        strings = [line[name.lower()] for name in STRING_COLUMNS]
+        author = line.get("sender") or line["token"] or line["accessor"][:8] or "unknown"
+        writes.append((line["index"], pd.Timestamp(line["time"]), *strings, tuple(line["key"]), author))
     return typed_frame(columns, writes).set_index("Index"), gaps

@@ -47,6 +47,33 @@ class Author(NamedTuple):
 
 
 SERVER, UNKNOWN = Author("server"), Author("unknown")
+NOMAD = "Nomad"  # the name of the servers as an author
+
+
+def sender_of(author: Author) -> str:
+    """Return the name of an author that is no token: `task of shop/deployer`, `node c1` or `Nomad`. Else return ""."""
+    if author.kind == "task":
+        return f"task of {author.name}"
+    if author.kind == "node":
+        return f"node {author.name or author.id[:8]}"
+    if author.kind == "server":
+        return NOMAD
+    return ""
+
+
+def name_of_author(author: Author) -> str:
+    """Return the name of any author, as the column Author has it."""
+    return sender_of(author) or author.name or author.id[:8] or "unknown"
+
+
+def is_user_write(author: Author, request: RequestType) -> bool:
+    """Whether a request is a decision of its sender, and not the routine work of a server or a client.
+
+    A task needs a policy to write, like a token. A client reports all the time, but it can also drain itself.
+    """
+    if author.kind == "node":
+        return request.sender == "people"
+    return author.kind != "server"
 
 
 class Authors:
@@ -124,6 +151,8 @@ class Authors:
             # A leader also uses its own secret to create a token when a user logs in with single sign-on.
             if author is SERVER and request.name == "ACLTokenUpsert":
                 return UNKNOWN
+            if author.kind == "node" and not author.name:  # its identity has only the ID
+                return author._replace(name=self.names["nodes"].get(author.id, ""))
             return author
         if request.name == "ScalingEventRegister":
             return self._of_scaling(fields)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pandas as pd
 
-from snapkit.analysis.log.authors import UNKNOWN
+from snapkit.analysis.log.authors import UNKNOWN, name_of_author
 from snapkit.parameters import as_text, is_number_of
 from snapkit.report.dataframe import STR
 from snapkit.report.frames import TIME, typed_frame
@@ -20,14 +20,14 @@ if TYPE_CHECKING:
 def frame_of(writes: Iterator[LogWrite]) -> pd.DataFrame:
     columns = {
         "Index": "UInt64", "Time": TIME, "Token": "str", "Accessor": "str", "Action": "str", "Table": "str",
-        "Key": "object", "Summary": "str", "By": "str", "Type": "str", "Recovered": "boolean",
+        "Key": "object", "Summary": "str", "By": "str", "Type": "str", "Recovered": "boolean", "Author": "str",
     }  # fmt: skip
     rows = []
     for entry, author, type_, write, _, summary in writes:
         token = author if author.kind == "token" else UNKNOWN
         rows.append(
             (entry.index, entry.time, token.name, token.id, str(write.action), write.table, write.key, summary,
-             author.kind, type_, entry.recovered)
+             author.kind, type_, entry.recovered, name_of_author(author))
         )  # fmt: skip
     return typed_frame(columns, rows).set_index("Index")
 
@@ -80,7 +80,8 @@ def namespaces(frame: pd.DataFrame) -> list[str | None]:
 def as_timeline(frame: pd.DataFrame) -> pd.DataFrame:
     """Return rows of `Log.writes` with the columns of a timeline, so that `timeline.write()` can export them."""
     rows = frame.reset_index()
-    senders = rows["Token"].where(rows["Token"] != "", "Unknown")
+    names = rows["Author"] if "Author" in rows else rows["Token"]  # a stored frame may lack it
+    senders = names.where(~names.isin(["", "unknown"]), "Unknown")
     jobs = [key[1] if table == "jobs" and key else None for table, key in zip(rows["Table"], rows["Key"], strict=True)]
     return pd.DataFrame(
         {

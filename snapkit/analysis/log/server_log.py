@@ -11,7 +11,7 @@ from typing import Any, NamedTuple, Self, TypeAlias, overload
 
 import pandas as pd
 
-from snapkit.analysis.log.authors import SERVER, UNKNOWN, Author, Authors
+from snapkit.analysis.log.authors import SERVER, UNKNOWN, Author, Authors, is_user_write
 from snapkit.analysis.log.frames import frame_of, is_token
 from snapkit.analysis.log.outcomes import Evidence
 from snapkit.analysis.log.summaries import describe_write
@@ -224,8 +224,9 @@ class Log:
     def writes(self) -> pd.DataFrame:
         """The user writes, one row for each object.
 
-        A write counts as a user write if it was sent with an ACL token. It also counts if the sender is unknown, and
-        Nomad's servers, clients and tasks do not send such requests by themselves.
+        A write counts as a user write if it was sent with an ACL token, or by a task with its workload identity. So
+        does the drain of a node by its own client. It also counts if the sender is unknown, and Nomad's servers and
+        clients do not send such requests by themselves.
 
         Returns:
             The index Index (UInt64; the entry, which may have several rows) and these columns:
@@ -236,12 +237,13 @@ class Log:
             - Table (str), Key (object; a tuple): the object.
             - Summary (str): a sentence without its subject.
             - Recovered (boolean): whether the entry was deleted from the log.
+            - Author (str): the token's name, `task of shop/deployer`, `node c1` or `unknown`.
         """
         return frame_of(self.rows(people=True)).drop(columns=["By", "Type"])
 
     @cached_property
     def entries(self) -> pd.DataFrame:
-        """All entries, including those of Nomad's servers, clients and tasks.
+        """All entries, including those of Nomad's servers and clients.
 
         Returns:
             The columns of `writes`, and By (str; `token`, `task`, `node`, `server` or `unknown`) and Type (str; Nomad's
@@ -365,7 +367,7 @@ class Log:
                 continue
             age = time - written.get(key, 0)  # of an evaluation from before the log: more than an hour
             # `nomad eval delete` also deletes new ones, but it sends a token.
-            if row.author.kind != "token" and age < EVAL_GC_THRESHOLD and time - last > COLLECTION_WINDOW:
+            if row.author.kind not in ("token", "task") and age < EVAL_GC_THRESHOLD and time - last > COLLECTION_WINDOW:
                 yield row.entry, age // 10**9
                 last = time
 
@@ -406,7 +408,7 @@ class Log:
         """Yield the objects that a request wrote, and add them to `versions`. `users_only`: yield only user writes."""
         fields = fields_of(entry)
         author = self._authors.of(request, fields)
-        by_user = author.kind in ("token", "unknown")
+        by_user = is_user_write(author, request)
         if users_only and not by_user and request.sender == "nomad" and request.table not in ("deployments", "jobs"):
             return  # users do not write these objects, so their previous versions are not needed
         for write in objects_of(request, fields):

@@ -64,7 +64,7 @@ def timeline(
           and the last request to drain a node can have one, and only if the attribution is certain.
         - Action, Summary (str): as in `actions()` and `history()`, each of whose rows is one event. Missing for other
           events, like the next two columns.
-        - Author (str): the name of the token, `Nomad` or `unknown`.
+        - Author (str): the name of the token, `task of shop/deployer`, `node c1`, `Nomad` or `unknown`.
         - Object (str): the object of the action as `history()` takes it, such as `jobs/shop/web`.
 
     Raises:

@@ -1,0 +1,88 @@
+"""Turns the writes in a Raft log into actions, with the verbs and keys that the actions of snapshots have."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+
+from snapkit.analysis.actions.jobs import ENDED, run_as_job
+from snapkit.analysis.actions.objects import Action
+from snapkit.analysis.actions.periods import indexes_around
+from snapkit.analysis.log import Log, LogWrite
+from snapkit.analysis.log.authors import sender_of
+from snapkit.analysis.records.packed import Key
+from snapkit.raftlog.verbs import Verb
+from snapkit.snapshot import Snapshot
+from snapkit.snapshot.ids import RUN, job_of_run
+
+
+def actions_of_log(log: Log, snapshots: Sequence[Snapshot]) -> Iterator[Action]:
+    """Yield the user actions in the log."""
+    indexes = [snapshot.meta.index or 0 for snapshot in snapshots]
+    jobs: dict[Key, bytes] = {}  # the last version of each job
+    for row in log.rows(people=True):
+        is_registration = row.type == "NodeRegisterRequestType"  # `with_registrations()` adds those that change a node
+        if row.write.table and not row.was_refused and not is_registration:
+            yield _from_log(row, indexes_around(indexes, row.entry.index), jobs)
+        if row.write.table == "jobs" and row.write.record is not None:
+            jobs[row.write.key] = row.write.record
+    for entry, age in log.forced_collections():
+        detail = f"an evaluation was deleted after {age:,} seconds, and by default Nomad keeps them for an hour"
+        yield Action(Verb.FORCED, "evals", (), indexes_around(indexes, entry.index), detail, entry.index, entry.time)
+
+
+def with_author(action: Action, row: LogWrite) -> Action:
+    """Return an action with the index, the time and the sender of a write in the log."""
+    accessor = row.author.id if row.author.kind == "token" else ""
+    sender = sender_of(row.author)
+    if not accessor and not sender:
+        accessor, sender = action.accessor, action.sender
+    time = row.entry.time or action.time
+    return replace(action, index=row.entry.index, is_upper_bound=False, time=time, accessor=accessor, sender=sender)
+
+
+def _from_log(row: LogWrite, period: tuple[int, int], jobs: Mapping[Key, bytes]) -> Action:
+    """Return a write of the log as an action. `jobs` has the last version of each job."""
+    write = row.write
+    try:
+        verb = Verb.BOOTSTRAPPED if row.type == "ACLTokenBootstrapRequestType" else Verb(write.action)
+    except ValueError:  # such as an eligibility that Nomad does not know
+        verb = Verb.WROTE
+    action = Action(verb, write.table, write.key, period, write.detail, before=row.before, after=write.record)
+    action = replace(with_author(action, row), message=write.message, version=write.version)
+    if write.verdict.outcome == "undecidable":
+        action = replace(action, doubt=write.verdict.reason, is_unclear=True)
+    if write.table == "jobs" and write.key and RUN.search(str(write.key[1])):
+        return _on_run(action, jobs)
+    if write.table == "nodes" and verb == Verb.DELETED:
+        return replace(action, action=Verb.REMOVED)
+    if write.table == "nodes":  # the last registration is not the version before a drain
+        return replace(action, before=None, after=row.before)
+    return action
+
+
+def _on_run(action: Action, jobs: Mapping[Key, bytes]) -> Action:
+    """Return the start or the purge of a run, such as `batch/dispatch-1`, as an action on its job `batch`.
+
+    A dispatch shows how the run differs from the job.
+    """
+    namespace, run = action.key
+    job = namespace, job_of_run(run)
+    if action.action == Verb.PURGED:
+        return replace(action, action=Verb.PURGED_RUN, key=job, detail=run.removeprefix(f"{job[1]}/"), before=None)
+    if action.before is None and action.after is not None:
+        parent = jobs.get(job)
+        return replace(action, action=Verb.DISPATCHED, key=job, before=parent, after=run_as_job(action.after, parent))
+    return action
+
+
+def collections_only_in_log(actions: Sequence[Action], log: Log) -> list[Action]:
+    """Return the garbage collections of jobs that no snapshot shows. Runs are omitted."""
+    known = {action.key for action in actions if action.action == Verb.COLLECTED}
+    collections = []
+    for row in log.rows(people=False, table="jobs"):
+        key, index = row.write.key, row.entry.index
+        if row.type == "JobBatchDeregisterRequestType" and key and key not in known and not RUN.search(str(key[1])):
+            collection = Action(Verb.COLLECTED, "jobs", key, (index - 1, index), ENDED, index)
+            collections.append(replace(collection, time=row.entry.time, before=row.before))
+    return collections
