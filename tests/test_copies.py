@@ -105,13 +105,14 @@ def test_fleet_counts_and_queries_only_the_originals():
     [cluster] = snapkit.check_backups(catalog).clusters
     assert [backup.file for backup in cluster.backups] == ORIGINALS
     with pytest.warns(LeftOutWarning, match="redacted copy"):
-        assert set(catalog.sizes().File) == set(ORIGINALS)
-    assert set(snapkit.Catalog(["b", COPY]).sizes().File) == {COPY, *ORIGINALS}
+        assert set(catalog.sql("SELECT File FROM jobs").File) == set(ORIGINALS)
+    assert set(snapkit.Catalog(["b", COPY]).sql("SELECT File FROM jobs").File) == {COPY, *ORIGINALS}
 
 
 def test_recover_writes_the_real_secret(cluster):
-    with snapkit.open(ORIGINALS[1]) as friday:
-        secret = friday.unlock().variable("shop", "payments/psp", reveal=True)
+    with snapkit.serve(ORIGINALS[1]) as friday:
+        original = snapkit.Client(friday.address, token=friday.token)
+        secret = original.get("/v1/var/payments/psp", namespace="shop").value["Items"]
     ran = run("recover", "b", VARIABLE, "--confirm", cluster.address)
     assert ran.status == 0, ran
     assert cluster.get("/v1/var/payments/psp", namespace="shop").value["Items"] == secret

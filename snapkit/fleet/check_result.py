@@ -163,11 +163,8 @@ class FleetCheck:
         if self.would_remove:
             count = len(self.would_remove)
             size = size_text(sum(backup.size or 0 for backup in self.would_remove))
-            return (
-                f"{text} Retention: {total - count:,} kept, {count:,} ({size}) would be removed by {remedy('prune')}."
-            )
-        if self.decisions:
-            return f"{text} Retention: all kept."
+            outcome = f"{count:,} ({size}) would be removed by {remedy('prune')}"
+            return f"{text} Retention: {total - count:,} kept, {outcome}."
         return text
 
     def to_json(self) -> dict[str, Any]:

@@ -25,9 +25,7 @@ class Safeguards:
     twins: frozenset[str] = frozenset()  # good files with one snapshot ID and different states
     misdated: frozenset[str] = frozenset()  # files whose time contradicts their Raft index
     needed: Mapping[str, str] = field(default_factory=dict)  # ordinary backups, with the reason
-    set_aside: Mapping[str, str] = field(
-        default_factory=dict
-    )  # files outside the schedule, with the reason
+    set_aside: Mapping[str, str] = field(default_factory=dict)  # files outside the schedule, with the reason
 
 
 def find_safeguards(

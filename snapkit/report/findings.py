@@ -36,6 +36,7 @@ PlaceAndMessage: TypeAlias = tuple[str, str]
 LEVELS = ("archive", "framing", "records", "references")  # the levels of checks; each includes the earlier ones
 MAX_SHOWN = 20  # findings in a notebook's cell; to_html() has all
 TABLE = "table "  # the start of the location of a table or record, as in `table jobs, shop/web`
+COPY = "archive.copy"  # a note that every display shows, because it changes what `OK` means
 MORE_FINDINGS = "and so on"  # the location of a finding that counts a check's omitted findings
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 JOB_LOST = "check.job-lost"  # after a restore: the state is correct, but a job is not running
@@ -266,14 +267,17 @@ class Report:
         else:
             if set(self.levels) < set(LEVELS):
                 lines.append(f"checked only: {', '.join(self.levels)}")
-            lines += _first_of_each_kind(f for f in self.finding_list if f.severity != "note")
+            shown = [finding for finding in self.finding_list if finding.severity != "note" or finding.check == COPY]
+            lines += _first_of_each_kind(shown)
         if self.server is not None:
             lines += self.server.lines()
         return "\n".join(map(plain, lines)) + "\n"
 
     def to_line(self) -> str:
         """Return the verdict and the first error in one line, without a trailing newline."""
-        first = next((f"; {f}" for f in self.finding_list if f.severity == "error"), "")
+        errors = [f"; {finding}" for finding in self.finding_list if finding.severity == "error"]
+        copies = [f"; {finding.message}" for finding in self.finding_list if finding.check == COPY]
+        first = next(iter(errors + copies), "")
         server = f"; {self.server.verdict}" if self.server else ""
         return plain(f"{self.source}: {self.summary}{server}{first}")
 

@@ -8,6 +8,8 @@ from typing import Any, NamedTuple
 
 import pytest
 
+from snapkit.fleet.inventory import Inventory
+
 KEY_ID, SECRET = "AKIACANARYCANARY", "hunter2/canary+secret"
 
 
@@ -49,6 +51,20 @@ class Storage(NamedTuple):
         """Empty the bucket."""
         for name in self.names():
             self.client.delete_object(Bucket="backups", Key=name)
+
+
+@pytest.fixture(autouse=True, scope="module")
+def _lazy_flat_tables(request: pytest.FixtureRequest) -> Iterator[None]:
+    """Compute flat tables only for a query. In advance, they take half of a refresh, which `test_flat.py` covers."""
+
+    def lazy_inventory(*arguments: Any) -> Inventory:
+        all_but_extra_tables = arguments[:5]
+        return Inventory(*all_but_extra_tables)
+
+    with pytest.MonkeyPatch.context() as patch:
+        if request.path.name != "test_flat.py":
+            patch.setattr("snapkit.fleet.catalog.Inventory", lazy_inventory)
+        yield
 
 
 @pytest.fixture(scope="session")

@@ -209,7 +209,7 @@ def test_the_preview_lists_what_pruning_then_deletes():
     files = nightly()
     save("prod/keep/first.snap", -0.5)
     save("prod/nomad-%Y%m%d-noon.snap", 0.5)
-    preview = checked().to_text().partition("--prune would remove:")[2]
+    preview = checked().to_text().partition("would remove:")[2]
     before = set(Path("b").rglob("*.snap"))
     assert before >= set(files)
     checked(prune=True)

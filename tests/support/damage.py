@@ -589,6 +589,7 @@ CONTAINER = [
     Damage("Version missing", FRIDAY, meta(Version=GONE), "archive.meta-version"),
     Damage("Version 0", FRIDAY, meta(Version=0), "archive.meta-version"),
     Damage("Version 9", FRIDAY, meta(Version=9), "archive.meta-version"),
+    Damage("the mark of a copy", FRIDAY, meta(SnapkitCopy="salvaged"), "archive.copy"),
     Damage("ID missing", FRIDAY, meta(ID=GONE), "archive.meta-id"),
     Damage("ID of another index", FRIDAY, meta(ID="2-199-1795471760665"), "archive.meta-id"),
     Damage("ID of another term", FRIDAY, meta(ID="3-200-1795471760665"), "archive.meta-id"),
