@@ -33,7 +33,7 @@ from snapkit.remedies import remedy
 from snapkit.report.text import listed
 from snapkit.restore.objects.api_objects import ApiObject, api_objects, job_to_send, parse_source
 from snapkit.restore.objects.comparison import differences, hidden_secrets
-from snapkit.restore.objects.job_notes import note_lost_tags, note_variables, note_versions
+from snapkit.restore.objects.job_notes import note_lost_tags, note_variables, note_versions, note_volumes
 from snapkit.restore.objects.live_objects import find_live, is_live, write
 from snapkit.restore.objects.recovery_result import RecoverError, Recovery, Step, joined
 from snapkit.restore.objects.selection import Omitted, TableAndKey, matching, omitted_by, reasons_to_omit
@@ -94,6 +94,7 @@ def recover(
         _block_incomplete(client, steps)
         note_lost_tags(snapshot, steps)
         note_variables(client, steps)
+        note_volumes(client, steps)
         steps += map(_omitted_step, omitted)
         recovery = Recovery(steps, client.address, snapshot.meta.source, snapshot.mask, dry_run)
         if dry_run:

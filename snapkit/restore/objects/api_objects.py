@@ -42,6 +42,10 @@ _ONLY_JOB_FILE = "source of version "  # the origin of a job of which only the j
 REDACTED = "redacted"  # the server shows this instead of an auth method's secrets
 
 
+#: The fields that `nomad volume register` needs to find the storage of a volume.
+VOLUME_FIELDS = {"csi_volumes": "Name,PluginID,ExternalID", "host_volumes": "Name,NodeID,HostPath"}
+
+
 @dataclass(frozen=True, slots=True)
 class ApiObject:
     """An object of a snapshot, converted for the API."""
@@ -148,6 +152,11 @@ def _resolve_key(snapshot: Snapshot, selector: tuple[str, ...]) -> tuple[str, ..
         return ("jobs", str(target.get("Namespace", "default")), str(target["Job"]))
     if table not in TABLES:
         advice = f"Supported tables: {', '.join((*TABLES, 'scaling_policies'))}"
+        if table in VOLUME_FIELDS:
+            advice = (
+                "If its storage still exists, register it with `nomad volume register`. "
+                f"`snapkit show FILE {table} --columns {VOLUME_FIELDS[table]}` has the values for that"
+            )
         raise SnapshotError(f"Objects of the table {table!r:.60} can't be recovered", "", advice)
     if len(key) != len(BY_TABLE[table].key):
         key_fields = ", ".join(BY_TABLE[table].key)

@@ -1,4 +1,4 @@
-"""Notes on what a recovered job will lack: its other versions, and the variables that its tasks need."""
+"""Notes on what a recovered job will lack: its other versions, and the variables and volumes that it needs."""
 
 from __future__ import annotations
 
@@ -11,13 +11,20 @@ from snapkit.analysis.why.reads import variables_read
 from snapkit.client.client import Client
 from snapkit.report.text import key_text, listed
 from snapkit.restore.objects.api_objects import ApiObject, as_record
-from snapkit.restore.objects.live_objects import lacks_variable
+from snapkit.restore.objects.live_objects import (
+    lacks_csi_volume,
+    lacks_host_volume,
+    lacks_variable,
+    offered_host_volumes,
+)
 from snapkit.restore.objects.recovery_result import Step, joined
 from snapkit.schema.codec import pack
 from snapkit.schema.types import BY_TABLE
 from snapkit.snapshot import Snapshot
 
 MAX_LISTED = 5
+MAX_PER_ALLOC = 100  # volumes of one `per_alloc` request that are looked up
+_VOLUME_KINDS = {"csi": "CSI volume", "host": "host volume"}
 
 
 def note_versions(steps: Sequence[Step]) -> None:
@@ -66,7 +73,7 @@ def note_variables(client: Client, steps: Sequence[Step]) -> None:
 
 def _required_variables(obj: ApiObject) -> list[tuple[str, str]]:
     """Return the namespace and the path of each variable without which a task of a job does not start."""
-    job = decoded(pack(as_record(obj.body, BY_TABLE["jobs"].type)), Job)
+    job = _as_job(obj)
     if job is None:
         return []
     required = [read for read in variables_read(job) if read.kind == "required"]
@@ -75,3 +82,47 @@ def _required_variables(obj: ApiObject) -> list[tuple[str, str]]:
 
 def _names(variables: Sequence[tuple[str, str]]) -> str:
     return listed([key_text(("variables", *key)) for key in variables], MAX_LISTED)
+
+
+def note_volumes(client: Client, steps: Sequence[Step]) -> None:
+    """Name the volumes without which a job is not placed. Nomad accepts such a job without a warning."""
+    read_offered = cache(partial(offered_host_volumes, client))
+
+    @cache
+    def is_missing(namespace: str, kind: str, name: str) -> bool:
+        if kind == "csi":
+            return lacks_csi_volume(client, namespace, name)
+        offered = read_offered()
+        return offered is not None and lacks_host_volume(client, namespace, offered.get(name, ()))
+
+    for step in steps:
+        if step.obj.table != "jobs" or step.action not in ("create", "update"):
+            continue
+        missing = []
+        for kind, name in _required_volumes(step.obj):
+            if is_missing(step.obj.target[0], kind, name):
+                missing.append(f"the {_VOLUME_KINDS[kind]} {name}")
+        if missing:
+            problem = f"Nomad can't place it without {listed(missing, MAX_LISTED)}, which the cluster lacks"
+            step.note = joined(step.note, f"{problem}: see `nomad volume register`")
+
+
+def _required_volumes(obj: ApiObject) -> list[tuple[str, str]]:
+    """Return the type and the source of each volume that an allocation of a job mounts."""
+    job = _as_job(obj)
+    if job is None:
+        return []
+    required = []
+    for group in job.TaskGroups or ():
+        for request in group.volumes:
+            if request.Type not in _VOLUME_KINDS or group.Count < 1:
+                continue
+            sources = [request.Source]
+            if request.PerAlloc:
+                sources = [f"{request.Source}[{index}]" for index in range(min(group.Count, MAX_PER_ALLOC))]
+            required += [(request.Type, source) for source in sources]
+    return list(dict.fromkeys(required))
+
+
+def _as_job(obj: ApiObject) -> Job | None:
+    return decoded(pack(as_record(obj.body, BY_TABLE["jobs"].type)), Job)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
+from collections.abc import Sequence
 from urllib.parse import quote
 
 from snapkit.client.client import ApiResponse, Client
@@ -61,6 +63,43 @@ def lacks_variable(client: Client, namespace: str, path: str) -> bool:
         return client.find(_path("variables", path), namespace=namespace) is None
     except ServerError:
         return False
+
+
+def lacks_csi_volume(client: Client, namespace: str, volume_id: str) -> bool:
+    """Whether the cluster responds that a CSI volume is not registered. False if the token may not read it."""
+    try:
+        return client.find(f"/v1/volume/csi/{quote(volume_id, safe='')}", namespace=namespace) is None
+    except ServerError:
+        return False
+
+
+def offered_host_volumes(client: Client) -> dict[str, list[str]] | None:
+    """Return the IDs of the host volumes that nodes report, by name. A static one has the ID "". None: unreadable."""
+    try:
+        nodes = client.nodes()
+    except ServerError:
+        return None
+    offered = defaultdict(list)
+    for node in nodes:
+        for name, volume in (node.get("HostVolumes") or {}).items():
+            offered[name].append((volume or {}).get("ID") or "")
+    return dict(offered)
+
+
+def lacks_host_volume(client: Client, namespace: str, offered_ids: Sequence[str]) -> bool:
+    """Whether none of the host volumes that nodes report under one name can be used. False if that is unknown.
+
+    A node still reports a dynamic volume that a restore has removed from the servers, and the scheduler ignores it.
+    """
+    if "" in offered_ids:
+        return False
+    for volume_id in offered_ids:
+        try:
+            if client.find(f"/v1/volume/host/{quote(volume_id, safe='')}", namespace=namespace) is not None:
+                return False
+        except ServerError:
+            return False
+    return True
 
 
 def _path(table: str, name: str) -> str:
