@@ -224,7 +224,7 @@ class SimulatedCluster:
 
     def _identify(self, state: ServedState, secret: str, *, for_tokens: bool = False) -> Identity:
         """Return the identity of a token, with its permissions. Only endpoints `for_tokens` report that it expired."""
-        if self._is_session_token(secret):
+        if self.is_session_token(secret):
             return Identity.everyone(self.session.name)
         try:
             return state.authority.resolve(secret.lower())  # Nomad ignores the case, because tokens are UUIDs
@@ -233,7 +233,7 @@ class SimulatedCluster:
                 raise ApiError(500, "ACL token expired") from None
             raise ApiError(403, "Permission denied") from None
 
-    def _is_session_token(self, secret: str) -> bool:
+    def is_session_token(self, secret: str) -> bool:
         return secrets.compare_digest(secret.encode(), self.token.encode())
 
     def state_headers(self, index: int | None) -> dict[str, str]:
@@ -245,7 +245,7 @@ class SimulatedCluster:
 
     def knows(self, secret: str) -> bool:
         """Whether a token is the session token or exists in the state."""
-        if self._is_session_token(secret):  # the state can stay unloaded
+        if self.is_session_token(secret):  # the state can stay unloaded
             return True
         with self._current() as view:
             return view.state.authority.has(secret.lower())
@@ -257,7 +257,7 @@ class SimulatedCluster:
 
     def may_snapshot(self, secret: str, restore: bool) -> bool:
         """Whether a token may restore a snapshot or, if `restore` is false, save one."""
-        if self._is_session_token(secret):
+        if self.is_session_token(secret):
             return True
         try:
             with self._current() as view:
@@ -274,7 +274,9 @@ class SimulatedCluster:
         with self._write_lock, self._current() as (state, server, raft_index):
             if raft_index > (state.snapshot.meta.index or 0):  # a restored archive has its old index
                 self._replace_state(state.changed(Edits(), raft_index), raft_index, server)
-            return os.fdopen(os.dup(self._state.file.fileno()), "rb"), self._state.digest
+            with self._current() as latest:
+                file, digest = latest.state.archive()
+                return os.fdopen(os.dup(file.fileno()), "rb"), digest
 
     def swap(self, file: IO[bytes]) -> None:
         """Replace the state with an archive, as a restore does. Raise ApiError if Nomad would reject it."""

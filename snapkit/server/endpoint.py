@@ -186,18 +186,20 @@ class Endpoint:
         handle = partial(
             cluster.answer, request.method, path, query, secret, body, host=request.headers.get("Host", "")
         )
-        if query.get("index") and (request.method == "GET" or path == STATUSES):
-            response, headers = await _blocking_query(cluster, request, query, handle, is_canceled)
-        else:
-            response, headers = await run_in_threadpool(handle)
         is_pretty = query.get("pretty", "0") != "0"
+        is_blocking = query.get("index") and (request.method == "GET" or path == STATUSES)
+        if not is_blocking:  # A change of threads costs more than most handlers, so there is only one.
+            return await run_in_threadpool(lambda: json_response(*handle(), request, is_pretty=is_pretty))
+        response, headers = await _blocking_query(cluster, request, query, handle, is_canceled)
         # Encoding and compressing a long list must not block the event loop.
         return await run_in_threadpool(json_response, response, headers, request, is_pretty=is_pretty)
 
     async def _require_token(self, cluster: SimulatedCluster, request: HttpRequest) -> None:
         """Reject a request without a known token, regardless of the snapshot's own ACLs."""
         secret = _secret(request)
-        if self._served.allow_anonymous or (secret and await run_in_threadpool(cluster.knows, secret)):
+        if self._served.allow_anonymous or cluster.is_session_token(secret):
+            return
+        if secret and await run_in_threadpool(cluster.knows, secret):
             return
         has_acls = await run_in_threadpool(cluster.has_acls) if secret else False
         if has_acls:  # Nomad rejects this token, too

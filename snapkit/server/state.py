@@ -1,4 +1,4 @@
-"""The state of a served cluster: an archive in a temporary file, which is copied and replaced for each change.
+"""The state of a served cluster: a snapshot, which is copied and replaced for each change, and its archive.
 
 The state of an encrypted source is never written to disk: its temporary files are in memory.
 """
@@ -11,8 +11,9 @@ import shutil
 import tempfile
 import threading
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from contextlib import closing
+from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
 from typing import IO
@@ -27,6 +28,7 @@ from snapkit.server.api import ApiError
 from snapkit.server.api.table import Cache
 from snapkit.snapshot import Snapshot, open_snapshot
 from snapkit.snapshot.edit import Edits, edited
+from snapkit.snapshot.opening import StateWriter
 
 CHUNK = 1 << 18  # bytes that are read at once
 #: The checks for errors that crash a real leader during a restore.
@@ -36,6 +38,8 @@ _CRASHING_CHECKS = {"state.field-type", "state.not-a-map", "state.depth", "state
 class ServedState:
     """One immutable state of a served cluster. It can be unloaded from memory, and reloaded from its archive.
 
+    The state after a write has no archive until it is downloaded or unloaded: most are replaced before that.
+
     Any number of threads can read it, each between `retain()` and `release()`. It stays loaded and open meanwhile.
     """
 
@@ -44,19 +48,31 @@ class ServedState:
     authority: Authority
     cache: Cache  # the values that the API has computed
 
-    def __init__(self, file: IO[bytes], now: datetime | None, in_memory: bool) -> None:
-        """Take ownership of a file, and open it."""
-        self.file = file
+    def __init__(self, source: IO[bytes] | Snapshot, now: datetime | None, in_memory: bool) -> None:
+        """Take ownership of an archive and open it, or of an open snapshot."""
         self.in_memory = in_memory
         self.is_loaded = False
         self._now = now
+        self._archive: tuple[IO[bytes], bytes] | None = None  # the file, and its SHA-256
         self._readers = 0
         self._is_closing = False
         self._lock = threading.RLock()  # guards the two attributes above, and is held while memory is freed
         self._load_lock = threading.Lock()
-        with closed_on_error(file):
-            self.digest = sha256(file)
-            self.load()
+        self._archive_lock = threading.Lock()
+        with closed_on_error(source):
+            if isinstance(source, Snapshot):
+                self._use(source)
+            else:
+                self._archive = source, sha256(source)
+                self.load()
+
+    def archive(self) -> tuple[IO[bytes], bytes]:
+        """Return the archive and its SHA-256. The caller must have retained the state."""
+        with self._archive_lock:
+            if self._archive is None:
+                with closed_on_error(_to_archive(self.snapshot, self.in_memory)) as file:
+                    self._archive = file, sha256(file)
+            return self._archive
 
     def retain(self) -> None:
         with self._lock:
@@ -72,42 +88,60 @@ class ServedState:
         """Open the archive unless it is open. The caller must have retained the state."""
         with self._load_lock:
             if not self.is_loaded:
-                self.file.seek(0)
-                self.snapshot = open_snapshot(self.file, spill=not self.in_memory)
-                self.snapshot.header  # noqa: B018 - the first access maps the state, and is not thread-safe
-                self.authority = Authority(self.snapshot, now=self._now)
-                self.cache = Cache()
-                self.is_loaded = True
+                file, _ = self.archive()
+                file.seek(0)
+                self._use(open_snapshot(file, spill=not self.in_memory))
+
+    def _use(self, snapshot: Snapshot) -> None:
+        self.snapshot = snapshot
+        snapshot.header  # noqa: B018 - the first access maps the state, and is not thread-safe
+        self.authority = Authority(snapshot, now=self._now)
+        self.cache = Cache()
+        self.is_loaded = True
 
     def unload(self) -> None:
         """Free the memory, unless the state has readers. The archive stays in its file."""
         with self._lock:
-            if self.is_loaded and not self._readers:
-                self.is_loaded = False
-                del self.cache, self.authority
-                self.snapshot.close()
-                del self.snapshot
+            if not self.is_loaded or self._readers:
+                return
+            try:
+                self.archive()
+            except (OSError, SnapshotError):  # such as a full disk. The memory has the only copy of the writes
+                return
+            self._free()
+
+    def _free(self) -> None:
+        self.is_loaded = False
+        del self.cache, self.authority
+        self.snapshot.close()
+        del self.snapshot
 
     def close(self) -> None:
         """Free the memory and delete the file, as soon as the last reader has released the state."""
         with self._lock:
             self._is_closing = True
-            if not self._readers:
-                self.unload()
-                self.file.close()
+            if self._readers:
+                return
+            if self.is_loaded:
+                self._free()
+            if self._archive is not None:
+                file, _ = self._archive
+                file.close()
 
     def changed(self, edits: Edits, index: int) -> ServedState:
         """Return the state after some edits, with the same metadata and a new Raft index."""
-        meta = dict(self.snapshot.archive.meta)
-        meta |= {"Index": index, "ID": f"{meta.get('Term', 1)}-{index}-{time.time_ns() // 1_000_000}"}
-        records: Iterable[bytes] = edited(self.snapshot, edits=edits)
-        size = None
-        if self.in_memory:  # to count the bytes, write_to() would write them to disk
-            records = [b"".join(records)]
-            size = len(records[0])
-        with closed_on_error(temporary_file(self.snapshot.meta.source, self.in_memory)) as file:
-            archive.write_to(file, meta, records, size)
-        return ServedState(file, self._now, self.in_memory)
+        writer = StateWriter(spills=not self.in_memory)
+        with closed_on_error(writer.store):
+            size = 0
+            for piece in edited(self.snapshot, edits=edits):
+                writer.write(piece)
+                size += len(piece)
+            meta = dict(self.snapshot.archive.meta)
+            snapshot_id = f"{meta.get('Term', 1)}-{index}-{time.time_ns() // 1_000_000}"
+            meta |= {"Index": index, "ID": snapshot_id, "Size": size}
+            container = replace(self.snapshot.archive, meta=meta, members=())
+            snapshot = writer.snapshot(container, self.snapshot.mask)
+        return ServedState(snapshot, self._now, self.in_memory)
 
 
 def running_allocations(snapshot: Snapshot) -> frozenset[str]:
@@ -151,7 +185,7 @@ def _decrypt(source: Source, identity: age.Identity | None) -> tuple[IO[bytes], 
 
 
 def _to_archive(snapshot: Snapshot, in_memory: bool) -> IO[bytes]:
-    """Write a state that is not an archive, such as a bare state.bin or a server's data directory, as an archive."""
+    """Write the archive of a state that has none: a bare state.bin, a data directory, or the result of a write."""
     with closed_on_error(temporary_file(snapshot.meta.source, in_memory)) as file:
         meta = snapshot.archive.meta or archive.BARE_META
         archive.write_to(file, meta, snapshot.chunks(), snapshot.meta.size)

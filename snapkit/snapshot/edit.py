@@ -10,6 +10,8 @@ from snapkit.schema.types import BY_TABLE, TYPES, RecordType
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.keys import keys, part_of_key
 
+MAX_PIECE = 1 << 20  # bytes of unchanged records that are copied at once
+
 #: A record as unpacked from msgpack: keys and raw strings are bytes.
 Record = dict[bytes, Any]
 #: Changes a record in place, and returns whether it did.
@@ -50,28 +52,48 @@ def edited(
 
     `changes` has a function for all records of a table, by table, and `edits` has single records.
     """
-    change_by_type = {BY_TABLE[table].byte: change for table, change in (changes or {}).items()}
-    replaced: dict[int, bytes] = {}  # the replacement of an existing record, by its number
-    added: dict[int, list[bytes]] = {}  # the new records, by the number of the record that follows them
-    records_by_table = {} if edits is None else edits.records
-    # Several new tables can have the same position, so they are added in the order that servers use.
-    for kind in sorted(map(BY_TABLE.__getitem__, records_by_table), key=lambda kind: kind.position or len(TYPES)):
-        records = records_by_table[kind.table]
-        existing = _numbered_keys(snapshot, kind)
-        written = {key: _with_type(kind, record) for key, record in records.items()}
-        replaced |= {number: written[key] for number, key in existing.items() if key in written}
-        present = set(existing.values())
-        new = [packed for key, packed in written.items() if key not in present]
-        added.setdefault(_number_after(snapshot.type_bytes, kind), []).extend(new)
-    yield snapshot.header
-    for number, (byte, packed) in enumerate(snapshot.raw()):
+    replaced, added = _positions(snapshot, Edits() if edits is None else edits)
+    change_of: dict[int, Change] = {}  # by the number of the record
+    for table, change in (changes or {}).items():
+        change_of |= dict.fromkeys(snapshot._record_numbers(table), change)
+
+    state = memoryview(snapshot._store.bytes)
+    index = snapshot._index
+    copied = 0  # the offset up to which the state has been yielded or skipped
+    for number in sorted({*added, *replaced, *change_of}):
+        yield from _pieces(state, copied, index.offset(number))
+        copied = index.offset(number)
         yield from added.get(number, ())
         if number in replaced:
             yield replaced[number]
-        else:
-            yield bytes([byte])
-            yield _changed(packed, change_by_type.get(byte))
-    yield from added.get(len(snapshot.type_bytes), ())
+            copied = index.offset(number + 1)
+        elif number in change_of:
+            yield bytes([index.types[number]]) + _changed(state[index.value(number)], change_of[number])
+            copied = index.offset(number + 1)
+    yield from _pieces(state, copied, index.end)
+
+
+def _positions(snapshot: Snapshot, edits: Edits) -> tuple[dict[int, bytes], dict[int, list[bytes]]]:
+    """Return the replacements by the number of their record, and new records by the number of the following one."""
+    replaced: dict[int, bytes] = {}
+    added: dict[int, list[bytes]] = {}
+    kinds = [BY_TABLE[table] for table in edits.records]
+    # Several new tables can have the same position, so they are added in the order that servers use.
+    for kind in sorted(kinds, key=lambda kind: kind.position or len(TYPES)):
+        written = {key: _with_type(kind, record) for key, record in edits.records[kind.table].items()}
+        existing = _numbered_keys(snapshot, kind)
+        for number, key in existing.items():
+            if key in written:
+                replaced[number] = written[key]
+        present = set(existing.values())
+        new = [packed for key, packed in written.items() if key not in present]
+        added.setdefault(_number_after(snapshot.type_bytes, kind), []).extend(new)
+    return replaced, added
+
+
+def _pieces(state: memoryview, start: int, end: int) -> Iterator[bytes]:
+    for offset in range(start, end, MAX_PIECE):
+        yield bytes(state[offset : min(offset + MAX_PIECE, end)])
 
 
 def _with_type(kind: RecordType, record: Record | None) -> bytes:
@@ -83,8 +105,9 @@ def _with_type(kind: RecordType, record: Record | None) -> bytes:
 
 def _numbered_keys(snapshot: Snapshot, kind: RecordType) -> dict[int, tuple[str, ...]]:
     """Return the key of each record of a type as strings, by the number of the record in the state."""
-    packed = {number: packed for number, (byte, packed) in enumerate(snapshot.raw()) if byte == kind.byte}
-    return {number: tuple(map(str, key)) for number, key in zip(packed, keys(kind, packed.values()), strict=True)}
+    numbers = snapshot._record_numbers(kind.table)
+    record_keys = keys(kind, (packed for _, packed in snapshot.raw(kind.table)))
+    return {number: tuple(map(str, key)) for number, key in zip(numbers, record_keys, strict=True)}
 
 
 def _number_after(types: bytes, kind: RecordType) -> int:
@@ -95,10 +118,9 @@ def _number_after(types: bytes, kind: RecordType) -> int:
     return next((number for number, byte in enumerate(types) if byte in later), len(types))
 
 
-def _changed(packed: memoryview, change: Change | None) -> bytes:
+def _changed(packed: memoryview, change: Change) -> bytes:
     """Return a record after applying the change function of its table."""
-    if change is not None:
-        record = unpack(packed)
-        if isinstance(record, dict) and change(record):
-            return pack(record)
+    record = unpack(packed)
+    if isinstance(record, dict) and change(record):
+        return pack(record)
     return bytes(packed)

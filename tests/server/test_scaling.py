@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import errno
+import hashlib
 import json
 import threading
 from collections import Counter
@@ -11,12 +13,13 @@ from contextlib import contextmanager
 import pytest
 
 import snapkit
+from snapkit import archive
 from snapkit.server.api import ApiError
 from snapkit.server.api.core import Api, Server, Session
 from snapkit.server.api.lists import _from_token
 from snapkit.server.api.table import Table
 from snapkit.server.cluster import SimulatedCluster
-from snapkit.server.state import ServedState
+from snapkit.server.state import ServedState, chunks
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.edit import edited
 from tests.conftest import path_of
@@ -139,11 +142,41 @@ def test_a_slow_read_blocks_nothing_and_keeps_its_state(cluster, monkeypatch):
         assert "web" not in [job["ID"] for job in send(cluster, "jobs", namespace="shop").body]
         assert old_state.is_loaded
     assert ("shop", "web") in [(job["Namespace"], job["ID"]) for job in slow.result().body]
-    assert old_state.file.closed
+    file, _ = old_state.archive()
+    assert file.closed
 
 
 def put_variable(cluster, path, **query):
     return send(cluster, f"var/{path}", "PUT", {"Items": {"a": "b"}}, namespace="shop", **query)
+
+
+def test_a_write_is_archived_only_for_a_download_or_before_unloading(cluster, monkeypatch):
+    archived = []
+    write_to = archive.write_to
+    monkeypatch.setattr(archive, "write_to", lambda *arguments: archived.append(write_to(*arguments)))
+    put_variable(cluster, "new/a")
+    index = put_variable(cluster, "new/b").index
+    assert archived == []
+
+    cluster.sleep()
+    assert (cluster._state.is_loaded, len(archived)) == (False, 1)
+    assert len(send(cluster, "vars", prefix="new").body) == 2
+    file, digest = cluster.archive()
+    with file:
+        content = b"".join(chunks(file))
+    assert (hashlib.sha256(content).digest(), len(archived)) == (digest, 1)
+    with snapkit.open(content) as downloaded:
+        assert downloaded.meta.index == index
+
+
+def test_a_write_that_can_not_be_archived_stays_in_memory(cluster, monkeypatch):
+    def fail(*_):
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    put_variable(cluster, "new")
+    monkeypatch.setattr(archive, "write_to", fail)
+    cluster.sleep()
+    assert len(send(cluster, "vars", prefix="new").body) == 1
 
 
 def test_a_slow_write_does_not_block_reads(cluster, monkeypatch):

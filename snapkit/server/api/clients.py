@@ -72,7 +72,8 @@ def checks(api: Api, request: Request) -> Response:
 
 def _require_allocation(api: Api, request: Request, *capabilities: str) -> Object:
     """Return the allocation in the path, if it exists and the caller has one of the capabilities."""
-    alloc = api.get("allocs", request.path["id"], missing=_unknown(request.path["id"]))
+    alloc_id = request.path["id"]
+    alloc = api.get("allocs", alloc_id, missing=_unknown(alloc_id), fields=("ID", "Namespace", "ClientStatus"))
     request.require(*capabilities, namespace=alloc["Namespace"])
     return alloc
 

@@ -241,11 +241,11 @@ class Api:
         rows = (self.table("indexes").find(index_row(table)) for table in tables)
         return max((int(row["Value"]) for row in rows if row is not None), default=0)
 
-    def get(self, table: str, *key: str | int, missing: str | ApiError) -> Object:
-        """Return a complete object. If there is none, raise `missing`: a string becomes the message of a 404."""
+    def get(self, table: str, *key: str | int, missing: str | ApiError, fields: Iterable[str] = ()) -> Object:
+        """Return an object, as `lookup()` does. If there is none, raise `missing`: a string is the message of a 404."""
         if table in LOOKUP_FAILED:
             check_uuid(str(key[0]), LOOKUP_FAILED[table][0])
-        item = self.lookup(table, *key)
+        item = self.lookup(table, *key, fields=fields)
         if item is not None:
             return item
         if isinstance(missing, str):

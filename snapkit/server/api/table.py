@@ -69,7 +69,7 @@ class Table:
         self.kind = BY_TABLE[name]
         self._snapshot = snapshot
         self._cache = Cache()
-        self._records = [record for byte, record in snapshot.raw() if byte == self.kind.byte]
+        self._records = [record for _, record in snapshot.raw(name)]
         indexed = (*self.kind.key, *_INDEXED_FIELDS.get(name, ()))
         self.rows: list[Row] = []
         for position in range(len(self._records)):
