@@ -1,4 +1,4 @@
-"""Draws charts with matplotlib. They need no network, and their output is deterministic.
+"""Renders charts with matplotlib. They need no network, and their output is deterministic.
 
 A chart is drawn on white. In a notebook or a page, CSS replaces its colours with those in `DARK` if the theme is dark.
 A saved file and the PNG stay white.
@@ -9,52 +9,48 @@ from __future__ import annotations
 import os
 import re
 import warnings
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from io import BytesIO
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from snapkit.charts.canvas import LABEL, LEFT, PAINT, PIXELS_PER_INCH, POINT, SMALL, TITLE, WIDTH, Canvas
+from snapkit.charts.labels import FAMILY
 from snapkit.errors import SnapshotError, requires
 from snapkit.files import atomic
 from snapkit.parameters import normalize_arguments
+from snapkit.report import theme
 from snapkit.report.frames import own_frame
 from snapkit.report.html import escaped, plain
 
 if TYPE_CHECKING:
     import pandas as pd
     from matplotlib.axes import Axes
+    from matplotlib.figure import Figure
 
-INK = "#4d4d4d"
-FILL = "#4c8bf5"
-BAD, WARN, GOOD, QUIET = "#c62f35", "#a86200", "#2b7f47", "#737373"  # each is readable as text on white
-NOTE = "#2f6bc0"
-STRONG, PALE, SHADE, PAPER = "#1a1a1a", "#e6e6e6", "#f4f4f4", "#ffffff"
-FILLS = {BAD: "#f3a6a8", WARN: "#f7cf7c", GOOD: "#a8dab5", QUIET: "#d5d5d5"}  # behind text, by the colour of a state
-#: A colour -> its replacement in a dark theme. All others must be visible in both themes.
-DARK = {
-    **{INK: "#d0d0d0", STRONG: "#ffffff", PALE: "#383838", SHADE: "#222222", PAPER: "#111111"},
-    **{BAD: "#ff8585", WARN: "#e8b04e", GOOD: "#6fcf8e", QUIET: "#a3a3a3", NOTE: "#82b1ff"},
-    **{FILLS[BAD]: "#7a2a2d", FILLS[WARN]: "#6e5110", FILLS[GOOD]: "#24573a", FILLS[QUIET]: "#4a4a4a"},
-}
-_PAINT = re.compile(rf"(fill|stroke): ({'|'.join(DARK)})(?=[^<>]*>)")  # in a tag, not in a label
-WIDTH = 8.5  # inches
-ROW = 0.23  # inches
+#: A colour -> its replacement in a dark theme.
+DARK = dict(theme.PALETTE.values())
 IMAGE_SUFFIXES = (".svg", ".png")
-#: Formats of dates for `ConciseDateFormatter`, if the ticks are years, months, days, hours, minutes or seconds.
-TICKS = ("%Y", "%Y-%m", "%m-%d", "%H:%M", "%H:%M", "%H:%M:%S.%f")
-FIRST = ("", "%Y", "%m-%d", "%m-%d", "%H:%M", "%H:%M:%S")  # for a tick where a new year, month, day and so on begins
-AXIS = ("", "%Y", "%Y", "%Y-%m-%d UTC", "%Y-%m-%d UTC", "%Y-%m-%d UTC")  # for the text at the end of the axis
+FILE_DPI = 2 * PIXELS_PER_INCH  # a saved PNG is as wide as a Full HD slide
 STYLE: Any = {
-    **dict.fromkeys(("text.color", "axes.edgecolor", "axes.labelcolor", "xtick.color", "ytick.color"), INK),
-    "font.size": 9.0,
-    "font.sans-serif": ["DejaVu Sans"],
-    "legend.fontsize": 8.0,
+    **dict.fromkeys(("text.color", "axes.labelcolor", "xtick.labelcolor", "ytick.labelcolor"), PAINT["soft"]),
+    **dict.fromkeys(("axes.edgecolor", "xtick.color", "ytick.color"), PAINT["faint"]),
+    **dict.fromkeys(("figure.facecolor", "axes.facecolor"), PAINT["paper"]),
+    **dict.fromkeys(("font.size", "xtick.labelsize", "ytick.labelsize"), SMALL.size * POINT),
+    "axes.grid": False,
+    "font.family": [FAMILY],
     "legend.frameon": False,
+    "savefig.bbox": None,
+    "savefig.facecolor": "auto",
     "svg.fonttype": "none",  # text stays text: it can be searched, and the file is smaller
     "svg.hashsalt": "snapkit",
     "text.parse_math": False,  # a name can have dollar signs
     "text.usetex": False,
 }
+# These match in a tag, not in a label.
+_PAINT = re.compile(rf"(fill|stroke): ({'|'.join(DARK)})(?=[^<>]*>)")
+_FAMILY = re.compile(rf"'{FAMILY}'(?=[^<>]*>)")
 #: Removed from inline SVG: URLs, page-wide CSS rules, and IDs that two charts would share.
 _NOT_INLINE = re.compile(r'<metadata>.*?</metadata>|<style.*?</style>| clip-path="[^"<>]*"|(?<=<g) id="[^"<>]*"', re.S)
 
@@ -65,27 +61,38 @@ class Chart:
     def __init__(
         self, draw: Callable[[Axes], None], height: float, title: str, data: pd.DataFrame | None = None
     ) -> None:
-        self._draw = draw
         self._data = data
-        self._height = height  # inches
         self._title = title
+        self._figure: Figure | None = None  # once the user has asked for it
+        self._fill: Callable[[Figure], None] = lambda figure: _fill_with_axes(figure, draw, height, title)
+
+    @property
+    def figure(self) -> Figure:
+        """The matplotlib figure. If you change it, the chart is shown and saved with your changes.
+
+        Raises:
+            SnapshotError: matplotlib is not installed.
+        """
+        with _styled():
+            self._figure = self._current_figure()
+        return self._figure
 
     def to_frame(self) -> pd.DataFrame:
-        """Return the data that the chart shows, with the same selection and groups."""
+        """Return the data of the chart."""
         import pandas as pd
 
         return own_frame(pd.DataFrame(self._data, copy=True))
 
     def _repr_svg_(self) -> str:
         """Return the chart as an image. Its media query gets the colour scheme of the page that embeds it."""
-        svg = self._rendered("svg").decode("utf-8")
+        svg = self._svg_for_browser()
         paints = sorted(set(_PAINT.findall(svg)))
         rules = "".join(f'[style*="{name}: {light}"]{{{name}:{DARK[light]}!important}}' for name, light in paints)
         return svg.replace("</style>", f"@media screen and (prefers-color-scheme:dark){{{rules}}}</style>", 1)
 
     def _repr_png_(self) -> bytes:
         """Return the chart as PNG. JupyterLab shows no SVG in an untrusted notebook until it is run."""
-        rendered = self._rendered("png", dpi=100)
+        rendered = self._rendered("png", dpi=PIXELS_PER_INCH)
         from PIL import Image  # it comes with matplotlib
 
         file = BytesIO()  # with a palette, it takes a third of the space in a notebook
@@ -93,14 +100,15 @@ class Chart:
         return file.getvalue()
 
     def __repr__(self) -> str:
-        return f"<Chart {self._title}>"
+        return plain(f"<Chart {self._title}>")
 
     def to_html(self) -> str:
         """Return the chart as an `<svg>` element for a page. It is self-contained, and shrinks to the page's width."""
-        svg = _PAINT.sub(_for_both_themes, self._rendered("svg").decode("utf-8"))
+        svg = _PAINT.sub(_for_both_themes, self._svg_for_browser())
         head, content = svg[svg.index("<svg") :].split(">", 1)
         box = head.partition('viewBox="')[2].partition('"')[0]
-        size = f"width:{WIDTH}in;max-width:100%;height:auto;display:block"
+        width = head.partition('width="')[2].partition('"')[0]
+        size = f"width:{width};max-width:100%;height:auto;display:block"
         attributes = f'role="img" aria-label="{escaped(self._title)}" viewBox="{box}" style="{size}"'
         return f"<svg {attributes}>{_NOT_INLINE.sub('', content)}"
 
@@ -119,44 +127,50 @@ class Chart:
         with atomic(path, overwrite) as file:
             file.write(rendered)
 
-    def _rendered(self, image_format: str, dpi: int = 150) -> bytes:
-        with requires("A chart", "matplotlib"):
-            import matplotlib as mpl
-        from matplotlib.figure import Figure
+    def _svg_for_browser(self) -> str:
+        """Return the SVG with the fonts of the page around it."""
+        svg = self._rendered("svg").decode("utf-8")
+        families = ",".join(f"'{family}'" for family in theme.SANS)
+        return _FAMILY.sub(f"{families},sans-serif", svg)
 
-        with mpl.rc_context(STYLE), warnings.catch_warnings():
-            warnings.filterwarnings("ignore", "Glyph .* missing|Matplotlib currently does not support")  # such as CJK
-            figure = Figure(figsize=(WIDTH, self._height), layout="constrained")
-            axes = figure.add_subplot()
-            figure.suptitle(self._title, x=0.006, ha="left", fontsize=10, fontweight="bold")
-            axes.spines[["top", "right"]].set_visible(False)
-            self._draw(axes)
-            file = BytesIO()
-            metadata = {"Date": None, "Creator": None} if image_format == "svg" else {"Software": None}
-            figure.savefig(file, format=image_format, metadata=metadata, dpi=dpi)
+    def _rendered(self, image_format: str, dpi: int = FILE_DPI) -> bytes:
+        file = BytesIO()
+        metadata = {"Date": None, "Creator": None} if image_format == "svg" else {"Software": None}
+        with _styled():
+            self._current_figure().savefig(file, format=image_format, metadata=metadata, dpi=dpi)
         return file.getvalue()
 
+    def _current_figure(self) -> Figure:
+        from matplotlib.figure import Figure
 
-def _for_both_themes(paint: re.Match[str]) -> str:
-    """Return a declaration that follows the page's colour scheme, after the one for browsers that can't."""
-    name, light = paint.groups()
-    return f"{paint[0]}; {name}: light-dark({light},{DARK[light]})"
+        if self._figure is not None:
+            return self._figure
+        figure = Figure(layout="none")
+        self._fill(figure)
+        return figure
 
 
-def date_axis(axes: Axes) -> None:
-    """Label the x axis with UTC times."""
-    from matplotlib.dates import DAILY, HOURLY, MINUTELY, MONTHLY, SECONDLY, AutoDateLocator, ConciseDateFormatter
+def canvas_chart(draw: Callable[[Canvas], float], title: str, subtitle: str, data: pd.DataFrame | None) -> Chart:
+    """Return a chart that is drawn on a canvas. `draw` starts at `Canvas.top`, and returns where its content ends."""
 
-    locator = AutoDateLocator(minticks=3, maxticks=6)  # type: ignore[no-untyped-call]
-    # For 2.5 to 3 minutes, hours and so on, matplotlib has no interval that gives so few ticks, and would warn.
-    for unit, interval in {SECONDLY: 60, MINUTELY: 60, HOURLY: 24, DAILY: 31, MONTHLY: 12}.items():
-        locator.intervald[unit] = [*locator.intervald[unit], interval]
-    axes.xaxis.set_major_locator(locator)
-    axes.xaxis.set_major_formatter(
-        ConciseDateFormatter(  # type: ignore[no-untyped-call]
-            locator, formats=TICKS, zero_formats=FIRST, offset_formats=AXIS
-        )
-    )
+    def fill(figure: Figure) -> None:
+        canvas = Canvas(figure)
+        canvas.heading(title, subtitle)
+        canvas.finish(draw(canvas))
+
+    chart = Chart(lambda _: None, 0, title, data)
+    chart._fill = fill
+    return chart
+
+
+def empty_chart(title: str, reason: str, data: pd.DataFrame | None = None) -> Chart:
+    """Return a chart that only shows why there is no data."""
+
+    def draw(canvas: Canvas) -> float:
+        canvas.text(LEFT, canvas.top, reason, "soft", LABEL)
+        return canvas.top + 8
+
+    return canvas_chart(draw, title, "", data)
 
 
 def require_rows(limit: int) -> None:
@@ -165,32 +179,27 @@ def require_rows(limit: int) -> None:
         raise SnapshotError(f"The number of rows is {limit}.", "", "Use 1 or more.")
 
 
-def short(text: str, limit: int = 36) -> str:
-    """Return a string from a snapshot as a label: one line, truncated in the middle, where names differ least."""
-    text = plain(text)
-    if len(text) <= limit:
-        return text
-    return f"{text[: limit // 2]}…{text[-(limit - limit // 2 - 1) :]}"
+@contextmanager
+def _styled() -> Iterator[None]:
+    with requires("A chart", "matplotlib"):
+        import matplotlib as mpl
+
+    with mpl.rc_context(STYLE), warnings.catch_warnings():
+        warnings.filterwarnings("ignore", "Glyph .* missing|Matplotlib currently does not support")  # such as CJK
+        yield
 
 
-def label_rows(
-    axes: Axes, left: Sequence[str], right: Sequence[tuple[str, str]] = (), positions: Sequence[float] = ()
-) -> None:
-    """Label the rows from the top down. They are at `positions`, or at 0, 1, … `right` has labels and their colours."""
-    positions = positions or range(len(left))
-    axes.set_yticks(positions, left)
-    axes.set_ylim(len(left) - 0.5, -0.5)
-    axes.tick_params(axis="y", length=0)
-    axes.spines["left"].set_visible(False)
-    for position, (text, colour) in zip(positions, right, strict=False):
-        axes.text(1.015, position, text, color=colour, va="center", fontsize=8, transform=axes.get_yaxis_transform())
+def _fill_with_axes(figure: Figure, draw: Callable[[Axes], None], height: float, title: str) -> None:
+    """Draw the chart of a program that calls `Chart()` itself. `height` is in inches."""
+    figure.set_size_inches(WIDTH / PIXELS_PER_INCH, height)
+    figure.set_layout_engine("constrained")
+    figure.suptitle(title, x=LEFT / WIDTH, ha="left", color=PAINT["ink"], size=TITLE.size * POINT, weight="bold")
+    axes = figure.add_subplot()
+    axes.spines[["top", "right"]].set_visible(False)
+    draw(axes)
 
 
-def empty_chart(title: str, reason: str, data: pd.DataFrame | None = None) -> Chart:
-    """Return a chart that only shows why there is no data."""
-
-    def draw(axes: Axes) -> None:
-        axes.set_axis_off()
-        axes.text(0, 0.5, reason, va="center")
-
-    return Chart(draw, 0.7 + 0.16 * reason.count("\n"), title, data)
+def _for_both_themes(paint: re.Match[str]) -> str:
+    """Return a declaration that follows the page's colour scheme, after the one for browsers that can't."""
+    name, light = paint.groups()
+    return f"{paint[0]}; {name}: light-dark({light},{DARK[light]})"

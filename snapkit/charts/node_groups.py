@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pandas as pd
 
-from snapkit.charts.chart import short
+from snapkit.charts.labels import short
 
 MAX_NODES = 15  # a cluster with more is large
 OTHERS = "other groups"

@@ -2,42 +2,25 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+import math
+import re
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack
-from itertools import groupby
-from typing import TYPE_CHECKING, Any, NamedTuple
-
-import numpy as np
+from typing import NamedTuple
 
 from snapkit.analysis.actions import BY_NOMAD, Action, ActionTimes, find_actions_between, name_of, names_of_tokens
+from snapkit.analysis.log import Log, LogSource, enter_log
 from snapkit.analysis.triage import triage
 from snapkit.analysis.triage.findings import Triage
 from snapkit.archive import Source
-from snapkit.charts.chart import (
-    BAD,
-    INK,
-    NOTE,
-    PALE,
-    QUIET,
-    ROW,
-    SHADE,
-    WARN,
-    Chart,
-    date_axis,
-    empty_chart,
-    label_rows,
-    require_rows,
-    short,
-)
+from snapkit.charts.canvas import GAP, LABEL, LEFT, RIGHT, ROW, SMALL, Canvas, Key
+from snapkit.charts.chart import Chart, canvas_chart, empty_chart, require_rows
+from snapkit.charts.labels import short, snapshot_name
+from snapkit.charts.time_axis import AXIS_HEIGHT, NAMES_HEIGHT, TimePlot
 from snapkit.report.frames import TIME, typed_frame
 from snapkit.report.text import counted, told_apart
 from snapkit.snapshot import Snapshot, enter_snapshot
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
-
-    from snapkit.analysis.log import Log
 
 TITLE = "Who did what, by token"
 UNKNOWN = "token not recorded"
@@ -45,7 +28,9 @@ MAX_LANES = 10
 COLUMNS = {
     "Token": "str", "Action": "str", "TimeEarliest": TIME, "TimeLatest": TIME, "Finding": "Int64", "Severity": "str"
 }  # fmt: skip
-COLOURS = {"error": BAD, "warning": WARN, "note": NOTE, "": QUIET}  # by severity
+SEVERITIES = {"error": "urgent finding", "warning": "finding", "note": "note"}  # as the legend names them
+INDENT = 34  # pixels before an action, for the number of its finding
+_UUID = re.compile(r"\b([0-9a-f]{8})(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}\b")
 
 
 class Mark(NamedTuple):
@@ -60,24 +45,27 @@ class Mark(NamedTuple):
 
 
 class Row(NamedTuple):
+    """The heading of a lane, with the actions that have no row of their own, or one action."""
+
     lane: str
     text: str
-    severity: str
     marks: Sequence[Mark]
+    is_heading: bool = False
 
 
 def token_chart(
-    *snapshots: Source | Snapshot, log: Log | None = None, most: int = 16, found: Triage | None = None
+    *snapshots: Source | Snapshot, log: LogSource | None = None, most: int = 16, found: Triage | None = None
 ) -> Chart:
     """Return a chart of user actions, with a lane for each token. The most suspicious token is first.
 
-    A dot is an exact time, and a bar is the period in which an action happened. The findings of `triage()` are
+    A dot is an exact time, and a line is the period in which an action happened. The findings of `triage()` are
     coloured, and have their numbers. Without a log, only job registrations and node drains have a known token.
 
     Args:
         snapshots: Snapshots of a cluster. With several, the chart starts after the earliest. With a log,
             none are needed, but then the chart has no findings.
-        log: The Raft log of one of its servers, from `snapkit.open_log()`. It adds exact times and tokens.
+        log: The Raft log of one of its servers, as a path or from `snapkit.open_log()`. It adds exact times and
+            tokens.
         most: The maximum number of actions to show individually. Above it, only findings get a row.
         found: The result of `triage()` for these snapshots, if you have it already.
 
@@ -86,32 +74,54 @@ def token_chart(
     """
     require_rows(most)
     with ExitStack() as stack:
-        opened = sorted((enter_snapshot(stack, each) for each in snapshots), key=lambda each: each.meta.index or 0)
-        marks, undated = _marks(opened, log, found)
-        taken: list[Any] = [each.meta.created.tz_localize(None) for each in opened if each.meta.created is not None]
-    title = f"{TITLE} (without {counted(undated, 'action')} at an unknown time)" if undated else TITLE
+        opened = [enter_snapshot(stack, snapshot) for snapshot in snapshots]
+        opened.sort(key=lambda snapshot: snapshot.meta.index or 0)
+        marks, undated = _marks(opened, enter_log(stack, log, opened), found)
+        metas = [snapshot.meta for snapshot in opened]
+    taken = [(meta.created.value, snapshot_name(meta.source)) for meta in metas if meta.created is not None]
+    subtitle = f"{TITLE} (without {counted(undated, 'action')} at an unknown time)" if undated else TITLE
     data = typed_frame(COLUMNS, [(*mark[:4], mark.finding or None, mark.severity or None) for mark in marks])
     if not marks:
-        return empty_chart(title, "The snapshots show no action by a user.", data)
+        return empty_chart(subtitle, "The snapshots show no action by a user.", data)
     rows = list(_rows(marks, most))
 
-    def draw(axes: Axes) -> None:
+    def draw(canvas: Canvas) -> float:
+        times = [time for mark in marks for time in (mark.earliest, mark.latest)] + [time for time, _ in taken]
+        text_width = max(LABEL.widest([row.text for row in rows], 380) + INDENT, 320)
+        top = canvas.top + NAMES_HEIGHT
+        area = (LEFT + text_width + 2 * GAP, RIGHT - 24, top, top + ROW * len(rows) + 4)
+        plot = TimePlot(canvas, area, min(times), max(times))
         for number, row in enumerate(rows):
-            _draw_marks(axes, number, row.marks)
-        for time in taken:
-            axes.axvline(time, color=INK, linewidth=0.6, linestyle=":")
-        _draw_lanes(axes, rows)
-        axes.grid(axis="y", color=PALE)
-        axes.set_axisbelow(True)
-        date_axis(axes)
-        _draw_legend(axes, marks, bool(taken))
+            y = top + ROW * (number + 0.5)
+            _draw_label(canvas, y, row, text_width)
+            _draw_marks(canvas, plot, y, row.marks)
+        plot.mark_snapshots(taken)
+        return canvas.legend(plot.bottom + AXIS_HEIGHT, _legend(marks))
 
-    return Chart(draw, ROW * len(rows) + 1.15, title, data)
+    return canvas_chart(draw, _finding(marks), subtitle, data)
+
+
+def _finding(marks: Sequence[Mark]) -> str:
+    """Return how many actions need a review, and the token of the most urgent one that has a token."""
+    total = counted(len(marks), "action")
+    suspicious = [mark for mark in marks if mark.severity in ("error", "warning")]
+    lead = total
+    if suspicious:
+        lead = f"{len(suspicious):,} of {total} {'needs' if len(suspicious) == 1 else 'need'} a review"
+    attributed = [mark for mark in suspicious or marks if mark.lane != UNKNOWN]
+    if not attributed:
+        return f"{lead}, with no token recorded"
+    counts = Counter(mark.lane for mark in attributed)
+    lane = counts.most_common(1)[0][0]
+    if suspicious:
+        lane = min(attributed, key=lambda mark: mark.finding).lane
+    return f"{lead}, {counts[lane]:,} by {short(lane)}"
 
 
 def _marks(snapshots: Sequence[Snapshot], log: Log | None, found: Triage | None) -> tuple[list[Mark], int]:
     """Return the user actions in chronological order, and the number omitted because their time is unknown."""
-    actions = {_identity(each): each for each in find_actions_between(snapshots, log) if each.action not in BY_NOMAD}
+    between = find_actions_between(snapshots, log)
+    actions = {_identity(action): action for action in between if action.action not in BY_NOMAD}
     findings: dict[tuple[object, ...], tuple[int, str]] = {}
     if found is None and (snapshots or log is None):
         found = triage(*snapshots, log=log)
@@ -124,7 +134,7 @@ def _marks(snapshots: Sequence[Snapshot], log: Log | None, found: Triage | None)
     marks = []
     for (identity, action), (earliest, latest) in zip(actions.items(), windows, strict=True):
         if earliest is not None and latest is not None:
-            lane = tokens.get(action.accessor) or action.accessor[:8] or UNKNOWN
+            lane = tokens.get(action.accessor) or action.accessor[:8] or action.sender or UNKNOWN
             text = f"{action.action} {name_of(action, tokens)}"
             marks.append(Mark(lane, text, earliest, latest, *findings.get(identity, (0, ""))))
     return sorted(marks, key=lambda mark: (mark.latest, mark.earliest)), len(actions) - len(marks)
@@ -135,23 +145,20 @@ def _identity(action: Action) -> tuple[object, ...]:
 
 
 def _rows(marks: Sequence[Mark], limit: int) -> Iterator[Row]:
-    """Yield the rows of each lane: one for each important action, and one for all others."""
+    """Yield the rows of each lane: its heading, and one for each important action."""
     labelled = set(marks)
     if len(marks) > limit:
-        labelled = set(sorted((mark for mark in marks if mark.finding), key=lambda mark: mark.finding)[:limit])
+        in_findings = [mark for mark in marks if mark.finding]
+        labelled = set(sorted(in_findings, key=lambda mark: mark.finding)[:limit])
     for lane, of_lane in _lanes(marks).items():
+        own_rows = [mark for mark in of_lane if mark in labelled]
         others = [mark for mark in of_lane if mark not in labelled]
-        if len(others) == 1:
-            others = []
-        for mark in of_lane:
-            if mark in labelled or not others:
-                number = f"#{mark.finding} " if mark.finding else ""
-                yield Row(lane, number + short(mark.text, 42), mark.severity, [mark])
-        if others:
-            text = counted(len(others), "action" if len(others) == len(of_lane) else "other action")
-            if suspicious := sum(bool(mark.finding) for mark in others):
-                text += f", {suspicious:,} in findings"
-            yield Row(lane, text, "", others)
+        text = counted(len(others), "other action" if own_rows else "action") if others else ""
+        if suspicious := sum(bool(mark.finding) for mark in others):
+            text += f", {suspicious:,} in findings"
+        yield Row(lane, text, others, is_heading=True)
+        for mark in own_rows:
+            yield Row(lane, _UUID.sub(r"\1", mark.text), [mark])
 
 
 def _lanes(marks: Sequence[Mark]) -> Mapping[str, Sequence[Mark]]:
@@ -162,7 +169,7 @@ def _lanes(marks: Sequence[Mark]) -> Mapping[str, Sequence[Mark]]:
 
     def rank(token: str) -> tuple[float, int]:
         findings = [mark.finding for mark in by_token[token] if mark.finding]
-        return min(findings, default=np.inf), -len(by_token[token])
+        return min(findings, default=math.inf), -len(by_token[token])
 
     tokens = sorted(by_token, key=rank)
     if len(tokens) <= MAX_LANES + 1:
@@ -172,40 +179,39 @@ def _lanes(marks: Sequence[Mark]) -> Mapping[str, Sequence[Mark]]:
     return lanes | {f"{len(tokens) - MAX_LANES:,} other tokens": others}
 
 
-def _draw_marks(axes: Axes, row: int, marks: Sequence[Mark]) -> None:
-    for severity, colour in reversed(COLOURS.items()):  # the most severe on top
-        periods = sorted({(mark.earliest, mark.latest) for mark in marks if mark.severity == severity})
-        if not periods:
-            continue
-        earliest, latest = np.array(periods, dtype="datetime64[ns]").T
-        is_exact = earliest == latest
-        axes.plot(earliest[is_exact], np.full(is_exact.sum(), row), "o", color=colour, markersize=5.5)
-        rows = np.full((~is_exact).sum(), row)
-        # Round ends keep a short period visible.
-        axes.hlines(rows, earliest[~is_exact], latest[~is_exact], colour, linewidth=5, alpha=0.55, capstyle="round")
+def _draw_label(canvas: Canvas, y: float, row: Row, width: float) -> None:
+    if row.is_heading:
+        room = width - SMALL.width(row.text) - GAP
+        canvas.rule((LEFT, y - ROW / 2), (RIGHT, y - ROW / 2))
+        canvas.text(LEFT, y, LABEL.bold.fit(row.lane, room), "ink", LABEL.bold)
+        canvas.text(LEFT + width, y, row.text, "soft", SMALL, "right")
+        return
+    mark = row.marks[0]
+    canvas.text(LEFT + INDENT, y, LABEL.fit(row.text, width - INDENT), "ink", LABEL)
+    if mark.finding:
+        is_urgent = mark.severity == "error"
+        colour = "soft" if mark.severity == "note" else "change"
+        canvas.marker(LEFT + 14, y, "o", colour, 18, is_filled=is_urgent)
+        canvas.text(LEFT + 14, y, str(mark.finding), "paper" if is_urgent else colour, SMALL, "center")
 
 
-def _draw_lanes(axes: Axes, rows: Sequence[Row]) -> None:
-    """Shade every second lane, and name each lane at its first row."""
-    names: list[str] = []
-    for number, (lane, of_lane) in enumerate(groupby(row.lane for row in rows)):
-        height = len(list(of_lane))
-        if number % 2 == 0:
-            axes.axhspan(len(names) - 0.5, len(names) + height - 0.5, color=SHADE, linewidth=0, zorder=0)
-        names += [short(lane, 26), *[""] * (height - 1)]
-    label_rows(axes, names, [(row.text, COLOURS[row.severity]) for row in rows])
+def _draw_marks(canvas: Canvas, plot: TimePlot, y: float, marks: Sequence[Mark]) -> None:
+    if marks:
+        canvas.rule((plot.left, y), (plot.right, y), "wash", 2)
+    for severities, colour in ((("", "note"), "faint"), (("warning",), "change"), (("error",), "change")):
+        periods = [(mark.earliest, mark.latest) for mark in marks if mark.severity in severities]
+        exact = [earliest for earliest, latest in periods if earliest == latest]
+        plot.periods(y, [(earliest, latest) for earliest, latest in periods if earliest != latest], colour)
+        plot.dots(y, exact, colour, is_filled="warning" not in severities)
 
 
-def _draw_legend(axes: Axes, marks: Sequence[Mark], has_snapshots: bool) -> None:
-    from matplotlib.lines import Line2D
-
-    keys = {
-        f"triage {severity}" if severity else "no finding": Line2D([], [], marker="o", linestyle="", color=colour)
-        for severity, colour in COLOURS.items()
-        if any(mark.severity == severity for mark in marks)
-    }
+def _legend(marks: Sequence[Mark]) -> list[Key]:
+    keys = []
+    for severity, text in SEVERITIES.items():
+        if any(mark.severity == severity for mark in marks):
+            keys.append(Key(text, "soft" if severity == "note" else "change", "o", is_filled=severity == "error"))
+    if any(mark.earliest == mark.latest for mark in marks):
+        keys.append(Key("exact time (larger: more actions)", "faint", "o"))
     if any(mark.earliest != mark.latest for mark in marks):
-        keys["sometime in this period"] = Line2D([], [], color=QUIET, linewidth=5, alpha=0.55)
-    if has_snapshots:
-        keys["snapshot"] = Line2D([], [], color=INK, linewidth=0.8, linestyle=":")
-    axes.figure.legend(keys.values(), keys, loc="outside lower left", ncols=6, handlelength=1.4, columnspacing=1.2)
+        keys.append(Key("sometime in this period", "faint", "line"))
+    return keys

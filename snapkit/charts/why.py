@@ -2,27 +2,24 @@
 
 from __future__ import annotations
 
-from itertools import groupby
+from collections.abc import Sequence
 from math import ceil
-from pathlib import PurePath
 from typing import TYPE_CHECKING
 
-from snapkit.analysis.health.workload import NOT_FINE
-from snapkit.charts.chart import BAD, FILLS, GOOD, INK, PALE, PAPER, QUIET, ROW, WARN, Chart, label_rows, short
+from snapkit.charts.canvas import GAP, LABEL, LEFT, LINE, PAINT, POINT, RIGHT, ROW, SMALL, Canvas, Key
+from snapkit.charts.chart import Chart, canvas_chart
+from snapkit.charts.labels import capitalized, snapshot_name
 from snapkit.report.frames import TIME, typed_frame
+from snapkit.report.theme import tone_of
 
 if TYPE_CHECKING:
-    from matplotlib.axes import Axes
+    from snapkit.analysis.why.explanation import Change, Explanation, Moment
 
-    from snapkit.analysis.why.explanation import Explanation
-
-MAX_LABELS = 7  # of snapshots
-_COLOURS = {
-    **dict.fromkeys(NOT_FINE, WARN),
-    **dict.fromkeys(("healthy", "deploying", "scheduled", "finished"), GOOD),
-    "failed": BAD,
-}
-_ROLES = {"cause": ("D", BAD), "likely cause": ("D", WARN)}  # the marker and colour of a change
+TEXT_WIDTH = 340  # pixels for the description of a change
+LANE = LEFT + TEXT_WIDTH + GAP  # where the columns of the snapshots start
+MAX_STEP, MIN_LABEL_STEP = 130, 80  # pixels between two snapshots, and between two that have a label
+CHANGE_ROW = 44
+CAUSES = ("cause", "likely cause")  # the roles whose marker is filled
 
 
 def why_chart(explanation: Explanation) -> Chart:
@@ -32,32 +29,68 @@ def why_chart(explanation: Explanation) -> Chart:
         explanation: The result of `why()`.
     """
     moments, changes = explanation.moments, explanation.changes
-    step = ceil(len(moments) / MAX_LABELS)
-    labelled = range(len(moments) - 1, -1, -step)
+    step = min((RIGHT - LANE - 24) / len(moments), MAX_STEP)
 
-    def draw(axes: Axes) -> None:
-        start = 0
-        for state, same in groupby(moment.state for moment in moments):
-            count = len(list(same))
-            colour = FILLS[_COLOURS.get(state, QUIET)]
-            axes.barh(0, 1, 0.8, [start - 0.5 + each for each in range(count)], color=colour, edgecolor=PAPER)
-            if count >= step:
-                axes.text(start + (count - 1) / 2, 0, state, ha="center", va="center", fontsize=8)
-            start += count
-        for row, change in enumerate(changes, 1):
-            marker, colour = _ROLES.get(change.role, ("o", INK))
-            position = change.snapshot - 0.5
-            axes.axhline(row, color=PALE, linewidth=0.8, zorder=0)
-            axes.vlines(position, 0.4, row, color=colour, linewidth=0.8)
-            axes.scatter(position, row, marker=marker, color=colour, clip_on=False, zorder=3)
-        names = [
-            f"{number}. {short(change.summary.partition(': ')[0], 44)}" for number, change in enumerate(changes, 1)
-        ]
-        roles = [(change.role, _ROLES.get(change.role, ("o", INK))[1]) for change in changes]
-        label_rows(axes, ["health", *names], [("", INK), *roles])
-        labels = [f"{short(PurePath(moments[i].source).stem, 12)}\n{moments[i].time:%m-%d %H:%M}" for i in labelled]
-        axes.set_xticks(labelled, labels, fontsize=7)
-        axes.set_xlim(-0.6, len(moments) - 0.5)
+    def draw(canvas: Canvas) -> float:
+        _name_snapshots(canvas, moments, step)
+        y = canvas.top + 3 * LINE + ROW / 2 + 2
+        canvas.text(LEFT, y, LABEL.bold.fit(explanation.job, TEXT_WIDTH), "ink", LABEL.bold)
+        unnamed = _draw_health(canvas, y, moments, step)
+        top = y + ROW / 2 + 6
+        bottom = top + CHANGE_ROW * len(changes)
+        axes = canvas.plot(LANE, LANE + step * len(moments), y, bottom)
+        axes.set_xlim(-0.5, len(moments) - 0.5)
+        for row, change in enumerate(changes):
+            middle = top + CHANGE_ROW * (row + 0.5)
+            _describe(canvas, middle, change)
+            axes.vlines(change.snapshot - 0.5, y, middle, color=PAINT["change"], linewidth=POINT, clip_on=False)
+            canvas.marker(LANE + step * change.snapshot, middle, "D", "change", is_filled=change.role in CAUSES)
+        return canvas.legend(bottom, unnamed)
 
     data = typed_frame({"Source": "str", "Time": TIME, "State": "str", "Why": "str"}, moments)
-    return Chart(draw, 1.4 * ROW * (len(changes) + 1) + 0.85, f"{short(explanation.job, 60)} by snapshot, UTC", data)
+    subtitle = "Health in each snapshot, UTC"
+    if moments[-1].why:
+        subtitle += f". In the last one: {moments[-1].why}"
+    title = explanation.answer.removesuffix(".")
+    if explanation.cause is not None:  # its row has the difference
+        title = title.removesuffix(f" ({explanation.cause.difference})")
+    return canvas_chart(draw, title, subtitle, data)
+
+
+def _name_snapshots(canvas: Canvas, moments: Sequence[Moment], step: float) -> None:
+    """Write the name and the time above the last snapshot, and above as many others as there is room for."""
+    stride = ceil(MIN_LABEL_STEP / step)
+    for number in range(len(moments) - 1, -1, -stride):
+        moment = moments[number]
+        x = LANE + step * (number + 0.5)
+        y = canvas.top + LINE / 2
+        name = SMALL.bold.fit(snapshot_name(moment.source), stride * step - 4)
+        canvas.text(x, y, name, "ink", SMALL.bold, "center")
+        canvas.text(x, y + LINE, f"{moment.time:%Y-%m-%d}", "soft", SMALL, "center")
+        canvas.text(x, y + 2 * LINE, f"{moment.time:%H:%M:%S}", "soft", SMALL, "center")
+
+
+def _draw_health(canvas: Canvas, y: float, moments: Sequence[Moment], step: float) -> list[Key]:
+    """Draw a cell for each snapshot. Return the keys of a legend for the cells that are too narrow for their word."""
+    width = step - min(GAP, step / 4)  # the cells don't touch, because the health between them is unknown
+    unnamed: dict[str, list[str]] = {}
+    for number, moment in enumerate(moments):
+        tone, word = tone_of(moment.state, moment.is_down)
+        middle = LANE + step * (number + 0.5)
+        fits = SMALL.bold.width(word) <= width
+        if tone == "absent":
+            canvas.text(middle, y, word if fits else "", "soft", SMALL, "center")
+            continue
+        canvas.chip(middle - width / 2, y, width, tone, word if fits else "")
+        if not fits:
+            unnamed.setdefault(tone, []).append(word)
+    return [Key(" or ".join(dict.fromkeys(words)), tone) for tone, words in unnamed.items()]
+
+
+def _describe(canvas: Canvas, y: float, change: Change) -> None:
+    top = y - CHANGE_ROW / 2
+    font = LABEL.bold if change.role in CAUSES else LABEL
+    headline = f"{capitalized(change.role)}: {change.headline or change.summary}"
+    canvas.rule((LEFT, top), (RIGHT, top))
+    canvas.text(LEFT, y - 8, font.fit(headline, TEXT_WIDTH), "ink", font)
+    canvas.text(LEFT, y + 9, SMALL.fit(change.difference or change.link, TEXT_WIDTH), "soft")

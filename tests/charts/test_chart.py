@@ -10,10 +10,12 @@ from xml.etree import ElementTree as ET
 import pandas as pd
 import pytest
 
-from snapkit.charts.chart import DARK, INK
+from snapkit.charts.chart import DARK
 from snapkit.errors import SnapshotError, TargetExistsError
 from snapkit.jupyter import Chart, bar_chart, growth_chart, timeline_chart
+from snapkit.report.theme import LIGHT
 
+INK = LIGHT["ink"]
 TIMES = pd.DatetimeIndex(["2026-11-23T22:00:00Z", "2026-11-23T22:05:00Z", pd.NaT])
 EVENTS = pd.DataFrame(
     {
@@ -88,7 +90,7 @@ def test_the_values_of_a_chart_are_also_text() -> None:
 
     assert "12,345" in words("bars")
     assert "Bytes by table" in words("bars")
-    assert all(kind in words("timeline") for kind in EVENTS["Kind"])
+    assert all(kind in words("timeline") for kind in ("Job submitted", "Evaluation created", "ACL policy changed"))
     assert "allocs" in words("growth")
     assert "jobs" in words("growth")
 
@@ -129,4 +131,73 @@ def test_each_label_of_a_time_axis_is_unambiguous() -> None:
 
     assert {"22:08:40", "22:09:00", "2026-11-23 UTC", "1,000"} <= set(ticks("9s"))
     assert {"22:10", "22:30", "2026-11-23 UTC"} <= set(ticks("7min"))
-    assert {"11-25", "12-01", "2026"} <= set(ticks("4D"))
+    assert {"2026-11-27", "2026-12-05", "UTC"} <= set(ticks("4D"))
+
+
+def texts(chart):
+    return re.findall(r">([^<]*)</text>", chart._repr_svg_())
+
+
+def test_a_change_to_the_figure_is_shown_and_saved(tmp_path):
+    chart = bar_chart(pd.Series([1], index=["a"]), "Bytes")
+    chart.figure.suptitle("For the slide")
+    chart.figure.set_size_inches(5, 3)
+    chart.save(tmp_path / "a.svg")
+    assert "Bytes" not in texts(chart)
+    assert "For the slide" in (tmp_path / "a.svg").read_text()
+    assert 'viewBox="0 0 360 216" style="width:360pt' in chart.to_html()
+
+
+def test_the_time_axis_of_a_figure_takes_a_timestamp():
+    axes = timeline_chart(EVENTS).figure.axes[0]
+    limits = axes.get_xlim()
+    line = axes.axvline(pd.Timestamp("2026-11-23T22:02:00Z"))
+    assert limits[0] < line.get_xdata(orig=False)[0] < limits[1]
+
+
+def test_a_program_can_draw_its_own_chart():
+    chart = Chart(lambda axes: axes.set_xlabel("mine"), 2, "Title")
+    assert {"mine", "Title"} <= set(texts(chart))
+
+
+def test_fractions_keep_three_digits():
+    chart = bar_chart(pd.Series([0.6543, 0.04, 1234.4, None], index=list("abcd")), "Share")
+    assert {"0.654", "0.04", "1,234", "no value"} <= set(texts(chart))
+
+
+@pytest.mark.parametrize(
+    ("numbers", "finding"),
+    [
+        ([1, 3, 2], "b has the highest value: 3"),
+        ([1, -3, 2], "b has the lowest value: -3"),
+        ([3, 3, 2], "a and 1 more have the highest value: 3"),
+        ([0, 0, 0], "All 3 values are 0"),
+        ([None, float("inf"), None], "No value is a finite number"),
+    ],
+)
+def test_the_title_of_bars_is_the_finding_unless_the_caller_gives_one(numbers, finding):
+    values = pd.Series(numbers, index=list("abc"), dtype=float)
+    assert repr(bar_chart(values)) == f"<Chart {finding}>"
+    assert repr(bar_chart(values, "Mine")) == "<Chart Mine>"
+
+
+@pytest.mark.parametrize(
+    ("columns", "finding"),
+    [
+        ({"a": [1, 2], "b": [9, 4]}, "b shrank most: from 9 to 4"),
+        ({"a": [1, 2], "b": [3, 4]}, "a grew: from 1 to 2"),
+        ({"a": [1000.1, 1000.3]}, "a grew: by 0.2, to 1,000"),
+        ({"a": [1, 1], "b": [None, None]}, "Each line ends where it began"),
+    ],
+)
+def test_the_title_of_lines_names_the_largest_change(columns, finding):
+    newest_first = pd.DataFrame(columns, index=TIMES[:2])[::-1]
+    assert repr(growth_chart(newest_first)) == f"<Chart {finding}>"
+
+
+def test_a_timeline_counts_the_events_that_it_does_not_draw():
+    times = pd.to_datetime(["2026-01-01", "2026-01-02", "2030-01-01"], utc=True)
+    kinds = ["job.submitted", "snapshot.taken", "acl_token.expires"]
+    chart = timeline_chart(pd.DataFrame({"Kind": kinds, "Time": times, "TimeEarliest": times, "TimeLatest": times}))
+    assert "Not drawn: 1 event long after the snapshot" in " ".join(texts(chart))
+    assert len(chart.to_frame()) == 3

@@ -8,8 +8,10 @@ from xml.etree import ElementTree as ET
 import pytest
 
 import snapkit
-from snapkit.charts.chart import BAD
+from snapkit.analysis.health.workload import NOT_FINE, ClusterHealth
+from snapkit.charts.placement_rows import placement_rows
 from snapkit.charts.tokens import Mark, _rows
+from snapkit.report.theme import LIGHT
 from tests.support import samples
 
 from ..conftest import DATA, path_of
@@ -68,8 +70,8 @@ def test_capacity_does_not_offer_a_draining_node(most):
 def test_the_map_shows_the_worst_of_1000_jobs_and_nodes():
     texts = labels(snapkit.placement_chart(large(), most=5))
     assert next(text for text in texts if text.startswith("ns/")) == "ns/x0999"
-    assert {"995 other jobs", "dc0", "dc1", "500 nodes", "fine"} <= set(texts)
-    assert sum(int(text) for text in texts if text.isdigit()) == 1000, "each running allocation is in one cell"
+    assert {"995 other jobs", "dc0", "dc1", "500 nodes", "healthy"} <= set(texts)
+    assert sum(int(text) for text in texts if text.isdigit()) == 1001, "each allocation is in one cell"
 
 
 @pytest.mark.parametrize(
@@ -90,13 +92,38 @@ def test_the_map_has_each_reason_in_full():
     assert all("".join(why.split()) in text for why in reasons)
 
 
-def test_the_map_names_jobs_on_no_node_instead_of_drawing_empty_rows():
+def test_each_unhealthy_job_has_a_row_whatever_the_limit():
+    with snapkit.open(LARGER) as snap:
+        rows = {row.name: row for row in placement_rows(ClusterHealth(snap), 3)}
+        health = snapkit.health(snap)
+    unhealthy = health[health.State.isin(NOT_FINE) & (health.ParentID == "")]
+    assert {name for name, row in rows.items() if row.tone in ("down", "impaired")} == set(
+        map("/".join, unhealthy.index)
+    )
+    assert sum(row.word == "down" for row in rows.values()) == unhealthy.Down.sum() == 12
+    assert not rows["default/wiki"].allocations
+    assert [tone for _, tone in rows["shop/wishlist"].allocations] == ["impaired"], "its allocation is pending"
+
+
+def test_unhealthy_jobs_that_do_not_fit_are_counted():
+    job = {"Namespace": "ns", "Type": "service", "TaskGroups": [{"Name": "g", "Count": 1}]}
+    with snapkit.open(samples.archive({"jobs": [job | {"ID": f"j{number}"} for number in range(50)]})) as snap:
+        rows = placement_rows(ClusterHealth(snap), 5)
+    assert (len(rows), rows[-1].name, rows[-1].word) == (6, "45 other jobs", "down")
+
+
+def test_the_frame_of_the_map_has_jobs_on_no_node_last():
     chart = snapkit.placement_chart(LARGER)
-    unplaced = chart.to_frame().query("Nodes.isna()")
-    texts = labels(chart)
-    note = " ".join(texts).partition("8 unhealthy jobs on no node:")[2]
+    unplaced = chart.to_frame().tail(8)
+    assert repr(chart) == "<Chart 12 of 45 jobs are down, 1 failed, and node app-3 is down>"
+    assert unplaced.Nodes.isna().all()
     assert unplaced.set_index("Job").Why["default/wiki"] == "no node has the CNI plugins"
-    assert all(job in note and job not in texts for job in unplaced.Job)
+
+
+def test_capacity_names_the_scarce_resource_and_the_node_that_is_down():
+    texts = labels(snapkit.capacity_chart(LARGER))
+    assert texts[0] == "3 of 8 schedulable nodes have 90% or more of their memory allocated"
+    assert "Without app-3, which is down" in texts[1]
 
 
 def test_the_data_of_a_chart_has_the_same_columns_without_rows():
@@ -108,20 +135,27 @@ def test_the_data_of_a_chart_has_the_same_columns_without_rows():
 
 def test_the_map_names_the_reason_and_the_state_of_a_node():
     texts = labels(snapkit.placement_chart(path_of("v2.0.5/wednesday")))
-    assert any(text.startswith("degraded: 3 of 4 run") for text in texts)
+    assert texts[texts.index("payments/payments") + 1] == "degraded"
+    assert any(text.startswith("3 of 4 run") for text in texts)
     assert "ineligible" in texts
     assert "batch/train" not in texts, "it is stopped"
 
 
 def test_allocations_show_the_job_that_fails():
     chart = snapkit.allocation_chart(path_of("v2.0.5/monday"))
-    assert "Allocations of payments/payments over time" in labels(chart)
-    assert labels(chart, BAD) == ["v0, failed, exit code 137, 1 restart"] * 2
+    assert "payments/payments is degraded: 2 of 4 allocations failed, and 2 are running" in labels(chart)
+    assert labels(chart, LIGHT["down"]) == ["failed"] * 2
+    assert labels(chart).count("v0, exit code 137, 1 restart") == 2
+
+
+def test_allocations_show_since_when_nothing_runs():
+    assert "nothing runs" in labels(snapkit.allocation_chart(LARGER, "shop/recommender"))
+    assert "nothing runs" not in labels(snapkit.allocation_chart(LARGER, "data/import-stock")), "a batch job ends"
 
 
 def test_allocations_of_a_named_job_have_its_versions():
     with snapkit.open(path_of("v2.0.5/tuesday")) as snap:
-        assert {"version 0", "version 2"} <= set(labels(snapkit.allocation_chart(snap, "shop/web")))
+        assert {"v0", "v2"} <= set(labels(snapkit.allocation_chart(snap, "shop/web")))
         assert sum(" on client" in text for text in labels(snapkit.allocation_chart(snap, "web", most=3))) == 3
         with pytest.raises(snapkit.SnapshotError, match="shop/nothing"):
             snapkit.allocation_chart(snap, "shop/nothing")
@@ -129,7 +163,7 @@ def test_allocations_of_a_named_job_have_its_versions():
 
 def test_a_purged_job_can_still_have_allocations():
     alloc = {"ID": "a", "Namespace": "ns", "JobID": "gone", "CreateTime": 10**18, "ClientStatus": "complete"}
-    assert "v0, complete" in labels(snapkit.allocation_chart(samples.archive({"allocs": [alloc]}), "ns/gone"))
+    assert {"v0", "complete"} <= set(labels(snapkit.allocation_chart(samples.archive({"allocs": [alloc]}), "ns/gone")))
 
 
 def test_the_intruder_has_the_first_lane():
@@ -137,7 +171,10 @@ def test_the_intruder_has_the_first_lane():
     chart = snapkit.token_chart(*case.glob("*.snap"), log=snapkit.open_log(case / "server"))
     lanes = [text for text in labels(chart) if text in ("deploy bot", "svc-metrics", "carol (contractor)")]
     assert lanes == ["svc-metrics", "carol (contractor)", "deploy bot"]
-    assert any(re.fullmatch(r"#\d registered job default/metrics-agent", text) for text in labels(chart, BAD))
+    texts = labels(chart)
+    number = texts[texts.index("registered job default/metrics-agent") + 1]
+    assert number in labels(chart, LIGHT["paper"]), "an urgent finding has a filled number"
+    assert repr(chart).endswith("4 by svc-metrics>")
 
 
 def test_1000_tokens_share_lanes_and_lose_no_action():
@@ -145,16 +182,17 @@ def test_1000_tokens_share_lanes_and_lose_no_action():
     marks.append(Mark("token 999", "changed policy", 5000, 5000, 1, "error"))
     rows = list(_rows(marks, 16))
     assert len(rows) == 12
-    assert (rows[0].lane, rows[0].text, rows[-1].lane) == ("token 999", "#1 changed policy", "990 other tokens")
+    assert (rows[1].lane, rows[1].text, rows[-1].lane) == ("token 999", "changed policy", "990 other tokens")
     assert sorted(mark for row in rows for mark in row.marks) == sorted(marks)
 
 
+@pytest.mark.filterwarnings("ignore:Glyph")
 @pytest.mark.parametrize("name", ["capacity_chart", "placement_chart", "allocation_chart"])
 def test_names_stay_short_text(name):
     chart = getattr(snapkit, name)(cluster([HOSTILE]))
     ET.fromstring(chart._repr_svg_())
     assert any("$\\frac{$" in text for text in labels(chart))
-    assert max(map(len, labels(chart))) < 90
+    assert chart.figure.get_tightbbox().x1 <= chart.figure.get_figwidth()
     assert not re.search("<script|\x1b|\u202e|url\\(|//", chart.to_html())
 
 
