@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -74,15 +74,25 @@ class Observation:
 
 def observe(cluster: ClusterHealth, key: JobKey) -> Observation:
     """Return what a snapshot shows of a job."""
+    return observe_jobs(cluster, [key])[key]
+
+
+def observe_jobs(cluster: ClusterHealth, keys: Collection[JobKey]) -> dict[JobKey, Observation]:
+    """Return what a snapshot shows of several jobs. Each table is read once."""
+    families = _families(cluster.snapshot, keys)
+    versions = _versions(cluster.snapshot, keys)
+    return {key: _observation(cluster, key, families[key], versions[key]) for key in keys}
+
+
+def _observation(cluster: ClusterHealth, key: JobKey, family: Sequence[Job], versions: Sequence[Job]) -> Observation:
     snapshot, evidence = cluster.snapshot, cluster.evidence
     seen = Observation(snapshot.meta.source, snapshot.meta.index or 0, evidence.now)
-    family = _family(snapshot, key)
     seen.spec = next((job for job in family if job.key == key), None)
     if seen.spec is None:
         return seen
     health = cluster.health_of(family)
     seen.health = health[key]
-    seen.versions = _versions(snapshot, seen.spec)
+    seen.versions = {version.JobModifyIndex: version.Stable for version in (seen.spec, *versions)}
     runs = [job for job in family if not is_parent(job)]
     for run in runs:
         for alloc in evidence.allocs_of.get(run.key, ()):
@@ -96,16 +106,27 @@ def observe(cluster: ClusterHealth, key: JobKey) -> Observation:
     return seen
 
 
-def _family(snapshot: Snapshot, key: JobKey) -> list[Job]:
-    """Return a job and its runs, oldest first."""
-    namespace, name = key
-    family = []
-    for (other_namespace, other), record in snapshot.records("jobs").items():
-        if other_namespace == namespace and (other == name or str(other).startswith(f"{name}/")):
-            job: Job | None = decoded(bytes(record), Job)  # a view would keep the whole table in memory
-            if job is not None and (other == name or job.ParentID):
-                family.append(job)
-    return sorted(family, key=lambda job: job.CreateIndex)
+def _families(snapshot: Snapshot, keys: Collection[JobKey]) -> dict[JobKey, list[Job]]:
+    """Return each job and its runs, oldest first."""
+    families: dict[JobKey, list[Job]] = {key: [] for key in keys}
+    for (namespace, name), record in snapshot.records("jobs").items():
+        heads = [head for head in _with_ancestors(str(name)) if (namespace, head) in families]
+        # A view would keep the whole table in memory.
+        job: Job | None = decoded(bytes(record), Job) if heads else None
+        for head in heads:
+            if job is not None and (head == name or job.ParentID):
+                families[namespace, head].append(job)
+    for family in families.values():
+        family.sort(key=lambda job: job.CreateIndex)
+    return families
+
+
+def _with_ancestors(name: str) -> Iterator[str]:
+    """Yield the ID of a job, and the IDs of which it can be a run."""
+    yield name
+    while "/" in name:
+        name = name.rpartition("/")[0]
+        yield name
 
 
 def _subject(runs: Sequence[Job], health: JobHealth) -> Job | None:
@@ -117,11 +138,11 @@ def _subject(runs: Sequence[Job], health: JobHealth) -> Job | None:
     return runs[-1] if runs else None
 
 
-def _versions(snapshot: Snapshot, spec: Job) -> dict[int, bool]:
-    versions = {spec.JobModifyIndex: spec.Stable}
+def _versions(snapshot: Snapshot, keys: Collection[JobKey]) -> dict[JobKey, list[Job]]:
+    versions: dict[JobKey, list[Job]] = {key: [] for key in keys}
     for key, record in snapshot.records("job_versions").items():
-        if key[:2] == spec.key and (job := decoded(record, Job)) is not None:
-            versions[job.JobModifyIndex] = job.Stable
+        if key[:2] in versions and (job := decoded(record, Job)) is not None:
+            versions[key[0], key[1]].append(job)
     return versions
 
 

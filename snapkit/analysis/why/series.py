@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections import defaultdict
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cached_property
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -15,7 +15,7 @@ from snapkit.analysis.health.evidence import JobKey
 from snapkit.analysis.health.records import Job, Periodic, decoded, read
 from snapkit.analysis.health.workload import ClusterHealth
 from snapkit.analysis.records.packed import Key
-from snapkit.analysis.why.observations import Observation, observe
+from snapkit.analysis.why.observations import Observation, observe_jobs
 from snapkit.raftlog.verbs import Verb
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.ids import job_of_run
@@ -51,9 +51,12 @@ class SnapshotSeries:
     """The snapshots of a cluster, oldest first.
 
     Most outages need the actions of few tables, and finding them takes most of the time. So each is read on demand.
+    `whole_ledger` reads all at once, which is faster for many jobs, or if the ledger is already cached.
     """
 
-    def __init__(self, snapshots: Sequence[Snapshot], log: Log | None, *, reveal: bool) -> None:
+    def __init__(
+        self, snapshots: Sequence[Snapshot], log: Log | None, *, reveal: bool, whole_ledger: bool = False
+    ) -> None:
         self.snapshots = snapshots
         self.reveal = reveal
         self.mask = mask_of(snapshots, reveal)
@@ -62,18 +65,11 @@ class SnapshotSeries:
         self.variables = VariableReader(snapshots)
         self._indexes = [snapshot.meta.index or 0 for snapshot in snapshots]
         self._log = log
-        self._earlier_healths: list[ClusterHealth] = []
-        self._logged_actions: list[Action] | None = None
+        self._reads_whole_ledger = whole_ledger or log is not None  # a log has to be read completely for any table
+        self._all_actions: list[Action] | None = None
         self._tables: dict[str, Mapping[Key, Sequence[Action]]] = {}
         self._edits: dict[JobKey, list[JobEdit]] = {}
         self._observations: dict[JobKey, list[Observation]] = {}
-
-    @property
-    def healths(self) -> list[ClusterHealth]:
-        """The health of each snapshot. From now on the series retains their records, which speeds up further jobs."""
-        if not self._earlier_healths:
-            self._earlier_healths = [ClusterHealth(snapshot) for snapshot in self.snapshots[:-1]]
-        return [*self._earlier_healths, self.latest]
 
     @cached_property
     def describer(self) -> Describer:
@@ -95,10 +91,12 @@ class SnapshotSeries:
         return self._tables[name]
 
     def _select(self, selection: Selection) -> Mapping[Key, Sequence[Action]]:
-        if self._log is None:
+        if not self._reads_whole_ledger:
             actions = ledger(self.snapshots, routine=True, selection=selection)
-        else:  # a log has to be read completely for any table
-            actions = self._logged_actions = self._logged_actions or ledger(self.snapshots, self._log, routine=True)
+        elif self._all_actions is None:
+            actions = self._all_actions = ledger(self.snapshots, self._log, routine=True)
+        else:
+            actions = self._all_actions
         until = self._indexes[-1] or 2**63  # a log can go on after the last snapshot
         by_key = defaultdict(list)
         for action in actions:
@@ -131,10 +129,21 @@ class SnapshotSeries:
     def observations(self, job: JobKey) -> list[Observation]:
         """Return what each snapshot shows of a job."""
         if job not in self._observations:
-            healths = self._earlier_healths or map(ClusterHealth, self.snapshots[:-1])  # one at a time saves memory
-            earlier = [observe(health, job) for health in healths]
-            self._observations[job] = [*earlier, observe(self.latest, job)]
+            for _ in self.observe_all([job]):
+                pass
         return self._observations[job]
+
+    def observe_all(self, jobs: Sequence[JobKey]) -> Iterator[ClusterHealth]:
+        """Observe several jobs in one pass. Yield the health of each snapshot, one at a time to save memory."""
+        observations: dict[JobKey, list[Observation]] = {job: [] for job in jobs}
+        last = len(self.snapshots) - 1
+        for position, snapshot in enumerate(self.snapshots):
+            health = self.latest if position == last else ClusterHealth(snapshot)
+            for job, seen in observe_jobs(health, observations).items():
+                observations[job].append(seen)
+            if position == last:
+                self._observations |= observations
+            yield health
 
 
 def _job(record: bytes | None) -> Job | None:
