@@ -112,8 +112,9 @@ class PracticeJobs:
         if kind in ("service", "system"):
             group["Networks"] = [{"DynamicPorts": [{"Label": "http"}]}]
             group["Services"] = [{"Name": name, "Provider": "nomad", "PortLabel": "http"}]
-        if kind == "service":
+            # A system job has a deployment since Nomad 1.11. By default, that takes 10 seconds to become healthy.
             group["Update"] = {"MaxParallel": WEB_COUNT, "MinHealthyTime": SECOND // 10, "HealthCheck": "task_states"}
+        if kind == "service":
             group["ReschedulePolicy"] = {"Delay": 5 * SECOND, "DelayFunction": "constant", "Unlimited": True}
         job = {"ID": name, "Namespace": NAMESPACES.get(name, "default"), "Type": kind, "Datacenters": [PLACE]}
         return job | self._pool | {"TaskGroups": [group]}
