@@ -14,6 +14,15 @@ def in_notebook() -> bool:
     return "ipykernel" in sys.modules and type(sys.stdout).__module__.startswith("ipykernel")
 
 
+def is_attended() -> bool:
+    """Whether a person runs the notebook. papermill and nbconvert allow no prompts."""
+    if not in_notebook():
+        return False
+    shell = sys.modules["IPython"].get_ipython()
+    request = getattr(shell, "parent_header", None) or {}
+    return bool(request.get("content", {}).get("allow_stdin"))
+
+
 def remembered(purpose: str) -> str:
     """Return the secret that was last typed for a purpose in this process, so that Run All does not prompt again."""
     return _ENTERED_SECRETS.get(purpose, "")

@@ -130,8 +130,11 @@ class RecoverObjects(Runbook):
                     self.client, backup, objects, dry_run=dry_run, overwrite=self._overwrite, keystore=self.keystore
                 )
             except NotInSnapshotError as error:
-                advice = "Check `objects`, or set `backup` to a file from before the deletion."
-                self.fail(error.message, self._older_backup(self._objects) or advice)
+                problem = str(SnapshotError(error.message, error.place))
+                if older := self._older_backup(self._objects):
+                    self.fail(problem, older)
+                if_deleted = "If the name in `objects` is right, set `backup` to a file from before the deletion."
+                self.fail(str(error), if_deleted)
 
     @step("Plan", after="What is missing?")
     def plan(self, objects: str | Sequence[str] = (), overwrite: bool = False) -> Verdict:

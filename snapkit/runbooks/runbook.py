@@ -49,7 +49,7 @@ from snapkit.runbooks.step_runner import OutOfOrderError, StepRunner, step_failu
 from snapkit.runbooks.summary import Goal, summarize
 from snapkit.runbooks.timeline import CONFIRMED, FILE_NAME, Entry
 from snapkit.runbooks.tokens import has_management_rights
-from snapkit.runbooks.verdict import Table, Verdict, findings_table
+from snapkit.runbooks.verdict import Code, Table, Verdict, findings_table
 from snapkit.snapshot import Snapshot, open_snapshot
 
 if TYPE_CHECKING:
@@ -199,7 +199,9 @@ class Runbook(StepRunner):
             SnapshotError: A parameter is invalid, or it is unclear whether the run is real.
         """
         constructors = [base.__init__ for base in cls.__mro__ if issubclass(base, Runbook)]
-        names = {name for each in constructors for name in inspect.getfullargspec(inspect.unwrap(each)).kwonlyargs}
+        names: set[str] = set()
+        for constructor in constructors:
+            names.update(inspect.getfullargspec(inspect.unwrap(constructor)).kwonlyargs)
         try:
             run = cls(**{name: parameters[name] for name in names & parameters.keys()})
             run._check_mode(parameters)
@@ -238,25 +240,30 @@ class Runbook(StepRunner):
 
     @normalize_arguments
     def require_confirmation(self, change: str, *cluster_ids: str, prompt: bool = False) -> None:
-        """Raise an error unless the operator confirms a change. A practice run does not prompt.
+        """Raise an error unless the operator confirms a change. A practice run only shows the prompt.
 
         Args:
             change: A description of the change, such as `This replaces 3 jobs.`
             cluster_ids: The IDs that confirm it. The prompt names the first. Default: that of the connected cluster.
             prompt: Accept only the prompt, for a change that the parameter `confirm` does not cover.
         """
-        if self.practice:
-            self._begin_writing()
-            return
+        if self.practice and not cluster_ids and not hasattr(self, "cluster_id"):  # a team's step before `connect()`
+            cluster_ids = ("practice",)
         cluster_ids = cluster_ids or (self.cluster_id,)
         expected = cluster_ids[0][:CONFIRMATION_LENGTH]
-        location = f" at {parse_address(self.address).shown}" if self.address else ""
+        location = f" at {parse_address(self.address).shown}" if self.address and not self.practice else ""
         question = f"Cluster {expected}{location}: {change}"
+        if self.practice:
+            self._confirmations += [
+                "A real run waits at this prompt before it writes:",
+                Code(_prompt(question, expected)),
+            ]
+            self._begin_writing()
+            return
         given = "" if prompt else self._confirm
         method = "at the prompt" if given == "" else "by the parameter `confirm`"
         if given == "":
-            lines = textwrap.fill(question, 100, break_long_words=False, break_on_hyphens=False)
-            entered = ask(f"{lines}\nTo confirm, type {expected}. To stop, press Enter: ")
+            entered = ask(_prompt(question, expected))
             if entered is None:
                 advice = f'To confirm, set the parameter `confirm` to "{expected}".'
                 raise ConfirmationError(f"{question} This was not confirmed, so nothing was written.", "", advice)
@@ -527,10 +534,14 @@ class Runbook(StepRunner):
         summary = replace(summary, details=(*summary.details, self._timeline.table(self._name)))
         if summary.status == "failed":
             show(summary)
-            raise step_failure("Summary", summary)
-        if not self.practice:  # The last prompt may be on the screen.
-            scroll_here()
+            raise step_failure("Summary", summary, is_shown=True)
+        scroll_here()  # Otherwise the view stays at the top, or at the last prompt.
         return summary
+
+
+def _prompt(question: str, expected: str) -> str:
+    lines = textwrap.fill(question, 100, break_long_words=False, break_on_hyphens=False)
+    return f"{lines}\nTo confirm, type {expected}. To stop, press Enter: "
 
 
 def _close(stack: ExitStack) -> None:

@@ -16,6 +16,7 @@ from snapkit.parameters import as_text
 from snapkit.progress import phase
 from snapkit.remedies import advice_for
 from snapkit.report.text import format_time
+from snapkit.runbooks.inputs import is_attended
 from snapkit.runbooks.next_runbook import with_next_runbook
 from snapkit.runbooks.screen import show
 from snapkit.runbooks.timeline import CONFIRMED, WRITTEN, Entry, Timeline
@@ -26,10 +27,13 @@ class OutOfOrderError(SnapshotError):
     """A step was called although an earlier one has not passed."""
 
 
-def step_failure(title: str, verdict: Verdict) -> StepFailedError:
-    """Return the error that stops Run All and papermill."""
+def step_failure(title: str, verdict: Verdict, *, is_shown: bool = False) -> StepFailedError:
+    """Return the error that stops Run All and papermill. `is_shown`: the cell has displayed the verdict."""
     error = StepFailedError(verdict.text, title)
     error.verdict = verdict
+    # papermill prints only the traceback, so there it has to repeat the reason.
+    if is_shown and is_attended():
+        vars(error)["_render_traceback_"] = lambda: ["StepFailedError: The reason is above."]
     return error
 
 
@@ -43,7 +47,7 @@ class StepRunner:
         self._timeline = Timeline()
         self._replacements: dict[str, str] = {}  # for strings that differ between two practice runs
         self._step = ""  # the title of the current step
-        self._confirmations: list[str] = []  # the records of the operator's confirmations in it
+        self._confirmations: list[Detail] = []  # the records of the confirmations in it; in practice, their prompts
         self._may_have_written = False  # whether it has begun to write, or is a team's own step
         self._has_written = False  # whether any step has begun to write
 
@@ -72,9 +76,10 @@ class StepRunner:
         except SnapshotError as error:
             failed = error.verdict if isinstance(error, StepFailedError) else None
             verdict = record(failed or Verdict("failed", with_next_runbook(error)))
-            if not isinstance(error, OutOfOrderError):  # The earlier step stays on the screen.
+            is_shown = not isinstance(error, OutOfOrderError)  # Otherwise the earlier step stays on the screen.
+            if is_shown:
                 self._show_stop(verdict)
-            raise step_failure(title, verdict) from error
+            raise step_failure(title, verdict, is_shown=is_shown) from error
         except KeyboardInterrupt as interrupt:
             written = "It has written nothing."
             if self._may_have_written:
@@ -102,8 +107,10 @@ class StepRunner:
 
     def _show_stop(self, verdict: Verdict) -> None:
         """Display a failed step with the state of the run, because Run All does not reach the summary."""
-        others = {title: each for title, each in self.verdicts.items() if title != self._step}
-        sentences = ["The run has stopped here.", *(each.outcome for each in others.values())]
+        sentences = ["The run has stopped here."]
+        for title, earlier in self.verdicts.items():
+            if title != self._step:
+                sentences.append(earlier.outcome)
         if not self._may_have_written:
             sentences.append(self._about_writes() or "This step has written nothing.")
         sentences.append("To continue, run this cell and those below it. If you change a parameter, run all cells.")

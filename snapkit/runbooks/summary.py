@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from snapkit.report.text import counted
 from snapkit.runbooks.verdict import Detail, Status, Table, Verdict
@@ -18,6 +18,18 @@ class Goal:
     missed: str = "The incident is not over"
 
 
+@dataclass(frozen=True, slots=True, repr=False)
+class _Summary(Verdict):
+    """A verdict whose first sentence is the answer. A notebook shows the other sentences below the open tasks."""
+
+    _headline: str = field(default="", kw_only=True)  # the beginning of `text`
+
+    def _repr_html_(self) -> str:
+        account = self.text.removeprefix(self._headline).strip()
+        shown = Verdict(self.status, self._headline, (account, *self.details), self.practice, todo=self.todo)
+        return shown._repr_html_()
+
+
 def summarize(
     goal: Goal, verdicts: Mapping[str, Verdict], writes: str, tasks: Iterable[str], *, practice: bool
 ) -> Verdict:
@@ -30,52 +42,82 @@ def summarize(
         tasks: Open tasks that belong to no verdict.
         practice: Whether this is a practice run.
     """
-    failed = [title for title, verdict in verdicts.items() if verdict.status == "failed"]
-    warned = [title for title, verdict in verdicts.items() if verdict.status == "warning"]
-    not_tried = [title for title, verdict in verdicts.items() if verdict.status == "not tried"]
+    failed = _titles(verdicts, "failed")
     not_run = [title for title in goal.steps if title not in verdicts]
-    todo = [f'Repeat the step "{title}", which failed: {verdicts[title].text}' for title in failed]
-    for title in warned:
-        is_own_step = title not in goal.steps and not verdicts[title].todo
-        todo += [f"{title}: {verdicts[title].text}"] if is_own_step else verdicts[title].todo
-    todo += tasks
-    has_open_tasks = bool(todo)
-    if not_run:
-        todo.append(f"Run the steps that did not run: {_quoted(not_run)}.")
-    for verdict in verdicts.values():
-        if verdict.status != "warning":
-            todo += verdict.todo
-
-    missed = "The practice run is not complete" if practice else goal.missed
-    if failed:
-        headline = f"{missed}: {_quoted(failed)} failed."
-    elif not verdicts:
-        headline = f"{missed}: no step has run."
-    elif not_run:
-        headline = f"{missed}: {counted(len(not_run), 'step')} did not run."
-    elif practice:
-        headline = "The practice run is complete."
-    elif has_open_tasks:
-        headline = f"{missed}: all steps have run, but work is left to you."
-    else:
-        headline = f"{goal.reached}."
-    sentences = [headline, *(verdict.outcome for verdict in verdicts.values()), writes]
-    if not_tried:
-        sentences.append(f"Not tried: {_quoted(not_tried)}.")
-    if unexplained := [title for title in warned if title in goal.steps and not verdicts[title].todo]:
-        sentences.append(f"There were warnings in {_quoted(unexplained)}.")
+    open_tasks = [*_tasks_that_keep_it_open(goal, verdicts), *tasks]
 
     status: Status = "ok"
     if failed or not verdicts:
         status = "failed"
-    elif warned or not_run or has_open_tasks:
+    elif not_run or open_tasks or _titles(verdicts, "warning"):
         status = "warning"
+
+    todo = list(open_tasks)
+    if not_run:
+        todo.append(f"Run the steps that did not run: {_quoted(not_run)}.")
+    for verdict in verdicts.values():
+        if verdict.status != "warning":  # These are follow-ups, which don't keep the incident open.
+            todo += verdict.todo
+
+    # A failed step's paragraphs and commands say how to go on. Its tables are too long to repeat.
     instructions: list[Detail] = []
     for title in failed:
         instructions += [detail for detail in verdicts[title].details if not isinstance(detail, Table)]
-    return Verdict(
-        status, " ".join(filter(None, sentences)), tuple(instructions), practice, todo=tuple(dict.fromkeys(todo))
-    )
+
+    headline = _headline(goal, verdicts, not_run, has_open_tasks=bool(open_tasks), practice=practice)
+    text = " ".join([headline, *_account(goal, verdicts, writes)])
+    return _Summary(status, text, tuple(instructions), practice, todo=tuple(dict.fromkeys(todo)), _headline=headline)
+
+
+def _tasks_that_keep_it_open(goal: Goal, verdicts: Mapping[str, Verdict]) -> list[str]:
+    """Return the tasks that follow from failed steps, and then those from warnings."""
+    tasks = []
+    for title in _titles(verdicts, "failed"):
+        tasks.append(f'Repeat the step "{title}", which failed: {verdicts[title].text}')
+    for title in _titles(verdicts, "warning"):
+        verdict = verdicts[title]
+        if verdict.todo:
+            tasks += verdict.todo
+        elif title not in goal.steps:  # A team's own step may not list tasks, so its warning is taken for one.
+            tasks.append(f"{title}: {verdict.text}")
+    return tasks
+
+
+def _headline(
+    goal: Goal, verdicts: Mapping[str, Verdict], not_run: Sequence[str], *, has_open_tasks: bool, practice: bool
+) -> str:
+    missed = "The practice run is not complete" if practice else goal.missed
+    if failed := _titles(verdicts, "failed"):
+        return f"{missed}: {_quoted(failed)} failed."
+    if not verdicts:
+        return f"{missed}: no step has run."
+    if not_run:
+        return f"{missed}: {counted(len(not_run), 'step')} did not run."
+    if practice:  # Nobody is expected to do its open tasks.
+        return "The practice run is complete."
+    if has_open_tasks:
+        return f"{missed}: all steps have run, but work is left to you."
+    return f"{goal.reached}."
+
+
+def _account(goal: Goal, verdicts: Mapping[str, Verdict], writes: str) -> list[str]:
+    """Return the sentences that say what the run has done, and what it has not."""
+    sentences = [verdict.outcome for verdict in verdicts.values() if verdict.outcome]
+    if writes:
+        sentences.append(writes)
+    if not_tried := _titles(verdicts, "not tried"):
+        sentences.append(f"Not tried: {_quoted(not_tried)}.")
+    without_task = []  # The other warnings appear as tasks.
+    for title in _titles(verdicts, "warning"):
+        if title in goal.steps and not verdicts[title].todo:
+            without_task.append(title)
+    if without_task:
+        sentences.append(f"There were warnings in {_quoted(without_task)}.")
+    return sentences
+
+
+def _titles(verdicts: Mapping[str, Verdict], status: Status) -> list[str]:
+    return [title for title, verdict in verdicts.items() if verdict.status == status]
 
 
 def _quoted(titles: Iterable[str]) -> str:

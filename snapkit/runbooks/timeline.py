@@ -97,4 +97,4 @@ class Timeline:
         for entry in self.entries():
             step = entry.step if entry.runbook == runbook else f"{entry.runbook}: {entry.step}"
             rows.append((entry.shown_time, step, entry.status, entry.text))
-        return Table("Timeline", ("Time (UTC)", "Step", "Verdict", "Result"), rows, always_open=True)
+        return Table("Timeline", ("Time (UTC)", "Step", "Verdict", "Result"), rows, collapsed=True)

@@ -61,6 +61,16 @@ def test_a_failed_step_is_on_the_screen(lab: Lab, browser: object, with_extensio
         expect(page.locator(PANEL).get_by_text("The run has stopped here.")).to_be_in_viewport()
         wait_until_idle(page)
         assert "scrollIntoView" not in saved(page)
+        expect(page.locator(PANEL).get_by_text("StepFailedError: The reason is above.")).to_be_in_viewport()
+        picture(page, "failed-step")
+
+
+def test_a_successful_run_ends_at_its_summary(lab: Lab, browser: object) -> None:
+    with lab.page(browser, copy_of(lab, "recover-objects", "passing", "", with_extension=True)) as page:
+        start_run_all(page)
+        expect(page.locator(PANEL).get_by_text("The practice run is complete.", exact=True)).to_be_in_viewport()
+        wait_until_idle(page)
+        picture(page, "summary")
 
 
 def test_a_token_at_the_confirmation_is_not_saved(lab: Lab, browser: object) -> None:

@@ -151,6 +151,7 @@ def test_the_run_is_ok_only_if_somebody_says_that_nothing_has_leaked(monkeypatch
             assert run_cells("lost-token", address=cluster.address, leaked=answer).finish().status == "ok"
 
 
+@pytest.mark.essential
 def test_a_name_that_an_earlier_release_has_revoked_is_not_revoked_again(tmp_path: Path) -> None:
     entry = {"id": "1", "time": "2026-12-26 11:06:27", "runbook": "lost-token", "step": "Revoke the leaked token"}
     entry |= {"schema": "snapkit.timeline/1", "status": "ok", "text": 'Deleted the token "intern" (902c49bc).'}

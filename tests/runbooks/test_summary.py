@@ -8,6 +8,8 @@ from pathlib import Path
 import pytest
 
 import snapkit
+from snapkit.runbooks.step_runner import step_failure
+from snapkit.runbooks.summary import Goal, summarize
 from snapkit.runbooks.verdict import StepFailedError, Verdict
 from snapkit.server.cluster import Faults
 from snapkit.server.server import ServedCluster
@@ -98,6 +100,62 @@ def test_tasks_of_a_warning_keep_the_incident_open() -> None:
     run.run_step("Proxies", lambda: run.ok("One is down.", warn=True))
     assert run.finish().text.startswith("The incident is not over")
     assert run.finish().todo == ("Proxies: One is down.", "Write the postmortem.")
+
+
+OK = Verdict("ok", "Done.")
+WARNING = Verdict("warning", "Odd.")
+
+
+@pytest.mark.parametrize(
+    ("verdicts", "tasks", "status", "is_over", "todo"),
+    [
+        ({"A": OK, "B": OK}, [], "ok", True, 0),
+        ({}, [], "failed", False, 1),
+        ({"A": OK}, [], "warning", False, 1),
+        ({"A": OK, "B": Verdict("failed", "No.")}, [], "failed", False, 1),
+        ({"A": OK, "B": WARNING}, [], "warning", True, 0),
+        ({"A": OK, "B": Verdict("warning", "Odd.", todo=("Look.",))}, [], "warning", False, 1),
+        ({"A": OK, "B": Verdict("ok", "Done.", todo=("Tidy up.",))}, [], "ok", True, 1),
+        ({"A": OK, "B": OK, "Own": WARNING}, [], "warning", False, 1),
+        ({"A": OK, "B": OK}, ["Copy the data."], "warning", False, 1),
+    ],
+)
+def test_the_incident_is_over_only_after_all_steps_and_open_tasks(verdicts, tasks, status, is_over, todo) -> None:
+    summary = summarize(Goal(("A", "B")), verdicts, "", tasks, practice=False)
+    assert (summary.status, summary.text.startswith("The incident is over."), len(summary.todo)) == (
+        status,
+        is_over,
+        todo,
+    )
+
+
+def test_a_notebook_shows_only_the_answer_in_bold() -> None:
+    summary = summarize(Goal(("A",)), {"A": Verdict("ok", "Done.", outcome="It is back.")}, "", (), practice=False)
+    assert summary.text == "The incident is over. It is back."
+    assert "<b>The incident is over.</b>" in summary._repr_html_()
+    assert "<p>It is back.</p>" in summary._repr_html_()
+
+
+@pytest.mark.parametrize(("is_shown", "is_attended"), [(True, True), (True, False), (False, True)])
+def test_a_reason_is_repeated_unless_a_person_has_it_on_the_screen(is_shown, is_attended, monkeypatch) -> None:
+    monkeypatch.setattr("snapkit.runbooks.step_runner.is_attended", lambda: is_attended)
+    error = step_failure("Plan", Verdict("failed", "No backup."), is_shown=is_shown)
+    assert "No backup." in str(error)
+    assert ("No backup." in error._render_traceback_()[0]) != (is_shown and is_attended)
+
+
+def test_a_practice_run_shows_the_prompt_and_does_not_wait(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("snapkit.runbooks.runbook.ask", pytest.fail)
+    run = snapkit.Runbook(practice=True)
+    verdict = run.run_step("Delete", lambda: run.require_confirmation("This deletes it.", "f806eeae-0000"))
+    assert "Cluster f806eeae: This deletes it.\n    To confirm, type f806eeae." in repr(verdict)
+
+
+@pytest.mark.usefixtures("operator")
+@pytest.mark.parametrize("name", ["jobs/shop/webb", "variables/payments/psp/credential"])
+def test_a_misspelled_object_is_named_with_a_suggestion(name: str) -> None:
+    with pytest.raises(StepFailedError, match=f"{name.partition('/')[2]}\\b.*Did you mean"):
+        run_cells("recover-objects", objects=[name])
 
 
 def test_a_secret_at_the_wrong_prompt_is_not_kept(cluster: ServedCluster, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -14,7 +14,7 @@ from datetime import UTC, datetime
 from typing import Any, TypeAlias, Unpack
 
 from snapkit.client.client import Client
-from snapkit.errors import NotInSnapshotError, RecordError, SnapshotError
+from snapkit.errors import NotInSnapshotError, RecordError, SnapshotError, did_you_mean
 from snapkit.parameters import check_arguments
 from snapkit.restore.objects.job_files import flags_as_hcl, submission_of
 from snapkit.restore.objects.older_states import older_copies
@@ -349,7 +349,9 @@ def _find_job(snapshot: Snapshot, key: tuple[str, ...]) -> tuple[Object, str]:
     if sources:
         return {"Version": max(sources)}, f"{_ONLY_JOB_FILE}{max(sources)}"
     message = "The snapshot has no trace of this job: no version, no allocation and no job file"
-    raise NotInSnapshotError(message, f"job {'/'.join(key)}", "Search for its name with `snapkit search`")
+    name = "/".join(key)
+    similar = did_you_mean(name, ["/".join(map(str, job)) for job in snapshot.records("jobs")])
+    raise NotInSnapshotError(message, f"job {name}", similar or "Search for its name with `snapkit search`")
 
 
 def job_body(record: Mapping[str, Any]) -> Object:

@@ -1,0 +1,59 @@
+"""The decisions of lost-quorum, with the responses of servers mocked. test_real.py has real ones."""
+
+from contextlib import nullcontext
+
+import pytest
+
+import snapkit
+from snapkit.runbooks.lost_quorum import Survivor
+from snapkit.runbooks.verdict import StepFailedError
+from tests.support import samples
+from tests.support.ports import closed_address
+
+pytestmark = pytest.mark.usefixtures("operator")
+
+
+def without_leader(monkeypatch, voters, survivors):
+    """Return a run on a cluster whose first servers have survived."""
+    run = snapkit.LostQuorum(address=closed_address(), timeout=0)
+    peers = [{"ID": f"s{n}", "Node": f"s{n}", "Address": f"rpc{n}", "Voter": True} for n in range(voters)]
+    found = [Survivor(None, peer["Node"], peer["ID"], peer["Address"], (1, 1), "") for peer in peers[:survivors]]
+    monkeypatch.setattr(run, "_leader", lambda: "")
+    monkeypatch.setattr(run, "_query_servers", lambda _: (peers, found))
+    monkeypatch.setattr(run, "_unlisted_servers", list)
+    monkeypatch.setattr(run, "_peers", lambda: [peer | {"Leader": False} for peer in peers[:survivors]])
+    return run
+
+
+@pytest.mark.parametrize(("voters", "survivors"), [(3, 1), (4, 2), (5, 2)])
+def test_half_of_the_voters_or_fewer_need_a_recovery(monkeypatch, voters, survivors):
+    assert without_leader(monkeypatch, voters, survivors).find_survivors().status == "ok"
+
+
+@pytest.mark.parametrize(("voters", "survivors"), [(3, 2), (4, 3), (5, 3)])
+def test_a_majority_gets_no_peers_json(monkeypatch, voters, survivors):
+    with pytest.raises(StepFailedError, match="which is a quorum"):
+        without_leader(monkeypatch, voters, survivors).find_survivors()
+
+
+def state(cluster_id, jobs_index):
+    tables = {"cluster_metadata": [{"ClusterID": cluster_id}], "indexes": [{"Key": "jobs", "Value": jobs_index}]}
+    return samples.archive(tables)
+
+
+@pytest.mark.parametrize(
+    ("cluster_id", "jobs_index", "has_state"),
+    [("same", 5, True), ("same", 10**9, True), ("same", 3, False), ("other", 5, False)],
+    ids=["unchanged", "written since", "an older state", "another cluster"],
+)
+def test_the_recovered_cluster_must_have_the_saved_state(monkeypatch, tmp_path, cluster_id, jobs_index, has_state):
+    run = without_leader(monkeypatch, 3, 1)
+    run.find_survivors()
+    run.verdicts["Generate peers.json"] = run.ok("Installed.")
+    run._saved = tmp_path / "quorum-lost.snap"
+    run._saved.write_bytes(state("same", 5))
+    monkeypatch.setattr(run, "_leader", lambda: "rpc0")
+    monkeypatch.setattr(run, "log_in", lambda: run.client)
+    monkeypatch.setattr(run, "_state_after_join", lambda: snapkit.open(state(cluster_id, jobs_index)))
+    with nullcontext() if has_state else pytest.raises(StepFailedError, match="lost the saved state"):
+        assert "It has the saved state." in run.check().text
