@@ -37,6 +37,7 @@ from snapkit.restore.objects.job_notes import note_lost_tags, note_variables, no
 from snapkit.restore.objects.live_objects import find_live, is_live, write
 from snapkit.restore.objects.recovery_result import RecoverError, Recovery, Step, joined
 from snapkit.restore.objects.selection import Omitted, TableAndKey, matching, omitted_by, reasons_to_omit
+from snapkit.restore.objects.sources import note_copy
 from snapkit.restore.objects.target import Target
 from snapkit.restore.options import ObjectOptions
 from snapkit.restore.planning.impact import LAST_WRITE
@@ -95,6 +96,7 @@ def recover(
         note_lost_tags(snapshot, steps)
         note_variables(client, steps)
         note_volumes(client, steps)
+        note_copy(snapshot, steps, dry_run=dry_run)
         steps += map(_omitted_step, omitted)
         recovery = Recovery(steps, client.address, snapshot.meta.source, snapshot.mask, dry_run)
         if dry_run:
