@@ -43,7 +43,7 @@ def why(
         print_prose(explanation.to_text())
         if log is None and has_tokens and any(change.token == "unknown" for change in explanation.changes):
             echo("", "Some authors are unknown. A server's Raft log records the token of most actions: add --log DIR.")
-    if explanation.works is False or explanation.changes:
+    if explanation.needs_attention:
         raise typer.Exit(1)
 
 

@@ -10,6 +10,7 @@ from typing import TypeVar
 from snapkit.analysis.health.placement import Placement
 from snapkit.analysis.health.records import (
     Alloc,
+    CsiVolume,
     Deployment,
     Eval,
     JobSummary,
@@ -116,6 +117,12 @@ class Evidence:
     def is_paused(self) -> bool:
         """Whether the eval broker is paused."""
         return any(config.PauseEvalBroker for config in read(self.snapshot, "scheduler_config", SchedulerConfig))
+
+    @cached_property
+    def csi_volumes(self) -> dict[tuple[str, ...], CsiVolume]:
+        """The CSI volumes by namespace and ID."""
+        records = self.snapshot.records("csi_volumes")
+        return {key: decoded(record, CsiVolume) or CsiVolume() for key, record in records.items()}
 
     @cached_property
     def registered_allocs(self) -> set[str]:

@@ -19,6 +19,7 @@ MAX_QUOTED_WORDS = 60  # of an error message in a detail
 ERRORS = ("DriverError", "SetupError", "DownloadError", "ValidationError", "VaultError", "Message", "DisplayMessage")
 #: The events after which Nomad ends a task that has not failed by itself.
 _KILLS = ("Killing", "Not Restarting", "Sibling Task Failed", "Leader Task Dead", "Main Tasks Dead")
+_WRONG_CHECKSUM = "checksums did not match"
 _RPC = re.compile(r"rpc error: code = \w+ desc = |Error response from daemon: ")
 _PULL = re.compile(r"failed to pull|error (?:in )?pulling|failed to create image|failed to find docker auth", re.I)
 _PULL_ERRORS = {
@@ -95,7 +96,9 @@ def _fault_of(event: TaskEvent) -> Fault:
         return _failed_check(event)
     message = next((text for name in ERRORS if (text := getattr(event, name))), "")
     kind, step = _step(event, message)
-    summary = ": ".join(filter(None, (step, root_cause(message)))) or event.Type.lower()
+    # The last lines of this message are the two checksums, and the Go type of the hash.
+    cause = _WRONG_CHECKSUM if _WRONG_CHECKSUM in message.lower() else root_cause(message)
+    summary = ": ".join(filter(None, (step, cause))) or event.Type.lower()
     return Fault(kind, summary, f"Nomad reports: {quoted(message) or event.Type}")
 
 

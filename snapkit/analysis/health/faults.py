@@ -28,12 +28,15 @@ class Kind(StrEnum):
     ARTIFACT = auto()
     DRIVER = auto()
     SETUP = auto()
-    SLOW_START = auto()
+    SLOW_START = auto()  # a step of its start takes too long
+    NOT_STARTED = auto()  # the client has not begun with its tasks, for example because it waits for a volume
+    VOLUME_CLAIMED = auto()
     # The job as a whole.
     COLLECTED = auto()  # it failed, and the garbage collector has deleted the evidence
     NEVER_RAN = auto()  # an earlier version runs in place of the current one
     AWAITS_PROMOTION = auto()
     HUNG_RUN = auto()
+    TIMED_OUT = auto()  # Nomad killed it after max_run_duration
     STOPPED = auto()
     OTHER = auto()
     # Notes, which a job that works can have, too.
@@ -56,6 +59,7 @@ class Fault(NamedTuple):
     task: str = ""
     alloc: str = ""  # an ID
     deployment: str = ""  # the ID of the active deployment that it is about
+    volume: str = ""  # the ID of the CSI volume that it waits for
     time: int = 0  # of its task event, in Unix nanoseconds. 0: unknown
     started: bool = False  # whether a process ran, so that it can have logs
     #: What the scheduler recorded against the nodes, such as `meta.rack`, `distinct_hosts` or `memory`.

@@ -205,6 +205,7 @@ class Alloc(msgspec.Struct, gc=False):
     EvalID: str = ""
     DeploymentID: str = ""
     CreateIndex: int = 0
+    CreateTime: int = 0
     ModifyTime: int = 0
     Job: msgspec.Raw = NIL
     TaskStates: msgspec.Raw = NIL
@@ -435,6 +436,10 @@ class CsiVolume(msgspec.Struct, gc=False):
     ReadAllocs: dict[str, Any] | None = None  # the IDs of the allocations that claim it
     WriteAllocs: dict[str, Any] | None = None
 
+    @property
+    def has_single_writer(self) -> bool:
+        return self.AccessMode in ("single-node-writer", "multi-node-single-writer")
+
 
 class Capability(msgspec.Struct, frozen=True, gc=False):
     """A way in which a dynamic host volume can be mounted."""
@@ -536,6 +541,11 @@ class Node(msgspec.Struct, gc=False):
     @property
     def drivers(self) -> dict[str, Plugin | None]:
         return decoded(self.Drivers, dict[str, Plugin | None]) or {}
+
+    def has_healthy_plugin(self, plugin_id: str) -> bool:
+        """Whether the node part of a CSI plugin works there."""
+        plugin = (decoded(self.CSINodePlugins, dict[str, Plugin | None]) or {}).get(plugin_id)
+        return plugin is not None and plugin.Healthy
 
     @property
     def is_draining(self) -> bool:

@@ -40,42 +40,69 @@ def rollout_health(evidence: Evidence, job: Job, allocs: Sequence[Alloc], slots:
     live = [alloc for alloc in allocs if alloc.is_live]
     new = [alloc for alloc in live if alloc.version == job.version]
     old = [alloc for alloc in live if alloc.version < job.version]
-    proof = (f"deployments/{deployment.ID}",)
-    if old and (found := _fault_of_new_version(evidence, job, allocs) or _failed_deployment(deployment)):
-        why, fault = found
-        _, old_version = old[0].version
-        return JobHealth("degraded", reason(why, f"version {old_version} still runs"), proof, faults=(fault,))
     if not old and any(_is_broken(slot) for slot in slots):
         return None
+    all_work = all(slot.works for slot in slots)
+    health = None
+    if old:
+        health = _failed_beside_old(evidence, job, deployment, allocs, old[0])
+    if health is None:
+        health = _never_healthy(deployment, new, all_work=all_work)
+    if health is None and deployment.is_active:
+        progress = _next_step(deployment, new, has_old=bool(old))
+        health = _active_health(evidence, job, deployment, progress, all_work=all_work)
+    if health is None:
+        return None
+    return health._replace(proof=(f"deployments/{deployment.ID}",))
+
+
+def _failed_beside_old(
+    evidence: Evidence, job: Job, deployment: Deployment, allocs: Sequence[Alloc], old: Alloc
+) -> JobHealth | None:
+    """Return the health of a job whose new version fails while an old allocation runs. None if it does not fail."""
+    failure = _fault_of_new_version(evidence, job, allocs) or _failed_deployment(deployment)
+    if failure is None:
+        return None
+    why, fault = failure
+    _, old_version = old.version
+    return JobHealth("degraded", reason(why, f"version {old_version} still runs"), faults=(fault,))
+
+
+def _never_healthy(deployment: Deployment, new: Sequence[Alloc], *, all_work: bool) -> JobHealth | None:
+    """Return the health of a job whose new allocations run, but did not all become healthy. None for other jobs."""
     has_failed = deployment.Status == "failed"
-    deployed = [alloc for alloc in new if alloc.DeploymentID == deployment.ID]
-    unhealthy = [alloc for alloc in deployed if alloc.was_unhealthy or (has_failed and not alloc.was_healthy)]
-    if unhealthy and (deployment.is_active or (has_failed and all(slot.works for slot in slots))):
-        why = f"{sum(alloc.was_healthy for alloc in new):,} of {len(new):,} became healthy"
-        why = reason(why, "the deployment failed" if has_failed else "healthy_deadline has passed")
-        fault = _unhealthy(unhealthy[0])
-        return JobHealth("degraded", why, proof, faults=(fault,), missing=len(unhealthy) / len(new))
-    if deployment.is_active:
-        return _active_health(evidence, job, deployment, _next_step(deployment, new, bool(old)))._replace(proof=proof)
-    return None
+    if not deployment.is_active and not (has_failed and all_work):
+        return None
+    unhealthy = []
+    for alloc in new:
+        # When a deployment fails, its other allocations never get a verdict.
+        has_missed = alloc.was_unhealthy or (has_failed and not alloc.was_healthy)
+        if has_missed and alloc.DeploymentID == deployment.ID:
+            unhealthy.append(alloc)
+    if not unhealthy:
+        return None
+    healthy_count = sum(alloc.was_healthy for alloc in new)
+    outcome = "the deployment failed" if has_failed else "healthy_deadline has passed"
+    why = reason(f"{healthy_count:,} of {len(new):,} became healthy", outcome)
+    return JobHealth("degraded", why, faults=(_unhealthy(unhealthy[0]),), missing=len(unhealthy) / len(new))
 
 
-def _active_health(evidence: Evidence, job: Job, deployment: Deployment, next_step: str) -> JobHealth:
+def _active_health(evidence: Evidence, job: Job, deployment: Deployment, progress: str, *, all_work: bool) -> JobHealth:
     """Return the health of a job whose deployment is under way, and has no failed allocation."""
-    fault = Fault(Kind.OTHER, next_step, deployment=deployment.ID)
+    fault = Fault(Kind.OTHER, progress, deployment=deployment.ID)
     if stuck := _stuck(evidence, deployment):
         return JobHealth("degraded", stuck, faults=(fault._replace(summary=stuck),))
     if deployment.Status == "paused":
-        return JobHealth("deploying", next_step, faults=(fault,))
+        return JobHealth("deploying", progress, faults=(fault,))
     canaries = _unpromoted(deployment)
     if not canaries or not _are_healthy(canaries) or all(group.AutoPromote for group in canaries):
-        return JobHealth("deploying", next_step, works=None)
+        return JobHealth("deploying", progress, works=None)
     detail = f"Version {job.Version} runs only as a canary until its deployment is promoted."
     fault = fault._replace(kind=Kind.AWAITS_PROMOTION, detail=detail)
     if 0 < job.SubmitTime < evidence.now - FORGOTTEN:
         why = f"version {job.Version} has waited {waiting_time(evidence.now - job.SubmitTime)} for manual promotion"
         return JobHealth("waiting", reason(why, "its canary is healthy"), faults=(fault,))
-    return JobHealth("deploying", next_step, faults=(fault,))
+    return JobHealth("deploying", progress, faults=(fault,), awaits_promotion=all_work)
 
 
 def outdated_version(evidence: Evidence, job: Job, allocs: Sequence[Alloc]) -> JobHealth | None:

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import takewhile
 from typing import NamedTuple
 
+from snapkit.analysis.health.claims import blocking_claim
 from snapkit.analysis.health.evidence import Evidence
 from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.placement import why_ineligible
@@ -205,6 +206,8 @@ def live_slot(evidence: Evidence, alloc: Alloc) -> Slot:
     is_running = alloc.ClientStatus == "running"
     if is_running and alloc.ModifyTime < evidence.now - RECENT and alloc.has_only_running_tasks:
         return Slot("running", alloc=alloc)
+    if claim := blocking_claim(evidence, alloc):
+        return Slot("waiting", claim.summary, alloc, faults=(located(claim, alloc),))
     tasks = _due_tasks(alloc)
     if troubled := _troubled_slot(evidence, alloc, tasks):
         return troubled
@@ -271,7 +274,8 @@ def _is_done(job: Job, alloc: Alloc) -> bool:
 def _completed_slot(alloc: Alloc) -> Slot:
     """Return the slot of a completed batch allocation. The scheduler does not run it again after a drain."""
     if alloc.ClientDescription == TIMED_OUT:
-        return _slot("failed", alloc, Kind.HUNG_RUN, "killed by Nomad: it exceeded max_run_duration")
+        fault = Fault(Kind.TIMED_OUT, "killed by Nomad: it exceeded max_run_duration", started=True)
+        return Slot("failed", fault.summary, alloc, faults=(located(fault, alloc),))
     if not alloc.was_interrupted:
         return Slot("finished", alloc=alloc)
     by = "a drain" if alloc.DesiredDescription in DRAINED else "a user"

@@ -23,6 +23,7 @@ class JobHealth(NamedTuple):
     notes: tuple[Fault, ...] = ()  # restarts and rollbacks, which a job that works can have, too
     missing: float = 0  # the share of its desired allocations that does not work
     is_down: bool = False  # whether it should run all the time, and no allocation does
+    awaits_promotion: bool = False  # whether all its allocations run, and only healthy canaries have the new version
 
     @property
     def is_critical(self) -> bool:
@@ -38,6 +39,11 @@ class JobHealth(NamedTuple):
     def note(self) -> str:
         """The notes in full sentences, or ""."""
         return " ".join(note.detail for note in self.notes)
+
+
+def state_word(state: str) -> str:
+    """Return a state for a sentence. A job can be `recovering` forever, although that sounds like progress."""
+    return "failing" if state == "recovering" else state
 
 
 def reason(*parts: str, lead: str = "") -> str:

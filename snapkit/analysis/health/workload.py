@@ -22,11 +22,11 @@ from snapkit.analysis.health.inconsistencies import (
     unscheduled_version,
 )
 from snapkit.analysis.health.notes import restart_note, rollback_note
-from snapkit.analysis.health.records import Alloc, Job, Node, read
+from snapkit.analysis.health.records import Alloc, Job, Node, nanoseconds, read
 from snapkit.analysis.health.rollout import outdated_version, rollout_health
 from snapkit.analysis.health.schedule import is_parent, parent_health
 from snapkit.analysis.health.slots import Slot, slots
-from snapkit.analysis.health.words import JobHealth, clock_time, reason, waiting_time
+from snapkit.analysis.health.words import JobHealth, clock_time, reason, state_word, waiting_time
 from snapkit.archive import Source
 from snapkit.report.frames import typed_frame
 from snapkit.report.text import counted
@@ -96,7 +96,7 @@ def rank(job: JobHealth) -> tuple[int, float, int]:
 def headline(states: Iterable[str]) -> str:
     """Return a summary: how many jobs need attention, and how many are in each state."""
     counts = Counter(states)
-    problems = ", ".join(f"{counts[state]:,} {state}" for state in NOT_FINE if counts[state])
+    problems = ", ".join(f"{counts[state]:,} {state_word(state)}" for state in NOT_FINE if counts[state])
     others = ", ".join(f"{counts[state]:,} {state}" for state in STATES if counts[state] and state not in NOT_FINE)
     if not problems:
         return f"all OK: {others}" if others else "none"
@@ -182,12 +182,7 @@ class ClusterHealth:
         allocs = self.evidence.allocs_of.get(job.key, [])
         groups = [group for group in job.TaskGroups or () if group.Count > 0]
         if job.Stop or not groups:
-            state, why = "scaled down", "its count is 0"
-            if job.Stop:
-                state, why = "stopped", "it was stopped"
-            live = [alloc for alloc in allocs if alloc.ClientStatus == "running"]
-            fault = Fault(Kind.STOPPED, why, job=job.ID)
-            return JobHealth(state, reason(why, _still_run(live)), (job.path, *_proof(live)), faults=(fault,))
+            return self._turned_off(job, allocs)
         job_slots = [slot for group in groups for slot in slots(self.evidence, job, group, allocs)]
         health = rollout_health(self.evidence, job, allocs, job_slots) or _summary(job, job_slots)
         if health.works:
@@ -201,6 +196,22 @@ class ClusterHealth:
         if health.state in NOT_FINE:
             health = _with_extent(health, job, job_slots)
         return self._masked(self._with_notes(health, job, job_slots), job)
+
+    def _turned_off(self, job: Job, allocs: Sequence[Alloc]) -> JobHealth:
+        """Return the health of a job that is stopped, or scaled to 0."""
+        state, why = ("stopped", "it was stopped") if job.Stop else ("scaled down", "its count is 0")
+        live = [alloc for alloc in allocs if alloc.ClientStatus == "running"]
+        fault = Fault(Kind.STOPPED, why, job=job.ID)
+        health = JobHealth(state, reason(why, _still_run(live)), (job.path, *_proof(live)), faults=(fault,))
+        if not job.Stop:
+            return health
+        evals = self.evidence.evals_of.get(job.key, ())
+        delayed = [waiting for waiting in evals if waiting.Status == "pending" and nanoseconds(waiting.WaitUntil)]
+        if not delayed:
+            return health
+        count = counted(len(delayed), "delayed evaluation")
+        note = Fault(Kind.OTHER, count, f"It still has {count}. Until they have run, Nomad does not collect the job.")
+        return health._replace(notes=(note,))
 
     def _with_notes(self, health: JobHealth, job: Job, job_slots: Sequence[Slot]) -> JobHealth:
         running = [slot.alloc for slot in job_slots if slot.alloc is not None and slot.state == "running"]

@@ -109,15 +109,18 @@ def explain(series: SnapshotSeries, key: JobKey) -> Explanation:
         shown[-1] = suspects[-1]
     actions = [series.describer.describe(suspect.action, suspect.fields) for suspect in shown]
     moments = {id(seen): _moment(seen) for seen in outage.observations}
-    is_failing = outage.first_bad.works is False and not outage.now.works and not is_off(outage.now.spec)
+    # The earlier version serves until a healthy canary is promoted.
+    works = True if outage.now.health.awaits_promotion else outage.now.works
+    has_fault = works is False or bool(suspects and not outage.now.health.awaits_promotion)
+    is_failing = outage.first_bad.works is False and not works and not is_off(outage.now.spec)
     remarks = list(caveats(outage, suspects))
     step = next_step(outage, suspects)
     step_lines = [f"Next step: {step.text}", step.command_line] if step.text else []
     return Explanation(
         job=key_text(outage.key),
-        works=outage.now.works,
+        works=works,
         moments=list(moments.values()),
-        last_worked=moments.get(id(outage.now if outage.now.works else outage.last_good)),
+        last_worked=moments.get(id(outage.now if works else outage.last_good)),
         changes=list(described_changes(outage, shown, actions)),
         left_out=len(suspects) - len(shown),
         notes=[*remarks, *filter(None, step_lines)],
@@ -127,6 +130,7 @@ def explain(series: SnapshotSeries, key: JobKey) -> Explanation:
         advice=step.text,
         command=step.command_line,
         caveats=remarks,
+        needs_attention=has_fault,
     )
 
 

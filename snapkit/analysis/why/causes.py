@@ -27,15 +27,34 @@ def suspects_of(outage: Outage) -> list[Suspect]:
     """Return the changes that can explain why a job does not work, the most likely first."""
     has_worked = outage.last_good is not None
     if is_off(outage.now.spec):
-        suspects = turned_off.stops(outage)
+        suspects = _with_earlier_failure(outage, turned_off.stops(outage))
         has_worked |= any(seen.has_healthy_allocation for seen in outage.observations)
     else:
         suspects = [*turned_off.stopped_groups(outage), *turned_off.new_schedules(outage), *_placement(outage)]
         if outage.now.works is not True or outage.reverted:
             suspects = _with_failures(outage, suspects)
+    suspects = _with_first_obstacle(outage, ranked(suspects))
     if not has_worked:  # nothing proves that it would work without a change
         suspects = [suspect.at_best(Rank.FITS) for suspect in suspects]
     return _merge_removals(outage, ranked(suspects))
+
+
+def _with_earlier_failure(outage: Outage, stops: list[Suspect]) -> list[Suspect]:
+    """Add why a job was failing when somebody turned it off. Turning it on again would not be enough."""
+    if not stops or not outage.failures:
+        return stops
+    earlier = []
+    for suspect in _differences(outage, outage.failures[0]):
+        link = f"it was failing before it was turned off: {suspect.link}"
+        earlier.append(suspect.at_best(Rank.FITS)._replace(link=link))
+    return [*stops, *earlier]
+
+
+def _with_first_obstacle(outage: Outage, suspects: list[Suspect]) -> list[Suspect]:
+    """Call the first obstacle a cause if nothing else keeps the job from running. An earlier fault has passed then."""
+    if suspects and suspects[0].rank == Rank.LATE and outage.now.unplaced and not outage.failures:
+        return [suspects[0]._replace(rank=Rank.PROVEN), *suspects[1:]]
+    return suspects
 
 
 def _with_failures(outage: Outage, suspects: list[Suspect]) -> list[Suspect]:
@@ -63,6 +82,8 @@ def _distinct_failures(outage: Outage, *, is_explained: bool) -> list[Attempt]:
     if not outage.failures:
         if is_explained or outage.now.found_no_node:
             return []
+        if outage.stalled is not None:  # what only a process reads can't be the reason
+            return [outage.stalled]
         # Nomad has deleted the evidence, or a run hangs. A run has the version that was current at its launch.
         run = outage.now.subject
         return [Attempt(version=run.CreateIndex if run is not None and run.ParentID else 0)]
@@ -81,7 +102,7 @@ def _differences(outage: Outage, failure: Attempt) -> list[Suspect]:
     if outage.is_deploying:
         return suspects
     versions = VersionComparison(outage, failure).suspects()
-    if failure.fault is None and outage.now.works is None:
+    if not outage.failures and outage.now.works is None:
         return [*suspects, *versions]  # no snapshot shows a failure
     suspects += HostComparison(outage, failure).suspects()
     suspects += inputs.suspects()
@@ -103,6 +124,8 @@ def _placement(outage: Outage) -> Iterator[Suspect]:
         if group.Name in now.unplaced or (lacks_evidence and group.Count > 0):
             yield from ProviderComparison(outage, suspects_of).csi_volumes(group)
             yield from PlacementComparison(outage, job, group).suspects(now.unplaced.get(group.Name, 1))
+        elif any(fault.kind == Kind.VOLUME_CLAIMED and fault.group == group.Name for fault in now.health.faults):
+            yield from ProviderComparison(outage, suspects_of).csi_claims(group)
         elif job.is_system and group.Count > 0:  # on a node that is no longer feasible, Nomad misses no allocation
             yield from PlacementComparison(outage, job, group).departures()
 

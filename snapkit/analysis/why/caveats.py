@@ -39,6 +39,8 @@ def caveats(outage: Outage, suspects: Sequence[Suspect]) -> Iterator[str]:
         else:
             yield "As far as Nomad knows, it works. A snapshot has no results of health checks."
         return
+    if now.health.awaits_promotion:
+        return
     causes = [suspect for suspect in suspects if suspect.rank < Rank.LATE]
     if now.works is None and not outage.failures:
         yield "The last snapshot does not show whether it works."
@@ -101,8 +103,10 @@ def _versions_ruled_out(outage: Outage, suspects: Sequence[Suspect], *, is_expla
     def reason(edit: JobEdit) -> str:
         if edit.action in listed_actions:
             return ""
+        if edit.version in outage.stable_versions:
+            return "passed the deployment"
         if edit.version <= outage.deployed_version:
-            return "passed the deployment" if outage.stable_versions else "worked"
+            return "the job worked afterwards"
         if edit.version > failed_version or outage.is_late(edit.action):
             return "after the first failure"
         return "routine, or unrelated to the fault"

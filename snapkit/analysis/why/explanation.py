@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 from itertools import groupby
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from snapkit.analysis.health.words import state_word
 from snapkit.report import html
 from snapkit.report.text import counted, format_time
 
@@ -20,7 +21,6 @@ _PREDICATES = {
     "absent": "does not exist",
     "failed": "has failed",
     "finished": "has finished",
-    "recovering": "is failing",
     "unknown": "is in an unknown state",
 }
 
@@ -81,6 +81,7 @@ class Explanation:
     advice: str = ""  # the next step, without its command; empty if there is nothing to do
     command: str = ""  # the command of the next step, as one line for a shell; empty if it has none
     caveats: Sequence[str] = ()  # the notes without the next step
+    needs_attention: bool = False  # whether it does not work, or a change can explain an outage
 
     @property
     def cause(self) -> Change | None:
@@ -95,7 +96,9 @@ class Explanation:
     def _verdict(self) -> str:
         """Return the answer without its subject."""
         now, cause = self.moments[-1], self.cause
-        state = "is down" if now.is_down else _PREDICATES.get(now.state, f"is {now.state}")
+        state = "is down" if now.is_down else _PREDICATES.get(now.state, f"is {state_word(now.state)}")
+        if self.works and now.state == "deploying":
+            return "works, and its canary awaits a promotion."
         if cause is None:
             return f"{state}. No change in these snapshots explains it." if self.works is False else f"{state}."
         reason = f"{cause.headline} ({cause.difference})" if cause.difference else cause.headline
@@ -140,16 +143,16 @@ class Explanation:
 
     def _facts(self) -> Iterator[tuple[str, str]]:
         now = self.moments[-1]
-        yield "Now", f"{now.state}: {now.why} ({_named(now)})"
+        yield "Now", f"{state_word(now.state)}: {now.why} ({_named(now)})"
         if self.evidence:
             yield "Evidence", self.evidence
         if self.last_worked is not now:
             yield "Last worked", _named(self.last_worked) if self.last_worked else "in none of these snapshots"
         first = self.first_failed
         if first is not None and first is not now:
-            yield "First failed", f"{_named(first)} ({first.state}: {first.why})"
+            yield "First failed", f"{_named(first)} ({state_word(first.state)}: {first.why})"
         if len(self.moments) > 1:
-            states = [moment.state for moment in self.moments]
+            states = [state_word(moment.state) for moment in self.moments]
             runs = [(state, len(list(same))) for state, same in groupby(states)]
             yield "By snapshot", ", ".join(state if count == 1 else f"{state} ({count}x)" for state, count in runs)
 

@@ -26,6 +26,7 @@ _USED_BY_STEP = {
     Kind.REGISTRY_DOWN: (),
     Kind.VAULT: ("attr.vault.",),
     Kind.TEMPLATE: ("attr.consul.",),
+    Kind.NOT_STARTED: ("attr.plugins.cni.",),
     Kind.ARTIFACT: ("attr.kernel.landlock",),
 }
 

@@ -52,13 +52,18 @@ _REPORTED = {
     Kind.CHECK_FAILED: _HEALTH,
     Kind.UNHEALTHY: _HEALTH,
     Kind.SLOW_START: ("Update.HealthyDeadline", "Lifecycle"),
+    Kind.NOT_STARTED: ("Update.HealthyDeadline",),
     Kind.EXITED_ZERO: ("Lifecycle",),
 }
+#: The fields that a client uses before it sets up the tasks of an allocation.
+_ALLOCATION_SETUP = ("Volumes", "Networks", "EphemeralDisk", "Consul", "Identities", "Services.Connect")
 #: The faults before the start of a process -> the only fields that this step of the start uses.
 _USED_BY_STEP = {
     **_DOWNLOADS,
     Kind.VAULT: ("Vault", "Identities", "Templates", "Secrets"),
     Kind.TEMPLATE: ("Templates", "Secrets", "Consul", "Identities"),
+    Kind.NOT_STARTED: _ALLOCATION_SETUP,
+    Kind.SLOW_START: (*_ALLOCATION_SETUP, "Artifacts", "Config.image", "Templates", "Secrets", "Vault"),
 }
 REGISTRY = (Kind.REGISTRY_AUTH, Kind.REGISTRY_DOWN)
 #: The faults with which no process starts.
@@ -88,14 +93,23 @@ def replaces_allocations(edit: JobEdit) -> bool:
 def can_cause(change: FieldChange, failure: Attempt, job: bytes) -> bool:
     """Whether a change can cause a failure. `job` is the version with the change."""
     field, key = field_of(change)
-    if field in ("", "Driver", "Config") or is_reported(change, failure):
+    if is_reported(change, failure):
+        return True
+    if field in ("", "Driver", "Config") and failure.fault != Kind.NOT_STARTED:
         return True
     if failure.fault in _USED_BY_STEP:
         if field in ("Env", "Meta"):
             return bool(key) and key.encode() in _settings(job, failure.fault)
         if field.startswith("Templates") and reads_templates(job, failure.fault):
             return True
-        return is_in(change, _USED_BY_STEP[failure.fault]) and field != "Config.image"
+        if field == "Config.image" and failure.fault in REGISTRY:
+            return False  # only its tag has changed
+        return is_in(change, _USED_BY_STEP[failure.fault])
+    if failure.fault in (Kind.SETUP, Kind.DRIVER) and field in ("Env", "Meta"):
+        # No process has read it. But the client interpolates variables, and a driver searches PATH for the command.
+        return key == "PATH" or (bool(key) and f"{key}}}".encode() in job)
+    if failure.fault == Kind.SETUP and _changes_only_tag(change):
+        return False
     if failure.fault in (None, Kind.OTHER) and is_in(change, _HEALTH):
         return True
     if is_in(change, ("Services.Connect", "Services.Provider")):
@@ -122,7 +136,7 @@ def reads_templates(job: bytes, fault: Kind | None) -> bool:
     """Whether the step that fails can depend on what a template renders."""
     if fault in _DOWNLOADS:
         return b"${" in _settings(job, fault)
-    return fault not in (Kind.VAULT, Kind.SETUP)
+    return fault not in (Kind.VAULT, Kind.SETUP, Kind.NOT_STARTED)
 
 
 def _settings(job: bytes, fault: Kind) -> bytes:

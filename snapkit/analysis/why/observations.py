@@ -18,6 +18,8 @@ from snapkit.analysis.health.workload import ClusterHealth
 from snapkit.snapshot import Snapshot
 
 ABSENT = JobHealth("absent", "it does not exist", works=False)
+#: The events of a task whose client has not begun to set it up.
+_BEFORE_SETUP = {"Received", "Alloc Unhealthy", "Killing", "Killed"}
 TaskKey = tuple[str, str]  # the names of a task group and a task
 
 
@@ -52,6 +54,8 @@ class Observation:
     spec: Job | None = None
     subject: Job | None = None  # the job itself, or the run that its health is about
     attempts: list[Attempt] = field(default_factory=list)
+    #: An attempt for each allocation that waits for its start. Its fault says how far it has come.
+    pending: list[Attempt] = field(default_factory=list)
     #: The node of each allocation that runs, has finished, or was displaced, by its ID.
     allocs: dict[str, str] = field(default_factory=dict)
     #: Whether each version that Nomad retains has passed a deployment, by its Raft index.
@@ -173,35 +177,75 @@ def _was_displaced(alloc: Alloc) -> bool:
 
 
 def _add_alloc(seen: Observation, job: Job, alloc: Alloc, health: JobHealth) -> None:
-    """Add the attempts of an allocation. `job` is the job or run that it belongs to."""
-    has_finished = alloc.ClientStatus == "complete" and alloc.DesiredStatus == "run"
-    is_running = alloc.is_live and alloc.ClientStatus == "running"
+    """Add what an allocation shows. `job` is the job or run that it belongs to."""
     awaits_replacement = _was_displaced(alloc) and not health.works and not alloc.NextAllocation
-    if alloc.is_live or has_finished or awaits_replacement:
+    if alloc.is_live or _has_finished(alloc) or awaits_replacement:
         seen.allocs[alloc.ID] = alloc.NodeID
+    seen.messages.update(_template_messages(alloc))
+    blank = _blank_attempt(job, alloc, health, seen.time)
+    attempts: list[Attempt] = []
+    for name, task in alloc.tasks.items():
+        attempts += _attempts(task, blank._replace(task=(alloc.TaskGroup, name)))
+    if not any(attempt.fault for attempt in attempts):
+        attempts += _failure_without_exit(alloc, health, blank)
+    seen.attempts += attempts or [blank]
+    faults = {attempt.fault for attempt in attempts} - {None}
+    if _is_running(alloc) and blank.is_accepted and not faults:
+        seen.has_healthy_allocation = True
+    delay = _delay(alloc) if alloc.is_live else None
+    if delay is not None and faults <= {delay}:
+        seen.pending.append(blank._replace(task=(alloc.TaskGroup, ""), fault=delay))
+
+
+def _is_running(alloc: Alloc) -> bool:
+    return alloc.is_live and alloc.ClientStatus == "running"
+
+
+def _has_finished(alloc: Alloc) -> bool:
+    return alloc.ClientStatus == "complete" and alloc.DesiredStatus == "run"
+
+
+def _blank_attempt(job: Job, alloc: Alloc, health: JobHealth, now: int) -> Attempt:
+    """Return what all attempts of an allocation have in common."""
     version: JobVersion = decoded(alloc.Job, JobVersion) or JobVersion()
     position = alloc.NodeID if job.is_system else alloc.Name.rpartition("[")[2]
-    blank = Attempt(
+    does_its_work = _has_finished(alloc) or (_is_running(alloc) and not job.is_batch)
+    return Attempt(
         alloc=alloc.ID,
         slot=f"{alloc.TaskGroup} {position}",
         node=alloc.NodeID,
         placed=alloc.CreateIndex,
         version=job.CreateIndex if job.ParentID else version.JobModifyIndex,
-        ended=seen.time if is_running else alloc.ModifyTime,
-        is_confirmed=bool(health.works) and (has_finished or (is_running and not job.is_batch)),
+        ended=now if _is_running(alloc) else alloc.ModifyTime,
+        is_confirmed=bool(health.works) and does_its_work,
         is_accepted=alloc.was_healthy or not alloc.DeploymentID,
     )
-    tasks = alloc.tasks
-    attempts: list[Attempt] = []
-    for name, task in tasks.items():
-        attempts += _attempts(task, blank._replace(task=(alloc.TaskGroup, name)))
-        if task.State != "running" and (alloc.is_live or alloc.ClientStatus == "failed"):
-            texts = (event.DisplayMessage for event in unplanned_events(task))
-            seen.messages.update(text for text in texts if text.startswith(("Missing:", "Template failed:")))
-    if not any(attempt.fault for attempt in attempts):
-        attempts += _failure_without_exit(alloc, health, blank)
-    seen.attempts += attempts or [blank]
-    seen.has_healthy_allocation |= is_running and blank.is_accepted and not any(each.fault for each in attempts)
+
+
+def _template_messages(alloc: Alloc) -> Iterator[str]:
+    """Yield the events in which a template keeps a task from running."""
+    if not alloc.is_live and alloc.ClientStatus != "failed":
+        return
+    for task in alloc.tasks.values():
+        if task.State == "running":
+            continue
+        for event in unplanned_events(task):
+            if event.DisplayMessage.startswith(("Missing:", "Template failed:")):
+                yield event.DisplayMessage
+
+
+def _delay(alloc: Alloc) -> Kind | None:
+    """Return how far an allocation has come in which no process has ever started. None for other allocations."""
+    if alloc.ClientStatus in ("running", "unknown"):
+        return None
+    steps: set[str] = set()
+    for task in alloc.tasks.values():
+        if task.Restarts or task.State == "running":
+            return None
+        steps.update(event.Type for event in task.Events or ())
+    if "Started" in steps or "Terminated" in steps:
+        return None
+    return Kind.NOT_STARTED if steps <= _BEFORE_SETUP else Kind.SLOW_START
 
 
 def _attempts(task: TaskRun, blank: Attempt) -> Iterator[Attempt]:
@@ -244,5 +288,5 @@ def _failure_without_exit(alloc: Alloc, health: JobHealth, blank: Attempt) -> It
     for task in alloc.tasks.values():
         time = min([time, *(event.Time for event in task.Events or () if event.Type == "Alloc Unhealthy")])
     name = next((fault.task for fault in health.faults if fault.alloc == alloc.ID and fault.task), name)
-    kind = Kind.OTHER if alloc.ClientStatus == "failed" else Kind.UNHEALTHY
+    kind = Kind.OTHER if alloc.ClientStatus == "failed" else _delay(alloc) or Kind.UNHEALTHY
     yield blank._replace(task=(alloc.TaskGroup, name), ended=time, fault=kind, is_confirmed=False)

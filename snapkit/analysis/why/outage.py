@@ -9,24 +9,27 @@ import msgspec
 
 from snapkit.analysis.actions import Action
 from snapkit.analysis.health.evidence import JobKey
-from snapkit.analysis.health.faults import Fault
+from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.records import Job, decoded
 from snapkit.analysis.health.schedule import is_parent
 from snapkit.analysis.records.packed import Key
 from snapkit.analysis.why.job_fields import replaces_allocations
 from snapkit.analysis.why.nodes import NodeHistory
 from snapkit.analysis.why.observations import Attempt, Observation
-from snapkit.analysis.why.series import JobEdit, SnapshotSeries
+from snapkit.analysis.why.series import JobEdit, SnapshotSeries, is_off
 from snapkit.raftlog.verbs import Verb
 
 SECOND = 10**9
 SKEW = SECOND  # by which the clocks of a client and a server may differ
 #: A process worked if it ran this many times as long as the failing ones do, plus the margin.
 OUTLASTS, MARGIN = 1.5, 5 * SECOND
+#: The actions whose versions get the flag Stable from an earlier version.
+_COPY_STABLE = (Verb.SCALED, Verb.STOPPED, Verb.ROLLED_BACK)
 
 
 class UpdateStrategy(msgspec.Struct, gc=False):
     MinHealthyTime: int = 0
+    MaxParallel: int = 0  # 0: it has no deployments
     Canary: int = 0
 
 
@@ -63,6 +66,14 @@ class Outage:
         return not any(self.deployed_version < edit.version <= previous for edit in superseded)
 
     @property
+    def stalled(self) -> Attempt | None:
+        """An allocation that waits for its start, unless it replaces one whose failure Nomad has deleted."""
+        if not self.now.pending or Kind.COLLECTED in self.now.kinds:
+            return None
+        has_crashed = any(failure.started for failure in self.failures)
+        return None if has_crashed else self.now.pending[0]
+
+    @property
     def lacks_runs(self) -> bool:
         """Whether it is a periodic or parameterized job whose runs Nomad has deleted."""
         return is_parent(self.spec) and self.now.subject is None
@@ -91,7 +102,8 @@ class Outage:
         """The first snapshot of the outage, or else the last snapshot."""
         for seen in self.since_good:
             has_existed = seen.spec is not None or self.last_good is not None
-            if seen.works is False and has_existed and seen.index >= self.deployed_version:
+            was_turned_on_again = is_off(seen.spec) and not is_off(self.now.spec)
+            if seen.works is False and has_existed and not was_turned_on_again and seen.index >= self.deployed_version:
                 return seen
         return self.now
 
@@ -133,8 +145,7 @@ class Outage:
         stable: set[int] = set()
         for seen in self.observations:
             stable.update(version for version, is_stable in seen.versions.items() if is_stable)
-        # These copy the flag from the version before.
-        return stable - {edit.version for edit in self.edits if edit.action.action in (Verb.SCALED, Verb.STOPPED)}
+        return stable - {edit.version for edit in self.edits if edit.action.action in _COPY_STABLE}
 
     @cached_property
     def reverted(self) -> list[JobEdit]:
@@ -142,8 +153,7 @@ class Outage:
         edits = [edit for edit in self.edits if edit.action.action != Verb.SCALED]
         if not edits or edits[-1].action.action != Verb.ROLLED_BACK or self.now.unplaced:
             return []
-        fails_again = any(each.fault and each.version >= edits[-1].version for each in self.now.attempts)
-        if self.now.works is False and (fails_again or edits[-1].version not in self.stable_versions):
+        if self.now.works is False:
             return []
         releases: list[JobEdit] = []
         for edit in reversed(edits):
@@ -194,11 +204,11 @@ class Outage:
         return next((edit for edit in reversed(passed) if edit.action.action == Verb.REGISTERED), None)
 
     def introduced(self, has_fault: Callable[[Job], bool]) -> JobEdit | None:
-        """Return the last change of the job that introduced a fault which it still has. Its creation is no change."""
+        """Return the last change of the job that introduced a fault which it still has. Its first creation is none."""
         for edit in reversed(self.edits):
             if edit.after is None:
                 continue
-            if edit.is_first or not has_fault(edit.after):
+            if (edit.is_first and edit.before is None) or not has_fault(edit.after):
                 return None
             if edit.before is not None and not has_fault(edit.before):
                 return edit

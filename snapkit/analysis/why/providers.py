@@ -8,7 +8,7 @@ from functools import partial
 from typing import NamedTuple
 
 from snapkit.analysis.health.evidence import JobKey
-from snapkit.analysis.health.records import CsiVolume, Job, JobGroup, decoded
+from snapkit.analysis.health.records import CsiVolume, Job, JobGroup
 from snapkit.analysis.why.inputs import may_explain
 from snapkit.analysis.why.observations import Attempt, observe
 from snapkit.analysis.why.outage import Outage
@@ -95,22 +95,41 @@ class ProviderComparison:
             if request.Type != "csi":
                 continue
             key = outage.spec.Namespace, request.first_source
-            edit = outage.introduced(partial(_mounts, request.Source))
+            edit = outage.introduced(partial(_requests, request.Source))
             if edit is not None and edit.version > outage.passed_version:
                 yield Suspect(edit.action, Rank.FITS, f"this version of it mounts the volume {request.Source}")
-            record = outage.evidence.snapshot.records("csi_volumes").get(key)
-            if record is None:
-                deletions = [each for each in outage.actions("csi_volumes", key) if each.action == Verb.DELETED]
-                yield from (Suspect(each, Rank.PROVEN, "it mounts this volume") for each in deletions[-1:])
+            volume = outage.evidence.csi_volumes.get(key)
+            if volume is None:
+                deletions = [action for action in outage.actions("csi_volumes", key) if action.action == Verb.DELETED]
+                yield from (Suspect(action, Rank.PROVEN, "it mounts this volume") for action in deletions[-1:])
+            else:
+                yield from self._plugin_outages(volume.PluginID, key[1])
+        yield from self.csi_claims(group)
+
+    def _plugin_outages(self, plugin: str, volume: str) -> Iterator[Suspect]:
+        """Yield the causes of the outages of a CSI plugin's jobs, unless these still run where the job needs them."""
+        outage = self._outage
+        own_nodes = [node for node in outage.evidence.nodes.values() if node.ID in outage.nodes]
+        nodes = own_nodes or outage.evidence.nodes.values()
+        is_on_a_node = any(node.is_eligible and node.has_healthy_plugin(plugin) for node in nodes)
+        for key in self._jobs(partial(_runs_plugin, plugin)):
+            runs_in_part = observe(outage.series.latest, key).has_healthy_allocation
+            if runs_in_part and is_on_a_node:
                 continue
-            volume: CsiVolume = decoded(record, CsiVolume) or CsiVolume()
-            if not request.ReadOnly and volume.AccessMode in ("single-node-writer", "multi-node-single-writer"):
+            for suspect in self._causes([key], f"the plugin of its volume {volume}"):
+                is_other_node = suspect.action.table == "nodes" and outage.nodes.isdisjoint(suspect.action.key)
+                if not (runs_in_part and is_other_node):
+                    yield suspect
+
+    def csi_claims(self, group: JobGroup) -> Iterator[Suspect]:
+        """Yield the versions with which other jobs began to write to a volume that has a single writer."""
+        outage = self._outage
+        for request in group.volumes:
+            volume = outage.evidence.csi_volumes.get((outage.spec.Namespace, request.first_source), CsiVolume())
+            if request.Type == "csi" and not request.ReadOnly and volume.has_single_writer:
                 yield from self._claims(volume, request.Source)
-            plugins = self._jobs(partial(_runs_plugin, volume.PluginID))
-            yield from self._causes(plugins, f"the plugin of its volume {key[1]}")
 
     def _claims(self, volume: CsiVolume, source: str) -> Iterator[Suspect]:
-        """Yield the versions with which other jobs began to write to a volume."""
         writers = filter(None, map(self._outage.evidence.allocs_by_id.get, volume.WriteAllocs or ()))
         for job in sorted({(alloc.Namespace, alloc.JobID) for alloc in writers} - {self._outage.key}):
             step = Step(f"Stop {key_text(job)}, or give it its own volume.")
@@ -135,10 +154,15 @@ def _endpoints(query: str, namespace: str, job: Job | None) -> list[Endpoint]:
 
 
 def _mounts(source: str, job: Job | None) -> bool:
-    for group in () if job is None or is_off(job) else job.TaskGroups or ():
-        if any(volume.Source == source for volume in group.volumes):
-            return True
-    return False
+    return job is not None and not is_off(job) and _requests(source, job)
+
+
+def _requests(source: str, job: Job) -> bool:
+    """Whether the specification of a job has a volume, even if the job is stopped."""
+    sources: set[str] = set()
+    for group in job.TaskGroups or ():
+        sources.update(volume.Source for volume in group.volumes)
+    return source in sources
 
 
 def _runs_plugin(plugin: str, job: Job) -> bool:

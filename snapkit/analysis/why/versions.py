@@ -100,7 +100,7 @@ class VersionComparison:
     def _open_changes(self, edit: JobEdit) -> list[FieldChange]:
         """Return the changes of a version that can cause the failure, and that every version which fails has."""
         before, after = edit.action.before, edit.action.after
-        if before is None or after is None or edit.is_first:
+        if before is None or after is None:  # after a purge, `before` is the job as an earlier snapshot has it
             return []
         has_moved = all(each.node != self._failure.node for each in self._outage.successes)
         changes = []
