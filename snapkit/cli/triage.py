@@ -12,9 +12,10 @@ import typer
 from snapkit.cli.app import app
 from snapkit.cli.inputs import opened_all, opened_log
 from snapkit.cli.options import FILE, Identity, Json, RaftLog, Reveal, argument, option
-from snapkit.cli.output import echo, print_json, print_prose
+from snapkit.cli.output import echo, note, print_json, print_prose
 from snapkit.cli.why import why_command
 from snapkit.errors import SnapshotError
+from snapkit.report.text import counted
 
 
 @app.subcommand(
@@ -29,12 +30,12 @@ def triage(
         Path | None, option("Use the rules in this directory or file instead of the built-in ones.", "DIR")
     ] = None,
     add_rules: Annotated[Path | None, option("Also use the rules in this directory or file.", "DIR")] = None,
-    all_: Annotated[bool, option("List all findings, including notes.")] = False,
+    all_: Annotated[bool, option("Show every finding in full, and list every action, also the routine ones.")] = False,
     reveal: Reveal = False,
     identity: Identity = None,
     json_: Json = False,
 ) -> None:
-    """List suspicious changes by priority, with the evidence and the next command.
+    """List every change that is not routine, the most suspicious first.
 
     Exits 1 if a finding has the severity error, such as anonymous write access or a reverse shell. With several
     snapshots, only what happened after the first one counts.
@@ -48,6 +49,7 @@ def triage(
     with opened_all(files, identity) as snapshots, opened_log(log, snapshots) as raft_log:
         report = run_triage(*snapshots, log=raft_log, rules=chosen, reveal=reveal)
         newest = max(snapshots, key=lambda snapshot: snapshot.meta.index or 0)
+        has_tokens = any(snapshot.records("acl_tokens") for snapshot in snapshots)
         jobs = []
         with suppress(SnapshotError):  # a damaged record
             if not json_:
@@ -57,12 +59,17 @@ def triage(
                 jobs += [f"For the cause of an outage: {why_command(key, files)}" for key in down[:1]]
     if json_:
         print_json(report.findings.to_dict("records"))
+        if others := len(report.other_actions):
+            note(
+                f"The JSON has only the findings. Without --json, the list also has {counted(others, 'other action')}."
+            )
     else:
-        print_prose(report.to_text(details=all_, hint="--all lists them"))
+        print_prose(report.to_text(details=all_, hint="see --all"))
         echo("", *jobs, f"For job health, run `snapkit {shlex.quote(newest.meta.source)}`.")
-        if log is None and any("unknown" in finding.who for finding in report.finding_list):
-            echo("", "Some authors are unknown. A server's Raft log records the token of each action: add --log DIR.")
-        if report.finding_list and not reveal:
-            echo("", "--reveal shows the values that changed, secrets included.")
+        steps = [step for line in report.lines for step in line.steps]
+        if log is None and has_tokens and not all(step.who for step in steps):
+            echo("Some authors are unknown. A server's Raft log records the token of each action: add --log DIR.")
+        if report.lines and not reveal:
+            echo("--reveal shows the values that changed, secrets included.")
     if not report.ok:
         raise typer.Exit(1)

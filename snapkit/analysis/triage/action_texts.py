@@ -11,14 +11,14 @@ from datetime import UTC, datetime
 from functools import cached_property
 from itertools import takewhile
 
-from snapkit.analysis.access.scopes import explain_acl
-from snapkit.analysis.actions import BY_NOMAD, Action, ActionTimes, author_of, name_of, summary, time_text
-from snapkit.analysis.actions.objects import capabilities_of
+from snapkit.analysis.actions import Action, ActionTimes, author_of, name_of, summary, time_text
+from snapkit.analysis.actions.summaries import is_by_nomad
 from snapkit.analysis.records.changed_fields import changes_of, task_settings
 from snapkit.analysis.records.field_diff import FieldChange
 from snapkit.analysis.records.packed import Key, job_of, number, time_of
+from snapkit.analysis.triage.deciding_values import DecidingValues, permission_changes
 from snapkit.analysis.triage.findings import Event, RecordedToken
-from snapkit.analysis.triage.indicators import SELF_EVIDENT
+from snapkit.analysis.triage.indicators import SELF_EVIDENT, Indicator
 from snapkit.analysis.triage.rule_files import FactFinder
 from snapkit.analysis.triage.scoring import Match
 from snapkit.analysis.triage.settings import changed_settings
@@ -35,6 +35,19 @@ MAX_STEPS = 12  # of the trail of a token
 MAX_LENGTH = 120  # characters of a value
 SECOND = 10**9  # nanoseconds
 CONTEXT = 20  # characters before the first difference between two long strings
+MAX_REMARKS = 3  # indicators of an action in its line
+#: Indicators that add nothing to a line: it has the image already, and the title of a finding says the rest.
+_MINOR = frozenset({
+    "image", "company-in-domain", "no-successor", "still-ineligible", "bulk-deletion", "setting-reverted",
+    "variable-reverted", "only-in-allocations", "history-flooded", "new-rare-schedule", "rare-schedule",
+    "sparser-schedule", "schedule-disabled", "differs-from-peers", "service-name-taken", "recreated",
+})  # fmt: skip
+#: Indicators that nearly every job has, and that only a comparison with the baseline makes notable.
+_ONLY_IF_NEW = frozenset({"driver", "host-driver", "host", "artifact-host", "secret-path"})
+#: Indicators whose description means nothing without the name of the setting.
+_OF_ONE_VALUE = frozenset({
+    "tenfold", "similar-value", "account-changed", "outlier-parameter", "highest-priority", "selector-changed",
+})  # fmt: skip
 
 
 class ActionTexts:
@@ -48,6 +61,7 @@ class ActionTexts:
         for rule, action, _ in matches:
             self._suspicious.setdefault(action, set()).update(rule.condition.values_of("Indicators"))
         #: The earliest and the latest possible time of each action.
+        self.values = DecidingValues(cluster)
         self._times = ActionTimes(cluster.snapshots)
         self._windows = dict(zip(cluster.user_actions, self._times.windows(cluster.user_actions), strict=True))
 
@@ -69,14 +83,14 @@ class ActionTexts:
 
     def token(self, action: Action) -> RecordedToken | None:
         """Return the token that Nomad recorded for an action."""
-        if not action.accessor or action.action in BY_NOMAD:
+        if not action.accessor or is_by_nomad(action):
             return None
         name = self._cluster.tokens.get(action.accessor) or action.accessor[:8]
         return RecordedToken(action.accessor, plain(name))
 
     def known_author(self, action: Action) -> str:
         """Return the name of an action's author. Empty if it is unknown."""
-        if not action.accessor and action.action not in BY_NOMAD:
+        if not action.accessor and not action.sender and not is_by_nomad(action):
             return ""
         return plain(author_of(action, self._cluster.tokens))
 
@@ -99,13 +113,15 @@ class ActionTexts:
         for step in shown:
             author = "this token"
             if step.accessor != accessor:
-                author = self._author(step) if step.accessor else "unknown user"
+                author = self._author(step) if step.accessor or step.sender else "unknown user"
             lines.append(f"  {self._time(step)}: {author} {brief(self._summary(step), MAX_LENGTH)}")
         return list(map(plain, lines))
 
     def sentence(self, action: Action) -> str:
         """Return an action with its author, its time, and where a job ran."""
         author = "An unknown user"
+        if action.sender:
+            author = action.sender[:1].upper() + action.sender[1:]
         if action.accessor in self._cluster.tokens:
             author = f'"{self._cluster.tokens[action.accessor]}"'
         return f"{author} {self._summary(action)} ({self._time(action)} UTC). {self._where_it_ran(action)}".rstrip()
@@ -159,11 +175,15 @@ class ActionTexts:
     # -- when
 
     def when(self, actions: Sequence[Action]) -> str:
+        """Return the time from the first to the last action, with its time zone."""
+        return f"{self.period(actions)} UTC"
+
+    def period(self, actions: Sequence[Action]) -> str:
         """Return the time from the first to the last action."""
         earliest, latest = self._windows[actions[0]][0], self._windows[actions[-1]][1]
         if actions[-1].time is not None:  # exact, so it is not rounded up
             latest = actions[-1].time // SECOND * SECOND
-        return f"{time_text(earliest, latest)} UTC"
+        return time_text(earliest, latest)
 
     def _time_after(self, first: Action, action: Action) -> str:
         """Return the time of an action, without the date if `first` has the same date."""
@@ -179,7 +199,7 @@ class ActionTexts:
     def _author(self, action: Action) -> str:
         if name := self._cluster.tokens.get(action.accessor):
             return f'"{plain(name)}"'
-        return plain(action.accessor[:8]) or "unknown"
+        return plain(action.accessor[:8] or action.sender) or "unknown"
 
     def _author_note(self, action: Action) -> str:
         """Return ` (new management token, created 2026-12-24 01:54:50)`. Empty for an ordinary token."""
@@ -233,7 +253,7 @@ class ActionTexts:
         if action.doubt:
             yield f"It may have had no effect: {action.doubt}"
         yield self._where_it_ran(action)
-        if action.is_revert:
+        if action.is_revert and action.action != Verb.SCALED:  # An autoscaler returns to each count.
             yield "It was reverted to an earlier version."
         if self._cluster.deletion_after(action, action.table, action.key) is not None:
             yield "It was deleted later."
@@ -257,6 +277,25 @@ class ActionTexts:
         limit = max(MAX_LINES, len(first))
         return lines[:limit] + ([f"and {len(lines) - limit} more indicators"] if len(lines) > limit else [])
 
+    def brief_evidence(self, action: Action) -> Sequence[str]:
+        """Return the few indicators of an action that decide most, for its line. Those that rules name come first."""
+        named = self._suspicious.get(action, set())
+        by_id: dict[str, Indicator] = {}
+        for indicator in self._finder.indicators(action):
+            if indicator.id in SELF_EVIDENT or indicator.id in _MINOR:
+                continue
+            if not self._cluster.baseline and indicator.id in _ONLY_IF_NEW:
+                continue
+            by_id.setdefault(indicator.id, indicator)
+        indicators = sorted(by_id.values(), key=lambda indicator: (indicator.id not in named, not indicator.path))
+        remarks = []
+        for indicator in indicators[:MAX_REMARKS]:
+            described = indicator.described(self._cluster.mask)
+            if indicator.id in _OF_ONE_VALUE and indicator.path:
+                described = f"{_short(indicator.path)} {described}"
+            remarks.append(described)
+        return remarks
+
     def _changes(self, action: Action) -> Sequence[str]:
         """Return a line for each change of an action."""
         detail = self._cluster.detail(action)
@@ -270,6 +309,8 @@ class ActionTexts:
             return self._programs(action.after)
         if action.action == Verb.CREATED and not detail:
             return list(self._initial_values(action.table, action.after or EMPTY_MAP))
+        if action.action == Verb.CREATED and action.table == "acl_tokens":
+            return [self.values.detail(action)]  # It names the roles.
         return [detail]
 
     def _programs(self, job: bytes | None) -> Sequence[str]:
@@ -315,9 +356,7 @@ def _as_datetime(nanoseconds: int | None) -> datetime | None:
 
 def _changed_permissions(before: bytes, after: bytes) -> list[str]:
     """Describe the permissions that only one of two versions of a policy grants."""
-    was, now = (capabilities_of(policy, explain_acl).split("; ") for policy in (before, after))
-    lost = "; ".join(permission for permission in was if permission not in now)
-    gained = "; ".join(permission for permission in now if permission not in was)
+    lost, gained = permission_changes(before, after)
     if not lost and not gained:
         return []
     if not lost:

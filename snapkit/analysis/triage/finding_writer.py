@@ -11,9 +11,11 @@ from snapkit.analysis.triage.next_steps import Holder, next_step
 from snapkit.analysis.triage.outcomes import Outcome, Outcomes
 from snapkit.analysis.triage.rule_files import FactFinder
 from snapkit.analysis.triage.scoring import Match, ObjectScore
+from snapkit.analysis.triage.traits import RoutineActions
 from snapkit.compat.rule_ids import with_old_ids
 from snapkit.report.findings import Severity
-from snapkit.report.text import listed
+from snapkit.report.picture import short_job_name
+from snapkit.report.text import key_text, listed
 
 _REVERTS = ("setting-reverted", "variable-reverted")
 
@@ -21,7 +23,10 @@ _REVERTS = ("setting-reverted", "variable-reverted")
 class FindingWriter:
     """Writes the findings about one cluster."""
 
-    def __init__(self, finder: FactFinder, texts: ActionTexts, holders: Mapping[Action, Holder]) -> None:
+    def __init__(
+        self, finder: FactFinder, texts: ActionTexts, holders: Mapping[Action, Holder], routine: RoutineActions
+    ) -> None:
+        self._routine = routine
         self._finder = finder
         self._cluster = finder.cluster
         self._texts = texts
@@ -33,11 +38,11 @@ class FindingWriter:
         cluster, texts = self._cluster, self._texts
         matches = group[0].described  # the matches of its highest-scoring actions; the first match gives the title
         rule, action, _ = matches[0]
-        actions = self._described_actions(matches)
+        actions = self._described_actions(group[0])
         others = [score.matches[0].action for score in group[1:]]
 
         subject = name_of(action, cluster.tokens)
-        named_title = rule.title_for(subject)
+        named_title = rule.title_for(_short_name(action) or subject)
         message = " ".join(map(texts.sentence, actions))
         what = texts.what(actions)
         if others:
@@ -81,9 +86,15 @@ class FindingWriter:
             end=None if end is None else texts.event(end),
         )
 
-    def _described_actions(self, matches: Sequence[Match]) -> list[Action]:
-        """Return the actions of the matches in order, with the changes that they undid, and the object's deletion."""
-        actions = [match.action for match in matches]
+    def _described_actions(self, score: ObjectScore) -> list[Action]:
+        """Return the main actions on an object in order, with the changes that they undid, and its deletion."""
+        first, *others = score.described
+        actions = [first.action]
+        for match in others:
+            # It would misdate the finding, and hide its author among others.
+            is_padding = score.is_minor(match.action) and match.action in self._routine
+            if match.is_hard_evidence or not is_padding:
+                actions.append(match.action)
         reverts = list(filter(self._is_revert, actions))
         actions += filter(None, map(self._cluster.undone_by, reverts))
         actions = sorted(dict.fromkeys(actions), key=lambda action: action.latest_index)
@@ -117,6 +128,13 @@ class FindingWriter:
             if end is not None and other_end is not None and other_end.latest_index > end.latest_index:
                 end = other_end
         return outcome, end
+
+
+def _short_name(action: Action) -> str:
+    """Return the name of a job without the default namespace. Empty for other objects."""
+    if action.table != "jobs" or not action.key:
+        return ""
+    return f"job {short_job_name(key_text(action.key))}"
 
 
 def _checks(matches: Sequence[Match]) -> tuple[str, ...]:

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
+from snapkit.analysis.triage.lines import Line, count_kinds
+from snapkit.analysis.triage.terminal import as_text
 from snapkit.archive.locations import shown
 from snapkit.compat import with_old_arguments
 from snapkit.parameters import normalize_arguments
@@ -22,7 +23,6 @@ if TYPE_CHECKING:
     from snapkit.analysis.triage.outcomes import Outcome
 
 MAX_FINDINGS = 15  # listed by default
-MAX_TITLES = 3  # of additional rules in the text of a finding
 
 
 class ExaminedSnapshot(NamedTuple):
@@ -87,10 +87,15 @@ class TriageFinding(Finding):
 
 @dataclass(frozen=True, slots=True)
 class Triage(Report):
-    """The result of triage: the findings, the most urgent first."""
+    """The result of triage: the findings, the most urgent first, and all other user actions."""
 
     finding_list: tuple[TriageFinding, ...]
     snapshots: tuple[ExaminedSnapshot, ...] = ()  # the oldest first
+    #: A line for each finding, and then for each object with other actions that are not routine.
+    lines: tuple[Line, ...] = field(default=(), compare=False)
+    routine_lines: tuple[Line, ...] = field(default=(), compare=False)  # one for each object with routine actions
+    limits: tuple[str, ...] = ()  # sentences on what could not be examined
+    skipped_rules: tuple[str, ...] = ()  # the IDs of the rules that could not run without an earlier snapshot
 
     def __repr__(self) -> str:
         return plain(f"<Triage {self.source}: {self.summary}>")
@@ -115,6 +120,60 @@ class Triage(Report):
         return f"Triage: {self.summary}."
 
     @property
+    def answer(self) -> str:
+        """What to look at first, in one or two sentences."""
+        errors = [finding for finding in self.finding_list if finding.severity == "error"]
+        recent = [finding for finding in errors if not finding.in_baseline]
+        if errors:
+            lead = "Urgent" if recent else "Urgent, but from before the first snapshot"
+            first = (recent or errors)[0]
+            more = f" {counted(len(errors) - 1, 'more error')} below." if errors[1:] else ""
+            return plain(f"{lead}: {first.named_title or first.title}.{more}")
+        for finding in self.finding_list:
+            if finding.severity == "warning":
+                return plain(f"No rule found hard evidence. Review first: {finding.named_title or finding.title}.")
+        if self.lines:
+            return "No rule gave a warning. Rules miss some attacks, so read the list."
+        if self.routine_lines:
+            return "Only routine actions were found."
+        if len(self.snapshots) > 1:
+            return "No user action was found after the first snapshot."
+        return "No user action was found."
+
+    @property
+    def routine(self) -> tuple[tuple[str, int], ...]:
+        """The number of routine actions of each kind, such as `registered job`, the most frequent first."""
+        return count_kinds(self.routine_lines)
+
+    @property
+    def other_actions(self) -> pd.DataFrame:
+        """The user actions that no line of a finding has, in reading order.
+
+        Returns:
+            Place, When (UTC), Who (empty if unknown), What (str), Routine (boolean).
+        """
+        rows = []
+        for lines, is_routine in ((self._other_lines, False), (self.routine_lines, True)):
+            for line in lines:
+                rows += [(line.place, step.when, step.who, step.what, is_routine) for step in line.steps]
+        return typed_frame({"Place": "str", "When": "str", "Who": "str", "What": "str", "Routine": "boolean"}, rows)
+
+    @property
+    def _other_lines(self) -> list[Line]:
+        return [line for line in self.lines if line.number is None]
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the keys of any report, and `answer`, `limits`, `skipped_rules`, `other_actions` and `routine`."""
+        return {
+            **Report.to_json(self),  # `super()` fails in a dataclass with slots
+            "answer": self.answer,
+            "limits": list(self.limits),
+            "skipped_rules": list(self.skipped_rules),
+            "other_actions": list(map(_line_as_json, self._other_lines)),
+            "routine": dict(self.routine),
+        }
+
+    @property
     def findings(self) -> pd.DataFrame:
         """The findings. `Checks` has a list with the IDs of all rules that match."""
         names = ("Check", "Severity", "Place", "Message", "Advice", "Title", "Also", "Why", "Innocent",
@@ -130,37 +189,13 @@ class Triage(Report):
     @with_old_arguments
     @normalize_arguments
     def to_text(self, *, details: bool = True, hint: str = "") -> str:
-        """Return the findings for a terminal, each with its evidence, impact and suggested command.
+        """Return the answer, a line for each finding and each other changed object, and the routine counted by kind.
 
-        Without `details`, only the top findings are listed. `hint` explains how to list the rest.
+        With `details`, all findings follow in full, and every action is listed. Without, only the errors follow, and
+        the lines above a limit are counted. `hint` explains how to get the details.
         """
-        shown = list(self.finding_list)
-        if not details:
-            shown = ([each for each in shown if each.severity != "note"] or shown)[:MAX_FINDINGS]
-        lines = [f"{self.source}: {self.summary}"]
-        for number, each in enumerate(shown, 1):
-            age = " (up to the first snapshot)" if each.in_baseline else ""
-            lines += ["", f"{number}. {each.severity.upper()}: {each.title}{age}", *_paragraphs(each)]
-        if len(self.finding_list) > len(shown):
-            lines += ["", f"{len(self.finding_list) - len(shown)} more{f' ({hint})' if hint else ''}"]
-        return "".join(f"{plain(line)}\n" for line in lines)
+        return as_text(self, details=details, hint=hint)
 
 
-def _paragraphs(finding: TriageFinding) -> Iterator[str]:
-    """Yield the lines below the title of a finding."""
-    titles = finding.also.rstrip(".").split("; ")
-    if len(titles) > MAX_TITLES:
-        titles[MAX_TITLES:] = [f"and {len(titles) - MAX_TITLES} more"]
-    parts = {
-        "Who:": [finding.who],
-        "When:": [finding.when],
-        "What:": finding.what.split("\n"),
-        "Also:": titles,
-        "Trail:": finding.trail.split("\n"),
-        "Why:": [finding.why, f"Possible benign cause: {finding.innocent}"],
-        "Next:": [finding.advice],
-    }
-    for label, lines in parts.items():
-        for line in filter(None, lines):
-            yield f"   {label:<6} {line}"
-            label = ""
+def _line_as_json(line: Line) -> dict[str, Any]:
+    return {"place": line.place, "actions": [step._asdict() for step in line.steps]}

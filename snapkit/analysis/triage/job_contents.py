@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from functools import lru_cache
 from typing import Any
 
@@ -22,6 +23,10 @@ _HOST_ACCESS = {"privileged": True, "ipc_mode": "host", "pid_mode": "host"}
 #: These paths are the same on all Linux hosts, so they are not secret.
 _SYSTEM_PATH = re.compile(r"/(?:(?:var/)?run(?:/docker\.sock)?|etc|root|proc|dev)?/?")
 _COMMON_PATH = re.compile(r"/(?:sys|home|var(?:/log|/lib/docker)?)/?")
+#: A URL up to the end of its host, which is a name with a top-level domain, or an IPv4 address.
+_URL = re.compile(
+    r"(?i)://(?:[^/@]{1,200}@)?((?:[a-z0-9-]{1,63}\.){1,9}[a-z]{2,20}|(?:\d{1,3}\.){3}\d{1,3})(?![\w.@-])"
+)
 _DANGEROUS_CAPABILITY = re.compile(
     r"(?i)(?:cap_)?(?:all|bpf|sys_(?:admin|ptrace|module|rawio|time)|net_(?:admin|raw)|dac_(?:override|read_search))"
 )
@@ -45,7 +50,7 @@ def content_indicators(job: Mapping[str, Any]) -> Iterator[Indicator]:
             yield from _of_task(task, path)
     for name, value in entries(job, "Meta"):
         yield from _in_setting(f"Meta.{name}", name, value)
-    yield from _in_text("Payload", _payload(job.get("Payload")))
+    yield from _in_text("Payload", payload_text(job.get("Payload")))
 
 
 def services(job: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
@@ -106,7 +111,26 @@ def _in_setting(path: str, name: str, value: object) -> list[Indicator]:
 
 
 def _in_text(path: str, content: str) -> list[Indicator]:
-    return [Indicator(each.id, path, each.value) for each in indicators_in(content)]
+    indicators = []
+    for indicator in indicators_in(content):
+        value = indicator.value
+        if indicator.id == "host" and value.value in _public_domains(content):
+            value = replace(value, public=True)
+        indicators.append(Indicator(indicator.id, path, value))
+    return indicators
+
+
+@lru_cache(maxsize=1_000)
+def _public_domains(content: str) -> frozenset[str]:
+    """Return the domains of the URLs in a text. They tell a vendor from a thief, and give away no credential."""
+    without_credentials = mask_credentials(content, lambda _: "\0")
+    domains = set()
+    for word in without_credentials.split():
+        for url in _URL.finditer(word):
+            # An `@` further on may end a password with a slash, whose start would look like a host.
+            if word.find("@", url.end()) < 0:
+                domains.add(domain(url[1]))
+    return frozenset(domains)
 
 
 def _excerpt(whole: str, part: str) -> Excerpt:
@@ -114,7 +138,7 @@ def _excerpt(whole: str, part: str) -> Excerpt:
     return Excerpt("{}", part, public=part.lower() in mask_credentials(whole, lambda _: "\0").lower())
 
 
-def _payload(value: Any) -> str:
+def payload_text(value: Any) -> str:
     """Return the payload of a dispatched job as text."""
     try:
         packed = base64.b64decode(value or "", validate=True)

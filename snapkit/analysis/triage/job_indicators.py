@@ -102,7 +102,7 @@ class JobIndicators:
             yield "setting-reverted"
         if is_lookalike(was, now):
             yield "similar-value"
-        if changed_tenfold(was, now):
+        if changed_tenfold(was, now) and action not in self._rolled_back:
             yield "tenfold"
         if self._contradicts_job_file(action, was, now):
             yield "differs-from-source"

@@ -14,11 +14,14 @@ from snapkit.analysis.triage.action_texts import ActionTexts
 from snapkit.analysis.triage.context import ClusterActions
 from snapkit.analysis.triage.finding_writer import FindingWriter
 from snapkit.analysis.triage.findings import ExaminedSnapshot, Triage, TriageFinding
+from snapkit.analysis.triage.listing import ListWriter
 from snapkit.analysis.triage.matching import find_matches
 from snapkit.analysis.triage.next_steps import find_holders
+from snapkit.analysis.triage.routines import RECURRING
 from snapkit.analysis.triage.rule_files import FactFinder, Rule, load_rules
 from snapkit.analysis.triage.scoring import (
     POINTS,
+    Match,
     ObjectScore,
     Urgency,
     discounted,
@@ -26,14 +29,18 @@ from snapkit.analysis.triage.scoring import (
     score_objects,
 )
 from snapkit.analysis.triage.trails import Trails
+from snapkit.analysis.triage.traits import RoutineActions
 from snapkit.archive import Source
 from snapkit.errors import SnapshotError
 from snapkit.parameters import normalize_arguments
 from snapkit.progress import phase
 from snapkit.raftlog.verbs import Verb
+from snapkit.report.text import counted, listed
 from snapkit.schema.codec import pack
 from snapkit.snapshot import Snapshot, enter_series
 
+MAX_RULES = 4  # that a sentence names
+MANY_ACTIONS = 20  # a shorter list is read faster than more snapshots are found
 _IDENTITY = (b"ID", b"Name", b"Namespace", b"AccessorID", b"SecretID", b"Hash")  # fields that differ in any two objects
 
 
@@ -45,7 +52,7 @@ def triage(
     rules: Sequence[Rule] | None = None,
     reveal: bool = False,
 ) -> Triage:
-    """Return the suspicious actions, the most urgent first.
+    """Return the suspicious actions, the most urgent first, and list all others that are not routine.
 
     Args:
         snapshots: One or more snapshots of a cluster, in any order. The earliest is the baseline. Rules that need a
@@ -70,30 +77,60 @@ def triage(
             source += f" and {len(opened) - 1} earlier"
         if log is not None:
             source += f", and the Raft log to index {log.last:,}"
-        findings = tuple(_findings(cluster, load_rules() if rules is None else rules))
-        return Triage(source, findings, levels=("triage",), snapshots=tuple(map(_examined, opened)))
+        return _examine(cluster, source, load_rules() if rules is None else rules)
+
+
+def _examine(cluster: ClusterActions, source: str, rules: Sequence[Rule]) -> Triage:
+    finder = FactFinder(cluster)
+    usable = [rule for rule in rules if cluster.baseline or not rule.needs_baseline]
+    skipped = [rule for rule in rules if rule.needs_baseline and not cluster.baseline]
+    earlier = [action for action in cluster.user_actions if not cluster.is_recent(action)]
+    matches = find_matches(finder, earlier, [rule for rule in usable if not rule.needs_baseline])
+    matches = discounted(matches + find_matches(finder, cluster.actions, usable), cluster)
+    texts = ActionTexts(finder, matches)
+    routine = RoutineActions(cluster)
+    findings = tuple(_findings(finder, matches, texts, routine))
+    listing = ListWriter(cluster, texts, routine).listing(findings)
+    return Triage(
+        source,
+        findings,
+        levels=("triage",),
+        snapshots=tuple(map(_examined, cluster.snapshots)),
+        lines=listing.lines,
+        routine_lines=listing.routine_lines,
+        limits=tuple(_limits(cluster, skipped)),
+        skipped_rules=tuple(rule.id for rule in skipped),
+    )
+
+
+def _limits(cluster: ClusterActions, skipped: Sequence[Rule]) -> Iterator[str]:
+    """Yield a sentence on what needs more snapshots."""
+    if skipped:
+        by_weight = sorted(skipped, key=lambda rule: rule.weight or POINTS[rule.level], reverse=True)
+        names = listed([rule.id for rule in by_weight], MAX_RULES)
+        yield f"{counted(len(skipped), 'rule')} could not run without an earlier snapshot: {names}."
+    elif len(cluster.snapshots) <= RECURRING and len(cluster.actions) > MANY_ACTIONS:
+        yield f"The list includes ordinary work: routine is what recurs in {RECURRING} intervals. Add more snapshots."
 
 
 def _examined(snapshot: Snapshot) -> ExaminedSnapshot:
     return ExaminedSnapshot(snapshot.meta.source, snapshot.meta.created, snapshot.meta.index or 0)
 
 
-def _findings(cluster: ClusterActions, rules: Sequence[Rule]) -> Iterator[TriageFinding]:
+def _findings(
+    finder: FactFinder, matches: Sequence[Match], texts: ActionTexts, routine: RoutineActions
+) -> Iterator[TriageFinding]:
     """Yield the findings, the most urgent first."""
-    finder = FactFinder(cluster)
-    rules = [rule for rule in rules if cluster.baseline or not rule.needs_baseline]
-    earlier = [action for action in cluster.user_actions if not cluster.is_recent(action)]
-    matches = find_matches(finder, earlier, [rule for rule in rules if not rule.needs_baseline])
-    matches = discounted(matches + find_matches(finder, cluster.actions, rules), cluster)
+    cluster = finder.cluster
     scores = score_objects(matches)
     suspects = find_suspects(scores, cluster)
     groups: dict[tuple[Urgency, Hashable], list[ObjectScore]] = defaultdict(list)  # each becomes one finding
     for score in scores:
         urgency = score.urgency(suspects)
         groups[urgency, _grouping_key(score, urgency, cluster)].append(score)
-    texts, trails = ActionTexts(finder, matches), Trails(cluster)
+    trails = Trails(cluster)
     holders = find_holders([group[0].described[0].action for group in groups.values()], cluster.snapshots)
-    writer = FindingWriter(finder, texts, holders)
+    writer = FindingWriter(finder, texts, holders, routine)
     for (urgency, _), group in sorted(groups.items(), key=lambda item: item[0][0], reverse=True):
         finding = writer.finding(group[0].severity(urgency), group)
         followed = [token for token in group[0].tokens if token in suspects]
@@ -109,7 +146,9 @@ def _grouping_key(score: ObjectScore, urgency: Urgency, cluster: ClusterActions)
     """
     first, rules = score.matches[0].action, frozenset(match.rule.id for match in score.matches)
     actions = dict.fromkeys(match.action for match in score.described)
-    changes = tuple((each.action, each.accessor, each.is_unclear, _change(each, cluster)) for each in actions)
+    changes = tuple(
+        (each.action, each.accessor or each.sender, each.is_unclear, _change(each, cluster)) for each in actions
+    )
     is_urgent = urgency.is_by_suspect or urgency.points >= POINTS["error"]
     return first.table, rules, changes, first.between if is_urgent or not first.accessor else None
 

@@ -20,6 +20,7 @@ from snapkit.analysis.actions.objects import Action, capabilities_of
 from snapkit.analysis.actions.selection import Selection
 from snapkit.analysis.log import Log, LogSource, enter_log
 from snapkit.analysis.records.packed import Key, index_of, time_of
+from snapkit.analysis.triage.deciding_values import binding_of
 from snapkit.archive import Source
 from snapkit.errors import NotInSnapshotError, SnapshotError
 from snapkit.raftlog.verbs import Verb
@@ -189,7 +190,8 @@ def _review_rows(
         if record.get("Name") not in (None, name):
             name = f"{record['Name']} ({name})"
         why = " and ".join(dict.fromkeys(write.action.value for write in writes))
-        authors = dict.fromkeys(tokens.get(write.accessor) or write.accessor for write in writes if write.accessor)
+        names = [tokens.get(write.accessor) or write.accessor or write.sender for write in writes]
+        authors = dict.fromkeys(filter(None, names))
         if authors:
             why += f" by {', '.join(authors)}"
         how, instruction = _how_to_revoke(kind, f"nomad acl {subcommand} delete {placeholder}")
@@ -212,9 +214,7 @@ def _grant(write: Action, record: dict[str, Any]) -> str:
         issuer = config.get("OIDCDiscoveryURL") or config.get("JWKSURL") or "its own public keys"
         return f"{record.get('Type')} logins, verified with {issuer}"
     if write.table == "acl_binding_rules":
-        granted = f"{record.get('BindType')} {record.get('BindName') or ''}".strip()
-        selector = f" if {record['Selector']}" if record.get("Selector") else ""
-        return f"logins with {record.get('AuthMethod')} get {granted}{selector}"
+        return binding_of(record)
     if write.table == "acl_policies":
         return write.detail if write.detail not in ("", SAME_CONTENT) else capabilities_of(write.after)
     if record.get("Type") == "management":

@@ -100,11 +100,18 @@ class ObjectScore:
 
         Versions of a job with less than half the highest score are ordinary work, and are omitted.
         """
-        points = self._points_of_actions
-        highest = max(points.values())
-        worst = [each for each in points if each.action != Verb.REGISTERED or points[each] >= highest / 2]
+        worst = [
+            action
+            for action in self._points_of_actions
+            if action.action != Verb.REGISTERED or not self.is_minor(action)
+        ]
         shown = {self.matches[0].action, *worst[:MAX_ACTIONS]}
         return [match for match in self.matches if match.action in shown]
+
+    def is_minor(self, action: Action) -> bool:
+        """Whether an action has less than half the points of the highest-scoring one."""
+        highest = next(iter(self._points_of_actions.values()))
+        return self._points_of_actions[action] < highest / 2
 
     def severity(self, urgency: Urgency) -> Severity:
         """Return the severity of the finding. Notes can add up to a warning, and nothing adds up to an error."""

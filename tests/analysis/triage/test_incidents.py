@@ -294,7 +294,7 @@ def test_a_management_token_that_was_never_used_is_suspicious() -> None:
 
 
 def test_rotated_passwords_are_no_finding() -> None:
-    text = report("borrower").to_text()
+    text = report("borrower").findings.to_csv()
     assert "contains the secret of the management token svc-nightly" in text
     assert "shop/db" not in text
     assert "mailer/smtp" not in text
