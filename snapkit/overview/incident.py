@@ -14,7 +14,7 @@ import pandas as pd
 from snapkit.analysis.access.rotation import all_secrets
 from snapkit.analysis.access.scopes import MANAGEMENT
 from snapkit.analysis.access.who import who_could, who_could_write
-from snapkit.analysis.actions import Action, names_of_tokens
+from snapkit.analysis.actions import Action, names_of_tokens, summary
 from snapkit.analysis.actions.ledger import ledger
 from snapkit.analysis.log import Log, LogSource, enter_log
 from snapkit.analysis.records.one_cluster import backups_of_one_cluster, require_one_cluster
@@ -76,9 +76,10 @@ class Backups:
         self._skipped: list[CheckedSource] = []  # the damaged files, oldest first
         self.snapshots: list[Snapshot] = []
         self._masked_triage: Triage | None = None  # for the report
+        self._notes: list[str] = []  # on the files that do not count as backups
         self._series = SeriesOpener()
         rows: list[tuple[str, str, bool, str]] = []
-        listed = backups_of_one_cluster(as_text(source))
+        listed = backups_of_one_cluster(as_text(source), self._notes.append)
         self._file_count = len(listed)
         with ExitStack() as stack:
             for file in listed:
@@ -115,7 +116,7 @@ class Backups:
         text = f"{counted(len(self.snapshots), 'backup')}, from {first} to {last}"
         if damaged or older:
             text += f". Not examined: {damaged:,} damaged, {older:,} older"
-        return plain(text)
+        return plain(". ".join([text, *self._notes]))
 
     def __enter__(self) -> Self:
         return self
@@ -189,13 +190,16 @@ class Backups:
         """Return the token that Nomad recorded for an action, or else all that had the permission.
 
         Returns:
-            Name, AccessorID, Why (str).
+            Name, AccessorID, Why, Change (str). Change describes the action, because a name says nothing without it.
         """
+        tokens = names_of_tokens(self.snapshots)
         columns = ["Name", "AccessorID", "Why"]
-        if action is None or not action.accessor:
-            return self.who_could(action)[columns]
-        name = names_of_tokens(self.snapshots).get(action.accessor, "")
-        return typed_frame(columns, [(name, action.accessor, "Nomad recorded this token")])
+        if action is not None and action.accessor:
+            rows = [(tokens.get(action.accessor, ""), action.accessor, "Nomad recorded this token")]
+        else:
+            rows = list(self.who_could(action)[columns].itertuples(index=False, name=None))
+        change = "" if action is None else plain(summary(action, tokens))
+        return typed_frame([*columns, "Change"], [(*row, change) for row in rows])
 
     def secrets_to_rotate(self, action: Action | None) -> pd.DataFrame:
         """Return the secrets in all backups since an action, as `snapkit.secrets_to_rotate()` does."""

@@ -1,5 +1,6 @@
 """The notebooks of an investigation give the right answers for other incidents than their samples."""
 
+import re
 import shutil
 import tarfile
 from collections import Counter
@@ -48,6 +49,33 @@ def test_05_follows_a_job_and_reads_each_chosen_file_once(shell, monkeypatch):
     report = Path("report.html").read_text("utf-8")
     assert all(path.name in report for path in WEEK[1:])
     assert all(finding.title in report for finding in shell.user_ns["found"].finding_list)
+
+
+def test_05_names_no_token_for_a_change_that_is_not_urgent_until_it_is_chosen(shell):
+    Path("backups").mkdir()
+    for path in WEEK[:2]:
+        shutil.copy(path, "backups")
+    text = run(shell, "05-forensics", {"backups": "backups"})
+    assert shell.user_ns["found"].finding_list
+    assert "set finding or job" in text
+    assert "<th>AccessorID</th>" not in text
+
+
+def test_05_shows_the_change_beside_the_token(shell):
+    text = run(shell, "05-forensics", {"backups": str(DATA / "v2.0.5/[tw]*.snap")})
+    assert re.search(r"<th[^>]*>registered job default/metrics-agent[^<]*</th>\s*<th>svc-backup</th>", text)
+
+
+def test_suspects_come_with_their_action():
+    with Backups(DATA / "v2.0.5/[tw]*.snap") as chosen:
+        found = chosen.triage()
+        miner = chosen.suspects(chosen.focus(found, finding=1).action)
+        policy = chosen.suspects(chosen.focus(found, finding=2).action)
+    assert miner[["Name", "Change"]].values.tolist() == [
+        ["svc-backup", "registered job default/metrics-agent: version 0"]
+    ]
+    assert len(policy) > 1
+    assert policy["Change"].str.startswith("changed policy anonymous").all()
 
 
 def test_05_follows_the_chosen_finding(shell):
