@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from functools import cache, cached_property
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
+from snapkit.analysis.actions.releases import is_from_upgrade
 from snapkit.analysis.actions.selection import ALL, Selection
 from snapkit.analysis.records.packed import Key, Records, differing, index_of, was_restored
 from snapkit.schema.types import BY_TABLE, index_row
@@ -135,13 +136,14 @@ class Period:
         """The indexes of the older versions that a restore reverted to. Empty if there was no restore."""
         if self.before is None or self.before.salvage is not None:
             return []  # missing records may have been in the damaged parts
-        indexes = [
-            (index_of(old), index_of(new))
-            for table in _RESTORE_TABLES
-            for _, old, new in self.differing(table)
-            if new is not None
-        ]
-        return [now for was, now in indexes if was_restored(was, now, self.since)]
+        indexes = []
+        for table in _RESTORE_TABLES:
+            for key, old, new in self.differing(table):
+                if new is None or is_from_upgrade(table, key, new, self.state_before):
+                    continue
+                if was_restored(index_of(old), index_of(new), self.since):
+                    indexes.append(index_of(new))
+        return indexes
 
     def versions_after(self, job: Key) -> Mapping[int, bytes]:
         """Return the versions of a job that the snapshot at its end has, by JobModifyIndex."""

@@ -5,10 +5,10 @@ A snapshot does not record its Nomad version, and can span an upgrade. So each f
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any
 
-from snapkit.analysis.records.packed import index_of, number
+from snapkit.analysis.records.packed import Key, Records, index_of, number
 
 DAY = 24 * 3600 * 10**9
 #: By default, servers replace a root key after 30 days. Since 1.9, they create the new key after half of that time.
@@ -26,6 +26,18 @@ def is_from_garbage_collection(evaluation: Mapping[bytes, Any]) -> bool:
 def kept_submit_time(version: bytes, previous: bytes | None) -> bool:
     """Whether a version of a job has the time of the previous one. Before 1.7, scaling did not set a new time."""
     return index_of(version, "SubmitTime") == index_of(previous, "SubmitTime")
+
+
+def is_from_upgrade(table: str, key: Key, record: bytes, earlier: Callable[[str], Records]) -> bool:
+    """Whether a newer release added a record with an old index, as otherwise only a restore does.
+
+    `earlier` returns the records of a table in the earlier snapshot.
+    """
+    if key in earlier(table):
+        return False
+    if table == "root_keys":  # 1.9 moves each key to this table, and keeps its index
+        return key in earlier("root_key_meta")
+    return index_of(record) == 1  # built in, as the node pools since 1.6. No request has this index
 
 
 def is_automatic_rotation(key: Mapping[bytes, Any], previous: Mapping[bytes, Any]) -> bool:

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.periods import Period, periods
+from snapkit.analysis.actions.releases import is_from_upgrade
 from snapkit.analysis.actions.selection import Selection
 from snapkit.analysis.records.changed_fields import changes_of
 from snapkit.analysis.records.packed import Key, index_of, was_restored
@@ -20,6 +21,8 @@ def restorations(snapshots: Sequence[Snapshot], table: str, selection: Selection
             continue
         for key, old, new in period.differing(table):
             if new is None or not selection.has(table, key):
+                continue
+            if is_from_upgrade(table, key, new, period.state_before):
                 continue
             restored, until = _restored_job(period, key, new) if table == "jobs" else (new, period.until)
             field = "JobModifyIndex" if table == "jobs" else "ModifyIndex"

@@ -12,6 +12,7 @@ from typing import Any
 from urllib.parse import unquote_plus
 
 from snapkit.analysis.actions.objects import routine_of
+from snapkit.analysis.actions.releases import is_from_upgrade
 from snapkit.analysis.diff.changed_object import BOOKKEEPING, ChangedObject, ObjectChange
 from snapkit.analysis.diff.result import Changes, Sources
 from snapkit.analysis.records.field_diff import FieldChange
@@ -169,7 +170,7 @@ def _find_problems(a: Snapshot, b: Snapshot, objects: Sequence[ChangedObject]) -
     #     100: it was restored
     #     150: it was not written. If it differs, the snapshot was altered
     #     250: it was written in between. Perhaps it was recreated, or rewritten with the same content
-    yield from _find_restore(old, new, since, objects)
+    yield from _find_restore(a, new, since, objects)
     changed = [item for item in objects if item.change == "changed"]
     yield from _find_rewritten(changed, since)
     yield from _find_recreated(changed, since)
@@ -180,8 +181,9 @@ def _find_problems(a: Snapshot, b: Snapshot, objects: Sequence[ChangedObject]) -
         yield Finding("compare.altered", "warning", "", message, _ALTERED)
 
 
-def _find_restore(old: Meta, new: Meta, since: int, objects: Sequence[ChangedObject]) -> Iterator[Finding]:
+def _find_restore(a: Snapshot, new: Meta, since: int, objects: Sequence[ChangedObject]) -> Iterator[Finding]:
     """Report a restore between the two snapshots, if the later one has an older state. `since`: the earlier index."""
+    old, earlier = a.meta, cache(a.records)
     advice = "An earlier state was restored in between."
     index = new.index if new.id else None  # a bare state.bin may be of any index after its last write
     for name, before, after in (("index", old.index, index), ("term", old.term, new.term)):
@@ -193,7 +195,7 @@ def _find_restore(old: Meta, new: Meta, since: int, objects: Sequence[ChangedObj
         if item.after is None or item.kind.table in BOOKKEEPING:
             continue
         was, now = item.modify_indexes
-        if was_restored(was, now, since):
+        if was_restored(was, now, since) and not is_from_upgrade(item.kind.table, item.key, item.after, earlier):
             restored.append((f"{item.kind.table} {key_text(item.key)}", was, now))
     if restored:
         version = f", of index {max(now for _, _, now in restored)} or before"
