@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property
 from typing import Any, NamedTuple
+from urllib.parse import unquote_to_bytes
 
 from snapkit.archive.records import RecordOffsets
 from snapkit.archive.spool import Spool
@@ -32,7 +33,7 @@ from snapkit.schema.codec import (
 )
 from snapkit.schema.masking import shown_text
 from snapkit.schema.task_events import with_masked_events
-from snapkit.schema.types import ANY, record_type, type_name
+from snapkit.schema.types import ANY, BY_TABLE, record_type, type_name
 from snapkit.snapshot.keys import part_of_key
 from snapkit.snapshot.patterns import PAYLOAD, Query
 
@@ -40,6 +41,7 @@ CONTEXT = 40  # characters that are shown on either side of a hit
 MIN_SCANNED_BYTES = 1 << 20  # smaller states are searched without pyarrow, because its import takes longer
 BATCH = 10_000  # records that are scanned at once
 PAYLOAD_PATHS = ("Payload", "Job.Payload")  # in jobs and job_versions; in allocs
+FLAGS = "VariableFlags"  # of a job's submission: the values of `-var`, which the command line sends URL-encoded
 
 
 class Hit(NamedTuple):
@@ -62,15 +64,18 @@ class Searcher:
         self, query: Query, types: Collection[int] | None = None, namespace: str | None = None, mask: Mask = None
     ) -> Iterator[Hit]:
         """Yield each value that contains a hit, in the order of the state."""
-        # The records that may contain a hit, and whether it is in the decompressed payload of a dispatched job.
+        # The records that may contain a hit, and whether it is in an encoded value, which the scan can't see.
         candidates = dict.fromkeys(self._records_with(query.literal, query.scans), False)
         for compressed, records in self._payloads.items():
             payload = decompress_payload(compressed) or b""
             if query.literal in payload and query.find(payload):
                 candidates.update(dict.fromkeys(records, True))
-        for record, in_payload in sorted(candidates.items()):
+        for flag, records in self._encoded_flags.items():
+            if query.find(_url_decoded(flag)):
+                candidates.update(dict.fromkeys(records, True))
+        for record, is_encoded in sorted(candidates.items()):
             if types is None or self._index.types[record] in types:
-                yield from self._hits(record, query, in_payload, namespace, mask)
+                yield from self._hits(record, query, is_encoded, namespace, mask)
 
     def _records_with(self, literal: bytes, scans: Sequence[str]) -> list[int]:
         """Return the numbers of the records that have a literal and match the RE2 patterns, plus false positives."""
@@ -91,16 +96,31 @@ class Searcher:
                     records_by_payload.setdefault(payload, []).append(record)
         return records_by_payload
 
+    @cached_property
+    def _encoded_flags(self) -> dict[bytes, list[int]]:
+        """The values of `-var` that the encoding changed, each with the numbers of the records that have it."""
+        records_by_flag: dict[bytes, list[int]] = {}
+        submission = BY_TABLE["job_submissions"].byte
+        for record, byte in enumerate(self._index.types):
+            if byte != submission:
+                continue
+            with suppress(RecordError):  # a damaged record
+                flags = pick(self._packed(record), {FLAGS: None}).get(FLAGS.encode())
+                for flag in flags.values() if isinstance(flags, dict) else ():
+                    if isinstance(flag, bytes) and _url_decoded(flag) != flag:
+                        records_by_flag.setdefault(flag, []).append(record)
+        return records_by_flag
+
     def _packed(self, record: int) -> memoryview:
         return memoryview(self._store.bytes)[self._index.value(record)]
 
-    def _hits(self, record: int, query: Query, in_payload: bool, namespace: str | None, mask: Mask) -> Iterator[Hit]:
+    def _hits(self, record: int, query: Query, is_encoded: bool, namespace: str | None, mask: Mask) -> Iterator[Hit]:
         kind = record_type(self._index.types[record])
         packed = self._packed(record)
         try:
             if namespace is not None and _fields(packed, ("Namespace",)) != (namespace,):
                 return
-            if in_payload:
+            if is_encoded:
                 value = unpack(packed)
             else:
                 value = _unpack_parts(bytes(packed), query.literal)
@@ -178,6 +198,10 @@ def _unpack_parts(packed: bytes, literal: bytes, depth: int = MAX_DEPTH) -> Any:
     return unpack(packed)
 
 
+def _url_decoded(value: bytes) -> bytes:
+    return unquote_to_bytes(value.replace(b"+", b" "))
+
+
 def _context(leaf: Leaf, query: Query, mask: Mask, event_text: bytes | None = None) -> str | None:
     """Return the first hit in a value with its context, or None if there is no hit.
 
@@ -190,6 +214,8 @@ def _context(leaf: Leaf, query: Query, mask: Mask, event_text: bytes | None = No
         payload = decompress_payload(leaf.value)
         if payload is not None:
             hit = query.find(payload)
+    elif leaf.path.startswith(FLAGS):
+        hit = query.find(_url_decoded(leaf.value))
     hit = hit or query.find(leaf.value)
     if hit is None:
         return None
