@@ -29,7 +29,7 @@ from snapkit.errors import RecordError
 from snapkit.snapshot import Snapshot
 
 _WITH_NAMES = ("namespace", "node_pool", "host_volume")  # the scopes whose objects have names in a snapshot
-_OWN_VARIABLES = "nomad/jobs"  # the path of the variables that a workload can read without a policy
+OWN_VARIABLES = "nomad/jobs"  # the path of the variables that a workload can read without a policy
 
 
 class Permission(NamedTuple):
@@ -197,10 +197,10 @@ class Access:
         if not reads or required.path is None or not self.holders.tokens:  # without tokens, ACLs are disabled
             return
         jobs = self.snapshot.table("jobs", []).index
-        if required.path == _OWN_VARIABLES:
+        if required.path == OWN_VARIABLES:
             workload, namespaces = "*", {namespace for namespace, _ in jobs}
-        elif required.path.startswith(f"{_OWN_VARIABLES}/"):
-            workload = required.path.removeprefix(f"{_OWN_VARIABLES}/")
+        elif required.path.startswith(f"{OWN_VARIABLES}/"):
+            workload = required.path.removeprefix(f"{OWN_VARIABLES}/")
             ids = [workload.rsplit("/", names)[0] for names in range(3)]  # without the names of a group and a task
             namespaces = {namespace for namespace, job in jobs if job in ids}
         else:

@@ -13,6 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from contextlib import ExitStack, suppress
 from datetime import datetime
+from functools import partial
 from typing import Any
 
 import pandas as pd
@@ -21,7 +22,8 @@ from snapkit.analysis.access.acl import ANONYMOUS
 from snapkit.analysis.access.holders import Holder, Subject
 from snapkit.analysis.access.permissions import Access
 from snapkit.analysis.access.possible_actors import PossibleActor, possible_actors, possible_actors_between, token_uses
-from snapkit.analysis.access.scopes import listed, required_right, short
+from snapkit.analysis.access.scopes import RequiredPermission, listed, required_right, short
+from snapkit.analysis.access.submitters import with_submitters
 from snapkit.archive import Source
 from snapkit.compat import with_old_arguments
 from snapkit.errors import NotInSnapshotError, SnapshotError
@@ -230,7 +232,7 @@ def who_could(
         capability: The capability that the action needs: one of those in `SCOPES`, or `management`. Capabilities that
             allow the same action count too. For example, submit-job allows purging a job.
         namespace: The namespace of the action. The default is any.
-        path: The path of a variable.
+        path: The path of a variable. If a job can use it, so can everybody who may submit this job.
         scope: The scope, if several have the capability, such as `read`. With a path it is `variable`.
         name: The node pool or host volume. The default is any.
         now: The time of the action. The default is the time of the snapshot, or with `since` any time between the two.
@@ -258,15 +260,21 @@ def who_could(
     required = required_right(capability, namespace, path, scope, name)
     with ExitStack() as stack:
         access = Access(enter_snapshot(stack, snapshot), now)
-        if since is None:
-            rows = possible_actors(access, required)
-        else:
-            rows = possible_actors_between(Access(enter_snapshot(stack, since), now), access, required)
+        earlier = None if since is None else Access(enter_snapshot(stack, since), now)
+        rows = _actors(earlier, access, required)
         for workload, where in access.own_variables(required):
             why = "its own variables, without a policy"
             rows.append(PossibleActor(None, workload, "workload", "yes", [where], why))
+        if access.holders.tokens:  # otherwise ACLs are disabled, and everybody has a row
+            rows = with_submitters(rows, required, partial(_actors, earlier, access))
     dtypes = {"Where": "object", "Expired": "boolean", "ExpirationTime": TIME, "CreateTime": TIME}
     return typed_frame(dict.fromkeys(PossibleActor._fields, "str") | dtypes, rows)
+
+
+def _actors(earlier: Access | None, access: Access, required: RequiredPermission) -> list[PossibleActor]:
+    if earlier is None:
+        return possible_actors(access, required)
+    return possible_actors_between(earlier, access, required)
 
 
 @opens_snapshots
