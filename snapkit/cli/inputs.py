@@ -156,11 +156,11 @@ def opened_all(patterns: list[str], identity: str | None = None) -> Iterator[lis
         for file in matching(patterns, identity):
             snapshot = stack.enter_context(opened(file, identity))
             snapshots.append(series.add(snapshot))
-        _note_named_copies(snapshots)
+        note_named_copies(snapshots)
         yield snapshots
 
 
-def _note_named_copies(snapshots: Sequence[Snapshot]) -> None:
+def note_named_copies(snapshots: Sequence[Snapshot]) -> None:
     """Note the copies among originals. A pattern that the shell expands names them without the user's notice."""
     from snapkit.archive.copy_marks import describe_copy
 

@@ -4,23 +4,27 @@ from __future__ import annotations
 
 import shlex
 from contextlib import ExitStack
+from dataclasses import replace
+from operator import attrgetter
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
 
 from snapkit.cli.app import app
-from snapkit.cli.inputs import opened, opened_all, opened_log, require_free
+from snapkit.cli.inputs import matching, note_named_copies, opened, opened_all, opened_log, require_free
 from snapkit.cli.options import FILE, Identity, Json, Output, Overwrite, RaftLog, Reveal, Tables, argument, option
-from snapkit.cli.output import echo, json_text, output_format, print_prose, write_document
+from snapkit.cli.output import echo, json_text, note, output_format, print_prose, write_document
 from snapkit.cli.tables import draw_actions, show_frame
 from snapkit.errors import SnapshotError
-from snapkit.report.html import plain
+from snapkit.report.html import escaped, page, plain
+from snapkit.report.html import table as html_table
 from snapkit.report.text import counted, listed
 from snapkit.schema.types import BY_TABLE, table_name
 
 if TYPE_CHECKING:
     from snapkit.analysis.actions import Action
+    from snapkit.analysis.diff.history import ActionTable
     from snapkit.analysis.diff.result import Changes
     from snapkit.analysis.log import Log
     from snapkit.snapshot import Snapshot
@@ -36,7 +40,9 @@ MAX_DIFFERENT = 10  # names of objects after "Different now:"
     "diff friday.snap --live",
 )
 def diff(
-    files: Annotated[list[str], argument(f"Two or more snapshots of one cluster, oldest first. {FILE}", "FILE")],
+    files: Annotated[
+        list[str], argument(f"Snapshots of one cluster. Two are compared in the given order. {FILE}", "FILE")
+    ],
     live: Annotated[bool, option("Compare with the live cluster at NOMAD_ADDR.")] = False,
     stale: Annotated[bool, option("With --live: allow a stale read, which works without a leader.")] = False,
     log: RaftLog = None,
@@ -53,48 +59,88 @@ def diff(
 ) -> None:
     """Show user actions between snapshots, permission changes first.
 
-    --all lists every object that was added, removed or changed from the first file to the last. Exits 1 if jobs, nodes,
-    permissions, variables or other user-managed objects differ, so a successful recovery exits 0. With --table, any
-    difference counts.
+    --all lists every object that was added, removed or changed from the first file to the last. JSON and HTML have both
+    lists. More than two files, a pattern or a single directory are sorted by time. Exits 1 if jobs, nodes, permissions,
+    variables or other user-managed objects differ, so a successful recovery exits 0. With --table, any difference
+    counts.
     """
     from snapkit.analysis.actions import find_actions_between
     from snapkit.analysis.diff.compare import compare
-    from snapkit.snapshot.series import SeriesOpener
 
-    _require_two(files, live, stale)
     fmt = output_format(json_, format_)
     if summary and (output is not None or fmt == "html"):
         message = "--summary prints text or JSON to standard output."
         raise SnapshotError(message, "", "Remove --output and --format.")
-    lists_actions = fmt == "text" and output is None and not (all_ or table or noise or summary)
-    if log is not None and not lists_actions:
+    only_actions = fmt == "text" and output is None and not (all_ or table or noise or summary)
+    has_actions = only_actions or (fmt != "text" and not summary)
+    if log is not None and not has_actions:
         message = "--log adds times and authors to the list of actions only."
-        raise SnapshotError(message, "", "Use it without --all, --table, --noise, --summary, --format and --output.")
+        raise SnapshotError(
+            message, "", "Use it without --all, --table, --noise, --summary and --output, or add --json."
+        )
     require_free(overwrite, output, inputs=files)
     with ExitStack() as stack:
-        series = SeriesOpener()
-        snapshots = [series.add(stack.enter_context(opened(file, identity))) for file in files]
-        if live:
-            from snapkit.client.client import Client
-
-            snapshots.append(stack.enter_context(Client.from_env().snapshot(stale=stale)))
+        snapshots = _enter_sides(stack, files, live, stale, identity)
         changes = compare(snapshots[0], snapshots[-1], tables=table, noise=noise, reveal=reveal)
         # Snapshots of different clusters have no actions in between. The list of changes warns about them.
-        if lists_actions and changes.a.cluster_id == changes.b.cluster_id:
+        has_actions = has_actions and changes.a.cluster_id == changes.b.cluster_id
+        if has_actions and not only_actions and not _is_one_cluster(snapshots):
+            has_actions = False  # The two ends can still be compared.
+        done = None
+        if has_actions:
             raft_log = stack.enter_context(opened_log(log, snapshots))
-            _show_actions(changes, find_actions_between(snapshots, raft_log, reveal=reveal), snapshots, raft_log)
-            raise typer.Exit(1 if changes.managed_objects else 0)
+            actions = find_actions_between(snapshots, raft_log, reveal=reveal)
+            if only_actions:
+                _show_actions(changes, actions, snapshots, raft_log)
+                raise typer.Exit(1 if changes.managed_objects else 0)
+            done = _action_table(actions, table, snapshots, raft_log, reveal)
+        _note_unused(snapshots, log, has_actions)
+        document = "" if summary else _document(changes, done, fmt)
     if summary:
         echo(*changes.finding_list, err=fmt == "json")
         show_frame(changes.summary, fmt == "json", 0, columns="filled")
-    elif fmt == "json":
-        write_document(json_text(changes.to_json()) + "\n", fmt, output, overwrite)
     else:
-        write_document(changes.to_html() if fmt == "html" else changes.to_text(), fmt, output, overwrite)
+        write_document(document, fmt, output, overwrite)
     if output is not None:
         echo(f"{output}: {changes.headline}")
     if len(changes if table else changes.managed_objects):
         raise typer.Exit(1)
+
+
+def _enter_sides(stack: ExitStack, files: list[str], live: bool, stale: bool, identity: str | None) -> list[Snapshot]:
+    """Open the snapshots of `diff`, the oldest first. Two arguments keep their order, to compare backwards."""
+    from snapkit.snapshot.series import SeriesOpener
+
+    names = []
+    for file in files:
+        if Path(file).is_dir() and len(files) + live > 1:
+            names.append(file)  # One side of the comparison: `opened()` takes the newest snapshot, and says so.
+        else:
+            names += matching([file], identity)
+    _require_two(names, live, stale)
+    series = SeriesOpener()
+    snapshots = [series.add(stack.enter_context(opened(name, identity))) for name in names]
+    note_named_copies(snapshots)
+    is_pair_of_arguments = len(files) + live == len(names) + live == 2
+    if not is_pair_of_arguments and _is_one_cluster(snapshots):
+        snapshots = _oldest_first(snapshots)
+    if live:
+        from snapkit.client.client import Client
+
+        snapshots.append(stack.enter_context(Client.from_env().snapshot(stale=stale)))
+    return snapshots
+
+
+def _is_one_cluster(snapshots: list[Snapshot]) -> bool:
+    return len({snapshot.meta.cluster_id for snapshot in snapshots} - {None}) <= 1
+
+
+def _oldest_first(snapshots: list[Snapshot]) -> list[Snapshot]:
+    """Sort by time, because the index can start again after a restore. A bare state.bin has only an index."""
+    by_index = sorted(snapshots, key=lambda snapshot: snapshot.meta.index or 0)
+    if any(snapshot.meta.taken is None for snapshot in snapshots):
+        return by_index
+    return sorted(by_index, key=attrgetter("meta.taken"))
 
 
 def _require_two(files: list[str], live: bool, stale: bool) -> None:
@@ -108,30 +154,86 @@ def _require_two(files: list[str], live: bool, stale: bool) -> None:
         raise SnapshotError("Standard input can be read only once.", "", "Save one of the snapshots as a file.")
 
 
+def _note_unused(snapshots: list[Snapshot], log: str | None, has_actions: bool) -> None:
+    """Name the inputs that the list of changed objects does not use."""
+    first, *between, last = (snapshot.meta.source for snapshot in snapshots)
+    compared = f"The changed objects are those from {first} to {last}."
+    if between and has_actions:
+        note(f"{compared} Only the actions also use {', '.join(between)}.")
+    elif between:
+        note(f"{compared} Not used: {', '.join(between)}.")
+    if log is not None and not has_actions:
+        note(f"Not used: the Raft log {log}, because the snapshots are not from one cluster.")
+
+
+def _action_table(
+    actions: list[Action], tables: list[str] | None, snapshots: list[Snapshot], log: Log | None, reveal: bool
+) -> ActionTable:
+    from snapkit.analysis.diff.history import ActionTable
+
+    if tables:
+        actions = [action for action in actions if action.table in tables]
+    return ActionTable(actions, snapshots, log, reveal)
+
+
+def _document(changes: Changes, done: ActionTable | None, fmt: str) -> str:
+    """Return the changed objects in a format. JSON and HTML also have the actions, unless these are unknown."""
+    from snapkit.snapshot.export import records
+
+    if fmt == "json":
+        actions = None if done is None else list(records(done.frame))
+        return json_text(changes.to_json() | {"actions": actions}) + "\n"
+    if fmt == "text":
+        return changes.to_text()
+    parts = [changes._html(None)]
+    if done is not None and done.lines:
+        rows = [[escaped(text) for text in line] for line in done.lines]
+        parts += ["<h2>Actions</h2>", html_table(rows, ("When (UTC)", "Token", "What"))]
+    return page("snapkit diff", parts)
+
+
 def _show_actions(changes: Changes, done: list[Action], snapshots: list[Snapshot], log: Log | None) -> None:
     """Print the default output: the verdict, then the user actions."""
-    from snapkit.analysis.actions import BY_NOMAD
-
     different = changes.managed_objects
-    by_users = [action for action in done if action.action not in BY_NOMAD]
-    unclear = sum(action.is_unclear for action in by_users)
-    counts = {"by users": len(by_users) - unclear, "by users or Nomad itself": unclear}
-    verdict = " and ".join(f"{counted(count, 'action')} {actor}" for actor, count in counts.items() if count)
+    newest = max(snapshots, key=lambda snapshot: snapshot.meta.index or 0)
+    between, later = [], []
+    for action in done:
+        is_later = newest.meta.index is not None and action.latest_index > newest.meta.index
+        (later if is_later else between).append(action)
+    verdict = _count_of_actions(between)
     if verdict and not different:
         verdict = f"the same jobs, nodes, permissions and variables, after {verdict}"
     verdict = verdict or "no user actions found"
+    if later_count := _count_of_actions(later):
+        verdict += f". After {newest.meta.source}, the Raft log has {later_count}"
     print_prose(f"{plain(f'{changes.a.source} to {changes.b.source}: {verdict}')}\n")
     for finding in changes.finding_list:
+        if finding.check == "compare.order":  # its advice is about the changed objects
+            advice = "The actions are listed as they happened. In the counts below, additions were removals."
+            finding = replace(finding, advice=f"{advice} Pass the earlier snapshot first.")
         if finding.severity != "note" or not finding.place:  # the actions cover the notes about objects
             print_prose(f"{plain(str(finding))}\n")
-    draw_actions(done, snapshots, log)
-    touched = {(action.table, action.key) for action in done}
+    draw_actions(between, snapshots, log)
+    touched = {(action.table, action.key) for action in between}
     if different and {(item.kind.table, item.key) for item in different} != touched:
         echo(f"Different now: {listed([*map(changes.title_of, different)], MAX_DIFFERENT)}")
-    elif done and not different:
+    elif between and not different:
         files = shlex.join(snapshot.meta.source for snapshot in snapshots)
         echo(f"To assess these actions: snapkit triage {files}")
     echo(f"{changes.headline}{' (--all lists them)' if len(changes) else ''}")
+    if later and log is not None:
+        echo("", plain(f"After {newest.meta.source}, from the Raft log to index {log.last:,}:"))
+        draw_actions(later, snapshots, log)
+
+
+def _count_of_actions(actions: list[Action]) -> str:
+    """Return `3 actions by users`, with those that Nomad may have done apart; "" if there are none."""
+    from snapkit.analysis.actions.summaries import is_by_nomad
+
+    by_users = [action for action in actions if not is_by_nomad(action)]
+    unclear = sum(action.is_unclear for action in by_users)
+    counts = {"by users": len(by_users) - unclear, "by users or Nomad itself": unclear}
+    return " and ".join(f"{counted(count, 'action')} {actor}" for actor, count in counts.items() if count)
 
 
 @app.subcommand(
