@@ -22,6 +22,9 @@ if TYPE_CHECKING:
 
     from snapkit.snapshot import Snapshot
 
+#: Nomad's name for an identity that is no token -> how to show it with its ID.
+_WITHOUT_TOKEN = {"client": "node {}", "alloc": "task of allocation {}"}
+
 
 @app.subcommand(
     "who wednesday.snap",
@@ -168,13 +171,22 @@ def _show_could(frame: pd.DataFrame, json_: bool, limit: int | None) -> None:
 def _show_did(frame: pd.DataFrame, tokens: Mapping[str, str], json_: bool, limit: int | None) -> None:
     objects = [f"{table}/{'/'.join(map(str, key))}" for table, key in zip(frame["Table"], frame["Key"], strict=True)]
     known = told_apart(tokens)  # without those that were deleted
-    names = [known.get(id_) or id_ or kind for id_, kind in zip(frame["ID"], frame["By"], strict=True)]
+    names = []
+    for id_, kind in zip(frame["ID"], frame["By"], strict=True):
+        if kind in _WITHOUT_TOKEN:
+            names.append(_WITHOUT_TOKEN[kind].format(id_[:8]))
+        else:
+            names.append(known.get(id_) or id_ or kind)
     certain = ["yes" if certain else "probably" for certain in frame["Certain"]]
     short = frame[["Did"]].assign(Object=objects, Token=names, Certain=certain)
     short.insert(0, "Time", frame["Time"].dt.floor("s"))
     _show(frame, short, json_, limit)
-    if not json_:
+    if json_:
+        return
+    if tokens:
         echo("Snapshots record the token for these two actions only. For others, see `snapkit log`")
+    else:
+        echo("The snapshot has no ACL tokens. Without ACLs, Nomad does not record who sent a request.")
 
 
 def _show(frame: pd.DataFrame, short: pd.DataFrame, json_: bool, limit: int | None) -> None:

@@ -41,6 +41,9 @@ class Verb(StrEnum):
     MADE_INELIGIBLE = "made ineligible"
     LOST_CONTACT = "lost contact with"
     REGAINED_CONTACT = "regained contact with"
+    # Allocations
+    RESTARTED = "restarted"
+    SIGNALLED = "signalled"
     # Variables
     REENCRYPTED = "re-encrypted"
     TOUCHED = "touched"

@@ -24,6 +24,8 @@ from snapkit.snapshot.snapshot import Snapshot
 _VERSION_FIELDS = ("NomadTokenID", "ParentID", "CreateIndex", "JobModifyIndex", "SubmitTime", "Stop", "Periodic",
                    "ParameterizedJob")  # fmt: skip
 _EVAL_FIELDS = dict.fromkeys(("Namespace", "JobID", "TriggeredBy", "JobModifyIndex", "CreateIndex"))
+#: What servers record for a request without a token. The second is for a cluster without ACLs.
+_NO_TOKEN = ("anonymous", "acls-disabled")
 _DRAIN_COMPLETE = b"Node drain complete"  # the event of a server that ends a drain; no token was used for it
 
 
@@ -234,12 +236,18 @@ def _is_drain_request(event: Mapping[Any, Any]) -> bool:
     return event.get(b"Subsystem") == b"Drain" and event.get(b"Message") != _DRAIN_COMPLETE
 
 
+def accessor_in(text: str) -> str:
+    """Return the AccessorID in a field such as NomadTokenID; "" if the identity is no token."""
+    by, identity = _identity(text)
+    return identity if by == "token" else ""
+
+
 def _identity(text: str) -> tuple[str, str]:
     """Return `by` and `id` of `ActorReference` for a server's name of an identity.
 
     This is `client:<ID>`, for example. For a token, old releases write only its ID.
     """
-    if text == "anonymous":
+    if text.removeprefix("token:") in _NO_TOKEN:
         return "anonymous", ""
     by, colon, identity = text.partition(":")
     if colon:

@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from functools import cache
 from itertools import chain, groupby
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
-from weakref import WeakKeyDictionary
+from weakref import WeakKeyDictionary, ref
 
 import msgspec
 import numpy as np
@@ -66,6 +66,8 @@ class Pair(NamedTuple):
 
 #: The pairs of each snapshot, because one report needs several clocks. An entry lives as long as its snapshot.
 _PAIRS: WeakKeyDictionary[Snapshot, Sequence[Pair]] = WeakKeyDictionary()
+#: For the last snapshot of a series: the whole series, and its clock. The parts of a report ask for the same one.
+_CLOCKS: WeakKeyDictionary[Snapshot, tuple[list[ref[Snapshot]], Clock]] = WeakKeyDictionary()
 #: A rollback, reblocking an evaluation and releasing a lock write a new index and keep these times.
 _MAY_KEEP_AN_OLD_TIME = ("job_versions.SubmitTime", "evals.ModifyTime", "variables.ModifyTime")
 
@@ -112,11 +114,19 @@ class Clock:
     @classmethod
     def of(cls, *snapshots: Snapshot) -> Clock:
         """Create a clock from all index and time pairs in snapshots of one cluster."""
+        series = [ref(snapshot) for snapshot in snapshots]
+        if snapshots and snapshots[-1] in _CLOCKS:
+            cached_series, clock = _CLOCKS[snapshots[-1]]
+            if cached_series == series:
+                return clock
         pairs: dict[Pair, Pair] = {}  # Most pairs are in many snapshots, which then share one tuple.
         for snapshot in snapshots:
             found = _PAIRS.get(snapshot) or (*_bounds(snapshot), *read_pairs(snapshot, INDEX_TIME_PAIRS))
             _PAIRS[snapshot] = [pairs.setdefault(pair, pair) for pair in found]
-        return cls(list(pairs))
+        clock = cls(list(pairs))
+        if snapshots:
+            _CLOCKS[snapshots[-1]] = series, clock
+        return clock
 
     @property
     def contradictions(self) -> pd.DataFrame:

@@ -158,7 +158,7 @@ def resembles(was: str, now: str) -> str:
         return ""
     different = sum(old != new for old, new in zip(was, now, strict=True))
     if different * 6 <= len(now):
-        return f" in {different} of {len(now)} characters"
+        return " slightly"  # A count of characters would give away the length of a secret.
     has_same_ends = was[:3] == now[:3] and was[-3:] == now[-3:]
     is_key_or_number = now.isalnum() and sum(letter.isdigit() for letter in now) >= 4  # and not a word
     if has_same_ends and is_key_or_number:

@@ -40,7 +40,7 @@ from snapkit.analysis.records.packed import (
 )
 from snapkit.raftlog.verbs import Verb
 from snapkit.schema.codec import EMPTY_MAP, NIL, Buffer, is_map, pack, pick, split_map, text_field, unpack
-from snapkit.snapshot.actors import job_registrations
+from snapkit.snapshot.actors import accessor_in, job_registrations
 from snapkit.snapshot.ids import RUN, job_of_run
 
 #: The detail of a purge that may have come after garbage collection.
@@ -467,7 +467,7 @@ class JobActions:
             if isinstance(copy, dict):
                 accessor = ""
                 if not copy.get(b"Version"):  # later versions may keep the token of an earlier one
-                    accessor = text_field(copy.get(b"NomadTokenID"))
+                    accessor = accessor_in(text_field(copy.get(b"NomadTokenID")))
                 index, time = number(copy, "JobModifyIndex"), time_of(copy, "SubmitTime")
                 registrations[job] = self._action(
                     Verb.REGISTERED, job, f"version {copy.get(b'Version')}, and purged since",

@@ -20,6 +20,7 @@ from snapkit.analysis.actions.objects import Action, object_actions
 from snapkit.analysis.actions.periods import Period, indexes_around, periods
 from snapkit.analysis.actions.probes import PROBE_ACTIONS, has_probe_name, is_probe
 from snapkit.analysis.actions.selection import ALL, Selection
+from snapkit.analysis.actions.tasks import task_actions
 from snapkit.analysis.records.changed_fields import content_of
 from snapkit.analysis.records.packed import Key, index_of
 from snapkit.raftlog.verbs import Verb
@@ -95,6 +96,8 @@ def _find_actions(period: Period) -> Iterator[Action]:
         actions += JobActions(period).find()
     if period.series.selection.has_table("nodes"):
         actions += node_actions(period)
+    if period.series.selection.has_table("allocs"):
+        actions += task_actions(period)
     for action in actions:
         since, until = action.limits
         if period.restored and since < until and action.before is not None and action.after is None:

@@ -106,11 +106,13 @@ class _Merge:
             return
         if _is_a_guess(action) and self._is_covered(action):
             return
-        rows = self._rows_of(action)
-        if action.action in _DELETIONS:
-            rows = [row for row in rows if row.write.action in _DELETIONS]
         since, until = action.limits
-        if rows and (since == until or action.action in _DELETIONS):
+        rows = []
+        if action.action in _DELETIONS:
+            rows = [row for row in self._rows_of(action) if row.write.action in _DELETIONS]
+        elif since == until:
+            rows = self._rows_of(action)
+        if rows:
             action = with_author(action, rows[0])  # for example, a server removed a node that had gone down
         self.actions.append(action)
 

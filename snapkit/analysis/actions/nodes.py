@@ -14,14 +14,17 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.periods import Period, indexes_around, log_covers
+from snapkit.analysis.log.authors import Author, sender_of
 from snapkit.analysis.records.changed_fields import changes_of
+from snapkit.analysis.records.excerpts import Excerpt, message_of
 from snapkit.analysis.records.node_fields import AVAILABILITY, is_configured
 from snapkit.analysis.records.packed import Key, index_of, number, time_of
 from snapkit.raftlog.requests import field_of
 from snapkit.raftlog.verbs import Verb
-from snapkit.schema.codec import maps, pack, pick, text_field, unpack
+from snapkit.schema.codec import entries, maps, pack, pick, text_field, unpack
+from snapkit.schema.credentials import mask_credentials
 from snapkit.snapshot import Snapshot
-from snapkit.snapshot.actors import node_drains
+from snapkit.snapshot.actors import ActorReference, node_drains
 
 if TYPE_CHECKING:
     from snapkit.analysis.log import Log
@@ -48,7 +51,7 @@ _MAPS = (b"Meta", b"HostVolumes", b"HostNetworks", b"Drivers", b"CSINodePlugins"
 
 def node_actions(period: Period) -> Iterator[Action]:
     """Yield the actions of a period on nodes, unordered."""
-    drains = {(each.key, each.index): each.id for each in node_drains(period.after) if each.by == "token"}
+    drains = {(drain.key, drain.index): drain for drain in node_drains(period.after)}
     for key, old, new in period.differing("nodes"):
         if new is None or not period.series.selection.has("nodes", key) or _is_only_reordered(old, new):
             continue
@@ -100,8 +103,8 @@ def _change(key: Key, old: bytes, new: bytes, between: tuple[int, int]) -> Actio
     return replace(change, is_unclear=not any(map(is_configured, change.changes)))
 
 
-def _events(period: Period, key: Key, node: bytes, drains: Mapping[Any, str]) -> Iterator[Action]:
-    """Yield the actions that the new events of a node record. `drains` has the tokens by node and index."""
+def _events(period: Period, key: Key, node: bytes, drains: Mapping[Any, ActorReference]) -> Iterator[Action]:
+    """Yield the actions that the new events of a node record. `drains` has the last drains by node and index."""
     actions: list[Action] = []
     missed: int | None = None  # when the node last missed a heartbeat, if it has not come back since
     for event in maps(pick(node, {"Events": None}), b"Events"):
@@ -114,7 +117,12 @@ def _events(period: Period, key: Key, node: bytes, drains: Mapping[Any, str]) ->
             missed = time if verb == Verb.LOST_CONTACT else None
         if verb and index > period.since and not is_repeated:
             action = Action(verb, "nodes", key, period.indexes, index=index, time=time, after=node)
-            actions.append(replace(action, accessor=drains.get((key, index), "")))
+            if (key, index) in drains:
+                action = _with_author(action, drains[key, index], node, period.after)
+            actions.append(action)
+    last_drain = next((action for action in reversed(actions) if action.action == Verb.DRAINED), None)
+    if last_drain is not None:  # A node keeps the message of this one only.
+        actions[actions.index(last_drain)] = replace(last_drain, message=_message_of_drain(node))
     # An event does not have the status. The node has the one after the last event.
     last = next(
         (action for action in reversed(actions) if action.action in (Verb.LOST_CONTACT, Verb.REGAINED_CONTACT)), None
@@ -125,6 +133,22 @@ def _events(period: Period, key: Key, node: bytes, drains: Mapping[Any, str]) ->
             yield replace(action, detail=f"it is {_status(node) if is_current else 'down or disconnected'}")
         else:
             yield action
+
+
+def _with_author(action: Action, drain: ActorReference, node: bytes, snapshot: Snapshot) -> Action:
+    """Return the last drain of a node with its token, or with the node as its sender if the client drained itself."""
+    if drain.by == "token":
+        return replace(action, accessor=drain.id)
+    if drain.by == "client" and (drain.id,) == action.key:
+        name = mask_credentials(text_field(pick(node, {"Name": None}).get(b"Name")), snapshot.mask)
+        return replace(action, sender=sender_of(Author("node", drain.id, name)))
+    return action
+
+
+def _message_of_drain(node: bytes) -> Excerpt | None:
+    """Return the text of `node drain -m`."""
+    drain = dict(entries(pick(node, {"LastDrain": None}), b"LastDrain"))
+    return message_of(text_field(dict(entries(drain, b"Meta")).get(b"message")))
 
 
 def _without_event(

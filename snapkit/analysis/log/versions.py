@@ -46,6 +46,7 @@ from snapkit.schema.codec import (
     pack,
     split_list,
     split_map,
+    text_field,
     to_json,
     unpack,
 )
@@ -155,9 +156,12 @@ def _detail(request: RequestType, values: Mapping[str, Buffer]) -> str:
 
 
 def _message(request: RequestType, values: Mapping[str, Buffer]) -> Excerpt | None:
-    """Return the message of a scaling event, or the name of a version's tag."""
+    """Return the message of a scaling event or a drain, or the name of a version's tag."""
     if request.name == "JobVersionTag":
         return Excerpt("{}", str(field_of(values, "Name")), public=True)
+    if request.name == "NodeUpdateDrain" and field_of(values, "DrainStrategy"):
+        meta = field_of(values, "Meta")
+        return message_of(text_field(meta.get(b"message"))) if isinstance(meta, dict) else None
     if request.name == "ScalingEventRegister":
         return message_of(str(field_of(split_map(values.get("ScalingEvent", EMPTY_MAP)), "Message") or ""))
     return None

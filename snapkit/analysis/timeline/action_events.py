@@ -16,6 +16,7 @@ from snapkit.analysis.actions import summary
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.timeline.events import Event
 from snapkit.raftlog.verbs import Verb
+from snapkit.schema.codec import pick, text_field
 from snapkit.schema.types import BY_TABLE
 from snapkit.snapshot.ids import job_of_run
 
@@ -99,6 +100,10 @@ def _own_event(action: Action, tokens: Mapping[str, str]) -> Event:
     key = dict(zip(record_type.key, action.key, strict=False))
     job = key.get("ID") if action.table == "jobs" else None
     node = key.get("ID") if action.table == "nodes" else None
+    if action.table == "allocs" and action.after is not None:
+        fields = pick(action.after, dict.fromkeys(("Namespace", "JobID", "NodeID")))
+        namespace, job, node = (text_field(fields.get(name)) for name in (b"Namespace", b"JobID", b"NodeID"))
+        return replace(event, namespace=namespace, job=job, node=node)
     return replace(event, namespace=key.get("Namespace"), job=job, node=node)
 
 

@@ -184,7 +184,7 @@ def test_a_raft_log_does_not_hide_new_and_changed_nodes() -> None:
         key, index = event["Key"], int(entries[is_registered]["Index"].min())
         listed = {"Message": "Node marked as ineligible for scheduling", "CreateIndex": event["Index"]}
         new = {"ID": key[0], "Name": "new", "CreateIndex": index, "ModifyIndex": index, "Events": [listed]}
-            new["SchedulingEligibility"] = "ineligible"
+        new["SchedulingEligibility"] = "ineligible"
         old = {"ID": "old", "Name": "old", "CreateIndex": 5, "ModifyIndex": 5}
         before = archive_at({"nodes": [old]}, 10, "2-10-1795471711682")
         after = archive_at({"nodes": [old | {"Meta": {"rack": "r1"}}, new]}, 200, "2-200-1795471901682")
