@@ -206,14 +206,9 @@ def sizes(
     json_: Json = False,
 ) -> None:
     """Show what uses the most space in a snapshot, or in a server's data directory."""
-    if duplication and (against is not None or by != "table"):
-        raise SnapshotError("--duplication can't be combined with --against or --by", advice="Remove one of them")
-    if gc and (duplication or against is not None or by not in ("table", "object")):
-        message = "--gc can't be combined with --duplication, --against or this --by."
-        raise SnapshotError(message, advice="Use it alone, or with --by object.")
-    if now is not None and not gc:
-        raise SnapshotError("--now requires --gc.", advice="Example: --gc --now now")
-    if output is not None and (by == "object" or gc or duplication or against is not None or json_):
+    _check_size_options(by, against is not None, duplication, gc, now is not None)
+    is_by_group = by != "object" and against is None and not gc and not duplication
+    if output is not None and (json_ or not is_by_group):
         raise SnapshotError("--output plots only sizes by group.", advice="Remove all other options except --by.")
     require_free(overwrite, output, inputs=[file, against])
     needs_state = gc or duplication or against is not None or output is not None
@@ -222,7 +217,8 @@ def sizes(
             raise SnapshotError(f"--by {by} can't be combined with --against or --output", advice="Remove one")
         show_disk_usage(file, by, json_, limit)
         return
-    if not introduce_directory(file, by == "table" and not needs_state and not json_, limit):
+    is_overview = by == "table" and not needs_state and not json_
+    if not introduce_directory(file, is_overview, limit):
         return
     from snapkit.analysis import sizes as measured
 
@@ -244,6 +240,17 @@ def sizes(
     largest = frame["Bytes"].head(limit or CHART_BARS)
     bar_chart(largest, f"Bytes of state by {by}").save(output, overwrite=overwrite)
     echo(f"{output}: the {len(largest)} largest")
+
+
+def _check_size_options(by: str, compares: bool, duplication: bool, gc: bool, has_now: bool) -> None:
+    """Raise if the options of `sizes` ask for more than one kind of table."""
+    if duplication and (compares or by != "table"):
+        raise SnapshotError("--duplication can't be combined with --against or --by", advice="Remove one of them")
+    if gc and (duplication or compares or by not in ("table", "object")):
+        message = "--gc can't be combined with --duplication, --against or this --by."
+        raise SnapshotError(message, advice="Use it alone, or with --by object.")
+    if has_now and not gc:
+        raise SnapshotError("--now requires --gc.", advice="Example: --gc --now now")
 
 
 def _show_garbage(snapshot: Snapshot, now: datetime | None, each: bool, limit: int | None, json_: bool) -> None:

@@ -57,13 +57,9 @@ def show(
     """
     if table is not None:
         table, key = _parse_object(table, key or [])
-    # Without quotes, the end of `--where ClientStatus = failed` or `--columns ID Type` is parsed as a key.
-    for name, value, between in (("--where", where, " "), ("--columns", columns, ",")):
-        if value is not None and key:
-            whole = shlex.quote(between.join([value, *key]))
-            raise SnapshotError(
-                f"{name} can't be combined with a KEY.", advice=f"Remove the KEY, or use {name} {whole}"
-            )
+    if key:
+        _refuse_with_key("--where", where, " ", key)
+        _refuse_with_key("--columns", columns, ",", key)
     if keys and table is not None:
         raise SnapshotError("--keys takes no TABLE.", advice="Remove TABLE.")
     decrypts = reveal and table == "variables"
@@ -75,21 +71,18 @@ def show(
 
         inspect(file, identity, json_)
         return
+
     with opened(file, identity) as snapshot:
         if table is None:
-            root_keys = snapshot.keyring(keystore)
-            if not json_:
-                root_keys = root_keys.assign(CreateTime=root_keys["CreateTime"].dt.floor("s")).drop(columns="Age")
-            show_frame(root_keys, json_, limit, columns="filled")
+            _show_root_keys(snapshot, keystore, json_, limit)
             return
         if key:
-            record = snapshot.get(table, snapshot.find(table, *key), reveal=reveal, metadata=metadata)
-            if table == "host_volumes":
-                from snapkit.snapshot.volumes import allocations_of_volume
-
-                record["Allocations"] = allocations_of_volume(snapshot, record)
-            print_json(_decrypted(snapshot, record, keystore) if decrypts else record)
+            record = _record(snapshot, table, key, reveal, metadata)
+            if decrypts:
+                record = _decrypted(snapshot, record, keystore)
+            print_json(record)
             return
+
         names = [name.strip() for name in columns.split(",")] if columns else None
         unlocked = None
         if decrypts and (names is None or ITEMS in names):
@@ -97,11 +90,9 @@ def show(
             frame = _variables(snapshot, names, unlocked[ITEMS])
         else:
             frame = snapshot.table(table, names, reveal=reveal, metadata=metadata)
-        if namespace is not None:
-            in_namespace = f"Namespace = {json.dumps(namespace)}"
-            where = f"{in_namespace} and ({where})" if where else in_namespace
-        if where is not None:
-            frame = _matching(snapshot, table, frame, where, reveal)
+        condition = _condition(where, namespace)
+        if condition is not None:
+            frame = _matching(snapshot, table, frame, condition, reveal)
         is_flat = table_type(table) is None
         if is_flat:
             frame = frame.reset_index(drop=True)  # its row numbers have no meaning
@@ -111,6 +102,44 @@ def show(
             show_frame(frame, json_, limit, columns="all")
         if unlocked is not None:
             _report_locked(unlocked.loc[frame.index])
+
+
+def _refuse_with_key(option_name: str, value: str | None, separator: str, key: list[str]) -> None:
+    """Raise if an option is set. Without quotes, the end of `--where ClientStatus = failed` is parsed as a key."""
+    if value is None:
+        return
+    whole = shlex.quote(separator.join([value, *key]))
+    advice = f"Remove the KEY, or use {option_name} {whole}"
+    raise SnapshotError(f"{option_name} can't be combined with a KEY.", advice=advice)
+
+
+def _show_root_keys(snapshot: Snapshot, keystore: Path | None, json_: bool, limit: int | None) -> None:
+    root_keys = snapshot.keyring(keystore)
+    if not json_:
+        whole_seconds = root_keys["CreateTime"].dt.floor("s")
+        root_keys = root_keys.assign(CreateTime=whole_seconds).drop(columns="Age")
+    show_frame(root_keys, json_, limit, columns="filled")
+
+
+def _record(snapshot: Snapshot, table: str, key: list[str], reveal: bool, metadata: bool) -> dict[str, Any]:
+    """Return one object as Nomad's API has it."""
+    full_key = snapshot.find(table, *key)
+    record = snapshot.get(table, full_key, reveal=reveal, metadata=metadata)
+    if table == "host_volumes":
+        from snapkit.snapshot.volumes import allocations_of_volume
+
+        record["Allocations"] = allocations_of_volume(snapshot, record)
+    return record
+
+
+def _condition(where: str | None, namespace: str | None) -> str | None:
+    """Return one filter for --where and --namespace."""
+    if namespace is None:
+        return where
+    in_namespace = f"Namespace = {json.dumps(namespace)}"
+    if not where:
+        return in_namespace
+    return f"{in_namespace} and ({where})"
 
 
 def _parse_object(table: str, key: list[str]) -> tuple[str, list[str]]:

@@ -113,26 +113,37 @@ def verify(
     if address and peers is None:
         raise SnapshotError("--address requires --peers", advice="Add --peers peers.json")
     sources, backups, unread, encrypted = _sources(files, identity)
-    if len(sources) + len(unread) + len(encrypted) > 1 and (digest is not None or salvage is not None):
-        name = "--salvage" if digest is None else "--digest"
-        raise SnapshotError(f"{name} works with one file only.", advice="Verify that file separately.")
-    if "-" in sources and (salvage is not None or rehearse):
-        name = "--rehearse" if salvage is None else "--salvage"
-        raise SnapshotError(f"{name} can't read standard input again.", advice="Save it as a file and verify that.")
+    file_count = len(sources) + len(unread) + len(encrypted)
+    if file_count > 1:
+        used = {"--digest": digest is not None, "--salvage": salvage is not None}
+        _refuse(used, "works with one file only.", "Verify that file separately.")
+    if "-" in sources:
+        used = {"--salvage": salvage is not None, "--rehearse": rehearse}
+        _refuse(used, "can't read standard input again.", "Save it as a file and verify that.")
     nomad, release = _find_nomad() if rehearse else ("", "")
     require_free(overwrite, output, salvage, peers, inputs=[*sources, against])
     # --evidence records these, and not the identity, which may be secret.
     given = {"target": target, "keystore": keystore, "digest": digest, "against": against, "level": level, "now": now}
-    options: dict[str, Any] = given | {"level": level or "references", "now": moment_of(now), "identity": identity}
+    options: dict[str, Any] = dict(given)
+    options["level"] = level or "references"
+    options["now"] = moment_of(now)
+    options["identity"] = identity
     if all_:
         options["most"] = sys.maxsize  # no limit on the findings per check
-    rehearsal = {"keystore": keystore, "identity": identity, "allow_plaintext": allow_plaintext} if rehearse else None
+    rehearsal = None
+    if rehearse:
+        rehearsal = {"keystore": keystore, "identity": identity, "allow_plaintext": allow_plaintext}
+
     reports, failed, rehearsals = _verify_each(sources, backups, options, rehearsal)
     unread += failed
     if encrypted and any(report.ok for report in reports):
         note(f"{counted(len(encrypted), 'encrypted file')} could not be checked. The first: {encrypted[0].message}")
     else:
         unread += encrypted
+    if not reports:
+        _exit_verified(reports, unread, fail_on)
+        return
+
     extras: list[Extra] = []
     try:
         servers = {report.source: report.server for report in reports if report.server is not None}
@@ -140,19 +151,25 @@ def verify(
             extras.append(_comparison(servers))
         if peers is not None and not unread:
             extras.append(_peers(reports, peers, address or [], overwrite))
-        if reports and rehearse:
+        if rehearse:
             extras.append(_rehearsal(rehearsals, len(reports), nomad, release))
-        if reports and evidence is not None:
+        if evidence is not None:
             arguments: dict[str, object] = {"files": files, **given, "fail_on": fail_on, "salvage": salvage}
             if rehearse:
                 arguments["rehearsal"] = f"{release}, {nomad}"
             extras.append(_record(reports, evidence, arguments))
-        if reports and salvage is not None:
+        if salvage is not None:
             extras.append(_salvage(sources[0], salvage, overwrite, identity))
     finally:  # an error does not hide the findings
-        if reports:
-            _show(reports, unread, extras, fmt, fail_on, output, overwrite, all_)
+        _show(reports, unread, extras, fmt, fail_on, output, overwrite, all_)
     _exit_verified(reports, unread, fail_on)
+
+
+def _refuse(used: dict[str, bool], reason: str, advice: str) -> None:
+    """Raise an error about the first of some options that is used."""
+    for name, is_used in used.items():
+        if is_used:
+            raise SnapshotError(f"{name} {reason}", advice=advice)
 
 
 class _Sources(NamedTuple):

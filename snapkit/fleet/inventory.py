@@ -12,7 +12,7 @@ from snapkit.archive.finding import Found, find_backups, read_headers
 from snapkit.archive.locations import BackupAccess, Location, covers
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.fleet.backup import Backup, created_at, servers_text
-from snapkit.fleet.backup_reader import Task, read_backup, unread
+from snapkit.fleet.backup_reader import Reading, Task, read_backup, unread
 from snapkit.fleet.clusters import clones_of, parse_names
 from snapkit.fleet.safeguards import with_generations
 from snapkit.fleet.schema import StoreMetadata
@@ -198,8 +198,7 @@ class Inventory:
 
     def _read(self, files: Sequence[Location], tables: Collection[str], writer: Writer | None, again: bool) -> None:
         """Verify some files. A writer stores their records of `tables`."""
-        backups = self.known.backups
-        clusters = {backup.folder: backup.cluster_id for backup in backups.values() if backup.cluster_id}
+        clusters = {backup.folder: backup.cluster_id for backup in self.known.backups.values() if backup.cluster_id}
         wanted = {*tables, *self._extra_tables} if writer is not None else ()
         done, total = 0, sum(file.size or 0 for file in files)
 
@@ -213,9 +212,7 @@ class Inventory:
             Backups of one cluster share most records. Those of its newest backup in the store are not decoded again.
             """
             cluster_id = clusters.get(file.path.rpartition("/")[0], "")
-            verified = backups.get(file.path)
-            if again or (verified is not None and not verified.describes(file, self._target)):
-                verified = None
+            verified = None if again else self._current_entry(file)
             stored = self.known.extracted.get(verified.sha256, ()) if verified else ()
             missing = tuple(table for table in wanted if table not in stored)
             ids = writer.known_ids(cluster_id, missing) if writer is not None else {}
@@ -235,24 +232,37 @@ class Inventory:
                 if reading.was_deleted:
                     del self.by_path[backup.path]
                     continue
-                backups[backup.path] = _in_generation_of(backups.get(backup.path), backup)
-                if reading.flat_error:
-                    self.flat_errors[backup.path] = reading.flat_error
+                self._record(reading, writer)
                 if backup.cluster_id:
                     clusters[backup.folder] = backup.cluster_id
-                if writer is not None and not backup.skipped and backup.verdict != "unread":
-                    writer.add(reading)
-                    writer.save_progress()
                 failures = failures + 1 if reading.storage_failed else 0
                 if failures == MAX_FAILURES:
                     self._abort([file for file in files if file.path not in self.read_now], backup.error)
                     break
 
+    def _current_entry(self, file: Location) -> Backup | None:
+        """Return what is known about a file, unless it has changed since."""
+        known = self.known.backups.get(file.path)
+        if known is None or not known.describes(file, self._target):
+            return None
+        return known
+
+    def _record(self, reading: Reading, writer: Writer | None) -> None:
+        """Keep the verdict on a file that was read, and store its records if there are any."""
+        backup = reading.backup
+        before = self.known.backups.get(backup.path)
+        self.known.backups[backup.path] = _in_generation_of(before, backup)
+        if reading.flat_error:
+            self.flat_errors[backup.path] = reading.flat_error
+        has_records = not backup.skipped and backup.verdict != "unread"
+        if writer is not None and has_records:
+            writer.add(reading)
+            writer.save_progress()
+
     def _keeps_verdict(self, path: str) -> bool:
         """Mark a file as being in an archive storage class. Return whether it was read before it was moved there."""
         file = self.by_path[path] = replace(self.by_path[path], archived=True)
-        known = self.known.backups.get(path)
-        return known is not None and known.describes(file, self._target)
+        return self._current_entry(file) is not None
 
     def _abort(self, files: Sequence[Location], reason: str) -> None:
         """Mark the remaining files as unread: they are neither damaged nor missing."""
