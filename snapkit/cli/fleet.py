@@ -16,6 +16,7 @@ from snapkit.cli.inputs import moment_of, require_free
 from snapkit.cli.options import Identity, Json, Limit, Overwrite, Target, argument, option
 from snapkit.cli.output import echo, note, print_json, print_prose, write_document
 from snapkit.cli.tables import show_frame
+from snapkit.compat import with_old_arguments
 from snapkit.errors import SnapshotError, requires
 from snapkit.report.text import counted, format_time
 
@@ -163,14 +164,12 @@ def list_(
     json_: Json = False,
 ) -> None:
     """List the backups with their cluster, time, size and errors."""
-    from snapkit.compat.adapters.backups import with_old_columns
-
     with catalog_of(backups, store, workers, name, identity) as catalog:
         frame = catalog.backups
     errors = frame["Error"]
     unread = errors[frame["Verdict"] == "unread"]
     if json_:
-        frame = with_old_columns(catalog, frame).assign(Schema="snapkit.backup/2")
+        frame = _backups_for_json(catalog, frame)
     else:
         frame = frame[["Cluster", "Created", "Verdict", "Size", "Index", "Version"]]
         frame = frame.assign(Created=frame["Created"].dt.floor("s"))
@@ -180,6 +179,12 @@ def list_(
             echo(f"{file}: {error.removeprefix(f'{file}: ')}")
     if len(unread):
         raise SnapshotError(f"{counted(len(unread), 'file')} could not be read", "", f"First error: {unread.iloc[0]}")
+
+
+@with_old_arguments
+def _backups_for_json(catalog: Catalog, backups: pd.DataFrame) -> pd.DataFrame:
+    """Return the rows of `fleet list --json`. The adapter for earlier releases needs the catalog."""
+    return backups.assign(Schema="snapkit.backup/2")
 
 
 @fleet.subcommand("fleet history 'backups/*/*.snap' jobs shop/web --store fleet")

@@ -200,6 +200,7 @@ WRAPPERS = {
     "Catalog.when": f"{_RECORDS}:when",
     "FleetCheck.to_json": "snapkit.compat.adapters.fleet_check:to_json",
     "FleetCheck.to_prometheus": "snapkit.compat.adapters.fleet_check:to_prometheus",
+    "_backups_for_json": "snapkit.compat.adapters.backups:with_old_columns",  # of `fleet list --json`
     "_matching": "snapkit.compat.adapters.pandas_conditions:matching",  # of `show --where`
 }
 

@@ -4,6 +4,9 @@ Run `python -m tests.released.surface > tests/released/surface-COMMIT.tsv` to re
 
 Each line has a name and its facts. A later release may add facts, but not those that begin with `!`, which say what a
 caller has to give.
+
+A member of a class is recorded only if it is offered on purpose: the docstring of the class names it, the manual or a
+notebook uses it, or an earlier release has recorded it.
 """
 
 from __future__ import annotations
@@ -15,6 +18,8 @@ import shlex
 from collections.abc import Iterable, Iterator
 from contextlib import chdir, closing
 from dataclasses import is_dataclass
+from functools import cache
+from pathlib import Path
 from pkgutil import resolve_name
 from shutil import copytree
 from tempfile import TemporaryDirectory
@@ -126,7 +131,7 @@ def everything() -> Iterator[str]:
     for module, names in (("snapkit", " ".join(snapkit.__all__)), *listed):
         for name in (f"{module}.{name}" for name in names.split()):
             yield f"name {name}"
-            yield from (f"name {name}.{member}" for member in members(resolve_name(name)))
+            yield from (f"name {name}.{member}" for member in members(name, resolve_name(name)))
     cli.load()
     yield from (f"options {name}" for name, _ in facts_of_options(typer.main.get_command(cli.app.app), "snapkit"))
     yield from (f"result {line}" for line in RESULTS)
@@ -135,12 +140,44 @@ def everything() -> Iterator[str]:
     yield from (f"command {line}" for line in COMMANDS)
 
 
-def members(value: Any) -> list[str]:
-    """Return the public members that a class of snapkit defines, without old names."""
-    ours = [one for one in getattr(value, "__mro__", ()) if one.__module__.startswith("snapkit.")]
-    return sorted(
-        {name for one in ours for name in vars(one) if name[0] != "_" and f"{one.__name__}.{name}" not in NAMES}
-    )
+def members(name: str, value: Any) -> list[str]:
+    """Return the members that a class of snapkit offers on purpose, without old names."""
+    offered = set()
+    for owner in getattr(value, "__mro__", ()):
+        if not owner.__module__.startswith("snapkit."):
+            continue
+        for member in vars(owner):
+            if member.startswith("_") or f"{owner.__name__}.{member}" in NAMES:
+                continue
+            if f"name {name}.{member}" in recorded() or is_documented(owner, member):
+                offered.add(member)
+    return sorted(offered)
+
+
+def is_documented(owner: type, member: str) -> bool:
+    """Whether the docstring of a class names a member, or the manual or a notebook uses one of that name."""
+    in_docstring = re.search(rf"`{member}(\(\))?`|^\s*{member}:", owner.__doc__ or "", re.M)
+    return in_docstring is not None or member in used_members()
+
+
+@cache
+def used_members() -> frozenset[str]:
+    """Return the names that follow a dot or stand in backticks in the manual, or in a cell of a notebook."""
+    texts = [page.read_text(encoding="utf-8") for page in (ROOT / "docs").glob("*.md")]
+    for notebook in (ROOT / "notebooks").rglob("*.ipynb"):
+        texts += ["".join(cell["source"]) for cell in json.loads(notebook.read_bytes())["cells"]]
+    return frozenset(re.findall(r"[.`](\w+)", "\n".join(texts)))
+
+
+@cache
+def recorded() -> dict[str, set[str]]:
+    """Return the facts of all earlier releases, by name."""
+    facts: dict[str, set[str]] = {}
+    for file in Path(__file__).parent.glob("surface-*.tsv"):
+        for line in file.read_text(encoding="utf-8").splitlines():
+            name, *of_name = line.split("\t")
+            facts.setdefault(name, set()).update(of_name)
+    return facts
 
 
 def facts_of_name(name: str) -> Iterator[str]:
@@ -235,9 +272,16 @@ def broken(old: dict[str, list[str]], new: dict[str, list[str]]) -> list[str]:
     return found
 
 
+def is_offered_by_result(name: str, fact: str) -> bool:
+    """Whether to record a fact about a result. A column always counts, and has a space before its type."""
+    return " " in fact or fact in recorded().get(name, ()) or fact in used_members()
+
+
 def main() -> None:
     """Print the surface."""
     for name, facts in surface(everything()).items():
+        if name.startswith("result "):
+            facts = [fact for fact in facts if is_offered_by_result(name, fact)]
         print(name, *facts, sep="\t")
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from .surface import broken, everything, surface
+from .surface import broken, everything, members, surface
 
 RELEASES = sorted(Path(__file__).parent.glob("surface-*.tsv"))
 
@@ -23,6 +23,17 @@ def test_programs_written_for_a_release_work(file: Path) -> None:
 def test_the_names_of_a_new_release_can_be_recorded() -> None:
     found = surface(name for name in everything() if name.startswith("name "))
     assert [name for name, facts in found.items() if not facts] == []
+
+
+def test_only_members_that_are_offered_on_purpose_are_recorded() -> None:
+    class Example:
+        """A class whose API is `announced()`."""
+
+        __module__ = "snapkit.example"
+        announced = to_frame = log_in = some_helper = _private = None
+
+    assert members("snapkit.Example", Example) == ["announced", "to_frame"]  # the manual uses `to_frame`
+    assert "log_in" in members("snapkit.Runbook", Example)  # a release has recorded it
 
 
 def test_a_broken_promise_is_found() -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import UTC, datetime, timedelta
 from itertools import groupby, pairwise
 from statistics import median_high
@@ -72,10 +72,11 @@ def series(backups: Iterable[Backup]) -> Iterator[tuple[str, list[Backup]]]:
     return ((cluster_id, list(group)) for cluster_id, group in groupby(dated, key=lambda backup: backup.cluster_id))
 
 
-def with_old_columns(catalog: Catalog, backups: pd.DataFrame) -> pd.DataFrame:
+def with_old_columns(call: Callable[..., pd.DataFrame], /, catalog: Catalog, backups: pd.DataFrame) -> pd.DataFrame:
     """Add the keys of the first release to `catalog.backups`, for `fleet list --json`."""
     old = frame_of(ordered(catalog.mine)).set_index("Source", drop=False).rename(columns={"Verdict": "FormerVerdict"})
-    return backups.join(old.drop(columns=backups.columns, errors="ignore").rename_axis("File"))
+    added = old.drop(columns=backups.columns, errors="ignore").rename_axis("File")
+    return call(catalog, backups.join(added))
 
 
 # -- attributes of `Catalog`
