@@ -1,4 +1,4 @@
-"""Locates the notebooks and sample data that are bundled with snapkit."""
+"""Locates the notebooks, the sample data and the manual that are bundled with snapkit."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from snapkit.errors import SourceError
 
 IN_LAB = Path("notebooks", "training")  # the directory of the course
 #: The files to copy from each directory. Running a notebook can leave a backup or a report beside it.
-SHARED = {"notebooks": "*.ipynb", "data": "*"}
-INSTALLED = Path(__file__).resolve().parent / "_share"  # where a wheel has the notebooks and the samples
+SHARED = (("notebooks", "*.ipynb"), ("data", "*"), ("docs", "*.md"), ("docs", "*.png"))
+INSTALLED = Path(__file__).resolve().parent / "_share"  # where a wheel has these directories
 
 
 def shared(name: str) -> Path:
-    """Return snapkit's `notebooks` or `data` directory, from a checkout or an installed wheel."""
+    """Return snapkit's `notebooks`, `data` or `docs` directory, from a checkout or an installed wheel."""
     package = Path(__file__).parent
     for directory in (INSTALLED / name, package.parent / name):
         if directory.is_dir():
@@ -27,13 +27,13 @@ def shared(name: str) -> Path:
 
 
 def copy_shared(folder: Path, course_link: str = "") -> None:
-    """Copy the notebooks and their data to a directory. It replaces no files.
+    """Copy the notebooks, their data and the manual to a directory. It replaces no files.
 
     Args:
-        folder: Gets the directories `notebooks` and `data`.
+        folder: Gets the directories `notebooks`, `data` and `docs`.
         course_link: The path from `notebooks` to a course that is elsewhere. The course is then not copied.
     """
-    for name, pattern in SHARED.items():
+    for name, pattern in SHARED:
         source = shared(name)
         for file in sorted(source.rglob(pattern)):
             # `folder` itself can be in `data`.

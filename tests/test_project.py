@@ -80,11 +80,20 @@ def test_the_wheel_contains_notebooks_data_and_types(wheel: zipfile.ZipFile) -> 
     assert wheel.read("snapkit/_share/data/v2.0.5/monday.snap") == (DATA / "v2.0.5" / "monday.snap").read_bytes()
 
 
+def test_the_wheel_contains_each_page_that_a_message_or_a_notebook_names(wheel: zipfile.ZipFile) -> None:
+    pages = set()
+    for name in wheel.namelist():
+        if name.endswith((".py", ".toml", ".ipynb", ".html")):
+            pages.update(re.findall(r"docs/[\w/-]+\.md", wheel.read(name).decode()))
+    assert "docs/on-call.md" in pages
+    assert {f"snapkit/_share/{page}" for page in pages} <= set(wheel.namelist())
+
+
 def test_the_wheel_contains_nothing_else(wheel: zipfile.ZipFile) -> None:
     tops = {name.partition("/")[0] for name in wheel.namelist()}
     assert tops == {"snapkit", f"nomad_snapkit-{__version__}.dist-info", f"nomad_snapkit-{__version__}.data"}
     parts = {part for name in wheel.namelist() for part in name.split("/")}
-    assert not parts & {"tests", "bench", "docs", "oracles", "__pycache__", ".ipynb_checkpoints", "conftest.py"}
+    assert not parts & {"tests", "bench", "conf.py", "oracles", "__pycache__", ".ipynb_checkpoints", "conftest.py"}
     assert not [name for name in wheel.namelist() if name.endswith((".pyc", ".orig"))]
 
 

@@ -214,7 +214,7 @@ app = App(
     help="Inspect, verify, compare and restore HashiCorp Nomad snapshots.",
     epilog="""\b
 `snapkit FILE` shows cluster status. `snapkit COMMAND --help` has examples.
-New here? Try `snapkit demo`.
+New here? Try `snapkit demo`. `snapkit lab` has the manual, docs/index.md.
 Exit status: 0 success; 1 findings that need attention (a difference, an error
 that verify found); 2 the command failed (the last line has the error).""",
     rich_markup_mode=None,
