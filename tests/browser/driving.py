@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import os
 import shutil
-import socket
 import subprocess
 import time
 import urllib.request
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from io import BytesIO
 from pathlib import Path
@@ -19,6 +18,7 @@ import nbformat
 
 from snapkit.jupyter import lab_command, lab_environment
 from tests.conftest import ROOT
+from tests.support.ports import free_port
 
 CHROMIUM = shutil.which("chromium") or shutil.which("chromium-browser")
 TOKEN = "for-this-test-alone"
@@ -27,7 +27,7 @@ COLOURS = 256  # Fewer colours make the files smaller.
 THEMES = ("JupyterLab Dark", "JupyterLab Light")
 PANEL = ".jp-NotebookPanel:not(.lm-mod-hidden)"
 SCREEN = {"width": 1280, "height": 900}
-WAIT = 60_000  # milliseconds
+WAIT = 180_000  # milliseconds. Other stages of CI run at the same time
 
 
 #: Closes all files with their kernels, and opens another file or a folder.
@@ -56,6 +56,7 @@ class Lab:
     address: str
     folder: Path
     shown: Any = None
+    context: Any = None  # of the browser, with all its pages
     errors: list[str] = field(default_factory=list)
 
     def write(self, name: str, *cells: str) -> str:
@@ -90,7 +91,11 @@ class Lab:
             self.errors.append(str(error))
 
     def _load(self, browser: Any) -> Any:
-        page = browser.new_context(viewport=SCREEN).new_page()  # the context can have more pages
+        if self.context is not None:
+            self.context.close()  # the page of a failed test would slow down all later ones
+        self.context = browser.new_context(viewport=SCREEN)
+        self.context.set_default_timeout(WAIT)
+        page = self.context.new_page()
         page.on("console", self._note_message)
         page.on("pageerror", self._note_error)
         page.goto(f"{self.address}/lab?token={TOKEN}&reset")
@@ -101,9 +106,7 @@ class Lab:
 @contextmanager
 def running_lab(folder: Path, notebooks: Path) -> Iterator[Lab]:
     """Start JupyterLab with a folder of notebooks, and with its own settings below `folder`."""
-    with closing(socket.socket()) as probe:
-        probe.bind(("127.0.0.1", 0))
-        port = probe.getsockname()[1]
+    port = free_port()
     options = [f"--ServerApp.port={port}", "--ServerApp.open_browser=False", f"--IdentityProvider.token={TOKEN}"]
     options += ["--allow-root", "--ServerApp.port_retries=0", "--LabApp.expose_app_in_browser=True"]
     environment = lab_environment() | {

@@ -17,6 +17,7 @@ from snapkit.fleet import check as checking
 from snapkit.fleet import inventory
 from snapkit.fleet.backup import Backup
 from snapkit.fleet.clusters import clusters_of
+from snapkit.fleet.problems import _problems
 from snapkit.fleet.protection import decide
 from snapkit.redact.redactor import redact
 from tests.support import forge
@@ -160,7 +161,7 @@ class Metadata:
             for backup, is_kept, _ in decide(cluster, keep):
                 if not is_kept:
                     del self.backups[backup.file]
-            kinds = {problem.kind for problem in checking._problems(cluster, MAX_AGE, "error", None, is_clone=False)}
+            kinds = {problem.kind for problem in _problems(cluster, MAX_AGE, "error", None, is_clone=False)}
             problems.append(({backup.file for backup in cluster.backups}, kinds))
         return problems
 

@@ -23,6 +23,8 @@ from tests.conftest import DATA
 
 from .series import HERE, START, THERE, damaged, made, written
 
+pytestmark = pytest.mark.essential
+
 NOW = START + timedelta(days=40)
 LAYOUTS = ["{name}/{day}.snap", "all/{name}-{day}.snap", "{day}/{name}.snap", "{name}/{week}/{day}.snap"]
 PARTS = ["last", "hourly", "daily", "weekly", "monthly", "yearly"]

@@ -23,6 +23,8 @@ from snapkit.fleet.retention import parse_rule, reasons
 from ..conftest import path_of
 from .series import HERE, START, damaged, hourly, made, written
 
+pytestmark = pytest.mark.essential
+
 NOW = START + timedelta(days=400)
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 

@@ -23,6 +23,8 @@ from tests.support import forge
 
 from .series import HERE, START, THERE, made, written
 
+pytestmark = pytest.mark.essential
+
 DAY, HOUR, MINUTE = timedelta(days=1), timedelta(hours=1), timedelta(minutes=1)
 
 

@@ -81,13 +81,17 @@ def servers(folder: Path, count: int, *, acls: bool = True, **settings: Any) -> 
     """Start this number of servers in one cluster. ACLs are on, but not bootstrapped. See `agent()` for settings."""
     all_ports = [new_ports() for _ in range(count)]
     join = {"retry_join": [f"127.0.0.1:{ports['serf']}" for ports in all_ports], "retry_interval": "1s"}
+    # A stall of a busy machine must not mark a node as down, or change the leader.
+    patient = {"heartbeat_grace": "30s"}
+    if count > 1:
+        patient["raft_multiplier"] = 2
     with ExitStack() as stack:
         running = []
         for i, ports in enumerate(all_ports):
             config = {
                 "data_dir": str(folder / f"data{i}"),
                 "ports": ports,
-                "server": {"enabled": True, "bootstrap_expect": count, "server_join": join},
+                "server": {"enabled": True, "bootstrap_expect": count, "server_join": join, **patient},
                 "acl": {"enabled": acls},
             }
             running.append(stack.enter_context(agent(folder, f"server{i}", **merged(config, settings))))
@@ -116,7 +120,9 @@ def until(condition: Callable[[], Any], seconds: float = 90) -> Any:
     """Wait for a condition, and return its value."""
     ends = time.monotonic() + seconds
     while not (value := condition()):
-        assert time.monotonic() < ends
+        code = getattr(condition, "__code__", None)
+        awaited = f"the condition at {code.co_filename}:{code.co_firstlineno}" if code else repr(condition)
+        assert time.monotonic() < ends, f"After {seconds:g} seconds, {awaited} still returns {value!r}."
         time.sleep(0.2)
     return value
 

@@ -1,7 +1,8 @@
 """A pytest plugin that marks tests as `slow` by their measured time, and starts the longest files first.
 
-`durations.tsv` has the tests that took longer than `QUICK`. A test that it lacks is quick. To measure tests and update
-their lines, run them with `--record-durations`.
+`durations.tsv` has the tests that took longer than their limit. A test that it lacks is quick. The tests of code that
+deletes, writes or advises have a higher limit, and an `essential` test has none. To measure tests and update their
+lines, run them with `--record-durations`.
 """
 
 import time
@@ -11,7 +12,10 @@ from pathlib import Path
 import pytest
 
 FILE = Path(__file__).parents[1] / "durations.tsv"
-QUICK = 0.2  # seconds
+QUICK = 0.05  # seconds
+QUICK_IF_DECIDING = 0.3
+#: The tests of the code that deletes, writes or advises.
+DECIDING = ("tests/analysis/", "tests/fleet/", "tests/restore/", "tests/runbooks/")
 #: A test is also slow if it needs a shared fixture that takes longer. Else the next test would pay for that fixture.
 QUICK_FIXTURE = 1.0
 
@@ -38,13 +42,19 @@ def pytest_collection_modifyitems(items):
     durations = recorded()
     by_file = Counter()
     for item in items:
-        if item.path.suffix == ".ipynb" or item.get_closest_marker("essential"):
-            continue
-        if item.nodeid in durations:
+        if _is_slow(item, durations):
             item.add_marker(pytest.mark.slow)
     for test, seconds in durations.items():
         by_file[test.partition("::")[0]] += seconds
     items.sort(key=lambda item: -by_file[item.nodeid.partition("::")[0]])
+
+
+def _is_slow(item, durations):
+    if item.get_closest_marker("essential"):
+        return False
+    if item.path.suffix == ".ipynb":  # the cells of a notebook run together
+        return item.nodeid.startswith("tests/released/")
+    return item.nodeid in durations
 
 
 @pytest.hookimpl(wrapper=True)
@@ -81,7 +91,10 @@ class Recorder:
     def pytest_sessionfinish(self):
         durations = {test: seconds for test, seconds in recorded().items() if test not in self.seconds}
         for test, seconds in self.seconds.items():
-            if seconds > QUICK or test in self.with_slow_fixture:
+            if ".ipynb::" in test:
+                continue
+            limit = QUICK_IF_DECIDING if test.startswith(DECIDING) else QUICK
+            if seconds > limit or test in self.with_slow_fixture:
                 durations[test] = seconds
-        lines = [f"{seconds:.1f}\t{test}\n" for test, seconds in sorted(durations.items())]
+        lines = [f"{seconds:.2f}\t{test}\n" for test, seconds in sorted(durations.items())]
         FILE.write_text("".join(lines), encoding="utf-8")

@@ -1,23 +1,34 @@
 """Ports for the servers that tests start."""
 
-import os
 import socket
 from contextlib import suppress
+from functools import cache
 from itertools import cycle
 
 # The kernel hands out ports from 32768 up, also to outgoing connections. Such a port can be taken between the moment
-# at which a test chooses it and the moment at which its server binds it. So each worker has its own range below.
-_WORKER = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
-_FIRST = 12000 + _WORKER % 20 * 1000
-_PORTS = cycle(range(_FIRST, _FIRST + 1000))
+# at which a test chooses it and the moment at which its server binds it. So each process has its own range below.
+_RANGE = 500
+_FIRST_PORTS = range(12000, 32000, _RANGE)
+
+
+@cache
+def _own_ports():
+    """Claim a range for as long as this process lives, by binding its first port. Return the others, endlessly."""
+    for first in _FIRST_PORTS:
+        with socket.socket() as claim, suppress(OSError):
+            claim.bind(("127.0.0.1", first))
+            claim.detach()  # it stays bound
+            return cycle(range(first + 1, first + _RANGE))
+    raise RuntimeError("Other test processes have claimed all ranges of ports.")
 
 
 def free_port():
-    """Return a port of 127.0.0.1 on which nothing listens, and which no other worker chooses."""
+    """Return a port of 127.0.0.1 on which nothing listens, and which no other test process chooses."""
     while True:
+        port = next(_own_ports())
         with socket.socket() as sock, suppress(OSError):
-            sock.bind(("127.0.0.1", next(_PORTS)))
-            return sock.getsockname()[1]
+            sock.bind(("127.0.0.1", port))
+            return port
 
 
 def closed_address(scheme="http"):
