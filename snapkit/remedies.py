@@ -19,6 +19,7 @@ FrontEnd: TypeAlias = Literal["python", "command", "runbook", "wizard"]
 REMEDIES: dict[str, dict[str, str]] = tomllib.loads(Path(__file__).with_suffix(".toml").read_text(encoding="utf-8"))
 
 _front_end: ContextVar[FrontEnd] = ContextVar("front_end", default="python")
+_resume_command: ContextVar[str] = ContextVar("resume_command", default="snapkit restore --resume JOURNAL")
 
 
 @contextmanager
@@ -31,11 +32,21 @@ def advice_for(front_end: FrontEnd) -> Iterator[None]:
         _front_end.reset(previous)
 
 
+@contextmanager
+def resuming_with(command: str) -> Iterator[None]:
+    """Have the advice in this block resume a restore with this command, which names its journal."""
+    previous = _resume_command.set(command)
+    try:
+        yield
+    finally:
+        _resume_command.reset(previous)
+
+
 def remedy(name: str, /, **values: object) -> str:
     """Return the spelling of a remedy, with the values in its placeholders. The values stay text."""
     spellings = REMEDIES[name]
     spelling = spellings.get(_front_end.get(), spellings["command"])
-    return spelling.format(**values)
+    return spelling.format(resume_command=_resume_command.get(), **values)
 
 
 def with_remedies(template: str) -> str:

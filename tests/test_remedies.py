@@ -35,7 +35,7 @@ def test_each_call_names_a_remedy_and_gives_its_values(modules):
         name = call.args[0].value
         given = {keyword.arg for keyword in call.keywords}
         needed = {value for spelling in REMEDIES[name].values() for value in placeholders(spelling)}
-        assert given == needed, name
+        assert given == needed - {"resume_command"}, name
 
 
 def test_each_front_end_has_its_own_sentence():

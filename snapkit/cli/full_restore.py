@@ -7,6 +7,7 @@ import shlex
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
@@ -25,6 +26,8 @@ if TYPE_CHECKING:
     from snapkit.report.findings import Finding
     from snapkit.restore.clients.workloads import OperatorStep
     from snapkit.restore.restore import Outcome, Plan
+
+MAX_LINES = 20  # findings of one check in an outcome
 
 
 @app.subcommand(
@@ -111,15 +114,11 @@ def restore(
     modes = {"--apply": apply_, "--plan": plan_, "--resume": resume_, "--rollback": rollback}
     _require_one_mode([name for name, value in modes.items() if value], file, output)
     from snapkit.client.client import Client
-    from snapkit.restore.planning.node_effects import DATA_LOST, about_data_loss, about_possible_loss
-    from snapkit.restore.restore import Plan, apply, journal_html, plan
+    from snapkit.restore.restore import Plan, apply, plan
 
     client = Client.from_env()
     require_free(overwrite, output, inputs=[file, resume_, rollback])
-    preflight: dict[str, Any] = {  # the options of plan()
-        "keystore": keystore,
-        "identity": identity,
-    }
+    preflight: dict[str, Any] = {"keystore": keystore, "identity": identity}  # the options of plan()
     options: dict[str, Any] = {  # the options of apply() and resume()
         **preflight,
         "who": who,
@@ -130,27 +129,24 @@ def restore(
         "raise_index": raise_index,
         "restart_lost": restart_job or restart_lost,  # names of jobs: restart all lost ones, and these in any case
     }
-    # The commands that snapkit prints read the same snapshot, so they need the same keys.
-    key_file = identity if identity and os.path.isfile(identity) else None  # noqa: PTH113 - it can be the secret itself
-    keys = [f"--{name}={value}" for name, value in (("identity", key_file), ("keystore", keystore)) if value]
+    accepted = list(accept or ())
+    keys = _key_options(identity, keystore)
+
     if earlier_journal := rollback or resume_:
         if not earlier_journal.is_file():
-            advice = "Use the path that the restore printed"
-            raise SnapshotError("There is no such journal", str(earlier_journal), advice)
+            raise SnapshotError(
+                "There is no such journal", str(earlier_journal), "Use the path that the restore printed"
+            )
         # The snapshot may have moved since the restore started.
-        source = None if file is None else source_of(file, identity)
-        try:
-            outcome = _resume(client, earlier_journal, confirm, src=source, rollback=rollback is not None, **options)
-        finally:
-            if output is not None:  # also after an error
-                write_document(journal_html(earlier_journal), "html", output, overwrite)
-                if not json_:
-                    echo(f"HTML report of all steps: {output}")
-        _show_outcome(outcome, json_, keys, is_rollback=rollback is not None)
+        options["src"] = None if file is None else source_of(file, identity)
+        with _report_afterwards(earlier_journal, output, overwrite, json_):
+            outcome = _resume(client, earlier_journal, confirm, rollback=bool(rollback), accept=accepted, **options)
+        _show_outcome(outcome, json_, is_rollback=bool(rollback))
         return
 
     assert file is not None
-    if not plan_ and confirm is None and (file == "-" or not sys.stdin.isatty()):
+    can_prompt = file != "-" and sys.stdin.isatty()
+    if not plan_ and confirm is None and not can_prompt:
         advice = "Add --confirm with the eight characters that --plan shows"
         raise SnapshotError(f"The restore into {client.address} is not confirmed", "", advice)
     new_journal = journal or Path(f"restore-{datetime.now(UTC):%Y%m%dT%H%M%SZ}.jsonl")
@@ -162,21 +158,10 @@ def restore(
         if plan_:
             _show_plan(planned, [file, *keys], output, overwrite, json_, all_)
             return
-        accepted = list(accept or ())
-        if confirm is None:  # The prompt names the groups.
-            accepted.append(DATA_LOST)
-        if errors := planned.errors(accepted):
-            raise _stopped(planned.to_text(), errors)
         if confirm is None:
-            print_text(planned.to_text(), err=True)
-            echo(f"This replaces the whole state of {client.address}, ACL tokens included.", err=True)
-            if possible_loss := about_possible_loss(planned.report.finding_list):
-                echo(possible_loss, err=True)
-            if data_loss := about_data_loss(planned.errors()):
-                echo(data_loss, err=True)
-            else:
-                accepted = list(accept or ())
-            confirm = _prompt_for_cluster_id()
+            confirm, accepted = _confirm_at_prompt(planned, client.address, accepted)
+        elif errors := planned.errors(accepted):
+            raise _stopped(planned.to_text(), errors)
         with _advise_after_interrupt(new_journal, keys), _exit_on_preflight_error(), phase("Restoring"):
             outcome = apply(
                 client,
@@ -189,7 +174,47 @@ def restore(
                 accept=accepted,
                 **options,
             )
-    _show_outcome(outcome, json_, keys)
+    _show_outcome(outcome, json_)
+
+
+def _key_options(identity: str | None, keystore: Path | None) -> list[str]:
+    """Return the options for the commands that snapkit prints. They read the same snapshot, so they need its keys."""
+    options = []
+    if identity and os.path.isfile(identity):  # noqa: PTH113 - it can be the secret itself
+        options.append(f"--identity={identity}")
+    if keystore:
+        options.append(f"--keystore={keystore}")
+    return options
+
+
+def _confirm_at_prompt(planned: Plan, address: str, accepted: list[str]) -> tuple[str, list[str]]:
+    """Show the plan, and prompt. Return the confirmation, and the checks whose errors are accepted with it."""
+    from snapkit.restore.planning.node_effects import DATA_LOST, about_data_loss, about_possible_loss
+
+    if errors := planned.errors([*accepted, DATA_LOST]):
+        raise _stopped(planned.to_text(), errors)
+    print_text(planned.to_text(), err=True)
+    echo(f"This replaces the whole state of {address}, ACL tokens included.", err=True)
+    if possible_loss := about_possible_loss(planned.report.finding_list):
+        echo(possible_loss, err=True)
+    if data_loss := about_data_loss(planned.errors()):
+        echo(data_loss, err=True)
+        accepted = [*accepted, DATA_LOST]  # only because the prompt has named the groups
+    return _prompt_for_cluster_id(), accepted
+
+
+@contextmanager
+def _report_afterwards(journal: Path, output: Path | None, overwrite: bool, json_: bool) -> Iterator[None]:
+    """Write the HTML report of a journal after the block, also after an error."""
+    from snapkit.restore.restore import journal_html
+
+    try:
+        yield
+    finally:
+        if output is not None:
+            write_document(journal_html(journal), "html", output, overwrite)
+            if not json_:
+                echo(f"HTML report of all steps: {output}")
 
 
 def _print_step(message: str) -> None:
@@ -229,32 +254,38 @@ def _show_plan(
 
     `backup` has the file as it was typed, and the options that open it.
     """
-    from snapkit.restore.planning.node_effects import DATA_LOST
-
     if output is not None:
         planned.save(output, overwrite=overwrite)
     if json_:
         print_json(planned.to_json())
     else:
         print_text(planned.to_text(details=details))
-        target = str(output or "plan.json")
-        again = ["snapkit", "restore", *backup, "--plan", "-o", target]
-        is_blocked = bool(planned.errors([DATA_LOST]))
-        if is_blocked:
-            first = "Fix the errors that block the restore"
-            if output is not None:
-                again.append("--overwrite")
-            echo(f"{first}, then create a new plan: {shlex.join(again)}")
-        elif output is None:
-            echo(f"To restore, save the plan first: {shlex.join(again)}")
-        else:
-            command = ["snapkit", "restore", *backup, "--apply", target, "--confirm", planned.confirmation]
-            if planned.errors():
-                echo(f"Copy the sticky data first. Then: {shlex.join([*command, '--accept', DATA_LOST])}")
-            else:
-                echo(f"To restore: {shlex.join(command)}")
+        echo(_after_plan(planned, ["snapkit", "restore", *backup], output))
     if not planned.report.ok:
         raise typer.Exit(1)
+
+
+def _after_plan(planned: Plan, restore_backup: list[str], output: Path | None) -> str:
+    """Return the line with the next command, which begins with the words `restore_backup`."""
+    from snapkit.restore.planning.node_effects import DATA_LOST
+
+    plan_again = [*restore_backup, "--plan", "-o", str(output or "plan.json")]
+    if planned.errors([DATA_LOST]):
+        if output is not None:
+            plan_again.append("--overwrite")
+        return f"Fix the errors that block the restore, then create a new plan: {shlex.join(plan_again)}"
+    if output is None:
+        return f"To restore, save the plan first: {shlex.join(plan_again)}"
+
+    command = [*restore_backup, "--apply", str(output), "--confirm", planned.confirmation]
+    checks = {finding.check for finding in planned.report.finding_list}
+    if "preflight.new-servers" in checks:  # The system jobs are repaired before the agents are restarted.
+        command.append("--restart-lost")
+    if planned.errors():
+        command += ["--accept", DATA_LOST]
+    if DATA_LOST in checks:
+        return f"Save the sticky data first. Then: {shlex.join(command)}"
+    return f"To restore: {shlex.join(command)}"
 
 
 def _stopped(report: str, errors: Sequence[Finding]) -> typer.Exit:
@@ -308,32 +339,12 @@ def _resume(client: Client, journal: Path, confirm: str | None, **options: Any) 
         return _resume(client, journal, _prompt_for_cluster_id(), **options)
 
 
-def _show_outcome(outcome: Outcome, json_: bool, keys: list[str], is_rollback: bool = False) -> None:
+def _show_outcome(outcome: Outcome, json_: bool, is_rollback: bool = False) -> None:
     """Print the outcome. Exit with 1 if the check has errors, with 2 if the cluster is not in the target state."""
     if json_:
         print_json(_to_json(outcome))
     else:
-        echo(outcome.message)
-        if outcome.report is not None:
-            echo(*outcome.report.finding_list)
-        if outcome.server_error:
-            echo(f"Server error: {outcome.server_error}")
-        if outcome.status in ("restored", "rolled back") and os.environ.get("SNAPKIT_TOKEN_AFTER"):
-            swap = "export NOMAD_TOKEN=$SNAPKIT_TOKEN_AFTER SNAPKIT_TOKEN_AFTER=$NOMAD_TOKEN"  # for a rollback
-            echo(f"If your token no longer works, swap the two tokens: {swap}")
-        echo(f"Journal: {outcome.journal}. The SHA-256 of its last line is {outcome.head}.")
-        resume = shlex.join(["snapkit", "restore", "--resume", outcome.journal, *keys])
-        if outcome.safety and Path(outcome.safety).exists():
-            echo(f"The state before the restore: {outcome.safety}")
-            if outcome.status == "restored":
-                undo = f"snapkit restore --rollback {shlex.quote(outcome.journal)} --confirm {outcome.confirmation}"
-                echo(f"To roll back the restore: {undo}")
-        if outcome.workloads is not None:
-            if outcome.workloads.steps:
-                _show_steps(outcome.workloads.steps, f"{resume} --restart-lost")
-            elif outcome.workloads.to_restart():
-                echo(f"To restart the lost jobs: {resume} --restart-lost")
-            echo(outcome.workloads.summary)
+        echo(*_outcome_lines(outcome))
     if outcome.status in ("unchanged", "unclear"):
         advice = {
             "unchanged": "Create a new plan and apply it",
@@ -344,13 +355,41 @@ def _show_outcome(outcome: Outcome, json_: bool, keys: list[str], is_rollback: b
         raise typer.Exit(1)
 
 
-def _show_steps(steps: Sequence[OperatorStep], check_again: str) -> None:
-    echo("What is left to do, in this order:")
-    for number, step in enumerate(steps, 1):
-        echo(f"{number}. {step.text}")
+def _outcome_lines(outcome: Outcome) -> Iterator[str]:
+    """Yield the answer, the findings, the files, and last the numbered list."""
+    yield outcome.message
+    if outcome.workloads is not None:
+        yield outcome.workloads.summary
+    yield from _finding_lines(outcome)
+    if outcome.server_error:
+        yield f"Server error: {outcome.server_error}"
+    if outcome.status in ("restored", "rolled back") and os.environ.get("SNAPKIT_TOKEN_AFTER"):
+        swap = "export NOMAD_TOKEN=$SNAPKIT_TOKEN_AFTER SNAPKIT_TOKEN_AFTER=$NOMAD_TOKEN"  # for a rollback
+        yield f"If your token no longer works, swap the two tokens: {swap}"
+    yield f"Journal: {outcome.journal}. The SHA-256 of its last line is {outcome.head}."
+    if outcome.safety and Path(outcome.safety).exists():
+        yield f"The state before the restore: {outcome.safety}"
+    if outcome.can_roll_back:  # without --confirm, so that the prompt names the data that it deletes
+        yield f"To roll back the restore: snapkit restore --rollback {shlex.quote(outcome.journal)}"
+    if outcome.next_steps:
+        yield "What is left to do, in this order:"
+    for number, step in enumerate(outcome.next_steps, 1):
+        yield f"{number}. {step.text}"
         if step.command:
-            echo(f"   {step.command}")
-    echo(f"Then check the result: {check_again}")
+            yield f"   {step.command}"
+
+
+def _finding_lines(outcome: Outcome) -> Iterator[str]:
+    from snapkit.report.findings import by_kind
+    from snapkit.restore.run import findings_to_read
+    from snapkit.restore.wording import FOLLOW_STEPS
+
+    for findings in by_kind(findings_to_read(outcome)):
+        for finding in findings[:MAX_LINES]:
+            # The list follows, so it needs no pointer in each line.
+            yield str(replace(finding, advice="") if finding.advice == FOLLOW_STEPS else finding)
+        if others := findings[MAX_LINES:]:
+            yield f"{others[0].severity}: {others[0].check}: {len(others):,} more. The journal and --json have all."
 
 
 def _to_json(outcome: Outcome) -> dict[str, Any]:
@@ -365,8 +404,10 @@ def _to_json(outcome: Outcome) -> dict[str, Any]:
         "Safety": outcome.safety,
         "Check": outcome.report and outcome.report.to_json(),
         "Jobs": [{"Namespace": namespace, "Job": job, "State": state} for (namespace, job), state in jobs.items()],
-        "Steps": [
-            {"Text": step.text, "Command": step.command, "Node": step.node, "RestartNodes": list(step.restart_nodes)}
-            for step in steps
-        ],
+        "Steps": [_step_json(step) for step in steps],
+        "NextSteps": [_step_json(step) for step in outcome.next_steps],
     }
+
+
+def _step_json(step: OperatorStep) -> dict[str, Any]:
+    return {"Text": step.text, "Command": step.command, "Node": step.node, "RestartNodes": list(step.restart_nodes)}

@@ -72,7 +72,7 @@ def begin(
                     plan=plan.to_json(),
                     **({"allow_changes": True} if options.get("allow_changes") else {}),
                 )
-                with Replacement(RestoreRun(client, log, options, is_resumed=False), source) as replacement:
+                with Replacement(RestoreRun(client, log, options), source) as replacement:
                     yield replacement
             except SnapshotError:
                 if log.last("upload") is None:  # nothing was sent, so remove the files that would block a retry

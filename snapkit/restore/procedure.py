@@ -7,25 +7,29 @@ cell at a time. Each step takes the `Replacement`, which has the cluster, the jo
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Collection, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 
 from snapkit.client.cluster_errors import ClusterError
-from snapkit.errors import SnapshotError
+from snapkit.errors import SnapshotError, as_sentence
+from snapkit.remedies import remedy
 from snapkit.report.findings import Finding
 from snapkit.report.text import key_text, listed
 from snapkit.restore.clients import client_probe, raised_index, waking
 from snapkit.restore.clients.client_probe import Probed
+from snapkit.restore.clients.dead_addresses import address_findings
 from snapkit.restore.clients.eligibility import restore_eligibility
-from snapkit.restore.clients.job_findings import JOB_CHECKS, crowded_jobs, job_findings
+from snapkit.restore.clients.job_findings import JOB_CHECKS, consul_findings, crowded_jobs, job_findings
 from snapkit.restore.clients.operator_steps import operator_steps, restart_step
-from snapkit.restore.clients.repair import ConfirmRepair, Repairer, wait_for_jobs
+from snapkit.restore.clients.repair import ConfirmRepair, Repair, Repairer, jobs_with, wait_for_jobs
+from snapkit.restore.clients.workloads import OperatorStep, Workloads
 from snapkit.restore.journal import Status
-from snapkit.restore.planning.plan import RestoreError
+from snapkit.restore.next_steps import next_steps
+from snapkit.restore.planning.plan import ConfirmationError, RestoreError
 from snapkit.restore.run import Outcome
 from snapkit.restore.state import planned_restore, rollback
-from snapkit.restore.state.after_restore import Checked, has_leader
+from snapkit.restore.state.after_restore import Checked, blocked_findings, has_leader
 from snapkit.restore.state.replacement import NextStep, Replacement
 from snapkit.restore.state.state_check import compare_named_servers, compare_state, journal_details
 from snapkit.restore.wording import CHECKS
@@ -48,14 +52,37 @@ def carry_out(replacement: Replacement, confirm: str | None = None) -> Outcome:
     if replace_state(replacement, confirm) == "nothing":
         return run.outcome()
     is_unfinished = run.journal.entries[-1].step != "end"
-    checked = check_state(replacement)
-    # New servers are probed only on request: without a raised index, scripts restart the clients next.
-    if restart or run.options.get("raise_index") or (is_unfinished and not run.plan.has_new_servers):
-        checked = wake_clients(replacement, checked)
-    if restart:
-        checked = repair_jobs(replacement, checked, named)
-    checked = check_goal(replacement, checked)
-    return finish(replacement, checked)
+    raises_index = bool(run.options.get("raise_index"))
+    awaits_data = is_first_outcome(replacement) and not raises_index
+    with after_upload(replacement):
+        checked = check_state(replacement)
+        # New servers are probed only on request: without a raised index, scripts restart the clients next.
+        if restart or raises_index or (is_unfinished and not run.plan.has_new_servers):
+            checked = wake_clients(replacement, checked)
+        if restart:
+            checked = repair_jobs(replacement, checked, named, awaits_data=awaits_data)
+        checked = check_goal(replacement, checked)
+        return finish(replacement, checked)
+
+
+def is_first_outcome(replacement: Replacement) -> bool:
+    """Whether new servers have the backup, and the operator has not yet been told to put the sticky data back."""
+    return replacement.has_new_servers and not replacement.done_since_upload("end")
+
+
+@contextmanager
+def after_upload(replacement: Replacement) -> Iterator[None]:
+    """Have each error of the block say that the state was replaced, and name the journal."""
+    try:
+        yield
+    except ConfirmationError:  # The operator has declined a write, so nothing has failed.
+        raise
+    except SnapshotError as error:
+        journal = replacement.run.journal.path
+        # The error keeps its class and its attributes, which callers may test.
+        error.message = f"The state of the cluster was replaced, but a later step failed. {as_sentence(error.message)}"
+        error.advice = f"{as_sentence(error.advice)} The journal is {journal}. {remedy('go_on')}".strip()
+        raise
 
 
 def replace_state(replacement: Replacement, confirm: str | None = None) -> NextStep:
@@ -134,9 +161,17 @@ def _raise_index(replacement: Replacement) -> list[Finding]:
 
 
 def repair_jobs(
-    replacement: Replacement, checked: Checked, named: Collection[str] = (), confirm: ConfirmRepair | None = None
+    replacement: Replacement,
+    checked: Checked,
+    named: Collection[str] = (),
+    confirm: ConfirmRepair | None = None,
+    *,
+    awaits_data: bool = False,
 ) -> Checked:
-    """Restart the service and system jobs without processes, and the named jobs, as far as that is safe."""
+    """Restart the service and system jobs without processes, and the named jobs, as far as that is safe.
+
+    With `awaits_data`, sticky jobs are left for a later call, even if all clients follow the scheduler.
+    """
     run = replacement.run
     if not _has_expected_state(checked):
         return checked
@@ -144,43 +179,65 @@ def repair_jobs(
     restore_eligibility(client, run.journal)
     tell = run.options.get("tell") or (lambda _: None)
     repairer = Repairer(client, run.journal, checked.watch, confirm or (lambda *_: None), tell)
-    ignoring = {each.node for each in waking.ignoring(checked.probes or ())}
-    repair, workloads = repairer.run(named, run.timeout, ignoring)
+    ignoring = {probe.node for probe in waking.ignoring(checked.probes or ())}
+    repair, workloads = repairer.run(named, run.timeout, ignoring, awaits_data=awaits_data)
     return replace(checked, repair=repair, workloads=workloads)
 
 
 def check_goal(replacement: Replacement, checked: Checked) -> Checked:
     """Check that each job works that worked in the snapshot, and work out what is left to the operator."""
-    run = replacement.run
     if not _has_expected_state(checked):
         return checked
-    assert checked.workloads is not None
-    workloads = checked.workloads
-    are_clients_ready = not _has_finding(checked, waking.RESTART_CLIENTS)
+    workloads = _last_look(replacement, checked)
     repair = checked.repair
-    has_woken = any(each.result == "accepts" for each in checked.probes or ())
-    starting = {each.job for each in workloads.allocations if each.state == "starting"}
-    is_too_early = are_clients_ready and not starting.isdisjoint(workloads.down)  # as right after an agent's restart
-    if repair is not None or has_woken or is_too_early:
-        checked.watch.start_over()  # A check can begin to fail because another job has stopped.
-        workloads = wait_for_jobs(checked.watch, run.timeout if repair is None else 0)
-        # The repair has waited only for the jobs that were down then. A deployment may have gone on since.
-        if repair is not None and set(workloads.down) - set(checked.workloads.down):
-            workloads = wait_for_jobs(checked.watch, run.timeout)
     findings: list[Finding] = []
     if repair is not None:
-        client = run.find_client()
-        if ignoring := waking.ignoring(checked.probes or ()):  # No other step works before that.
-            steps = [restart_step([each.name for each in ignoring])]
-        else:
-            steps = operator_steps(client, workloads, repair.left, replacement.index_before)
-        workloads = replace(workloads, steps=tuple(steps))
-        if sum(node["Status"] == "ready" for node in client.nodes()) > 1:
-            findings += crowded_jobs(workloads, repair.restarted)
-    findings += job_findings(workloads, is_final=are_clients_ready)
-    running = {f"job {key_text(job)}" for job, state in workloads.jobs.items() if state == "running"}
-    findings += [each for each in checked.report.finding_list if each.check == BLOCKED and each.place not in running]
+        workloads = replace(workloads, steps=tuple(_steps_after_repair(replacement, checked, workloads, repair)))
+        findings += address_findings(repair.kept_addresses)
+        findings += crowded_jobs(workloads, repair)
+    findings += job_findings(
+        workloads,
+        is_final=not _has_finding(checked, waking.RESTART_CLIENTS),
+        may_have_newer=waking.need_restart(checked),
+        held=repair.held if repair is not None else (),
+    )
+    findings += consul_findings(workloads, replacement.sent, replacement.index_before)
+    findings += blocked_findings(job for job in checked.blocked if workloads.jobs.get(job) != "running")
     return replace(checked, workloads=workloads).with_findings(findings, instead_of=(*JOB_CHECKS, BLOCKED))
+
+
+def _last_look(replacement: Replacement, checked: Checked) -> Workloads:
+    """Look at the jobs again if they may have changed, and wait for those that may still start."""
+    earlier = checked.workloads
+    assert earlier is not None
+    timeout = replacement.run.timeout
+    has_woken = any(probe.result == "accepts" for probe in checked.probes or ())
+    is_starting = not jobs_with(earlier, "starting").isdisjoint(earlier.down)  # as right after an agent's restart
+    is_too_early = is_starting and not _has_finding(checked, waking.RESTART_CLIENTS)
+    if has_woken or is_too_early:
+        checked.watch.start_over()
+    elif checked.repair is not None:
+        checked.watch.check_again()  # A check can begin to fail because another job has stopped.
+    else:
+        return earlier
+    if checked.repair is None:
+        return wait_for_jobs(checked.watch, timeout)
+    workloads = wait_for_jobs(checked.watch, 0)
+    # The repair has waited only for the jobs that were down then. A deployment may have gone on since.
+    if set(workloads.down) - set(earlier.down):
+        return wait_for_jobs(checked.watch, timeout)
+    return workloads
+
+
+def _steps_after_repair(
+    replacement: Replacement, checked: Checked, workloads: Workloads, repair: Repair
+) -> list[OperatorStep]:
+    if waking.ignoring(checked.probes or ()):  # No other step works before that.
+        return [restart_step(waking.to_restart(checked), is_first=True)]
+    # The turn of the other jobs comes with the next repair.
+    repaired = replace(workloads, down=tuple(job for job in workloads.down if job not in repair.held))
+    unproven = checked.clients.keys() - replacement.following
+    return operator_steps(replacement.run.find_client(), repaired, repair.left, replacement.index_before, unproven)
 
 
 def compare_servers(replacement: Replacement) -> list[Finding]:
@@ -203,10 +260,24 @@ def finish(replacement: Replacement, checked: Checked) -> Outcome:
     status: Status = "rolled back" if replacement.is_rollback else "restored"
     sentences = [(rollback if replacement.is_rollback else planned_restore).describe_result(replacement, checked)]
     if _has_finding(checked, waking.RESTART_CLIENTS):
-        sentences.append("The servers are new, so restart the Nomad agent of each client now.")
+        sentences.append("The servers are new, so the agents need a restart: follow the numbered steps.")
     if not replacement.is_rollback:
         sentences.append(raised_index.about_raise(run.journal))
-    return run.end(status, " ".join(filter(None, sentences)), checked)
+    steps = next_steps(replacement, checked) if _has_expected_state(checked) else []
+    outcome = run.end(status, " ".join(filter(None, sentences)), checked)
+    return replace(outcome, next_steps=tuple(steps), _routine=tuple(_routine_notes(replacement, checked)))
+
+
+def _routine_notes(replacement: Replacement, checked: Checked) -> Iterator[Finding]:
+    """Yield the notes that follow from snapkit's own writes, or from the fact that the servers were empty."""
+    routine = set()
+    if replacement.done_since_upload(client_probe.STEP, "restart-lost", "delete-addresses"):
+        routine.add("check.drift")
+    if replacement.has_new_servers and replacement.run.plan.live.get("empty"):
+        routine.update(("check.drift", "check.unsaved-entries"))  # The clients report to them anew.
+    for finding in checked.report.finding_list:
+        if finding.severity == "note" and finding.check in routine:
+            yield finding
 
 
 def require_known_jobs(snapshot: Snapshot, names: Collection[str]) -> None:

@@ -105,6 +105,7 @@ def resume(
     src: Source | None = None,
     rollback: bool = False,
     confirm: str | None = None,
+    accept: Collection[str] = (),
     **options: Unpack[RestoreOptions],
 ) -> Outcome:
     """Determine the cluster's state, and resume the restore from there, or roll it back.
@@ -118,6 +119,7 @@ def resume(
         src: The backup, if it has moved from the path in the journal.
         rollback: Restore the pre-restore state, unless the cluster already has it.
         confirm: The plan's confirmation. Only a rollback of a finished restore needs it.
+        accept: The IDs of more checks whose errors are accepted. A restore that has sent nothing repeats its checks.
         options: See `RestoreOptions`.
 
     Returns:
@@ -129,6 +131,7 @@ def resume(
         SnapshotError: See `apply()`.
     """
     with reopen(client, journal, options, rollback=rollback) as run:
+        run.accepts = accept
         if rollback and run.journal.last("upload") is None:
             return run.end("unchanged", "Nothing was sent, so there is nothing to undo.")
         needs_backup = not run.wants_rollback and run.journal.state != "rolled back"

@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+import os
+import shlex
+from collections.abc import Collection
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
+from pathlib import Path
 from typing import Any, cast
 
 import msgspec
@@ -12,10 +16,10 @@ import pandas as pd
 from snapkit.analysis.diff.result import Changes
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError
-from snapkit.report.findings import Report, findings_frame
+from snapkit.report.findings import Finding, Report, findings_frame
 from snapkit.report.hash_chain import ChainError
 from snapkit.report.html import plain, render
-from snapkit.restore.clients.workloads import Workloads
+from snapkit.restore.clients.workloads import OperatorStep, Workloads
 from snapkit.restore.journal import Journal, Status, moved_with
 from snapkit.restore.options import TIMEOUT, RestoreOptions, with_environment
 from snapkit.restore.planning.plan import Plan
@@ -38,6 +42,10 @@ class Outcome:
     ok: bool = True  #: Whether the cluster has the expected state, and the check found no error
     state_ok: bool = True  #: Whether the cluster has the expected state, even if jobs are not running
     server_error: str = ""  #: The server's error, if it returned one although it restored the backup
+    #: All that is left to do, in order, each with its `text` and maybe a `command`. It includes `workloads.steps`
+    next_steps: tuple[OperatorStep, ...] = ()
+    can_roll_back: bool = False  #: Whether the saved state exists, and is not that of new servers
+    _routine: tuple[Finding, ...] = field(default=(), repr=False)  # the notes that follow from the restore itself
 
     def __repr__(self) -> str:
         return plain(f"<Outcome {self.status}: {self.message}>")
@@ -48,6 +56,14 @@ class Outcome:
     def to_frame(self) -> pd.DataFrame:
         """Return the findings of the check after the restore. It has no rows if there was no check in this call."""
         return findings_frame(self.report.finding_list if self.report is not None else ())
+
+
+def findings_to_read(outcome: Outcome) -> list[Finding]:
+    """Return the findings of an outcome, without the notes that only follow from the restore and its repair."""
+    if outcome.report is None:
+        return []
+    routine = set(outcome._routine)
+    return [finding for finding in outcome.report.finding_list if finding not in routine]
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +82,7 @@ class BegunRestore:
 class RestoreRun:
     """A restore in progress, with its open journal."""
 
-    def __init__(self, client: Client, journal: Journal, options: RestoreOptions, *, is_resumed: bool = True) -> None:
+    def __init__(self, client: Client, journal: Journal, options: RestoreOptions) -> None:
         line = journal.last("begin", "done")
         try:
             self.begun = msgspec.convert(line and line.about, BegunRestore)  # raises if there is no such entry
@@ -75,7 +91,8 @@ class RestoreRun:
             raise ChainError(message, str(journal.path), "Specify another file.") from error
         self.journal = journal
         self.wants_rollback = False
-        self.is_resumed = is_resumed  # whether an earlier call has begun it
+        self.accepts: Collection[str] = ()  # the IDs of the checks whose errors a resume accepts too
+        self._given_keystore = options.get("keystore")
         self.options = options = with_environment(options)
         self.plan = Plan.from_json(self.begun.plan, str(journal.path))
         options["keystore"] = options.get("keystore") or self.plan.archive.get("keystore")
@@ -85,6 +102,25 @@ class RestoreRun:
         self.clients = [client]  # with the user's token, and with the one from the backup
         if token_after := options.get("token_after"):
             self.clients.append(client.with_token(token_after))
+
+    @property
+    def accepted(self) -> set[str]:
+        """The IDs of the checks whose errors the operator has accepted, at the beginning or in a resume."""
+        preflight = self.journal.last("preflight", "done")
+        earlier = preflight.details.get("accepted", ()) if preflight is not None else ()
+        return {*self.begun.accepted, *earlier, *self.accepts}
+
+    @property
+    def resume_command(self) -> str:
+        """The command that resumes this restore. It reads the same snapshot, so it needs the same keys."""
+        words = ["snapkit", "restore", "--resume", str(self.journal.path)]
+        identity = self.options.get("identity")
+        # The option can be the secret itself, which must not be printed.
+        if isinstance(identity, str | os.PathLike) and os.path.isfile(identity):  # noqa: PTH113
+            words.append(f"--identity={os.fspath(identity)}")
+        if self._given_keystore:
+            words.append(f"--keystore={os.fspath(self._given_keystore)}")
+        return shlex.join(words)
 
     def find_client(self) -> Client:
         """Return the client whose token the cluster currently accepts."""
@@ -123,6 +159,7 @@ class RestoreRun:
         server_error = ""
         if status == "restored" and upload is not None and upload.event == "failed":
             server_error = str(upload.details["words"])
+        is_saved = bool(self.safety) and Path(self.safety).exists()
         return Outcome(
             status,
             end.details["message"],
@@ -135,4 +172,6 @@ class RestoreRun:
             ok=ok,
             state_ok=end.details.get("state_ok", ok),
             server_error=server_error,
+            # The state of new servers has no jobs, so a rollback to it is refused while clients run any.
+            can_roll_back=status == "restored" and is_saved and not self.plan.has_new_servers,
         )

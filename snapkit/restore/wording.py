@@ -15,9 +15,43 @@ CHECKS = {
 }
 
 
-def node_path(allocation: str, path: str) -> str:
-    """Return a path in an allocation's directory, as a word for a shell on its node."""
-    return f'"${{DATA_DIR:?}}"/{shlex.quote(f"alloc/{allocation}/{path}")}'
+#: The sections of the manual that the advice points to.
+SAVE_THE_DATA = "docs/on-call.md#save-the-sticky-data"
+PUT_THE_DATA_BACK = "docs/on-call.md#put-the-sticky-data-back"
+CLIENT_DOES_NOT_CONNECT = "docs/on-call.md#a-client-does-not-connect"
+
+FOLLOW_STEPS = "Follow the numbered steps"
+SET_DIRECTORIES = "Set DATA_DIR to the agent's data_dir, and SAVE_DIR to an absolute path outside it."
+#: What the first restart of an agent does after a restore, and what a probe does too.
+STOPS_NEWER_TASKS = "stops the tasks that were started since the backup, and deletes their directories"
+FREE_CSI_VOLUME = (
+    "restart the agent of its old node (it may need SIGKILL), run `nomad system gc`, and detach the disk at the "
+    "provider if the attach is refused"
+)
+
+
+def status_command(job: tuple[str, str]) -> str:
+    namespace, name = job
+    return nomad_command("job status", name, namespace=namespace)
+
+
+def save_disk_command(allocation: str) -> str:
+    """Return the command for a node that saves a sticky disk: `alloc/data`, and `local` of each task."""
+    return f"(umask 077 && cd {_directory(allocation)} && tar -cf {_saved_disk(allocation)} alloc/data */local)"
+
+
+def put_disk_command(saved_from: str, allocation: str) -> str:
+    """Return the command for a node that unpacks the saved disk of one allocation in the directory of another."""
+    target = _directory(allocation)
+    return f"mkdir -p {target} && tar --numeric-owner -C {target} -xpf {_saved_disk(saved_from)}"
+
+
+def _directory(allocation: str) -> str:
+    return f'"${{DATA_DIR:?}}"/{shlex.quote(f"alloc/{allocation}")}'
+
+
+def _saved_disk(allocation: str) -> str:
+    return f'"${{SAVE_DIR:?}}"/{shlex.quote(f"{allocation}.tar")}'
 
 
 def nomad_command(command: str, *arguments: str, **flags: str | bool) -> str:

@@ -2,13 +2,25 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 from snapkit.report.text import key_text, listed
 from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.repair import Repair
-from snapkit.restore.clients.workloads import Workloads
+from snapkit.restore.clients.workloads import OperatorStep, Workloads
+from snapkit.restore.wording import nomad_command
 from snapkit.runbooks.verdict import Code, Detail, Table
+
+
+def numbered(steps: Iterable[OperatorStep]) -> list[Detail]:
+    """Return the operator's steps, each with its command."""
+    details: list[Detail] = []
+    for number, step in enumerate(steps, 1):
+        details.append(f"{number}. {step.text}")
+        if step.command:
+            details.append(Code(step.command))
+    return details
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,10 +35,10 @@ class JobReport:
         """The jobs that should work, and are down or on a client that does not respond."""
         workloads = self.workloads
         jobs = set(workloads.down)
-        for each in workloads.allocations:
-            is_due = each.job in workloads.counts or each.job in self.repair.restarted
-            if is_due and (each.state in ("lost", "failed") or each.sign == "silent"):
-                jobs.add(each.job)
+        for allocation in workloads.allocations:
+            is_due = allocation.job in workloads.counts or allocation.job in self.repair.restarted
+            if is_due and (allocation.state in ("lost", "failed") or allocation.sign == "silent"):
+                jobs.add(allocation.job)
         for job in self.repair.restarted.keys() - workloads.counts.keys():  # batch jobs
             if workloads.jobs.get(job) == "starting":
                 jobs.add(job)
@@ -45,24 +57,16 @@ class JobReport:
         if down := [self._with_count(job) for job in self._unconfirmed]:
             sentences.append(f"These jobs are not confirmed as running: {listed(down, 20)}.")
         if absent := [job for job in self._absent if job not in self.workloads.jobs]:
+            namespace, name = absent[0]
+            purge = nomad_command("job stop", name, namespace=namespace, purge=True)
             sentences.append(
                 f"Nomad did not start these jobs again: {listed(list(map(key_text, absent)), 10)}. It runs a sysbatch "
-                "job only once on each node, so stop it with `nomad job stop -purge`, and run its file again."
+                f"job only once on each node, so purge it, as with `{purge}`, and run its file again."
             )
         blocking = [*self.workloads.overbooking, *(leftover for _, leftover in self.workloads.shared_ports())]
         if blocked := sorted({leftover.node_name for leftover in blocking}):
             sentences.append(f"Nomad places nothing on {listed(blocked, 10)}.")
         return " ".join(sentences)
-
-    @property
-    def steps(self) -> list[Detail]:
-        """The operator's steps, each with its command."""
-        details: list[Detail] = []
-        for number, step in enumerate(self.workloads.steps, 1):
-            details.append(f"{number}. {step.text}")
-            if step.command:
-                details.append(Code(step.command))
-        return details
 
     def _with_count(self, job: JobKey) -> str:
         count = self.workloads.counts.get(job)

@@ -13,7 +13,6 @@ from snapkit.archive import RereadableSource, age
 from snapkit.client.result import is_unwritten_since
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.parameters import as_flag, as_list, as_text, expand_home, normalize_arguments
-from snapkit.remedies import remedy
 from snapkit.report.text import counted, format_time, key_text, listed
 from snapkit.restore.clients import raised_index
 from snapkit.restore.clients.client_probe import Probed
@@ -28,19 +27,18 @@ from snapkit.restore.planning.node_effects import (
     about_data_loss,
     about_possible_loss,
 )
-from snapkit.restore.planning.plan import ConfirmationError, plan_from
+from snapkit.restore.planning.plan import ConfirmationError, expected_checks, plan_from
 from snapkit.restore.planning.preflight_inputs import collect_inputs
 from snapkit.restore.restore import Plan
 from snapkit.restore.state.replacement import Replacement
+from snapkit.restore.wording import STOPS_NEWER_TASKS
 from snapkit.runbooks.backups import ListedBackup
 from snapkit.runbooks.practice import delete, objects_to_delete
 from snapkit.runbooks.restore_steps import (
     AFTER_REPLACE,
     REPLACE,
-    RESTART_CLIENTS,
     RestoreSteps,
     begin_entry,
-    clients_table,
     deleted_objects,
     effects_table,
     newest_journal,
@@ -53,11 +51,6 @@ from snapkit.snapshot import Snapshot
 
 #: The table of objects already covers these checks.
 _SAME_AS_EFFECTS = ("preflight.jobs", "preflight.variables", "preflight.namespaces", "preflight.others")
-#: These checks always have findings on new servers.
-_EXPECTED_IF_EMPTY = (
-    *("preflight.other-cluster", "preflight.node-ghost", "preflight.watchers"),
-    *("preflight.root-keys", "preflight.tokens", "preflight.policies"),
-)
 
 
 class RestoreCluster(RestoreSteps):
@@ -211,9 +204,9 @@ class RestoreCluster(RestoreSteps):
         ):
             self.planned = plan_from(inputs)
         hidden = {*_SAME_AS_EFFECTS, *NODE_CHECKS}
-        if self.planned.live["empty"] and self.planned.archive["cluster_id"] != self.cluster_id:
+        if expected := expected_checks(self.planned):
             note = "The cluster has no jobs and no variables, like new servers. It will get the backup's cluster ID."
-            hidden.update(_EXPECTED_IF_EMPTY)
+            hidden.update(expected)
         findings = [f for f in self.planned.report.finding_list if f.check not in hidden]
         table = self.findings(
             "Findings", (f for f in findings if f.check.startswith("preflight.") or f.severity == "error")
@@ -232,7 +225,9 @@ class RestoreCluster(RestoreSteps):
             text = f"The restore will delete {listed(deleted, 5)}. {self.planned.summary}."
             note += " If you only need some objects back, stop here, and use the runbook recover-objects."
         if self.planned.errors(self._accept):
-            text = f"Copy the sticky data before you go on: the first table shows how. {self.planned.summary}."
+            text = f"Save the sticky data before you go on: the first table shows how. {self.planned.summary}."
+        elif about_possible_loss(self.planned.report.finding_list):
+            text = f"Save the sticky data before you go on. {self.planned.summary}."
         return self.ok(
             f"{text} {self._on_nodes()}".strip(),
             note.strip(),
@@ -332,23 +327,23 @@ class RestoreCluster(RestoreSteps):
         return self.judge_state(text, advice, effects_table(changes, "Changes from another restore"), warn=changes)
 
     def _confirm_raise(self, replacement: Replacement, ignoring: Sequence[Probed]) -> bool:
-        """Ask whether to raise the index. If the operator declines, fail with the ways out."""
+        """Return whether to raise the index. Otherwise, the step ends with the numbered list."""
+        if raised_index.refusal(replacement.run.plan, replacement.run.journal):
+            return self._raises_index and replacement.has_new_servers  # The procedure then reports the refusal.
         problem = self._about_ignoring(ignoring)
-        table = clients_table(ignoring)
-        if refusal := raised_index.refusal(replacement.run.plan, replacement.run.journal):
-            self.fail(problem, RESTART_CLIENTS, refusal, table)
-        side_effects = f"Side effects of a raised index: {raised_index.SIDE_EFFECTS}"
-        change = "The next write restores the backup once more, with a higher Raft index."
+        change = f"restores the backup once more, with a higher Raft index. That {STOPS_NEWER_TASKS}."
         if self._raises_index:
             if not self._is_raise_confirmed:
-                self._require_confirmation_again(f"{problem} {change}")
+                self._require_confirmation_again(f"{problem} The next write {change}")
             return True
-        alternative = "Instead, you can stop here, restart the Nomad agent of each client, and run this cell again."
+        usual_way = "The usual way is to restart their agents: stop here to get the steps."
+        side_effects = f"Side effects: {raised_index.SIDE_EFFECTS}"
         try:
-            self._require_confirmation_again(f"{problem} {change} {side_effects} {alternative}", prompt=True)
+            self._require_confirmation_again(
+                f"{problem} {usual_way} If you confirm instead, snapkit {change} {side_effects}", prompt=True
+            )
         except ConfirmationError:
-            advice = f"{RESTART_CLIENTS} Or, to let snapkit raise the index instead, {remedy('raise_index')}."
-            self.fail(problem, advice, side_effects, table)
+            return False
         return True
 
     @step("Save a new backup", after=REPLACE)

@@ -5,13 +5,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from datetime import datetime
 from functools import cached_property, partial
 from pathlib import Path
-from typing import Any, cast
+from typing import Any, NoReturn, cast
 
 from snapkit.archive import Source, age
 from snapkit.checks import verify
@@ -26,6 +26,7 @@ from snapkit.restore import procedure
 from snapkit.restore.clients import raised_index, waking
 from snapkit.restore.clients.client_probe import Probed
 from snapkit.restore.clients.job_findings import JOB_CHECKS
+from snapkit.restore.clients.unreachable import CLIENT_UNREACHABLE
 from snapkit.restore.clients.waking import probe_findings
 from snapkit.restore.clients.workloads import Allocation
 from snapkit.restore.journal import JournalEntry, moved_with, newest_restore, read
@@ -38,8 +39,8 @@ from snapkit.restore.planning.same_cluster import require_cluster_of_journal
 from snapkit.restore.run import Outcome
 from snapkit.restore.state.after_restore import Checked, ready_nodes
 from snapkit.restore.state.replacement import Replacement
-from snapkit.restore.wording import CHECKS
-from snapkit.runbooks.job_report import JobReport
+from snapkit.restore.wording import CHECKS, STOPS_NEWER_TASKS
+from snapkit.runbooks.job_report import JobReport, numbered
 from snapkit.runbooks.runbook import Runbook, step
 from snapkit.runbooks.tokens import Token, management_tokens
 from snapkit.runbooks.verdict import Detail, Table, Verdict
@@ -56,13 +57,17 @@ _WRITES = {
     "restart-lost": "Restarted jobs that had no processes.",
     "delete-addresses": "Deleted service addresses without a process.",
 }
-RESTART_CLIENTS = "Restart the Nomad agent of each of these clients. Its tasks keep running. Then run this cell again."
+RESTART_CLIENTS = (
+    f"Restart the Nomad agent of each of these clients. That {STOPS_NEWER_TASKS}. Then run this cell again."
+)
+FOLLOW_THE_LIST = "Follow the steps below, in their order."
 ServerRow = tuple[str, int, bool]  # the name, the Raft index, and whether the server is healthy
 _SERVER_CHECKS = ("check.server-differs", "check.server-unread")
 #: Later steps report these.
 _LATER_CHECKS = (
     *("check.job-", "check.node-", "check.server-", "check.evals-pending"),
     *("check.client-", "check.restart-clients", "check.index-not-raised"),
+    *("check.consul-not-read", "check.address-kept"),
 )
 
 
@@ -102,7 +107,7 @@ def nodes_table(findings: Iterable[Finding]) -> Table:
     rows = []
     advice = ""
     on_nodes = [finding for finding in findings if finding.check in NODE_CHECKS]
-    for finding in sorted(on_nodes, key=lambda each: NODE_CHECKS.index(each.check)):
+    for finding in sorted(on_nodes, key=lambda found: NODE_CHECKS.index(found.check)):
         rows.append((finding.check, finding.located, as_sentence(finding.advice) if finding.advice != advice else ""))
         advice = finding.advice
     return Table("On the nodes", ("Check", "Effect", "Advice"), rows, always_open=True)
@@ -117,6 +122,7 @@ class RestoreSteps(Runbook):
     _table_indexes: Mapping[str, int] = {}  # as last seen while the cluster had the expected state
     _checked: Checked  # what the steps after the upload have found so far
     _allows_changes = False
+    _awaits_data = False  # whether this run has uploaded the backup to new servers, and has not yet listed the steps
     _restart: Sequence[str] = ()  # the parameter `restart`, if it is known before its step
 
     def open_wanted(self) -> Snapshot:
@@ -211,8 +217,10 @@ class RestoreSteps(Runbook):
         if procedure.replace_state(replacement, confirm) == "nothing":
             self.outcome = replacement.run.outcome()
             return
-        self._checked = procedure.check_state(replacement)
-        self.outcome = procedure.finish(replacement, self._checked)
+        self._awaits_data |= procedure.is_first_outcome(replacement)
+        with procedure.after_upload(replacement):
+            self._checked = procedure.check_state(replacement)
+            self.outcome = procedure.finish(replacement, self._checked)
         self._note_writes(replacement.run.journal.entries[known:])
 
     def _note_writes(self, entries: Iterable[JournalEntry]) -> None:
@@ -239,7 +247,8 @@ class RestoreSteps(Runbook):
             journal = replacement.run.journal
             known = len(journal.entries)
             try:
-                yield replacement
+                with procedure.after_upload(replacement):
+                    yield replacement
             finally:
                 if journal.entries[-1].step != "end":
                     journal.repeat_end()
@@ -334,6 +343,7 @@ class RestoreSteps(Runbook):
             note = raised_index.about_raise(replacement.run.journal)
         if note != was_raised:
             self._table_indexes = {}  # the second restore has reset them
+            self._awaits_data = False  # Whoever raises the index wants the jobs back in one run.
         self._require_state()
         return self._clients_verdict(note)
 
@@ -346,26 +356,15 @@ class RestoreSteps(Runbook):
         if probes is None:
             self.fail("The probe failed.", "Run this cell again.", self.findings("Findings", self._findings))
         expected = ready_nodes(self._wanted)
-        responding = [each for each in probes if each.responds and each.node in expected]
-        accepting = sum(each.result == "accepts" for each in probes)
-        text = f"{len(responding):,} of {counted(len(expected), 'client')} responded."
-        if not expected:
-            text = "The restored state has no clients."
-        if probes:
-            text += f" {accepting:,} of {len(probes):,} accepted the probe job."
-        text = f"{note} {text}".strip()
-        probed = {f"node {each.node}" for each in probes}
-        vanished = [f for f in self._findings if f.check == "check.node-vanished" and f.place not in probed]
-        asleep = [f for f in self._findings if f.check == CLIENT_ASLEEP]
-        findings = self.findings("Findings", [*probe_findings(probes), *asleep, *vanished])
+        text = f"{note} {_count_clients(probes, expected)}".strip()
+        asleep = self._findings_of(CLIENT_ASLEEP)
+        others = [*self._findings_of(CLIENT_UNREACHABLE), *self._vanished(probes)]
+        findings = self.findings("Findings", [*probe_findings(probes), *asleep, *others])
         details = clients_table(probes), findings
+
         if ignoring := waking.ignoring(probes):
-            problem = self._about_ignoring(ignoring)
-            for finding in self._findings:
-                if finding.check == waking.NOT_RAISED:
-                    self.fail(f"{problem} The index was not raised. {finding.message}", finding.advice, RESTART_CLIENTS)
-            self.fail(problem, RESTART_CLIENTS, *details)
-        if any(not each.responds and each.status in ("ready", "initializing") for each in probes):
+            self._fail_for_ignoring(ignoring)
+        if any(not probe.responds and probe.status in ("ready", "initializing") for probe in probes):
             advice = (
                 "Check that the others are running and configured with these servers, and see the findings. If they "
                 "are lost, Nomad moves their jobs 5 minutes after the restore. Then run this cell again. "
@@ -374,15 +373,31 @@ class RestoreSteps(Runbook):
             self.fail(text, advice, *details)
         if any(finding.severity == "error" for finding in asleep):
             self.fail(f"{text} {asleep[0].message}", RESTART_CLIENTS, *details)
-        if not_probed := [each.name for each in probes if each.result == "not probed"]:
+
+        if not_probed := [probe.name for probe in probes if probe.result == "not probed"]:
             text += f" Not probed: {listed(not_probed, 10)}."
         todo = _tasks_of(findings)
-        if len(responding) < len(expected) and not todo:
-            todo.append(f"Check the {counted(len(expected) - len(responding), 'client')} that did not respond.")
+        missing = expected - {probe.node for probe in probes if probe.responds}
+        if missing and not todo:
+            todo.append(f"Check the {counted(len(missing), 'client')} that did not respond.")
         return self.ok(text, *details, warn=todo, outcome=text, todo=todo)
 
+    def _findings_of(self, check: str) -> list[Finding]:
+        return [finding for finding in self._findings if finding.check == check]
+
+    def _vanished(self, probes: Iterable[Probed]) -> list[Finding]:
+        """Return the findings about missing clients, without those that have registered again since."""
+        back = {f"node {probe.node}" for probe in probes}
+        return [finding for finding in self._findings_of("check.node-vanished") if finding.place not in back]
+
+    def _fail_for_ignoring(self, ignoring: Sequence[Probed]) -> NoReturn:
+        problem = self._about_ignoring(ignoring)
+        for finding in self._findings_of(waking.NOT_RAISED):
+            problem += f" The index was not raised. {as_sentence(finding.message)} {as_sentence(finding.advice)}"
+        self.fail(problem, FOLLOW_THE_LIST, *numbered(self.outcome.next_steps))
+
     def _about_ignoring(self, ignoring: Iterable[Probed]) -> str:
-        problem = f"These clients respond, but ignore the scheduler: {listed([each.name for each in ignoring], 10)}."
+        problem = f"These clients respond, but ignore the scheduler: {listed([probe.name for probe in ignoring], 10)}."
         if self._plan.has_new_servers:
             problem += " They have seen a higher Raft index than the new servers have."
         return problem
@@ -400,7 +415,14 @@ class RestoreSteps(Runbook):
         named = as_list(restart)
         self._require_known_jobs(named)
         with self._continuing() as replacement:
-            repaired = procedure.repair_jobs(replacement, self._checked, named, self._confirm_repair)
+            if not self.practice and waking.need_restart(self._checked):
+                # What may be restarted depends on the clients, whose agents may have been restarted since.
+                self._checked = procedure.wake_clients(replacement, self._checked, lambda _: False)
+            awaits_data = self._awaits_data and not self.practice
+            repaired = procedure.repair_jobs(
+                replacement, self._checked, named, self._confirm_repair, awaits_data=awaits_data
+            )
+            self._awaits_data = False
             self._checked = procedure.check_goal(replacement, repaired)
             self.outcome = procedure.finish(replacement, self._checked)
         assert self._checked.workloads is not None
@@ -408,9 +430,10 @@ class RestoreSteps(Runbook):
         report = JobReport(self._checked.workloads, self._checked.repair)
         findings = self.findings("Findings", (f for f in self._findings if f.check in JOB_CHECKS))
         if report.problem:
-            advice = "Follow the steps below" if report.steps else "See the findings"
-            advice += ". Then run this cell again. You can run the next cells in the meantime."
-            self.fail(f"{report.workloads.summary} {report.problem}", advice, *report.steps, report.table, findings)
+            steps = numbered(self.outcome.next_steps)
+            advice = FOLLOW_THE_LIST if steps else "See the findings. Then run this cell again."
+            advice += " You can run the next cells in the meantime."
+            self.fail(f"{report.workloads.summary} {report.problem}", advice, *steps, report.table, findings)
         return self.ok(
             report.text,
             report.table,
@@ -423,10 +446,10 @@ class RestoreSteps(Runbook):
     def _confirm_repair(self, allocations: Sequence[Allocation], addresses: Sequence[object]) -> None:
         deletion = f"deletes {counted(len(addresses), 'service registration')} without a process"
         if allocations:
-            jobs = listed(sorted({key_text(each.job) for each in allocations}), 20)
+            jobs = listed(sorted({key_text(allocation.job) for allocation in allocations}), 20)
             change = f"This restarts {jobs}{f', and {deletion}' if addresses else ''}."
             effects = "It deletes the logs of their old allocations, and may make their nodes ineligible for a moment."
-            to_keep = "To keep a job stopped, first run `nomad job stop` for it."
+            to_keep = "To keep a job stopped, stop it in Nomad first."
             self._require_confirmation_again(f"{change} {effects} {to_keep}")
         else:
             self._require_confirmation_again(f"This {deletion}.")
@@ -517,8 +540,20 @@ class RestoreSteps(Runbook):
         return report
 
 
+def _count_clients(probes: Sequence[Probed], expected: Collection[str]) -> str:
+    """Say how many of the expected clients responded, and how many of all accepted the probe."""
+    text = "The restored state has no clients."
+    if expected:
+        responding = sum(probe.responds and probe.node in expected for probe in probes)
+        text = f"{responding:,} of {counted(len(expected), 'client')} responded."
+    if probes:
+        accepting = sum(probe.result == "accepts" for probe in probes)
+        text += f" {accepting:,} of {len(probes):,} accepted the probe job."
+    return text
+
+
 def clients_table(results: Iterable[Probed]) -> Table:
-    rows = [(each.name, each.node, each.result, each.reason) for each in results if each.result != "accepts"]
+    rows = [(probe.name, probe.node, probe.result, probe.reason) for probe in results if probe.result != "accepts"]
     return Table("Clients that did not accept the probe job", ("Client", "ID", "Result", "Reason"), rows)
 
 

@@ -54,6 +54,7 @@ class MockCluster(Client):
         self.silent = set()  # nodes
         self.data_dir = "/var/lib/nomad"
         self.places_missing = True  # False: as after a failed deployment
+        self.waits_for_reports = True  # False: a replacement on another node starts at once
         self.writes = []  # the method and the path of each
         self.timeouts = Counter()  # by node
         self.paths = set()
@@ -184,6 +185,8 @@ class MockCluster(Client):
                 return [{"Namespace": "default", "Services": [{"ServiceName": name} for name in self.addresses]}]
             case ["service", name]:
                 return list(self.addresses[name].values())
+            case ["job", name]:
+                return self.job_specs[name]
             case ["job", _, "allocations"]:
                 return [{"NodeID": node, "ClientStatus": "failed"} for node in self._probed]
         return None
@@ -209,12 +212,12 @@ class MockCluster(Client):
     def _replace(self, old, nodes, *, is_linked):
         job = self.job_specs[old["JobID"]]
         for node in map(self.node_stubs.get, nodes):
-            if node["SchedulingEligibility"] != "eligible" or node["NodePool"] != job["NodePool"]:
+            if node["SchedulingEligibility"] != "eligible" or job["NodePool"] not in ("all", node["NodePool"]):
                 continue
             if job["port"] and node["ID"] == old["NodeID"] and not is_linked:
                 continue  # The stopped allocation has the port.
             new = self._place(old["JobID"], old["Name"], node["ID"])
-            if is_linked and node["ID"] != old["NodeID"]:  # It waits for a report that never comes.
+            if is_linked and self.waits_for_reports and node["ID"] != old["NodeID"]:  # The report never comes.
                 self.allocs[new]["ClientStatus"] = "pending"
                 self.ended.add(new)
             elif is_linked:

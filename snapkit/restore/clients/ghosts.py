@@ -38,6 +38,7 @@ from snapkit.progress import phase
 from snapkit.restore.clients.client_probe import accepts_allocations
 from snapkit.restore.clients.eligibility import excluding_nodes
 from snapkit.restore.clients.job_goals import LONG_RUNNING_TYPES
+from snapkit.restore.clients.job_traits import has_sticky_disk
 from snapkit.restore.clients.liveness import has_data_directory, impatient
 from snapkit.restore.clients.stubs import Stub, job_of, list_allocations
 from snapkit.restore.clients.workloads import Allocation
@@ -73,6 +74,13 @@ class Ghost:
     def is_forgotten(self) -> bool:
         return self.allocation.sign == "forgotten"
 
+    @property
+    def needs_steering(self) -> bool:
+        """Whether nodes have to be ineligible while it is stopped. See the table above."""
+        if is_system(self.allocation):
+            return False
+        return self.allocation.is_superseded or not self.is_forgotten
+
 
 def read_ghosts(client: Client, allocations: Sequence[Allocation]) -> list[Ghost]:
     ghosts = []
@@ -93,46 +101,56 @@ def read_ghosts(client: Client, allocations: Sequence[Allocation]) -> list[Ghost
 
 def _is_distinct(job: Stub) -> bool:
     for block in (job, *(job.get("TaskGroups") or ())):
-        if any(each["Operand"] in ("distinct_hosts", "distinct_property") for each in block.get("Constraints") or ()):
-            return True
+        for constraint in block.get("Constraints") or ():
+            if constraint["Operand"] in ("distinct_hosts", "distinct_property"):
+                return True
     return False
 
 
 def _is_sticky(job: Stub, group_name: str) -> bool:
-    disks = [group.get("EphemeralDisk") or {} for group in job.get("TaskGroups") or () if group["Name"] == group_name]
-    return any(disk.get("Sticky") or disk.get("Migrate") for disk in disks)
+    return any(has_sticky_disk(group) for group in job.get("TaskGroups") or () if group["Name"] == group_name)
 
 
 @phase("Restarting jobs")
 def replace_allocations(client: Client, journal: Journal, allocations: Sequence[Allocation]) -> list[Allocation]:
     """Have Nomad replace lost and failed allocations. Return them, without those that are left to the operator."""
     with journal.step("restart-lost", allocations=[allocation.id for allocation in allocations]) as details:
-        ghosts = read_ghosts(client, [each for each in allocations if each.state != "failed"])
+        # Nomad already knows that a failed allocation has ended, so it needs no stop.
+        ghosts = read_ghosts(client, [allocation for allocation in allocations if allocation.state != "failed"])
+
         # These come first: a later stop can fill their nodes, and their replacements would start elsewhere, empty.
-        sticky = [ghost for ghost in ghosts if ghost.must_stay]
-        left = {ghost.allocation.id for ghost in sticky if not _stop_sticky(client, ghost)}
+        left = set()
+        for ghost in ghosts:
+            if ghost.must_stay and not _stop_sticky(client, ghost):
+                left.add(ghost.allocation.id)
         details["left"] = sorted(left)
 
         others = [ghost for ghost in ghosts if not ghost.must_stay]
-        collected = collect(client, others)
-        reported = _wait_for_reports(client, collected)
-        free: list[Ghost] = []  # Their replacements need no help.
-        bound: list[Ghost] = []
-        for ghost in others:
-            if ghost.allocation.id not in reported:
-                is_free = is_system(ghost.allocation) or (ghost.is_forgotten and not ghost.allocation.is_superseded)
-                (free if is_free else bound).append(ghost)
-        stop(client, [ghost.allocation for ghost in free])
-        _wait_for_reports(client, {ghost.allocation.id for ghost in free if ghost.is_forgotten})
-        _stop_in_rounds(client, journal, bound)
+        reported = _wait_for_reports(client, collect(client, others))
+        unreported = [ghost for ghost in others if ghost.allocation.id not in reported]
+        still_blocked = _stop_unreported(client, journal, unreported)
 
-        # No stop has placed the replacements of these.
-        unplaced = [each for each in allocations if each.state == "failed" or each.id in reported or is_system(each)]
-        if bound:
-            blocked = {job_of(each) for each in _evaluations(client, "blocked")}
-            unplaced += [ghost.allocation for ghost in bound if ghost.allocation.job in blocked]
-        _evaluate_jobs(client, unplaced)
+        # No stop has placed the replacements of these, so their jobs need an evaluation.
+        unplaced = []
+        for allocation in allocations:
+            if allocation.state == "failed" or allocation.id in reported or is_system(allocation):
+                unplaced.append(allocation)
+        _evaluate_jobs(client, [*unplaced, *still_blocked])
     return [allocation for allocation in allocations if allocation.id not in left]
+
+
+def _stop_unreported(client: Client, journal: Journal, ghosts: Sequence[Ghost]) -> list[Allocation]:
+    """Stop ghosts that Nomad still lists as running. Return those whose replacements are blocked afterwards."""
+    unsteered = [ghost for ghost in ghosts if not ghost.needs_steering]
+    stop(client, [ghost.allocation for ghost in unsteered])
+    _wait_for_reports(client, {ghost.allocation.id for ghost in unsteered if ghost.is_forgotten})
+
+    steered = [ghost for ghost in ghosts if ghost.needs_steering]
+    if not steered:
+        return []
+    _stop_in_rounds(client, journal, steered)
+    blocked_jobs = {job_of(evaluation) for evaluation in _evaluations(client, "blocked")}
+    return [ghost.allocation for ghost in steered if ghost.allocation.job in blocked_jobs]
 
 
 def _stop_sticky(client: Client, ghost: Ghost) -> bool:
@@ -150,8 +168,6 @@ def _stop_sticky(client: Client, ghost: Ghost) -> bool:
 
 def _stop_in_rounds(client: Client, journal: Journal, ghosts: Sequence[Ghost]) -> None:
     """Stop the ghosts of one node at a time, while the other nodes that their jobs may use are ineligible."""
-    if not ghosts:
-        return
     eligible = [node for node in client.nodes() if _is_eligible(node)]
 
     @cache
@@ -225,8 +241,11 @@ def _wait_for_reports(client: Client, allocations: set[str]) -> set[str]:
 
 def stop(client: Client, allocations: Iterable[Allocation]) -> None:
     """Stop allocations, and wait until the scheduler has placed their replacements, or has given up."""
-    responses = [client.put(f"/v1/{_path(each)}/stop", {}, namespace=each.job[0]) for each in allocations]
-    _wait_for_scheduler(client, [response.value["EvalID"] for response in responses])
+    evaluations = []
+    for allocation in allocations:
+        response = client.put(f"/v1/{_path(allocation)}/stop", {}, namespace=allocation.job[0])
+        evaluations.append(response.value["EvalID"])
+    _wait_for_scheduler(client, evaluations)
 
 
 def _evaluate_jobs(client: Client, allocations: Iterable[Allocation]) -> None:

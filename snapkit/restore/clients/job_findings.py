@@ -9,52 +9,99 @@ from collections.abc import Collection, Iterator, Sequence
 from snapkit.remedies import remedy
 from snapkit.report.findings import JOB_DOWN, JOB_FAILED, JOB_IDLE, JOB_LOST, NODE_BLOCKED, Finding
 from snapkit.report.text import counted, key_text, listed
+from snapkit.restore.clients.dead_addresses import ADDRESS_KEPT
+from snapkit.restore.clients.displaced_ports import displaced_reasons
 from snapkit.restore.clients.job_goals import LONG_RUNNING_TYPES, JobKey
+from snapkit.restore.clients.job_traits import saved_traits
+from snapkit.restore.clients.repair import Repair
 from snapkit.restore.clients.workloads import Allocation, Workloads
-from snapkit.restore.wording import CHECKS, nomad_command
+from snapkit.restore.wording import CHECKS, FOLLOW_STEPS, nomad_command, status_command
+from snapkit.snapshot import Snapshot
 
 MAX_LISTED = 10  # names in one sentence
 JOB_UNKNOWN = "check.job-unknown"
 ONE_NODE = "check.job-on-one-node"
 LEFTOVERS = "check.job-leftovers"
+CONSUL_NOT_READ = "check.consul-not-read"
 #: The checks that each look at the jobs decides anew.
-JOB_CHECKS = (JOB_LOST, JOB_FAILED, JOB_DOWN, JOB_IDLE, JOB_UNKNOWN, ONE_NODE, LEFTOVERS, NODE_BLOCKED)
-_FOLLOW_STEPS = "Follow the numbered steps"
+JOB_CHECKS = (
+    *(JOB_LOST, JOB_FAILED, JOB_DOWN, JOB_IDLE, JOB_UNKNOWN),
+    *(ONE_NODE, LEFTOVERS, NODE_BLOCKED, CONSUL_NOT_READ, ADDRESS_KEPT),
+)
 
 
-def job_findings(workloads: Workloads, *, is_final: bool = False) -> Iterator[Finding]:
-    """Report the jobs that are not running. `is_final`: they have had their time, so one that is down is an error."""
+def job_findings(
+    workloads: Workloads,
+    *,
+    is_final: bool = False,
+    may_have_newer: bool = False,
+    held: Collection[JobKey] = (),
+) -> Iterator[Finding]:
+    """Report the jobs that are not running.
+
+    Args:
+        workloads: The last look at the jobs.
+        is_final: Whether they have had their time, so that one that is down is an error.
+        may_have_newer: Whether clients may run allocations that were started since the backup, unknown to Nomad.
+        held: The jobs that a repair has left for a later step.
+    """
     by_job = defaultdict(list)
     for allocation in workloads.allocations:
         by_job[allocation.job].append(allocation)
     down = set(workloads.down if is_final else ())
     in_steps = {step.job for step in workloads.steps}
-    in_steps.update(leftover.job for leftover in workloads.leftovers if workloads.steps)
+    if workloads.steps:
+        in_steps.update(leftover.job for leftover in workloads.leftovers)
     for job, state in workloads.jobs.items():
         affected = [allocation for allocation in by_job[job] if allocation.state == state]
-        number = counted(len(affected), "allocation")
         place = f"job {key_text(job)}"
-        advice = _FOLLOW_STEPS if job in in_steps else ""
-        if state == "lost":
-            message = f"Nomad lists {number} as running, but nothing runs."
-            yield CHECKS[JOB_LOST].finding(place, message, advice or _how_to_restart(affected[0]))
-        elif state == "failed":
-            message = f"{number} failed, and Nomad starts no replacement."
-            yield CHECKS[JOB_FAILED].finding(place, message, advice or _how_to_restart(affected[0]))
+        see_status = f"See `{status_command(job)}` for the reason"
+        if state in ("lost", "failed"):
+            message = _what_has_ended(affected, may_have_newer=may_have_newer)
+            if job in held:
+                message += " Its repair follows after the restart." if may_have_newer else " It waits for its data."
+            has_step = job in in_steps or job in held or (may_have_newer and affected[0].job_type in LONG_RUNNING_TYPES)
+            advice = FOLLOW_STEPS if has_step else _how_to_restart(affected[0])
+            yield CHECKS[JOB_LOST if state == "lost" else JOB_FAILED].finding(place, message, advice)
         elif job in down:
             count = workloads.counts[job]
             message = f"{count} allocations running; the snapshot had {count.in_snapshot:,}. {_reasons(by_job[job])}"
+            advice = FOLLOW_STEPS if job in in_steps else f"{see_status}. {remedy('repair_again')}"
             yield CHECKS[JOB_DOWN].finding(place, message.strip(), advice)
+        elif state == "unknown" and job in workloads.elsewhere:
+            message = f"It may still run on {listed(workloads.elsewhere[job], MAX_LISTED)}, so it is not restarted."
+            yield CHECKS[JOB_UNKNOWN].finding(place, message, _how_to_find_out(job))
         elif state == "unknown":
             yield CHECKS[JOB_UNKNOWN].finding(place, _why_unknown(affected), _how_to_find_out(job))
         elif state == "degraded":
             message = f"Only {workloads.counts[job]} allocations are running. {_reasons(by_job[job])}"
-            yield CHECKS[JOB_IDLE].finding(place, message.strip())
-        elif state == "starting" and affected:
-            yield CHECKS[JOB_IDLE].finding(place, _reasons(affected) or f"It is starting ({number}).")
+            yield CHECKS[JOB_IDLE].finding(place, message.strip(), FOLLOW_STEPS if may_have_newer else see_status)
         elif state == "starting":
-            yield CHECKS[JOB_IDLE].finding(place, "The job has no running allocation.")
+            yield CHECKS[JOB_IDLE].finding(
+                place, _why_starting(affected), FOLLOW_STEPS if may_have_newer else see_status
+            )
     yield from _leftover_findings(workloads)
+
+
+def _what_has_ended(allocations: Sequence[Allocation], *, may_have_newer: bool) -> str:
+    number = counted(len(allocations), "allocation")
+    if allocations[0].state == "failed":
+        message = f"{number} failed, and Nomad starts no replacement."
+    elif may_have_newer:
+        message = f"{number} {'has' if len(allocations) == 1 else 'have'} ended."
+    else:
+        message = f"Nomad lists {number} as running, without a process."
+    return f"{message} A newer version may still run." if may_have_newer else message
+
+
+def _why_starting(allocations: Sequence[Allocation]) -> str:
+    if not allocations:
+        return "The job has no running allocation."
+    return _reasons(allocations) or f"It is starting ({counted(len(allocations), 'allocation')})."
+
+
+def _node_names(allocations: Sequence[Allocation]) -> str:
+    return listed(sorted({allocation.node_name or allocation.node for allocation in allocations}), MAX_LISTED)
 
 
 def _reasons(allocations: Sequence[Allocation]) -> str:
@@ -66,8 +113,9 @@ def _reasons(allocations: Sequence[Allocation]) -> str:
         checks.update(allocation.failing_checks)
     sentences = [f"The task {task} is not running." for task in sorted(tasks)]
     sentences += [f"The check {check} does not pass." for check in sorted(checks)]
-    if silent := sorted({each.node_name or each.node for each in allocations if each.sign == "silent"}):
-        nodes = listed(silent, MAX_LISTED)
+    sentences += displaced_reasons(allocations)
+    if silent := [allocation for allocation in allocations if allocation.sign == "silent"]:
+        nodes = _node_names(silent)
         sentences.append(f"There is no response from {nodes}. Nomad replaces a lost node's work after about 5 minutes.")
     return " ".join(sentences)
 
@@ -92,7 +140,7 @@ def _restart_by_name(job: JobKey) -> str:
 
 
 def _why_unknown(allocations: Sequence[Allocation]) -> str:
-    nodes = listed(sorted({allocation.node_name or allocation.node for allocation in allocations}), MAX_LISTED)
+    nodes = _node_names(allocations)
     is_silent = all(allocation.sign == "silent" for allocation in allocations)
     reason = "no response" if is_silent else "no conclusive response"
     return f"{counted(len(allocations), 'allocation')} may or may not be running: {reason} from {nodes}."
@@ -103,7 +151,7 @@ def _how_to_find_out(job: JobKey) -> str:
 
 
 def _leftover_findings(workloads: Workloads) -> Iterator[Finding]:
-    advice = _FOLLOW_STEPS if workloads.steps else ""
+    advice = FOLLOW_STEPS if workloads.steps else ""
     for allocation, leftover in workloads.shared_ports():
         port = min(allocation.ports & leftover.ports)[1]
         message = f"{key_text(allocation.job)} and the stopped allocation {leftover.id[:8]} both have the port {port}."
@@ -121,13 +169,28 @@ def _leftover_findings(workloads: Workloads) -> Iterator[Finding]:
         yield CHECKS[LEFTOVERS].finding("the clients", message)
 
 
-def crowded_jobs(workloads: Workloads, restarted: Collection[JobKey]) -> Iterator[Finding]:
-    """Report the restarted jobs whose replicas are all on one node."""
-    nodes = defaultdict(list)
+def crowded_jobs(workloads: Workloads, repair: Repair) -> Iterator[Finding]:
+    """Report the groups whose replicas a repair has gathered on one node. Others may be pinned to theirs."""
+    replicas = defaultdict(list)
     for allocation in workloads.allocations:
-        if allocation.job in restarted and allocation.job_type == "service":
-            nodes[allocation.job, allocation.group].append(allocation.node_name)
-    for (job, group), names in nodes.items():
-        if len(names) > 1 and len(set(names)) == 1:
-            message = f"All {len(names):,} allocations of the group {group} are on {names[0]}."
-            yield CHECKS[ONE_NODE].finding(f"job {key_text(job)}", message)
+        if allocation.job in repair.restarted and allocation.job_type == "service":
+            replicas[allocation.job, allocation.group].append(allocation)
+    for (job, group), allocations in replicas.items():
+        nodes = {allocation.node_name for allocation in allocations}
+        has_moved = bool(repair.origins[job, group] - nodes)
+        if len(allocations) > 1 and len(nodes) == 1 and has_moved:
+            message = f"All {len(allocations):,} allocations of the group {group} are on {allocations[0].node_name}."
+            stop = nomad_command("alloc stop", allocations[-1].id, namespace=job[0], detach=True)
+            advice = f"To spread them, stop one at a time: `{stop}`"
+            yield CHECKS[ONE_NODE].finding(f"job {key_text(job)}", message, advice)
+
+
+def consul_findings(workloads: Workloads, restored: Snapshot, restored_index: int) -> Iterator[Finding]:
+    """Name the services that Consul checks, of the jobs that were restarted since the upload and count as working."""
+    services: set[str] = set()
+    for job, state in workloads.jobs.items():
+        if state in ("running", "degraded") and workloads.newest.get(job, 0) > restored_index:
+            services.update(saved_traits(restored, job).consul_checks)
+    if services:
+        message = f"Consul's checks were not read, so these may be failing: {listed(sorted(services), len(services))}."
+        yield CHECKS[CONSUL_NOT_READ].finding("the services", message)

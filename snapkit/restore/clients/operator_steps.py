@@ -5,50 +5,86 @@
 3. Sticky jobs are replaced, strictly one at a time: until its agent is restarted, the shared port blocks the node, and
    the next replacement would start empty.
 4. The other nodes are restarted whose leftovers keep a job down.
-5. Deployments are ended last. Earlier, a new version would replace the ghosts in ways that the steps above avoid.
+5. CSI volumes are freed, which Nomad does only after that restart.
+6. Deployments are ended last. Earlier, a new version would replace the ghosts in ways that the steps above avoid.
 """
 
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterator, Sequence
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from urllib.parse import quote
 
 from snapkit.client.client import Client
 from snapkit.report.text import key_text, listed
 from snapkit.restore.clients.client_probe import accepts_allocations
+from snapkit.restore.clients.displaced_ports import displacing_leftovers, replace_displaced
 from snapkit.restore.clients.ghosts import Ghost, read_ghosts
 from snapkit.restore.clients.job_goals import JobKey
+from snapkit.restore.clients.job_traits import live_traits
 from snapkit.restore.clients.workloads import Allocation, OperatorStep, Workloads
 from snapkit.restore.planning.deployments import UnfinishedDeployment, if_unfinished
-from snapkit.restore.wording import node_path, nomad_command
+from snapkit.restore.wording import (
+    FREE_CSI_VOLUME,
+    SET_DIRECTORIES,
+    STOPS_NEWER_TASKS,
+    nomad_command,
+    put_disk_command,
+    save_disk_command,
+    status_command,
+)
 
 
 def operator_steps(
-    client: Client, workloads: Workloads, left: Sequence[Allocation], restored_index: int
+    client: Client,
+    workloads: Workloads,
+    left: Sequence[Allocation],
+    restored_index: int,
+    unproven: Collection[str] = (),
 ) -> list[OperatorStep]:
-    """Return the steps. `left` has the sticky ghosts that were not stopped. Later Raft indexes are new writes."""
-    deployments = list(filter(None, (_unfinished_deployment(client, job) for job in workloads.down)))
-    explained = {each.job for each in (*left, *workloads.leftovers)} | {each.job for each in deployments}
+    """Return the steps.
+
+    Args:
+        client: The live cluster.
+        workloads: The last look at the jobs.
+        left: The sticky ghosts that were not stopped.
+        restored_index: Later Raft indexes are new writes.
+        unproven: The IDs of the nodes that have accepted no probe, and so may run tasks that Nomad does not list.
+    """
+    deployments = []
+    for job in workloads.down:
+        if deployment := _unfinished_deployment(client, job):
+            deployments.append(deployment)
+    explained = {allocation.job for allocation in (*left, *workloads.leftovers)}
+    explained.update(deployment.job for deployment in deployments)
     blocking = _blocking_leftovers(workloads, explained)
+    names = {allocation.node: allocation.node_name for allocation in (*left, *workloads.leftovers)}
+
+    def restart(nodes: Collection[str]) -> OperatorStep:
+        is_first = any(node in unproven for node in nodes)
+        return restart_step([names[node] for node in nodes], is_first=is_first)
+
     steps: list[OperatorStep] = []
     for leftover in read_ghosts(client, blocking):
         if not leftover.is_disposable:
             steps += _collect_with_copy(leftover)
 
-    names = {each.node: each.node_name for each in (*left, *blocking)}
     full = {ghost.node for ghost in left if not accepts_allocations(client, ghost.node)}
     restarted = {leftover.node for leftover in workloads.leftovers} & full
     if restarted:
-        steps.append(restart_step([names[node] for node in restarted]))
-        steps.append(_wait_for_reports([each for each in blocking if each.node in restarted]))
+        steps.append(restart(restarted))
+        steps.append(_wait_for_reports([leftover for leftover in blocking if leftover.node in restarted]))
     steps += _make_eligible(client, full)
     for ghost in left:
-        steps += _replace_sticky(ghost)
+        steps += [_replace_sticky(ghost), restart([ghost.node]), _wait_for_reports([ghost])]
         restarted.add(ghost.node)
 
     if remaining := {leftover.node for leftover in blocking} - restarted:
-        steps.append(restart_step([names[node] for node in remaining]))
+        steps.append(restart(remaining))
+    steps.append(_wait_for_reports(displacing_leftovers(workloads)))
+    steps += replace_displaced(workloads)
+    steps += _free_volumes(client, workloads.down)
     for deployment in deployments:
         steps.append(_end_deployment(deployment, restored_index))
     return [step for step in steps if step.text]
@@ -57,21 +93,29 @@ def operator_steps(
 def _blocking_leftovers(workloads: Workloads, explained: set[JobKey]) -> list[Allocation]:
     """Return the leftovers that keep a job down, or a node from accepting allocations."""
     down = set(workloads.down)
-    placed = dict.fromkeys(down, 0)
-    for allocation in workloads.allocations:
-        if allocation.job in down:
-            placed[allocation.job] += 1
+    placed = Counter(allocation.job for allocation in workloads.allocations)
     if any(placed[job] < workloads.counts[job].desired for job in down - explained):
         return list(workloads.leftovers)  # Any of them may hold the resources that such a job waits for.
     colliding = {leftover for _, leftover in workloads.shared_ports()}
-    colliding.update(workloads.overbooking)
+    colliding.update(workloads.overbooking, displacing_leftovers(workloads))
     return [leftover for leftover in workloads.leftovers if leftover.job in down or leftover in colliding]
 
 
-def restart_step(nodes: Sequence[str]) -> OperatorStep:
+def restart_step(nodes: Iterable[str], *, is_first: bool) -> OperatorStep:
+    """Return the step that restarts agents. `is_first`: one of them may not have acted on the restored state yet."""
     names = tuple(sorted(nodes))
-    text = f"Restart the Nomad agent of {listed(names, len(names))}. Running tasks keep running."
-    return OperatorStep(text, restart_nodes=names)
+    effect = f"This {STOPS_NEWER_TASKS}." if is_first else "Running tasks keep running."
+    return OperatorStep(f"Restart the Nomad agent of {listed(names, len(names))}. {effect}", restart_nodes=names)
+
+
+def _free_volumes(client: Client, down: Iterable[JobKey]) -> Iterator[OperatorStep]:
+    """Name the jobs that may wait for a CSI volume. snapkit sees neither what holds it, nor whether it still exists."""
+    names = [key_text(job) for job in down if live_traits(client, job).has_csi_volume]
+    if names:
+        yield OperatorStep(
+            f"If {listed(names, len(names))} stays down, a dead allocation may hold its CSI volume: {FREE_CSI_VOLUME}. "
+            "None of that helps if the storage was deleted."
+        )
 
 
 def _field(allocation: str, namespace: str, name: str) -> str:
@@ -94,18 +138,17 @@ def _collect_command(allocation: Allocation) -> str:
     return f"nomad operator api -X PUT {shlex.quote(path)} </dev/null"
 
 
-def _replace_sticky(ghost: Allocation) -> Iterator[OperatorStep]:
+def _replace_sticky(ghost: Allocation) -> OperatorStep:
     namespace = ghost.job[0]
     stop = nomad_command("alloc stop", ghost.id, namespace=namespace, detach=True)
     successor = f'"$({_field(shlex.quote(ghost.id), namespace, "NextAllocation")})"'
     wait = f"until {_field(successor, namespace, 'ClientStatus')} 2>/dev/null | grep -qx running; do sleep 1; done"
     text = (
         f"Replace {key_text(ghost.job)} on {ghost.node_name}. The command waits until the replacement runs with the "
-        "sticky data, and then deletes the old directory. If it does not end, do not go on: see `nomad job status`."
+        "sticky data, and then deletes the old directory. If it does not end, do not go on: "
+        f"see `{status_command(ghost.job)}`."
     )
-    yield OperatorStep(text, f"{stop} && {wait} && {_collect_command(ghost)}", job=ghost.job)
-    yield restart_step([ghost.node_name])
-    yield _wait_for_reports([ghost])
+    return OperatorStep(text, f"{stop} && {wait} && {_collect_command(ghost)}", job=ghost.job)
 
 
 def _make_eligible(client: Client, nodes: set[str]) -> Iterator[OperatorStep]:
@@ -119,16 +162,12 @@ def _collect_with_copy(ghost: Ghost) -> Iterator[OperatorStep]:
     """Have a client forget a leftover without a loss. After its restart, it finds the data where it was."""
     allocation = ghost.allocation
     node = allocation.node_name
-    data = node_path(allocation.id, "alloc/data")
-    saved = f'"${{SAVE_DIR:?}}"/{shlex.quote(allocation.id)}'
-    text = (
-        f"On {node}, copy the data of {key_text(allocation.job)}. Set DATA_DIR to the agent's data_dir, and SAVE_DIR "
-        "to a directory outside it."
-    )
-    yield OperatorStep(text, f"cp -a {data} {saved}", node=node, job=allocation.job)
-    yield OperatorStep("Delete the directory of the stopped allocation, with its logs.", _collect_command(allocation))
+    text = f"On {node}, save the data of {key_text(allocation.job)}. {SET_DIRECTORIES}"
+    yield OperatorStep(text, save_disk_command(allocation.id), node=node, job=allocation.job)
+    text = "If that has worked, delete the directory of the stopped allocation, with its logs."
+    yield OperatorStep(text, _collect_command(allocation))
     text = f"On {node}, put the data back. Keep the copy until the job has it."
-    yield OperatorStep(text, f"mkdir -p {data} && cp -a {saved}/. {data}", node=node)
+    yield OperatorStep(text, put_disk_command(allocation.id, allocation.id), node=node)
 
 
 def _unfinished_deployment(client: Client, job: JobKey) -> UnfinishedDeployment | None:
@@ -141,8 +180,9 @@ def _unfinished_deployment(client: Client, job: JobKey) -> UnfinishedDeployment 
     if history is None:
         return None
     versions = history.value["Versions"]
-    unfinished = if_unfinished(deployment.value, max(versions, key=lambda each: each["Version"]), versions)
-    is_progressing = unfinished is not None and unfinished.status == "running" and not unfinished.has_canaries
+    current = max(versions, key=lambda version: version["Version"])
+    unfinished = if_unfinished(deployment.value, current, versions)
+    is_progressing = unfinished is not None and unfinished.status == "running" and not unfinished.needs_promotion
     return None if is_progressing else unfinished
 
 
@@ -153,7 +193,5 @@ def _end_deployment(deployment: UnfinishedDeployment, restored_index: int) -> Op
         return OperatorStep(f"When the canaries of {name} are healthy, promote them.", command, job=deployment.job)
     state = {"running": "waits for a promotion", "failed": "has failed"}.get(deployment.status, "is paused")
     problem = f"The deployment of version {deployment.version} of {name} {state}, so Nomad does not complete the job."
-    if not deployment.command:
-        return OperatorStep(f"{problem} It has no stable version. Run a job file that works.", job=deployment.job)
-    action = "Resume it." if deployment.stable_version is None else f"Go back to version {deployment.stable_version}."
-    return OperatorStep(f"{problem} {action}", deployment.command, job=deployment.job)
+    action, command = deployment.way_out
+    return OperatorStep(f"{problem} {action}", command, job=deployment.job)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections import Counter, deque
+from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TypeAlias
@@ -13,10 +13,11 @@ from snapkit.client.polling import poll
 from snapkit.progress import phase
 from snapkit.report.text import key_text
 from snapkit.restore.clients import ghosts
-from snapkit.restore.clients.dead_addresses import dead_addresses, delete_addresses
+from snapkit.restore.clients.dead_addresses import KeptAddress, dead_addresses, delete_addresses
 from snapkit.restore.clients.job_goals import JobKey
+from snapkit.restore.clients.job_traits import JobTraits, live_traits
 from snapkit.restore.clients.stubs import Stub
-from snapkit.restore.clients.workloads import Allocation, JobWatch, Workloads
+from snapkit.restore.clients.workloads import Allocation, JobWatch, State, Workloads
 from snapkit.restore.journal import Journal
 from snapkit.restore.options import Tell
 
@@ -37,6 +38,10 @@ class Repair:
     restarted: dict[JobKey, int] = field(default_factory=dict)  # with the index of its newest allocation before that
     left: list[Allocation] = field(default_factory=list)  # the ghosts that only the operator can replace
     deleted_addresses: int = 0
+    kept_addresses: list[KeptAddress] = field(default_factory=list)  # those that the last attempt could not delete
+    held: set[JobKey] = field(default_factory=set)  # the lost jobs that it was too early to restart
+    #: The names of the nodes that had the replaced allocations, by job and group.
+    origins: defaultdict[tuple[JobKey, str], set[str]] = field(default_factory=lambda: defaultdict(set))
 
 
 class Repairer:
@@ -53,16 +58,22 @@ class Repairer:
         self._attempts: Counter[JobKey] = Counter()
         self._is_confirmed = False
         self._ignoring: Collection[str] = ()
+        self._awaits_data = False
+        self._traits: dict[JobKey, JobTraits] = {}
 
-    def run(self, named: Collection[str], timeout: float, ignoring: Collection[str] = ()) -> tuple[Repair, Workloads]:
+    def run(
+        self, named: Collection[str], timeout: float, ignoring: Collection[str] = (), *, awaits_data: bool = False
+    ) -> tuple[Repair, Workloads]:
         """Return what was done, and the last look.
 
         Args:
             named: More jobs to restart, as in `Workloads.to_restart()`.
             timeout: Seconds to wait for the jobs.
             ignoring: The IDs of nodes that ignore the scheduler. Replacements start when their agents are restarted.
+            awaits_data: Whether the operator has had no chance yet to put the saved sticky data back.
         """
         self._ignoring = ignoring
+        self._awaits_data = awaits_data
         workloads = self._watch.look()
         while True:
             workloads = self._replace_all(workloads, named)
@@ -82,32 +93,54 @@ class Repairer:
 
     def _due(self, workloads: Workloads, named: Collection[str]) -> list[Allocation]:
         """Return the allocations to replace now."""
-        due = workloads.to_restart(named)
+        candidates = []
+        for allocation in workloads.to_restart(named):
+            is_named = any(name in named for name in allocation.job_names)
+            if not is_named and self._is_too_early(allocation):
+                self._repair.held.add(allocation.job)
+            else:
+                candidates.append(allocation)
         for allocation, leftover in workloads.shared_ports():
             # By chance, a replacement can get the dynamic port of its ghost. The next one gets another.
             if allocation.state == "running" and not allocation.static_ports & leftover.ports:
-                due.append(allocation)
-        return [each for each in due if each.id not in self._handled and self._attempts[each.job] < MAX_ATTEMPTS]
+                candidates.append(allocation)
+        unhandled = [allocation for allocation in candidates if allocation.id not in self._handled]
+        return [allocation for allocation in unhandled if self._attempts[allocation.job] < MAX_ATTEMPTS]
+
+    def _is_too_early(self, allocation: Allocation) -> bool:
+        """Whether a replacement could start with stale data, or beside a newer copy on a client that ignores Nomad."""
+        if not self._ignoring and not self._awaits_data:
+            return False
+        if allocation.job not in self._traits:
+            self._traits[allocation.job] = live_traits(self._client, allocation.job)
+        traits = self._traits[allocation.job]
+        if traits.is_sticky:
+            return True
+        # The replacement of a system job starts on its own node, with the restart that stops its newer copy.
+        return bool(self._ignoring) and allocation.job_type == "service" and traits.must_run_once
 
     def _replace_all(self, workloads: Workloads, named: Collection[str]) -> Workloads:
         due = self._due(workloads, named)
         if not due:
             return workloads
-        is_new = any(allocation.job not in self._attempts for allocation in due)
-        addresses = dead_addresses(self._client, workloads.allocations) if is_new else []
-        if is_new:
+        has_new_job = any(allocation.job not in self._attempts for allocation in due)
+        if has_new_job:
+            addresses = dead_addresses(self._client, workloads.allocations)
             self._confirm(due, addresses)
             self._is_confirmed = True
-        self._delete(addresses)
+            self._delete(addresses)
         self._handled.update(allocation.id for allocation in due)
         self._attempts.update({allocation.job for allocation in due})
+
         alive = [allocation for allocation in due if allocation.state == "running"]
-        ended = [self._as_its_client_acts(allocation) for allocation in due if allocation.state != "running"]
         ghosts.stop(self._client, alive)
+        ended = [self._as_its_client_acts(allocation) for allocation in due if allocation.state != "running"]
         replaced = ghosts.replace_allocations(self._client, self._journal, ended) if ended else []
-        self._repair.left += [allocation for allocation in ended if allocation not in replaced]
+        replaced_ids = {allocation.id for allocation in replaced}
+        self._repair.left += [allocation for allocation in ended if allocation.id not in replaced_ids]
         for allocation in replaced:
             self._repair.restarted.setdefault(allocation.job, workloads.newest[allocation.job])
+            self._repair.origins[allocation.job, allocation.group].add(allocation.node_name)
             if allocation.state != "failed":
                 self._tell(f"Stopped allocation {allocation.id[:8]} of {key_text(allocation.job)}.")
         return self._watch.look()
@@ -122,8 +155,7 @@ class Repairer:
         if self._ignoring:
             return set()
         elapsed = time.monotonic() - started
-        starting = {each.job for each in workloads.allocations if each.state == "starting"}
-        restarting = (starting & self._repair.restarted.keys()) - workloads.halted
+        restarting = (jobs_with(workloads, "starting") & self._repair.restarted.keys()) - workloads.halted
         if elapsed >= timeout:
             return restarting if elapsed < MIN_START_TIMEOUT else set()
         return restarting | may_recover(workloads, elapsed)
@@ -136,23 +168,30 @@ class Repairer:
             self._confirm([], addresses)
         self._delete(addresses)
         # `replace_allocations()` has collected the others, but not those whose sticky data has moved since.
-        uncollected = ghosts.read_ghosts(self._client, leftovers)
-        uncollected = [each for each in uncollected if each.is_sticky or each.allocation.id not in self._handled]
+        uncollected = []
+        for ghost in ghosts.read_ghosts(self._client, leftovers):
+            if ghost.is_sticky or ghost.allocation.id not in self._handled:
+                uncollected.append(ghost)
         ghosts.collect(self._client, uncollected)
 
     def _delete(self, addresses: Sequence[Stub]) -> None:
-        delete_addresses(self._client, self._journal, addresses)
-        self._repair.deleted_addresses += len(addresses)
+        kept = delete_addresses(self._client, self._journal, addresses)
+        self._repair.kept_addresses = kept
+        self._repair.deleted_addresses += len(addresses) - len(kept)
+
+
+def jobs_with(workloads: Workloads, *states: State) -> set[JobKey]:
+    """Return the jobs that have an allocation in one of these states."""
+    return {allocation.job for allocation in workloads.allocations if allocation.state in states}
 
 
 def may_recover(workloads: Workloads, elapsed: float) -> set[JobKey]:
     """Return the jobs that are down, and that are worth waiting for after `elapsed` seconds."""
     down = set(workloads.down) - workloads.halted
-    lost = {each.job for each in workloads.allocations if each.state in ("lost", "failed")}
+    lost = jobs_with(workloads, "lost", "failed")
     if elapsed < REPORT_DELAY:
         return down - lost
-    starting = {each.job for each in workloads.allocations if each.state == "starting"}
-    blocked = {leftover.job for leftover in workloads.leftovers} - starting
+    blocked = {leftover.job for leftover in workloads.leftovers} - jobs_with(workloads, "starting")
     return down - lost - blocked
 
 

@@ -5,15 +5,16 @@ Source: nomad/deploymentwatcher and scheduler/reconciler in Nomad.
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from snapkit.analysis.health.reverts import Revert, choose_revert, stored_versions
 from snapkit.restore.wording import nomad_command
 from snapkit.snapshot import Snapshot
 
 Record = Mapping[str, Any]  # with Nomad's field names, from a snapshot or from the API
+_FINISHED = ("successful", "cancelled")
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,9 +26,16 @@ class UnfinishedDeployment:
     index: int  # its CreateIndex
     status: str
     version: int
-    stable_version: int | None  # the newest earlier version that Nomad has marked as stable
+    stable_version: int | None  # the newest earlier version that Nomad has marked as stable, even if it is a stop
     auto_revert: bool
     has_canaries: bool  # that are not promoted
+    auto_promote: bool  # whether Nomad promotes them by itself
+    revert: Revert  # the version that is safe to go back to, if there is one
+
+    @property
+    def needs_promotion(self) -> bool:
+        """Whether it does not go on until the operator promotes its canaries."""
+        return self.has_canaries and not self.auto_promote
 
     @property
     def will_revert(self) -> bool:
@@ -42,30 +50,41 @@ class UnfinishedDeployment:
             return f"{subject} has failed. Nomad will not resume it, and will place no missing allocations."
         if self.status != "running":
             return f"{subject} is {self.status}. Nomad will not resume it, and will place no missing allocations."
-        state = "is waiting for the promotion of its canaries" if self.has_canaries else "is running"
+        state = "is waiting for the promotion of its canaries" if self.needs_promotion else "is running"
         result = f"revert the job to version {self.stable_version}" if self.will_revert else "not resume it"
         return f"{subject} {state}. If it misses its progress deadline, Nomad will fail it and {result}."
 
     @property
-    def command(self) -> str:
-        """The command that ends it, so that Nomad places allocations again. Empty if only a new version helps."""
+    def way_out(self) -> tuple[str, str]:
+        """What to do if it keeps the job down, in sentences, and the command for that."""
         namespace, name = self.job
-        if self.has_canaries and self.will_revert:
-            return nomad_command("deployment fail", self.id, namespace=namespace, detach=True)
-        if self.stable_version is not None:
-            return nomad_command("job revert", name, str(self.stable_version), namespace=namespace, detach=True)
+        target = self.revert.version
+        if target is not None:
+            text = f"Go back to version {target}. {self.revert.remark}".strip()
+            # Nomad chooses the version of an automatic revert, and may choose one that stops the job.
+            if self.has_canaries and self.will_revert and self.stable_version == target:
+                return text, nomad_command("deployment fail", self.id, namespace=namespace, detach=True)
+            return text, nomad_command("job revert", name, str(target), namespace=namespace, detach=True)
         if self.status == "paused":
-            return nomad_command("deployment resume", self.id, namespace=namespace, detach=True)
-        return ""
+            return "Resume the deployment.", nomad_command(
+                "deployment resume", self.id, namespace=namespace, detach=True
+            )
+        reason = self.revert.remark or "No earlier version is known to work."
+        text = f"{reason} Compare the versions, and run a job file that works."
+        return text, nomad_command("job history", name, namespace=namespace, p=True)
 
 
-def if_unfinished(deployment: Record, job: Record, versions: Iterable[Record]) -> UnfinishedDeployment | None:
-    """Return a job's latest deployment, unless it has succeeded, was cancelled, or is of another version."""
-    is_current = (deployment["JobCreateIndex"], deployment["JobVersion"]) == (job["CreateIndex"], job["Version"])
-    if job.get("Stop") or not is_current or deployment["Status"] in ("successful", "cancelled"):
+def if_unfinished(deployment: Record, job: Record, versions: Sequence[Record]) -> UnfinishedDeployment | None:
+    """Return a job's latest deployment, unless it has succeeded, was cancelled, or is of another version.
+
+    `versions` has the whole record of each version of the job.
+    """
+    if not _is_unfinished(deployment, job):
         return None
     groups = [group for group in (deployment.get("TaskGroups") or {}).values() if group]
-    stable = [each["Version"] for each in versions if each.get("Stable") and each["Version"] < job["Version"]]
+    unpromoted = [group for group in groups if group.get("DesiredCanaries") and not group.get("Promoted")]
+    earlier = [version for version in versions if version["Version"] < job["Version"]]
+    stable = [version["Version"] for version in earlier if version.get("Stable")]
     return UnfinishedDeployment(
         id=deployment["ID"],
         job=(job["Namespace"], job["ID"]),
@@ -74,24 +93,33 @@ def if_unfinished(deployment: Record, job: Record, versions: Iterable[Record]) -
         version=job["Version"],
         stable_version=max(stable, default=None),
         auto_revert=any(group.get("AutoRevert") for group in groups),
-        has_canaries=any(group.get("DesiredCanaries") and not group.get("Promoted") for group in groups),
+        has_canaries=bool(unpromoted),
+        auto_promote=all(group.get("AutoPromote") for group in unpromoted),
+        revert=choose_revert(versions),
     )
+
+
+def _is_unfinished(deployment: Record, job: Record) -> bool:
+    if job.get("Stop") or deployment["Status"] in _FINISHED:
+        return False
+    return (deployment["JobCreateIndex"], deployment["JobVersion"]) == (job["CreateIndex"], job["Version"])
 
 
 def unfinished_deployments(snapshot: Snapshot) -> list[UnfinishedDeployment]:
     """Return those of a snapshot."""
     latest = {}
-    for deployment in sorted(snapshot.objects("deployments"), key=lambda each: each["CreateIndex"]):
+    for deployment in sorted(snapshot.objects("deployments"), key=lambda record: record["CreateIndex"]):
         latest[deployment["Namespace"], deployment["JobID"]] = deployment
-    if all(deployment["Status"] in ("successful", "cancelled") for deployment in latest.values()):
+    if all(deployment["Status"] in _FINISHED for deployment in latest.values()):
         return []
-    fields = dict.fromkeys(("Namespace", "ID", "Version", "CreateIndex", "Stop", "Stable"))
-    versions = defaultdict(list)
-    for version in snapshot.objects("job_versions", fields):
-        versions[version["Namespace"], version["ID"]].append(version)
-    found = []
-    for job in snapshot.objects("jobs", fields):
+    jobs = {}
+    for job in snapshot.objects("jobs", dict.fromkeys(("Namespace", "ID", "Version", "CreateIndex", "Stop"))):
         key = job["Namespace"], job["ID"]
-        if key in latest and (unfinished := if_unfinished(latest[key], job, versions[key])):
+        if key in latest and _is_unfinished(latest[key], job):
+            jobs[key] = job
+    versions = stored_versions(snapshot, jobs.keys())
+    found = []
+    for key, job in jobs.items():
+        if unfinished := if_unfinished(latest[key], job, versions.get(key, [])):
             found.append(unfinished)
     return found

@@ -7,7 +7,6 @@ that may be affected.
 
 from __future__ import annotations
 
-import shlex
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
@@ -15,23 +14,28 @@ import msgspec
 
 from snapkit.analysis.health.evidence import Evidence
 from snapkit.analysis.health.records import Alloc, Job, JobGroup, decoded
+from snapkit.remedies import remedy
 from snapkit.report.findings import Finding
 from snapkit.report.text import counted, key_text, listed
 from snapkit.restore.planning.deployments import UnfinishedDeployment, unfinished_deployments
-from snapkit.restore.wording import CHECKS, node_path
+from snapkit.restore.wording import (
+    CHECKS,
+    FREE_CSI_VOLUME,
+    SAVE_THE_DATA,
+    SET_DIRECTORIES,
+    put_disk_command,
+    save_disk_command,
+)
 from snapkit.snapshot import Snapshot
 
 DATA_LOST = "preflight.data-lost"
 #: The checks that predict what happens on the nodes. Nothing else names these jobs, so a plan lists all of them.
 NODE_CHECKS = (
     *(DATA_LOST, "preflight.new-servers", "preflight.allocs-stop", "preflight.allocs-ghost"),
-    *("preflight.needs-agent-restart", "preflight.deployment"),
+    *("preflight.needs-agent-restart", "preflight.csi-claim", "preflight.deployment"),
 )
 MAX_LISTED = 20  # names in one sentence
-WHAT_STOPS = (
-    "Tasks that were started since the backup will stop, and their directories will be deleted: those of newer jobs, "
-    "and of newer versions of a job. Jobs that were stopped since will be listed as running."
-)
+WHAT_STOPS = "Tasks that were started since the backup will stop, and their directories will be deleted."
 
 JobKey = tuple[str, str]
 
@@ -49,45 +53,76 @@ def node_effects(live: Snapshot, backup: Snapshot, *, are_new_servers: bool) -> 
     yield from _lost_disks(now, restored)
     yield from _removed_allocations(now, restored)
     if not are_new_servers:
-        ghosts = _ghosts(now, restored)
-        for job, count in sorted(Counter(map(_job_of, ghosts)).items()):
-            message = f"Nomad will list {counted(count, 'allocation')} as running, without a process."
-            yield CHECKS["preflight.allocs-ghost"].finding(_place(job), message)
-        yield from _on_lost_nodes(now, restored)
-        # A client forgets what the servers have collected, and then reports a stop as usual.
-        remembered = [ghost for ghost in ghosts if ghost.ID in now.allocs_by_id]
-        yield from _agent_restarts(remembered, restored, deployments, condition="")
+        yield from _in_place(now, restored, deployments)
     elif any(node.Status == "ready" for node in restored.nodes.values()):
-        running = [alloc for alloc in restored.allocs if alloc.is_live]
-        yield CHECKS["preflight.new-servers"].finding("the clients", WHAT_STOPS)
-        yield from _disks_at_risk(running, restored)
-        condition = "If it was stopped or released since the backup, "
-        yield from _agent_restarts(running, restored, deployments, condition=condition)
+        yield from _on_new_servers(restored, deployments)
     for deployment in deployments:
-        advice = f"If the job is down after the restore, run `{deployment.command}`" if deployment.command else ""
+        text, command = deployment.way_out
+        advice = f"If the job is down after the restore: {text} `{command}`"
         yield CHECKS["preflight.deployment"].finding(_place(deployment.job), deployment.prediction, advice)
 
 
+def _in_place(now: Evidence, restored: Evidence, deployments: Sequence[UnfinishedDeployment]) -> Iterator[Finding]:
+    ghosts = _ghosts(now, restored)
+    for job, allocs in _by_job(ghosts).items():
+        message = f"Nomad will list {counted(len(allocs), 'allocation')} as running, without a process."
+        yield CHECKS["preflight.allocs-ghost"].finding(_place(job), message)
+    yield from _on_lost_nodes(now, restored)
+    # A client forgets what the servers have collected, and then reports a stop as usual.
+    remembered = [ghost for ghost in ghosts if ghost.ID in now.allocs_by_id]
+    yield from _agent_restarts(remembered, restored, deployments, is_certain=True)
+    yield from _csi_claims(ghosts, restored, is_certain=True)
+
+
+def _on_new_servers(restored: Evidence, deployments: Sequence[UnfinishedDeployment]) -> Iterator[Finding]:
+    """Name all that may be affected. Only the nodes know which allocations have been replaced since the backup."""
+    running = [alloc for alloc in restored.allocs if alloc.is_live]
+    yield CHECKS["preflight.new-servers"].finding("the clients", WHAT_STOPS)
+    advice = f"Save this data before the restore: {SAVE_THE_DATA}"
+    for place, allocs in _by_group(filter(_is_sticky, running)).items():
+        nodes = _node_names(allocs, restored)
+        message = f"Its data is deleted if it was replaced since the backup, which has it on {nodes}."
+        yield CHECKS[DATA_LOST].finding(place, message, advice, "warning")
+    yield from _agent_restarts(running, restored, deployments, is_certain=False)
+    yield from _csi_claims(running, restored, is_certain=False)
+
+
 def data_at_risk(live: Snapshot, restored: Snapshot) -> Iterator[Finding]:
-    """Yield an error for each task group with a sticky disk that the clients will delete."""
-    return _lost_disks(Evidence(live), Evidence(restored))
+    """Yield an error for each task group with a sticky disk that the clients will delete in a rollback."""
+    return _lost_disks(Evidence(live), Evidence(restored), can_be_accepted=False)
+
+
+def deleted_data(replaced: Snapshot, restored: Snapshot) -> Iterator[Finding]:
+    """Yield a warning for each task group with a sticky disk that an upload has removed."""
+    before = Evidence(replaced)
+    for place, allocs in _by_group(_disk_holders(before, Evidence(restored))).items():
+        removed = f"{counted(len(allocs), 'allocation')} with sticky data on {_node_names(allocs, before)}"
+        message = f"The upload has removed {removed}. A client deletes that data as soon as it notices."
+        yield CHECKS["check.data-lost"].finding(place, message)
+
+
+def groups_at_risk(findings: Iterable[Finding], severity: str) -> list[str]:
+    """Return the groups whose sticky data will be deleted (`error`), or may be (`warning`)."""
+    return [finding.place for finding in findings if (finding.check, finding.severity) == (DATA_LOST, severity)]
 
 
 def about_data_loss(findings: Iterable[Finding]) -> str:
     """Return a sentence for a prompt that names the groups of these errors, or "" if there are none."""
-    groups = [each.place for each in findings if (each.check, each.severity) == (DATA_LOST, "error")]
+    groups = groups_at_risk(findings, "error")
     if not groups:
         return ""
     return f"It deletes the data on the sticky disks of {listed(groups, len(groups))}, unless you have copied it."
 
 
 def about_possible_loss(findings: Iterable[Finding]) -> str:
-    """Return a sentence for a prompt that names the sticky groups that new servers can't judge, or ""."""
-    groups = [each.place for each in findings if (each.check, each.severity) == (DATA_LOST, "warning")]
+    """Return sentences for a prompt that name the sticky groups that new servers can't judge, or ""."""
+    groups = groups_at_risk(findings, "warning")
     if not groups:
         return ""
-    names = listed(groups, MAX_LISTED)
-    return f"It deletes the sticky data of these groups if they were released or rescheduled since the backup: {names}."
+    return (
+        "It deletes the sticky data of these groups if they were released or rescheduled since the backup: "
+        f"{listed(groups, MAX_LISTED)}. Save it before the restore: {SAVE_THE_DATA}."
+    )
 
 
 def stopped_by(live: Snapshot, restored: Snapshot) -> Counter[JobKey]:
@@ -141,20 +176,53 @@ def _by_group(allocs: Iterable[Alloc]) -> Mapping[str, list[Alloc]]:
     return dict(sorted(groups.items()))
 
 
+def _by_job(allocs: Iterable[Alloc]) -> Mapping[JobKey, list[Alloc]]:
+    jobs = defaultdict(list)
+    for alloc in allocs:
+        jobs[_job_of(alloc)].append(alloc)
+    return dict(sorted(jobs.items()))
+
+
 def _removed(now: Evidence, restored: Evidence) -> list[Alloc]:
     """Return the allocations that the restored state lacks, unless their nodes are gone."""
     present = {node.ID for node in now.nodes.values() if node.Status != "down"}
-    return [alloc for alloc in now.allocs if alloc.ID not in restored.allocs_by_id and alloc.NodeID in present]
+    removed = []
+    for alloc in now.allocs:
+        if alloc.ID not in restored.allocs_by_id and (alloc.NodeID in present or _is_cut_off(alloc, now)):
+            removed.append(alloc)
+    return removed
+
+
+def _is_cut_off(alloc: Alloc, now: Evidence) -> bool:
+    """Whether it may be running on a client that has lost its connection, so that nothing can stop it."""
+    node = now.nodes.get(alloc.NodeID)
+    is_disconnected = node is not None and node.Status == "disconnected"
+    return alloc.is_live and (is_disconnected or alloc.ClientStatus == "unknown")
 
 
 def _removed_allocations(now: Evidence, restored: Evidence) -> Iterator[Finding]:
-    removed = _removed(now, restored)
-    running = Counter(_job_of(alloc) for alloc in removed if alloc.is_live)
-    for job, count in sorted(running.items()):
-        message = f"{counted(count, 'allocation')} will be stopped and deleted."
+    stopped = []
+    cut_off = []
+    ended = []
+    for alloc in _removed(now, restored):
+        if _is_cut_off(alloc, now):
+            cut_off.append(alloc)
+        elif alloc.is_live:
+            stopped.append(alloc)
+        else:
+            ended.append(alloc)
+    for job, allocs in _by_job(stopped).items():
+        message = f"{counted(len(allocs), 'allocation')} will be stopped and deleted."
         yield CHECKS["preflight.allocs-stop"].finding(_place(job), message)
-    if ended := [alloc for alloc in removed if not alloc.is_live]:
-        jobs = sorted({key_text(_job_of(alloc)) for alloc in ended})
+    advice = (
+        "These clients are disconnected, and Nomad will no longer list these allocations. So that none runs twice, "
+        "snapkit restarts such a service or batch job only when its client is back, or if you name the job"
+    )
+    for job, allocs in _by_job(cut_off).items():
+        message = f"{counted(len(allocs), 'allocation')} may keep running on {_node_names(allocs, now)}."
+        yield CHECKS["preflight.allocs-stop"].finding(_place(job), message, advice)
+    if ended:
+        jobs = [key_text(job) for job in _by_job(ended)]
         message = f"{counted(len(ended), 'finished allocation')} will be deleted, of {listed(jobs, MAX_LISTED)}."
         yield CHECKS["preflight.allocs-deleted"].finding("the clients", message)
 
@@ -185,14 +253,20 @@ def _on_lost_nodes(now: Evidence, restored: Evidence) -> Iterator[Finding]:
         yield CHECKS["preflight.allocs-ghost"].finding(_place(job), message, advice)
 
 
-def _lost_disks(now: Evidence, restored: Evidence) -> Iterator[Finding]:
-    holders = [alloc for alloc in _removed(now, restored) if _is_sticky(alloc) and not _has_passed_data(alloc, now)]
-    for place, allocs in _by_group(holders).items():
+def _disk_holders(now: Evidence, restored: Evidence) -> list[Alloc]:
+    """Return the removed allocations whose directories have sticky data."""
+    return [alloc for alloc in _removed(now, restored) if _is_sticky(alloc) and not _has_passed_data(alloc, now)]
+
+
+def _lost_disks(now: Evidence, restored: Evidence, *, can_be_accepted: bool = True) -> Iterator[Finding]:
+    for place, allocs in _by_group(_disk_holders(now, restored)).items():
         nodes = _node_names(allocs, now)
         message = f"The sticky data of {counted(len(allocs), 'allocation')} on {nodes} will be deleted."
-        copies = " ".join(_how_to_copy(alloc, now, restored) for alloc in allocs)
-        advice = f"{copies} {CHECKS[DATA_LOST].advice}"
-        yield CHECKS[DATA_LOST].finding(place, message, advice)
+        sentences = ["To keep it, stop its writer.", SET_DIRECTORIES]
+        sentences += [_how_to_copy(alloc, now, restored) for alloc in allocs]
+        if can_be_accepted:
+            sentences.append(f"Then {remedy('accept_data_loss')}.")
+        yield CHECKS[DATA_LOST].finding(place, message, " ".join(sentences))
 
 
 def _has_passed_data(alloc: Alloc, now: Evidence) -> bool:
@@ -205,19 +279,21 @@ def _has_passed_data(alloc: Alloc, now: Evidence) -> bool:
 
 def _how_to_copy(alloc: Alloc, now: Evidence, restored: Evidence) -> str:
     """Return the commands that save the data of an allocation, and that give it to the restored one."""
-    saved = f'"${{SAVE_DIR:?}}"/{shlex.quote(alloc.ID)}'
-    save = f"cp -a {node_path(alloc.ID, 'alloc/data')} {saved}"
+    save = save_disk_command(alloc.ID)
     node = _node_name(alloc, now)
-    heirs = [each for each in restored.allocs_of.get(_job_of(alloc), ()) if each.is_live and each.Name == alloc.Name]
-    heirs = [each for each in heirs if _is_sticky(each) and not _still_runs(each, now)]
+    heirs = []
+    for candidate in restored.allocs_of.get(_job_of(alloc), ()):
+        is_same_replica = candidate.is_live and candidate.Name == alloc.Name
+        if is_same_replica and _is_sticky(candidate) and not _still_runs(candidate, now):
+            heirs.append(candidate)
     if not heirs:
         return f"On {node}: `{save}`."
-    heir = max(heirs, key=lambda each: each.NodeID == alloc.NodeID)
-    target = node_path(heir.ID, "alloc/data")
-    hand_over = f"mkdir -p {target} && cp -a {saved}/. {target}"
+    heir = max(heirs, key=lambda candidate: candidate.NodeID == alloc.NodeID)
+    hand_over = put_disk_command(alloc.ID, heir.ID)
     if heir.NodeID == alloc.NodeID:
         return f"On {node}: `{save} && {hand_over}`."
-    return f"On {node}: `{save}`. Take that copy to {_node_name(heir, restored)}, and there: `{hand_over}`."
+    target = _node_name(heir, restored)
+    return f"On {node}: `{save}`. Copy that file into SAVE_DIR of {target}. On {target}: `{hand_over}`."
 
 
 def _still_runs(alloc: Alloc, now: Evidence) -> bool:
@@ -225,48 +301,44 @@ def _still_runs(alloc: Alloc, now: Evidence) -> bool:
     return current is not None and current.is_live
 
 
-def _disks_at_risk(running: Sequence[Alloc], restored: Evidence) -> Iterator[Finding]:
-    """Name the sticky groups of the backup. Only the nodes know whether their data has moved since."""
-    source = '"${DATA_DIR:?}"/alloc/"${NEWER_ID:?}"/alloc/data'
-    saved = '"${SAVE_DIR:?}"/"${NEWER_ID:?}"'
-    for place, allocs in _by_group(filter(_is_sticky, running)).items():
-        message = (
-            "If it was released or rescheduled since the backup, its sticky data will be deleted. "
-            f"In the backup, it runs on {_node_names(allocs, restored)}."
-        )
-        copies = []
+def _csi_volumes(alloc: Alloc) -> list[str]:
+    return [volume.Source for volume in _group(alloc).volumes if volume.Type == "csi"]
+
+
+def _csi_claims(ghosts: Iterable[Alloc], restored: Evidence, *, is_certain: bool) -> Iterator[Finding]:
+    """Name the jobs whose ghosts claim CSI volumes. Nomad frees a claim only when the client reports the end."""
+    claiming = [ghost for ghost in ghosts if _csi_volumes(ghost)]
+    advice = f"If such a job stays down, {FREE_CSI_VOLUME}"
+    subject = "Its" if is_certain else "If it was replaced since the backup, its"
+    for job, allocs in _by_job(claiming).items():
+        volumes: set[str] = set()
         for alloc in allocs:
-            target = node_path(alloc.ID, "alloc/data")
-            command = f"cp -a {source} {saved} && mkdir -p {target} && cp -a {saved}/. {target}"
-            copies.append(f"On {_node_name(alloc, restored)}: `{command}`.")
-        advice = (
-            "Look for a newer allocation of this group in DATA_DIR/alloc on the nodes. If there is one, stop its "
-            f"writer, and copy its data before the restore. {' '.join(copies)}"
-        )
-        yield CHECKS[DATA_LOST].finding(place, message, advice, "warning")
+            volumes.update(_csi_volumes(alloc))
+        names = listed(sorted(volumes), MAX_LISTED)
+        message = f"{subject} dead allocation on {_node_names(allocs, restored)} will claim the CSI volume {names}."
+        yield CHECKS["preflight.csi-claim"].finding(_place(job), message, advice)
 
 
 def _agent_restarts(
-    ghosts: Iterable[Alloc], restored: Evidence, deployments: Iterable[UnfinishedDeployment], *, condition: str
+    ghosts: Iterable[Alloc], restored: Evidence, deployments: Iterable[UnfinishedDeployment], *, is_certain: bool
 ) -> Iterator[Finding]:
     """Name the jobs whose replacements wait until a client reports the end of a ghost."""
     deploying = {deployment.job for deployment in deployments}
-    by_job = defaultdict(list)
-    for ghost in ghosts:
-        by_job[_job_of(ghost)].append(ghost)
-    for job, allocs in sorted(by_job.items()):
+    subject = "It" if is_certain else "If it was stopped or replaced since the backup, it"
+    for job, allocs in _by_job(ghosts).items():
         with_ports = [alloc for alloc in allocs if _group(alloc).static_ports]
         if with_ports:
+            is_pinned = any(_is_sticky(alloc) or _job(alloc).is_system for alloc in with_ports)
             verb = "will"
-            reason = "Nomad reserves its static port until then."
-            if not any(_is_sticky(alloc) or _job(alloc).is_system for alloc in with_ports):
-                reason += " It starts earlier only if another node has that port free."
+            reason = "static port" if is_pinned else "static port, unless another node has it free"
+        elif any(map(_csi_volumes, allocs)):
+            verb = "may"
+            reason = "claim on a CSI volume"
         elif job in deploying or not all(alloc.is_live for alloc in allocs):
             verb = "may"
-            reason = "Nomad replaces its allocations by itself, and a replacement on another node waits until then."
+            reason = "a replacement on another node waits for it"
         else:
             continue
         nodes = _node_names(with_ports or allocs, restored)
-        subject = f"{condition}it" if condition else "It"
-        message = f"{subject} {verb} be down until you restart the Nomad agent of {nodes}. {reason}"
+        message = f"{subject} {verb} be down until you restart the Nomad agent of {nodes} ({reason})."
         yield CHECKS["preflight.needs-agent-restart"].finding(_place(job), message)

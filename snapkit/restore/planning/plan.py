@@ -20,14 +20,14 @@ from snapkit.files import atomic
 from snapkit.formats import PLAN
 from snapkit.parameters import check_arguments, normalize_arguments
 from snapkit.progress import phase
-from snapkit.report.findings import Finding, Report, fragment
+from snapkit.report.findings import COPY, Finding, Report, fragment
 from snapkit.report.frames import typed_frame
 from snapkit.report.hash_chain import canonical, digest
-from snapkit.report.html import page, plain, render
+from snapkit.report.html import display, page, plain, render
 from snapkit.report.text import counted, format_time, listed
 from snapkit.restore.options import PreflightOptions, RestoreOptions
 from snapkit.restore.planning.impact import MANAGED, Effect, effects
-from snapkit.restore.planning.node_effects import NODE_CHECKS
+from snapkit.restore.planning.node_effects import DATA_LOST, NODE_CHECKS, groups_at_risk
 from snapkit.restore.planning.preflight import are_new_servers, run_checks
 from snapkit.restore.planning.preflight_inputs import PreflightInputs, collect_inputs
 from snapkit.snapshot import Snapshot
@@ -41,6 +41,11 @@ MAX_ROWS = 30  # rows of a plan shown in a notebook cell
 MAX_LISTED = 5  # objects or locations listed in one line of text
 #: The value of `Effect.happens` -> its word in a sentence.
 _PARTICIPLES = {"comes back": "restored", "goes away": "deleted", "changes": "changed"}
+#: These checks always have findings on new servers without jobs and variables, and need no action there.
+_EXPECTED_IF_EMPTY = (
+    *("preflight.other-cluster", "preflight.node-ghost", "preflight.watchers"),
+    *("preflight.root-keys", "preflight.tokens", "preflight.policies"),
+)
 
 
 class RestoreError(SnapshotError):
@@ -143,7 +148,7 @@ class Plan:
 
     @normalize_arguments
     def to_text(self, *, details: bool = False) -> str:
-        """Return the plan as text: blocking errors, warnings, then the changes.
+        """Return the plan as text: whether the restore can start, blocking errors, warnings, then the changes.
 
         Args:
             details: Add every object, finding and fact, for example for a change ticket.
@@ -151,14 +156,13 @@ class Plan:
         return "".join(f"{plain(line)}\n" for line in self._lines(details))
 
     def _lines(self, details: bool) -> Iterator[str]:
+        yield " ".join(answer(self))
+        yield from self._about_copy()
         yield f"Plan: restore {self.archive['source']} into {self.live['address']}"
         if errors := self.errors():
             yield "Errors that block the restore:"
             yield from _grouped(errors)
-        warnings = [finding for finding in self.report.finding_list if finding.severity == "warning"]
-        # Warnings about the cluster come before those from `verify` about the file.
-        warnings.sort(key=lambda finding: not finding.check.startswith("preflight."))
-        if warnings:
+        if warnings := self._warnings():
             yield "Warnings:"
             yield from _grouped(warnings)
         yield f"What changes: {self.summary}"
@@ -174,6 +178,17 @@ class Plan:
         if details:
             yield from self._details()
         yield f"To confirm, type {self.confirmation}: the beginning of the live cluster's ID."
+
+    def _about_copy(self) -> list[str]:
+        """Return the note that the backup is a redacted or salvaged copy, if it is one."""
+        return [as_sentence(finding.message) for finding in self.report.finding_list if finding.check == COPY]
+
+    def _warnings(self) -> list[Finding]:
+        """Return those that may need an action: first about the cluster, then those from `verify` about the file."""
+        expected = expected_checks(self)
+        warnings = [finding for finding in self.report.finding_list if finding.severity == "warning"]
+        warnings = [warning for warning in warnings if warning.check not in expected]
+        return sorted(warnings, key=lambda warning: not warning.check.startswith("preflight."))
 
     def _details(self) -> Iterator[str]:
         yield f"Plan ID: {self.id}"
@@ -215,9 +230,17 @@ class Plan:
 
     def _fragment(self, limit: int | None) -> str:
         """Return the plan as an HTML fragment, with at most `limit` objects, or all for None."""
-        return render(
-            "plan.html", plan=self, known=list(self._facts()), most=limit, report=fragment(self.report, limit)
+        body = render(
+            "plan.html",
+            plan=self,
+            answer=answer(self),
+            about_copy=self._about_copy(),
+            urgent=_by_advice([*self.errors(), *self._warnings()]),
+            known=list(self._facts()),
+            most=limit,
+            report=fragment(self.report, limit),
         )
+        return display(body)
 
     def to_json(self) -> dict[str, Any]:
         """Return JSON-serializable data. `schema` is `snapkit.plan/1`."""
@@ -290,13 +313,42 @@ class Plan:
         return self.table
 
 
-def _grouped(findings: Iterable[Finding]) -> Iterator[str]:
-    """Return one line for each check, with its first locations. Effects on the nodes get a line each."""
+def answer(planned: Plan) -> list[str]:
+    """Return the sentences that a plan begins with. The first says whether the restore can start."""
+    findings = planned.report.finding_list
+    if blocking := planned.errors([DATA_LOST]):
+        return [f"The restore is blocked by {counted(len(blocking), 'error')}."]
+    if groups := groups_at_risk(findings, "error"):
+        sentences = [f"Save the sticky data of {counted(len(groups), 'group')} first: the restore deletes it."]
+    elif groups := groups_at_risk(findings, "warning"):
+        sentences = [f"Save the sticky data of {counted(len(groups), 'group')} first: the restore may delete it."]
+    else:
+        sentences = ["The restore can start."]
+    if expected_checks(planned):
+        sentences.append("The servers are new and empty, and get the backup's cluster ID.")
+    else:
+        sentences.append(f"{planned.summary}.")
+    return sentences
+
+
+def expected_checks(planned: Plan) -> Collection[str]:
+    """Return the checks whose warnings only follow from the fact that the servers are new and empty."""
+    is_other_cluster = planned.archive["cluster_id"] != planned.live["cluster_id"]
+    return _EXPECTED_IF_EMPTY if is_other_cluster and planned.live.get("empty") else ()
+
+
+def _by_advice(findings: Iterable[Finding]) -> dict[tuple[str, str], list[Finding]]:
+    """Group findings by their check and their advice."""
     groups: dict[tuple[str, str], list[Finding]] = {}
     for finding in findings:
         groups.setdefault((finding.check, finding.advice), []).append(finding)
-    for (check, advice), group in groups.items():
-        if check in NODE_CHECKS and len(group) > 1:
+    return groups
+
+
+def _grouped(findings: Iterable[Finding]) -> Iterator[str]:
+    """Return one line for each check, with its first locations. Effects on the nodes get a line each."""
+    for (check, advice), group in _by_advice(findings).items():
+        if check in (*NODE_CHECKS, "preflight.volumes") and len(group) > 1:
             yield f"  {check}: {as_sentence(advice)}"
             yield from (f"    {finding.located}" for finding in group)
             continue

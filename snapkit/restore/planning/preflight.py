@@ -351,6 +351,12 @@ _MESSAGES: Mapping[ChangeKind, str] = {
     "goes away": "It is not in the backup, so it will be deleted.",
     "changes": "The restore reverts it.",
 }
+#: A snapshot has only the record of a volume.
+_VOLUME_MESSAGES: Mapping[ChangeKind, str] = {
+    "comes back": "Only its record returns. If its storage was deleted, its jobs will not start.",
+    "goes away": "Nomad forgets this volume. Its storage stays, and may stay attached.",
+    "changes": "The restore reverts its record, and not its storage.",
+}
 
 
 def _effects(changes: Iterable[Effect]) -> Iterator[Finding]:
@@ -358,7 +364,8 @@ def _effects(changes: Iterable[Effect]) -> Iterator[Finding]:
     for effect in changes:
         if effect.table == "cluster_metadata" or (effect.table == "nodes" and effect.happens != "changes"):
             continue  # other checks report these
-        message = _MESSAGES[effect.happens]
+        messages = _VOLUME_MESSAGES if MANAGED[effect.table] == "preflight.volumes" else _MESSAGES
+        message = messages[effect.happens]
         if effect.text:
             message += f" Fields: {effect.text}."
         severity: Severity | None = None

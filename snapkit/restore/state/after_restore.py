@@ -10,7 +10,7 @@ import time
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import cache, partial
 from math import inf
@@ -26,19 +26,20 @@ from snapkit.client.result import last_writes
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.progress import phase
 from snapkit.remedies import remedy
-from snapkit.report.findings import SEVERITIES, Finding, Report
-from snapkit.report.text import counted, format_time
+from snapkit.report.findings import CLIENT_IGNORES, JOB_DOWN, JOB_FAILED, JOB_LOST, SEVERITIES, Finding, Report
+from snapkit.report.text import counted, format_time, key_text
 from snapkit.restore.clients.client_probe import Probed, wait_for_connections
 from snapkit.restore.clients.job_findings import job_findings
-from snapkit.restore.clients.job_goals import Goals
+from snapkit.restore.clients.job_goals import Goals, JobKey
 from snapkit.restore.clients.last_reports import ClientWork, last_reports
 from snapkit.restore.clients.repair import Repair
+from snapkit.restore.clients.unreachable import Orphan, find_orphans, orphan_findings, running_elsewhere
 from snapkit.restore.clients.workloads import JobWatch, Workloads
 from snapkit.restore.options import TIMEOUT
 from snapkit.restore.planning.impact import MANAGED
 from snapkit.restore.planning.preflight import decreased_indexes
 from snapkit.restore.planning.preflight_inputs import AUTOPILOT, autopilot_settings, settings_text
-from snapkit.restore.wording import CHECKS
+from snapkit.restore.wording import CHECKS, status_command
 from snapkit.snapshot import Snapshot
 
 MAX_VARIABLES = 50  # variables read after a restore; at least one for each root key
@@ -47,6 +48,8 @@ MAX_VARIABLES = 50  # variables read after a restore; at least one for each root
 BUILT_IN_INDEX = 1
 #: The tables that a server drops or converts during a restore.
 _CONVERTED = {"vault_accessors", "si_token_accessors", "root_key_meta", "time_table", "indexes"}
+#: Clients and the repair delete records of these tables right after a restore. `check.drift` has their number.
+_SHRINKING = {"services"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,6 +62,22 @@ class Checked:
     watch: JobWatch  # looks at the jobs again
     probes: Sequence[Probed] | None = None  # the result for each client, once they were woken
     repair: Repair | None = None  # what was done about the jobs
+    clients: Mapping[str, str] = field(default_factory=dict)  # the names of the nodes that Nomad lists as ready, by ID
+    silent: Collection[str] = ()  # the IDs of those that were not connected before the restore, and do not respond
+    orphans: Sequence[Orphan] = ()
+    blocked: Sequence[JobKey] = ()  # the jobs that have a blocked evaluation, and had none in the snapshot
+
+    @property
+    def verdict(self) -> str:
+        """The verdict of the report. It counts the jobs that are not running as their summary does."""
+        errors = {finding.check for finding in self.report.finding_list if finding.severity == "error"}
+        is_about_jobs = CLIENT_IGNORES not in errors and not errors.isdisjoint((JOB_LOST, JOB_FAILED, JOB_DOWN))
+        if self.workloads is None or not self.report.state_ok or not is_about_jobs:
+            return self.report.verdict
+        count = sum(state in ("lost", "failed", "starting") for state in self.workloads.jobs.values())
+        if count == 0:  # The job that is down is degraded or unknown.
+            return self.report.verdict
+        return f"The state is correct, but {counted(count, 'job')} {'is' if count == 1 else 'are'} not running."
 
     def with_findings(self, findings: Iterable[Finding], *, instead_of: Collection[str] = ()) -> Checked:
         """Return a copy with more findings, and without the earlier ones of some checks."""
@@ -74,6 +93,7 @@ def check_cluster(
     before: Snapshot | None = None,
     replaced: Snapshot | None = None,
     work: ClientWork | None = None,
+    following: Collection[str] = (),
     autopilot: Mapping[str, Any] | None = None,
     timeout: float = TIMEOUT,
     now: datetime | None = None,
@@ -83,7 +103,8 @@ def check_cluster(
 
     `replaced` is the state that a rollback has replaced. `work` has each client's running allocations from just before
     the upload, if known. `autopilot` has the Autopilot settings from that time. They are reapplied, because a restore
-    resets them. `on_live` receives the live state, so that other checks need no download.
+    resets them. `on_live` receives the live state, so that other checks need no download. `following` has the IDs of
+    the clients that have accepted a probe since the upload.
     """
     deadline = time.monotonic() + timeout
     now = now or datetime.now(UTC)
@@ -100,7 +121,12 @@ def check_cluster(
         are_new = before.meta.cluster_id != expected.meta.cluster_id
         silent = wait_for_connections(client, ready_nodes(expected) - ready_nodes(before), deadline if are_new else 0)
     drift = workloads = None
-    watch = JobWatch(client, Goals(expected), last_reports(work, replaced or before, expected))
+    clients: dict[str, str] = {}
+    blocked: list[JobKey] = []
+    replaced = replaced or before
+    orphans = [] if replaced is None else find_orphans(client, replaced, expected, following)
+    findings += orphan_findings(orphans)
+    watch = JobWatch(client, Goals(expected), last_reports(work, replaced, expected), running_elsewhere(orphans))
     try:
         with client.snapshot() as live:
             on_live(live)
@@ -111,6 +137,9 @@ def check_cluster(
             findings += _variables(client, expected, live)
             findings += _nodes(live, expected, before, silent)
             findings += _evaluations(live, expected, now)
+            blocked = sorted(_blocked(live) - _blocked(expected))
+            findings += blocked_findings(blocked)
+            clients = _ready_clients(live)
         workloads = watch.look()
         findings += job_findings(workloads)
     except SnapshotError as error:
@@ -130,7 +159,7 @@ def check_cluster(
         levels=("check",),
         checks=tuple(name for name in CHECKS if name.startswith("check.")),
     )
-    return Checked(report, drift, workloads, watch)
+    return Checked(report, drift, workloads, watch, clients=clients, silent=silent, orphans=orphans, blocked=blocked)
 
 
 @phase("Waiting for a leader")
@@ -185,6 +214,13 @@ def ready_nodes(snapshot: Snapshot) -> set[str]:
     """Return the IDs of the nodes that a snapshot lists as ready."""
     status = snapshot.table("nodes", ["Status"])["Status"]
     return set(map(str, status.index[status == "ready"]))
+
+
+def _ready_clients(snapshot: Snapshot) -> dict[str, str]:
+    """Return the names of the nodes that a snapshot lists as ready, by ID."""
+    nodes = snapshot.table("nodes", ["Name", "Status"])
+    names = nodes["Name"][nodes["Status"] == "ready"]
+    return {str(node): str(name) for node, name in names.items()}
 
 
 def _indexes(live: Snapshot, expected: Snapshot, before: Snapshot | None) -> Iterator[Finding]:
@@ -243,7 +279,7 @@ def _counts(drift: Changes, live: Snapshot, expected: Snapshot) -> Iterator[Find
     counts = live.tables["Count"]
     for table, count in expected.tables["Count"].items():
         live_count = int(counts.get(table, 0))
-        if table not in MANAGED and table not in _CONVERTED and live_count < count:
+        if table not in (*MANAGED, *_CONVERTED, *_SHRINKING) and live_count < count:
             message = f"The table has {live_count:,} records, and {count:,} in the backup."
             yield CHECKS["check.counts"].finding(f"table {table}", message)
 
@@ -284,7 +320,7 @@ def _nodes(live: Snapshot, expected: Snapshot, before: Snapshot | None, silent: 
             yield CHECKS["check.node-vanished"].finding(f"node {node}", message)
         for node in nodes.index[nodes["Status"] == "ready"]:
             if node in silent:
-                message = f"The client {nodes['Name'][node]} is listed as ready."
+                message = f"The client {nodes['Name'][node]} does not respond, although Nomad lists it as ready."
                 yield CHECKS["check.node-ghost"].finding(f"node {node}", message)
         should_be_ready &= was_ready
     for node in sorted(should_be_ready & {*nodes.index}):
@@ -294,7 +330,7 @@ def _nodes(live: Snapshot, expected: Snapshot, before: Snapshot | None, silent: 
 
 
 def _evaluations(live: Snapshot, expected: Snapshot, now: datetime) -> Iterator[Finding]:
-    """Report pending and blocked evaluations, and those that have failed since the restore."""
+    """Report pending evaluations, and those that have failed since the restore."""
     evals = live.table("evals", ["Namespace", "JobID", "Status", "StatusDescription", "WaitUntil"])
     pending = evals[evals["Status"] == "pending"]
     later = pending["WaitUntil"] > now
@@ -304,11 +340,15 @@ def _evaluations(live: Snapshot, expected: Snapshot, now: datetime) -> Iterator[
         last = f"{format_time(pending['WaitUntil'].max(), seconds=False)} UTC"
         message = f"Delayed evaluations: {count:,}, the last one until {last}."
         yield CHECKS["check.evals-pending"].finding("table evals", message, "Nothing to do", "note")
-    for namespace, job in _blocked(live) - _blocked(expected):
-        yield CHECKS["check.blocked"].finding(f"job {namespace}/{job}", "An evaluation of this job is blocked.")
     known = expected.table("evals", ["Status"]).index
     for row in evals[(evals["Status"] == "failed") & ~evals.index.isin(known)].itertuples():
         yield CHECKS["check.evals-failed"].finding(f"job {row.Namespace}/{row.JobID}", str(row.StatusDescription))
+
+
+def blocked_findings(jobs: Iterable[JobKey]) -> Iterator[Finding]:
+    for job in jobs:
+        advice = f"See `{status_command(job)}` for the missing resources"
+        yield CHECKS["check.blocked"].finding(f"job {key_text(job)}", "An evaluation of this job is blocked.", advice)
 
 
 def _blocked(snapshot: Snapshot) -> set[tuple[str, str]]:

@@ -18,7 +18,6 @@ from snapkit.report.html import plain
 from snapkit.report.text import listed
 from snapkit.restore.options import RestoreOptions
 from snapkit.restore.planning.impact import effects
-from snapkit.restore.planning.node_effects import DATA_LOST
 from snapkit.restore.planning.plan import Plan, PlanChangedError, RestoreError, plan_from
 from snapkit.restore.planning.preflight_inputs import collect_inputs
 from snapkit.restore.run import RestoreRun
@@ -57,7 +56,7 @@ def describe_result(replacement: Replacement, checked: Checked) -> str:
     """Return the message of the outcome."""
     action = "Restored" if checked.drift is None else "Restored and checked"
     name = replacement.target.name.rpartition("/")[2]
-    return f"{action} {name}. {_verdict(replacement.run, checked.report)}"
+    return f"{action} {name}. {_verdict(replacement.run, checked)}"
 
 
 def confirm_plan_and_save(replacement: Replacement) -> dict[str, Any]:
@@ -112,8 +111,9 @@ def _repeat_preflight(
         is_same_cluster = current_plan.live["cluster_id"] == run.plan.live["cluster_id"]
         if current_plan.id != run.plan.id and not (is_same_cluster and run.options.get("allow_changes")):
             raise _plan_changed(run, current_plan)
-        accepted = (*run.begun.accepted, DATA_LOST) if run.is_resumed else run.begun.accepted
-        if errors := current_plan.errors(accepted):
+        if run.accepts:
+            details["accepted"] = sorted(run.accepted)
+        if errors := current_plan.errors(run.accepted):
             raise _preflight_error(current_plan.report, errors)
     return live
 
@@ -130,17 +130,17 @@ def _require_planned_effects(run: RestoreRun, live: Snapshot, backup: Snapshot) 
     return details_of(live, run.journal)
 
 
-def _verdict(run: RestoreRun, report: Report) -> str:
+def _verdict(run: RestoreRun, checked: Checked) -> str:
     """Return the verdict of the check. If the response to the upload was ambiguous, describe it too."""
     upload = run.journal.last("upload")
-    if upload is None or "answer" not in upload.details or not report.state_ok:  # only recorded if ambiguous
-        return report.verdict
+    if upload is None or "answer" not in upload.details or not checked.report.state_ok:  # only recorded if ambiguous
+        return checked.verdict
     event = "The server returned an error during the restore"
     if upload.details["answer"].startswith("<"):  # an HTML page
         event = "A proxy responded instead of the server"
     elif not upload.details["status"]:
         event = "The server did not respond"
-    return f"{event}, but the backup was applied. {report.verdict}"
+    return f"{event}, but the backup was applied. {checked.verdict}"
 
 
 def _preflight_error(report: Report, errors: Sequence[Finding]) -> PreflightError:

@@ -19,8 +19,9 @@ from snapkit.client.cluster_errors import RestoreUnclearError, ServerError
 from snapkit.client.result import PAUSE, StateOrigin, detect_state, is_rejection, wait_for_snapshot
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.progress import phase
-from snapkit.remedies import remedy
+from snapkit.remedies import remedy, resuming_with
 from snapkit.report.html import plain
+from snapkit.restore.journal import JournalEntry, newest_restore
 from snapkit.restore.planning.plan import RestoreError
 from snapkit.restore.run import RestoreRun
 from snapkit.restore.state.safety_save import SafetySave
@@ -54,6 +55,7 @@ class Replacement:
         self._saves: dict[str, Snapshot] = {}  # by SHA-256, because a save is replaced after a late write
 
     def __enter__(self) -> Self:
+        self._stack.enter_context(resuming_with(self.run.resume_command))
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -215,6 +217,29 @@ class Replacement:
         if version not in self._saves:
             self._saves[version] = self._stack.enter_context(open_snapshot(self.saved.path))
         return {"sent": self.sent, "before": self._saves[version]}
+
+    def done_since_upload(self, *steps: str) -> list[JournalEntry]:
+        """Return the journal's lines `done` of these steps, since the snapshot was sent."""
+        found: list[JournalEntry] = []
+        for entry in newest_restore(self.run.journal.entries):
+            if entry.step == f"{self.prefix}upload":
+                found = []
+            elif entry.step in steps and entry.event == "done":
+                found.append(entry)
+        return found
+
+    @property
+    def has_new_servers(self) -> bool:
+        """Whether this is a restore onto servers that do not know what the clients have run since the backup."""
+        return self.run.plan.has_new_servers and not self.is_rollback
+
+    @property
+    def following(self) -> set[str]:
+        """The IDs of the nodes that have accepted a probe, and so have stopped all that the snapshot lacks."""
+        nodes: set[str] = set()
+        for probe in self.done_since_upload("probe"):
+            nodes.update(probe.details.get("obeying", ()))
+        return nodes
 
     @property
     def index_before(self) -> int:

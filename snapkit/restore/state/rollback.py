@@ -72,7 +72,7 @@ def confirm_and_save(replacement: Replacement, confirm: str | None) -> dict[str,
 def describe_result(replacement: Replacement, checked: Checked) -> str:
     """Return the message of the outcome."""
     journal = replacement.run.journal
-    message = f"Rolled back to the state from before the restore. {checked.report.verdict}"
+    message = f"Rolled back to the state from before the restore. {checked.verdict}"
     saved = journal.last("rollback-save", "begun")
     newest = journal.last("rollback-save")
     is_saved = newest is not None and newest.event == "done"  # a file that failed verification would not restore
@@ -157,6 +157,8 @@ def _losses(replacement: Replacement) -> list[str]:
         sentences.append(f"It reverts these changes since the restore: {listed(newer, MAX_LISTED)}.")
     if disks:
         sentences.append(about_data_loss(disks))
+    for disk in disks:
+        sentences.append(f"For {disk.place}: {disk.advice}")
     return sentences
 
 

@@ -16,7 +16,7 @@ from snapkit.restore.clients.last_reports import ClientWork
 from snapkit.restore.clients.waking import advice_to_restart
 from snapkit.restore.objects.selection import TABLES
 from snapkit.restore.planning.impact import Effect, effects
-from snapkit.restore.planning.node_effects import DATA_LOST, data_at_risk
+from snapkit.restore.planning.node_effects import DATA_LOST, deleted_data
 from snapkit.restore.planning.preflight import limit_findings
 from snapkit.restore.planning.preflight_inputs import RegionServer, region_servers
 from snapkit.restore.state.after_restore import Checked, check_cluster
@@ -39,6 +39,7 @@ def compare_state(replacement: Replacement) -> Checked:
             before=None if replacement.is_rollback else states.get("before"),  # a rollback is meant to revert it
             replaced=states.get("before"),
             work=work_before(replacement.saved),
+            following=replacement.following,
             autopilot=autopilot,
             timeout=run.timeout,
             now=run.options.get("now"),
@@ -76,12 +77,11 @@ def work_before(saved: SafetySave) -> ClientWork | None:
 
 
 def _deleted_data(replacement: Replacement) -> Iterator[Finding]:
-    """Name the sticky disks that a rollback or a resumed restore deletes. Neither asks the operator to accept that."""
+    """Name the sticky disks that were deleted without acceptance: by a rollback, or after the last preflight check."""
     before = replacement.states.get("before")
-    is_accepted = DATA_LOST in replacement.run.begun.accepted and not replacement.is_rollback
+    is_accepted = DATA_LOST in replacement.run.accepted and not replacement.is_rollback
     if before is not None and not is_accepted:
-        for finding in data_at_risk(before, replacement.sent):
-            yield CHECKS["check.data-lost"].finding(finding.place, finding.message)
+        yield from deleted_data(before, replacement.sent)
 
 
 def _unsaved_writes(replacement: Replacement) -> Iterator[Finding]:

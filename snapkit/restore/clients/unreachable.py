@@ -1,0 +1,80 @@
+"""Finds the allocations that a restore has removed from the state, and that no client can be told to stop."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from typing import NamedTuple
+
+from snapkit.analysis.health.records import Alloc, Job, Node, decoded, read
+from snapkit.client.client import Client
+from snapkit.report.findings import Finding
+from snapkit.report.text import key_text, listed
+from snapkit.restore.clients.client_probe import wait_for_connections
+from snapkit.restore.clients.job_goals import JobKey
+from snapkit.restore.wording import CHECKS
+from snapkit.snapshot import Snapshot
+
+CLIENT_UNREACHABLE = "check.client-unreachable"
+MAX_LISTED = 20  # jobs in one sentence
+
+
+class Orphan(NamedTuple):
+    """An allocation that Nomad no longer lists, on a client that does not respond."""
+
+    job: JobKey
+    is_system: bool
+    node: str  # the ID
+    node_name: str
+
+
+def find_orphans(client: Client, replaced: Snapshot, restored: Snapshot, following: Collection[str]) -> list[Orphan]:
+    """Return the orphans. The clients in `following` have accepted a probe since the upload, and so have none."""
+    known = restored.records("allocs")
+    nodes = {node.ID: node for node in read(replaced, "nodes", Node)}
+    removed = []
+    for alloc in read(replaced, "allocs", Alloc):
+        if alloc.is_live and (alloc.ID,) not in known and alloc.NodeID in nodes and alloc.NodeID not in following:
+            removed.append(alloc)
+    if not removed:
+        return []
+    silent = _silent_nodes(client, {alloc.NodeID for alloc in removed}, nodes)
+    orphans = []
+    for alloc in removed:
+        if alloc.NodeID in silent:
+            job = decoded(alloc.Job, Job) or Job()
+            orphans.append(
+                Orphan((alloc.Namespace, alloc.JobID), job.is_system, alloc.NodeID, nodes[alloc.NodeID].Name)
+            )
+    return orphans
+
+
+def _silent_nodes(client: Client, suspects: set[str], nodes: Mapping[str, Node]) -> set[str]:
+    """Return the suspects that do not respond."""
+    silent = wait_for_connections(client, suspects, deadline=0)
+    were_ready = {node.ID for node in nodes.values() if node.Status == "ready"}
+    if silent != suspects or silent.isdisjoint(were_ready):
+        return silent
+    # If no client at all responds, as on a served snapshot, the silence says nothing about a single one.
+    others = were_ready - suspects
+    if wait_for_connections(client, others, deadline=0) != others:
+        return silent
+    return silent - were_ready
+
+
+def running_elsewhere(orphans: Iterable[Orphan]) -> dict[JobKey, tuple[str, ...]]:
+    """Return the jobs that a restart could run twice, with the names of the nodes. A system job runs on each node."""
+    names = defaultdict(set)
+    for orphan in orphans:
+        if not orphan.is_system:
+            names[orphan.job].add(orphan.node_name)
+    return {job: tuple(sorted(nodes)) for job, nodes in names.items()}
+
+
+def orphan_findings(orphans: Iterable[Orphan]) -> Iterator[Finding]:
+    jobs = defaultdict(set)
+    for orphan in orphans:
+        jobs[orphan.node_name, orphan.node].add(key_text(orphan.job))
+    for (name, node), of_node in sorted(jobs.items()):
+        message = f"The client {name} does not respond, and may still run {listed(sorted(of_node), MAX_LISTED)}."
+        yield CHECKS[CLIENT_UNREACHABLE].finding(f"node {node}", message)

@@ -1,0 +1,126 @@
+"""The one numbered list with which an outcome ends, for the command, the library and the runbooks.
+
+On new servers, the order is: save the sticky data, restore, repair the system jobs, restart the agents, put the data
+back, and repair the rest. Until its agent is restarted, a client runs the allocations that were started since the
+backup, and Nomad does not list them. So an earlier repair could run a job twice, or hand it a stale disk.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from snapkit.analysis.health.records import Alloc, read
+from snapkit.remedies import remedy
+from snapkit.report.text import key_text, listed
+from snapkit.restore.clients import waking
+from snapkit.restore.clients.job_goals import JobKey
+from snapkit.restore.clients.job_traits import saved_traits
+from snapkit.restore.clients.operator_steps import restart_step
+from snapkit.restore.clients.workloads import OperatorStep, Workloads
+from snapkit.restore.state.after_restore import Checked
+from snapkit.restore.state.replacement import Replacement
+from snapkit.restore.wording import CLIENT_DOES_NOT_CONNECT, PUT_THE_DATA_BACK, SAVE_THE_DATA, nomad_command
+
+MAX_LISTED = 20  # names in one sentence
+
+
+def next_steps(replacement: Replacement, checked: Checked) -> list[OperatorStep]:
+    """Return all that is left to do, in order."""
+    workloads = checked.workloads
+    if workloads is None:
+        return []
+    sticky = _waiting_for_data(replacement, workloads)
+    if waking.need_restart(checked):
+        return list(_with_first_restart(replacement, checked, workloads, sticky))
+
+    steps = [*_put_back(sticky), *workloads.steps, *_silent_clients(replacement, checked)]
+    is_repaired = checked.repair is not None and not checked.repair.held
+    if workloads.to_restart() and not is_repaired:
+        steps.append(_repair(replacement, f"Restart the lost jobs. {remedy('same_repair')}"))
+    elif steps:
+        steps.append(_repair(replacement, f"Check the result. {remedy('same_repair')}"))
+    if unreachable := sorted({orphan.node_name for orphan in checked.orphans}):
+        text = f"When {listed(unreachable, MAX_LISTED)} is back, stop the tasks there that Nomad no longer lists."
+        steps.append(_repair(replacement, f"{text} {remedy('same_repair_after_restart')}"))
+    return steps
+
+
+def _with_first_restart(
+    replacement: Replacement, checked: Checked, workloads: Workloads, sticky: list[JobKey]
+) -> Iterator[OperatorStep]:
+    """Yield the steps while clients may still run what was started since the backup."""
+    if sticky:
+        yield OperatorStep(
+            f"If you have not saved the sticky data of {_names(sticky)}, do it now, because the restart deletes it: "
+            f"{SAVE_THE_DATA}"
+        )
+    has_lost_system_job = any(allocation.job_type == "system" for allocation in workloads.to_restart())
+    # If the clients turn out to follow the new servers, a repair would start the sticky jobs without their data.
+    if has_lost_system_job and checked.repair is None and not sticky:
+        text = "Repair the system jobs, so that each node gets them back with its restart. Other jobs may stay down."
+        yield _repair(replacement, f"{text} {remedy('same_repair')}")
+    for job in _pending_in_backup(replacement, workloads):
+        namespace, name = job
+        stop = nomad_command("job stop", name, namespace=namespace, detach=True)
+        text = (
+            f"An allocation of {key_text(job)} is pending in the backup, and may start at the restart, beside a newer "
+            f"copy. If that is harmful, stop the job now with `{stop}`, and run it again after the last step."
+        )
+        yield OperatorStep(text, job=job)
+    if names := waking.to_restart(checked):
+        yield restart_step(names, is_first=True)
+    yield from _silent_clients(replacement, checked)
+    yield from _put_back(sticky)
+    text = "When the newer tasks have stopped, repair the remaining jobs, and check the result."
+    yield _repair(replacement, f"{text} {remedy('same_repair_after_restart')}")
+
+
+def _repair(replacement: Replacement, text: str) -> OperatorStep:
+    return OperatorStep(text.strip(), f"{replacement.run.resume_command} --restart-lost")
+
+
+def _names(jobs: Iterable[JobKey]) -> str:
+    return listed([key_text(job) for job in jobs], MAX_LISTED)
+
+
+def _waiting_for_data(replacement: Replacement, workloads: Workloads) -> list[JobKey]:
+    """Return the lost sticky jobs whose newer data the operator has to put back, because new servers can't find it."""
+    if not replacement.has_new_servers:
+        return []
+    # A repair leaves an allocation to the operator only after the turn of this step.
+    left: set[str] = set()
+    for repair in replacement.done_since_upload("restart-lost"):
+        left.update(repair.details.get("left", ()))
+    jobs = {allocation.job for allocation in workloads.to_restart() if allocation.id not in left}
+    return [job for job in sorted(jobs) if saved_traits(replacement.sent, job).is_sticky]
+
+
+def _put_back(sticky: list[JobKey]) -> Iterator[OperatorStep]:
+    if sticky:
+        yield OperatorStep(f"Put the saved sticky data of {_names(sticky)} back: {PUT_THE_DATA_BACK}")
+
+
+def _pending_in_backup(replacement: Replacement, workloads: Workloads) -> list[JobKey]:
+    """Return the services that must run once, and whose allocation a restarted client may start without a repair."""
+    starting = set()
+    for allocation in workloads.allocations:
+        if allocation.state == "starting" and allocation.job_type == "service":
+            starting.add(allocation.id)
+    if not starting:
+        return []
+    jobs = set()
+    for alloc in read(replacement.sent, "allocs", Alloc):
+        if alloc.ID in starting and alloc.ClientStatus == "pending":
+            jobs.add((alloc.Namespace, alloc.JobID))
+    return [job for job in sorted(jobs) if saved_traits(replacement.sent, job).must_run_once]
+
+
+def _silent_clients(replacement: Replacement, checked: Checked) -> Iterator[OperatorStep]:
+    """Yield the step for the clients that new servers may have locked out."""
+    names = waking.silent_clients(checked)
+    if names and replacement.has_new_servers:
+        yield OperatorStep(
+            f"There is no response from {listed(names, MAX_LISTED)}. If such a node is lost, wait 5 minutes until "
+            "Nomad notices. If its agent runs, a restart can kill all its tasks, so take one node at a time: "
+            f"{CLIENT_DOES_NOT_CONNECT}"
+        )
