@@ -214,7 +214,8 @@ class Backups:
         """Return the report on all backups. `found`: the result of `triage()` for them, with masked secrets."""
         if found is None:
             found = self._masked_triage
-        return write_handout(SectionWriter(self._checked, None, None, ROWS, None, found, self.timeline))
+        writer = SectionWriter(self._checked, None, None, ROWS, None, found, self.timeline)
+        return write_handout(writer, self._skipped)
 
 
 def follow_token(log: LogSource, accessor: object = "", found: Triage | None = None) -> Suspect:

@@ -1,33 +1,36 @@
 """Builds the report: an HTML page about one or more snapshots, for readers without Jupyter.
 
-The page is self-contained, has no scripts, is printable, and masks secrets. `sections.py` writes its sections.
+The page is self-contained, has no scripts, is printable, and masks secrets. `story.py` gathers what its first screen
+tells, `sections.py` writes its folded sections, and `first_screen.py` puts both on the page.
 """
 
 from __future__ import annotations
 
 import os
+from collections.abc import Sequence
 from contextlib import ExitStack, suppress
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from datetime import datetime
-from importlib.resources import files
 from typing import Any
 
-from snapkit.analysis.log import Log
+from snapkit.analysis.log import Log, LogSource, enter_log
 from snapkit.archive import DEFAULT_LIMITS, Limits, Progress, RereadableSource, Source
 from snapkit.archive.age import Identity
 from snapkit.checks import verify
 from snapkit.compat import with_old_arguments
 from snapkit.errors import SnapshotError
 from snapkit.files import atomic
+from snapkit.memory import gc_relaxed
+from snapkit.overview.evidence_files import evidence_files, usable_snapshots
+from snapkit.overview.first_screen import page_html
 from snapkit.overview.sections import ROWS, CheckedSource, Section, SectionWriter
+from snapkit.overview.story import tell
 from snapkit.parameters import check_arguments, normalize_arguments
 from snapkit.report.findings import Report
-from snapkit.report.html import brief, escaped, page, plain
+from snapkit.report.html import brief, plain
 from snapkit.snapshot import Snapshot, open_snapshot
 from snapkit.snapshot.secrets import masker
 from snapkit.snapshot.series import SeriesOpener
-
-_STYLE = files("snapkit.overview").joinpath("page.css").read_text()
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +38,7 @@ class Handout:
     """The HTML report, with a summary of its content.
 
     Attributes:
-        title: The heading.
+        title: A name for the report, with its sources.
         reports: The result of verify for each snapshot.
         damage: For each snapshot, why it could not be opened completely. Empty if it could.
         sections: The sections, in order.
@@ -110,7 +113,7 @@ class Handout:
 def handout(
     a: Source,
     *later: Source | None,
-    log: Log | None = None,
+    log: LogSource | None = None,
     now: datetime | None = None,
     key: bytes | str | None = None,
     rows: int | None = ROWS,
@@ -120,15 +123,18 @@ def handout(
 ) -> Handout:
     """Return a page about one snapshot, or about several and the changes between them.
 
-    The page has the findings of verify and triage, the SHA-256 of each file, the sizes of tables and jobs, the timeline
-    as a figure and as a table, and the privileged tokens. For several snapshots, it also has the user actions, the
-    changed objects, the growth and the changed permissions. For a damaged snapshot, it uses only the records that are
-    known to be intact, with a notice. The same sources, `now` and `key` produce identical output.
+    The first screen says what happened: the jobs that were down with their causes, and the suspicious changes. The
+    next steps and the SHA-256 of each file follow. Folded sections have the findings of verify and triage, the sizes of
+    tables and jobs, the timeline, and the privileged tokens. For several snapshots, they also have the user actions,
+    the changed objects, the growth and the changed permissions.
+
+    The first screen leaves out a damaged snapshot. The sections use its records that are known to be intact, with a
+    notice. The same sources, `now` and `key` produce identical output.
 
     Args:
         a: Any source that `snapkit.open()` accepts; the earliest of several.
         later: The later snapshots, in order. None is ignored.
-        log: The Raft log of one of the servers, from `snapkit.open_log()`. It adds exact times and authors.
+        log: The Raft log of a server, as a path or from `snapkit.open_log()`. It adds exact times and authors.
         now: The reference time for token expiry and snapshot age. Default: the time of each snapshot.
         key: The key for masking secrets. Default: a random key per process.
         rows: The maximum number of rows per table; None for all.
@@ -151,7 +157,16 @@ def handout(
             checked.append(check_source(stack, source, now, **options))
             if checked[-1].snapshot is not None:
                 series.add(checked[-1].snapshot)
-        return write_handout(SectionWriter(checked, now, key, rows, log))
+        return write_handout(SectionWriter(checked, now, key, rows, _entered_log(stack, log, checked)))
+
+
+def _entered_log(stack: ExitStack, log: LogSource | None, checked: Sequence[CheckedSource]) -> Log | None:
+    try:
+        return enter_log(stack, log, usable_snapshots(checked))
+    except SnapshotError:
+        if isinstance(log, Log):  # It is from another cluster, which the sections that need it report.
+            return log
+        raise
 
 
 @check_arguments(open_snapshot)
@@ -174,21 +189,25 @@ def check_source(
     return CheckedSource(report, snapshot, copy.sha256, damage)
 
 
-def write_handout(writer: SectionWriter) -> Handout:
-    """Return the page about sources that are open."""
+def write_handout(writer: SectionWriter, skipped: Sequence[CheckedSource] = ()) -> Handout:
+    """Return the page about sources that are open. `skipped`: damaged files that the page only names."""
     checked = writer.checked
-    names = [each.report.source for each in checked]
+    names = [source.report.source for source in checked]
     title = f"Nomad snapshot{'s' * (len(names) > 1)} {' and '.join(map(brief, names))}"
-    written = list(writer.write())
-    sections = tuple(section for section, _ in written)
-    links = "".join(f'<li><a href="#{section.id}">{escaped(section.title)}</a></li>' for section in sections)
-    parts = [f'<nav aria-label="Contents"><ul>{links}</ul></nav>', "<main>", *(html for _, html in written), "</main>"]
+    snapshots = usable_snapshots(checked)
+    uses_all = len(snapshots) == sum(source.snapshot is not None for source in checked)
+    with gc_relaxed():
+        timeline = writer.write_timeline()
+        story = tell(snapshots, writer.log, writer.found if uses_all else None)
+        writer = replace(writer, found=story.triage if uses_all else writer.found, workload=story.workload)
+        written = list(writer.write(timeline))
+        html = page_html(story, evidence_files(checked, snapshots, skipped), written, writer.max_rows)
     return Handout(
         plain(title),
-        tuple(each.report for each in checked),
-        tuple(each.damage for each in checked),
-        sections,
-        page(title, parts, _STYLE),
+        tuple(source.report for source in checked),
+        tuple(source.damage for source in checked),
+        tuple(section for section, _ in written),
+        html,
     )
 
 

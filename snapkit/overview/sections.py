@@ -6,7 +6,7 @@ A long table is truncated to its first rows (the timeline to its last), followed
 from __future__ import annotations
 
 import shlex
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from functools import cached_property
@@ -112,9 +112,16 @@ class SectionWriter:
     log: Log | None
     found: Triage | None = None  # the result of triage with masked secrets, if it is known
     events: pd.DataFrame | None = None  # the timeline, if it is known
+    workload: ClusterHealth | None = None  # the health of one of the snapshots, if it is known
 
-    def write(self) -> Iterator[tuple[Section, str]]:
-        """Yield the sections that apply to the snapshots, each with its HTML."""
+    def write_timeline(self) -> dict[str, tuple[Section, str]]:
+        """Return the section that needs the most memory. Written first, it leaves that memory to all others."""
+        if not self._opened:
+            return {}
+        return {"timeline": self._section("timeline", "Timeline", self._timeline)}
+
+    def write(self, written: Mapping[str, tuple[Section, str]]) -> Iterator[tuple[Section, str]]:
+        """Yield the sections that apply to the snapshots, each with its HTML. Those in `written` are not redone."""
         for needed, id, title, write in (  # `needed`: how many snapshots must be open
             (1, "overview", "Overview", self._overview),
             (0, "verdict", "Is the backup intact?", self._verdicts),
@@ -130,7 +137,7 @@ class SectionWriter:
             (0, "page", "About this page", self._page),
         ):
             if len(self._opened) >= needed:
-                yield self._section(id, title, write)
+                yield written.get(id) or self._section(id, title, write)
 
     def _section(self, id: str, title: str, write: Callable[[], _Parts]) -> tuple[Section, str]:
         """Return a section. If a damaged record prevents this, it reports the error, and the others are unaffected."""
@@ -194,10 +201,13 @@ class SectionWriter:
     # -- the sections
 
     def _overview(self) -> _Parts:
-        workload = ClusterHealth(self._opened[-1])
+        workload = self.workload
+        if workload is None or workload.snapshot is not self._opened[-1]:
+            workload = ClusterHealth(self._opened[-1])
         status = overview(self._opened[-1], now=self.now, workload=workload)
         yield status.alerts_html()
         yield from (chart.to_html() for chart in overview_charts(workload))
+        workload.forget_records()  # The later sections need the memory.
         for part in status.parts:
             caption = f"{part.heading}: {part.headline}"
             if not part.rows:

@@ -13,7 +13,8 @@ from functools import cache
 from importlib.resources import files
 from typing import TYPE_CHECKING, Any
 
-from snapkit.report.text import format_time
+from snapkit.report.picture import capitalized
+from snapkit.report.text import counted, format_time
 from snapkit.report.theme import notebook_css, text_colour
 
 if TYPE_CHECKING:
@@ -76,6 +77,8 @@ def _environment() -> Environment:
     )
     environment.globals["COLOURS"] = COLOURS
     environment.filters["brief"] = brief
+    environment.filters["capitalized"] = capitalized
+    environment.filters["counted"] = counted
     return environment
 
 
@@ -89,7 +92,7 @@ def render(template: str, **values: Any) -> str:
 def style_sheet(package: str, name: str) -> str:
     """Return a CSS file of a package, without its comments and its layout."""
     css = files(package).joinpath(name).read_text("utf-8")
-    return _CSS_SPACE.sub(r"\1\2", _CSS_COMMENT.sub("", css)).strip()
+    return _CSS_SPACE.sub(r"\1\2", _CSS_COMMENT.sub("", css)).replace(";}", "}").strip()
 
 
 def display(body: str) -> str:
@@ -130,5 +133,9 @@ def table(rows: Iterable[Sequence[str]], names: Sequence[str] = (), numbers: Col
 
 def page(title: str, parts: Iterable[str], style: str = "") -> str:
     """Return an ASCII HTML page from parts that are already HTML, with an optional style sheet."""
-    text = render("page.html", title=title, parts=parts, style=style)
+    return as_ascii(render("page.html", title=title, parts=parts, style=style))
+
+
+def as_ascii(text: str) -> str:
+    """Return HTML with character references, so that it can be read in any encoding."""
     return text.encode("ascii", "xmlcharrefreplace").decode("ascii")

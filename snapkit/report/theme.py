@@ -62,6 +62,8 @@ def tone_of(state: str, is_down: bool) -> tuple[Tone, str]:
     """Return the tone of a job's state in `health()`, and the word for it in a picture."""
     if is_down:
         return "down", "down"
+    if state == "recovering":  # Nomad tries again, but nothing shows that this will help.
+        return "impaired", "failing"
     return _TONES.get(state, "impaired"), state
 
 

@@ -327,7 +327,9 @@ def test_a_large_snapshot_has_a_small_page_that_says_what_is_omitted() -> None:
     assert policy_row[3].count("# ") == FIELDS - 1  # Another line says where the rest is.
     few = handout(samples.archive(after), rows=5)
     assert {section.id: section.shown for section in few.sections}["timeline"] == 5
-    assert len(few.to_html()) < 20_000
+    before_sections, _, in_sections = few.to_html().partition("<section")
+    assert len(before_sections) < 15_000  # mostly the style sheet
+    assert len(in_sections) < 22_000
 
 
 # -- damaged snapshots

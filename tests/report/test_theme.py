@@ -40,7 +40,7 @@ def test_a_light_colour_identifies_its_dark_one():
 @pytest.mark.parametrize("state", STATES)
 def test_tones_agree_with_the_health_of_a_job(state):
     tone, word = theme.tone_of(state, False)
-    assert word == state
+    assert word == {"recovering": "failing"}.get(state, state)
     assert (tone == "down") == JobHealth(state, "").is_critical
     assert (tone in ("down", "impaired")) == (state in NOT_FINE)
     assert theme.tone_of(state, True) == ("down", "down")

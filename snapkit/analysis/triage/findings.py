@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from snapkit.analysis.triage.display import triage_html
 from snapkit.analysis.triage.lines import Line, count_kinds
 from snapkit.analysis.triage.terminal import as_text
 from snapkit.archive.locations import shown
@@ -13,7 +14,7 @@ from snapkit.compat import with_old_arguments
 from snapkit.parameters import normalize_arguments
 from snapkit.report.findings import Finding, Report
 from snapkit.report.frames import typed_frame
-from snapkit.report.html import plain, render
+from snapkit.report.html import plain
 from snapkit.report.text import counted
 
 if TYPE_CHECKING:
@@ -22,7 +23,6 @@ if TYPE_CHECKING:
     from snapkit.analysis.actions import Action
     from snapkit.analysis.triage.outcomes import Outcome
 
-MAX_FINDINGS = 15  # listed by default
 
 
 class ExaminedSnapshot(NamedTuple):
@@ -184,7 +184,7 @@ class Triage(Report):
         return typed_frame(names, rows).join(typed_frame(more_columns, more))
 
     def _repr_html_(self) -> str:
-        return render("triage.html", triage=self, limit=MAX_FINDINGS)
+        return triage_html(self)
 
     @with_old_arguments
     @normalize_arguments

@@ -1,4 +1,4 @@
-"""Triage in a notebook: one line for each finding, and next steps in Python."""
+"""Triage in a notebook: one row for each finding, and next steps in Python."""
 
 import ast
 import re
@@ -19,13 +19,15 @@ def found():
     return snapkit.triage(*WEEK)
 
 
-def test_each_finding_is_one_collapsed_line(found):
-    html = found._repr_html_()
-    lines = [re.sub("<.*?>", "", line) for line in re.findall("<summary.*?</summary>", html)]
-    assert len(lines) == len(found.finding_list)
-    assert lines[0].startswith("#1 error ")
-    assert all(each.when in line for each, line in zip(found.finding_list, lines, strict=True))
-    assert any("job default/metrics-agent" in line and "svc-backup" in line for line in lines)
+def test_the_answer_leads_and_each_finding_is_one_row(found):
+    html = found._repr_html_().partition("</style>")[2]
+    assert html.index(found.answer) < html.index(found.finding_list[1].named_title)
+    rows = [re.sub("<.*?>", "", row) for row in re.findall('<th scope="row".*?</tr>', html, re.DOTALL)]
+    assert len(rows) == len(found.finding_list)
+    assert rows[0].startswith("1. Urgent: Job metrics-agent ")
+    assert "22:08:55 · by token svc-backup" in rows[0]
+    assert all(finding.when in html for finding in found.finding_list)
+    assert f"{len(found.lines) - len(rows)} objects with changes that no finding describes" in html
     assert "<details open" not in html
     assert "In a terminal" not in html
 

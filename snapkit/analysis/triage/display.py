@@ -1,0 +1,101 @@
+"""Displays the result of `triage()`: the answer, the most urgent findings on the axis of snapshots, and folds."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, NamedTuple
+
+from snapkit.report.html import display, render
+from snapkit.report.picture import Axis, Cell, Column, Mark, key_of
+from snapkit.report.text import counted
+
+if TYPE_CHECKING:
+    from snapkit.analysis.triage.findings import Event, Triage, TriageFinding
+
+MAX_OPEN = 5  # findings before the fold
+MAX_ROWS = 50  # findings in a notebook
+MAX_LINES = 200  # objects with other actions
+
+
+class FindingRow(NamedTuple):
+    """A finding in the picture."""
+
+    number: int  # its position among all findings, from 1
+    finding: TriageFinding
+    when: str
+    lane: list[Cell]
+    token_finding: int | None  # the number of the finding about the token that made the change
+
+
+def triage_html(triage: Triage) -> str:
+    """Return the findings as HTML for a notebook."""
+    columns = [Column(*snapshot) for snapshot in triage.snapshots] or [Column(triage.source, None)]
+    axis = Axis([*columns, *log_columns(triage.finding_list)])
+    rows = finding_rows(triage.finding_list, axis, MAX_ROWS)
+    to_review = sum(finding.severity != "note" for finding in triage.finding_list)
+    shown = rows[: min(to_review or len(rows), MAX_OPEN)]
+    body = render(
+        "suspicious.html",
+        triage=triage,
+        axis=axis,
+        shown=shown,
+        folded=rows[len(shown) :],
+        fold_title=fold_title(triage.finding_list[len(shown) :]),
+        others=[line for line in triage.lines if line.number is None],
+        max_lines=MAX_LINES,
+        shapes=key_of([row.lane for row in shown]),
+    )
+    return display(body)
+
+
+def log_columns(findings: Sequence[TriageFinding]) -> list[Column]:
+    """Return a column for the Raft log, if a change came after the last snapshot."""
+    for finding in findings:
+        for event in (finding.start, finding.end):
+            if event is not None and event.snapshot is None:
+                return [Column("The Raft log, after the last snapshot", None, sys.maxsize, is_log=True)]
+    return []
+
+
+def finding_rows(findings: Sequence[TriageFinding], axis: Axis, limit: int | None) -> list[FindingRow]:
+    """Return the rows of the first findings."""
+    token_findings: dict[str, int] = {}
+    for number, finding in enumerate(findings[:limit], 1):
+        for action in finding.actions:
+            if action.table == "acl_tokens" and action.key and finding.severity != "note":
+                token_findings.setdefault(str(action.key[0]), number)
+    rows = []
+    for number, finding in enumerate(findings[:limit], 1):
+        start = finding.start
+        if start is None:
+            rows.append(FindingRow(number, finding, finding.when, axis.blank_lane(), None))
+            continue
+        token_finding = token_findings.get(start.token.accessor) if start.token else None
+        if token_finding == number:
+            token_finding = None
+        when = axis.when(start.earliest, start.latest)
+        rows.append(FindingRow(number, finding, when, _lane(finding, start, axis), token_finding))
+    return rows
+
+
+def fold_title(findings: Sequence[TriageFinding]) -> str:
+    """Return what a fold contains: `2 more changes to review and 6 minor changes`."""
+    minor = sum(finding.severity == "note" for finding in findings)
+    parts = []
+    if len(findings) > minor:
+        parts.append(f"{counted(len(findings) - minor, 'more change')} to review")
+    if minor:
+        parts.append(counted(minor, "minor change"))
+    return " and ".join(parts)
+
+
+def _lane(finding: TriageFinding, start: Event, axis: Axis) -> list[Cell]:
+    first = Mark(axis.position(start.raft_index), start.verb)
+    end = finding.end
+    if end is None:
+        return axis.change_lane(first, lasts=finding.outcome == "no later change seen")
+    label = end.verb
+    if end.verb == start.verb:
+        label = "reverted" if finding.outcome == "undone" else "changed again"
+    return axis.change_lane(first, Mark(axis.position(end.raft_index), label, is_open=True))

@@ -1,0 +1,100 @@
+"""Writes the page of the report: what happened, what to do, the evidence, and the folded sections."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from snapkit.analysis.triage.display import MAX_OPEN, finding_rows, fold_title
+from snapkit.overview.evidence_files import EvidenceFile
+from snapkit.overview.headline import answers, headline
+from snapkit.overview.job_rows import job_rows
+from snapkit.overview.next_steps import plans, what_to_do
+from snapkit.overview.sections import Section
+from snapkit.overview.story import Story
+from snapkit.report.html import as_ascii, render, style_sheet
+from snapkit.report.picture import key_of
+from snapkit.report.text import counted
+from snapkit.report.theme import page_css
+from snapkit.version import __version__
+
+MAX_OPEN_WHEN_DENSE = 3  # findings before the fold, if they lead although many jobs are in trouble
+NAME_WIDTHS = (100, 230)  # pixels of the column with the names of jobs, at least and at most
+
+
+def page_html(
+    story: Story, files: Sequence[EvidenceFile], sections: Sequence[tuple[Section, str]], limit: int | None
+) -> str:
+    """Return the report. `sections` have their HTML, and `limit` is the number of rows of a fold."""
+    style = page_css() + style_sheet("snapkit.report", "display.css") + style_sheet("snapkit.overview", "page.css")
+    page = render(
+        "handout.html",
+        style=style,
+        cluster=_cluster(story),
+        period=_period(story),
+        extent=_extent(story, files),
+        headline=headline(story, files),
+        answers=answers(story, files),
+        what_to_do=what_to_do(story, files),
+        picture=_picture(story, limit) if story.snapshots else "",
+        plans=plans(story, files, limit),
+        files=files,
+        story=story,
+        explained=[job for job in story.jobs if job.explanation is not None],
+        sections=sections,
+        version=__version__,
+    )
+    return as_ascii(page)
+
+
+def _picture(story: Story, limit: int | None) -> str:
+    room = MAX_OPEN
+    if story.is_dense:
+        room = 1 if story.leads_with_jobs else MAX_OPEN_WHEN_DENSE
+    open_count = min(len(story.to_review), room)
+    findings = finding_rows(story.findings, story.axis, None if limit is None else open_count + limit)
+    jobs = job_rows(story, 2 * open_count, limit)
+    longest_name = max((len(row.job.name) for row in jobs.shown), default=30)
+    narrowest, widest = NAME_WIDTHS
+    return render(
+        "incident.html",
+        story=story,
+        axis=story.axis,
+        name_width=min(max(8 * longest_name + 12, narrowest), widest),
+        open_findings=findings[:open_count],
+        folded_findings=findings[open_count:],
+        findings_title=fold_title(story.findings[open_count:]),
+        jobs=jobs,
+        shapes=key_of([row.lane for row in findings[:open_count]] + [row.lane for row in jobs.shown]),
+    )
+
+
+def _cluster(story: Story) -> str:
+    cluster_id = story.snapshots[-1].meta.cluster_id if story.snapshots else None
+    return f"Nomad cluster {cluster_id[:8]}" if cluster_id else "Nomad cluster"
+
+
+def _period(story: Story) -> str:
+    """Return when the snapshots were taken: `26 Dec 2026, 07:19 to 07:20 UTC`. Empty if that is unknown."""
+    times = sorted(snapshot.meta.taken for snapshot in story.snapshots if snapshot.meta.taken is not None)
+    if not times:
+        return ""
+    first, last = (f"{time.day} {time:%b %Y, %H:%M}" for time in (times[0], times[-1]))
+    if first == last:
+        return f"{first} UTC"
+    if story.axis.is_one_day:
+        return f"{first} to {times[-1]:%H:%M} UTC"
+    return f"{first} to {last} UTC"
+
+
+def _extent(story: Story, files: Sequence[EvidenceFile]) -> list[str]:
+    if not story.snapshots:
+        return [counted(len(files), "file")]
+    snapshots = counted(len(story.snapshots), "snapshot")
+    if story.log is not None:
+        snapshots += " and a Raft log"
+    if story.jobs_problem:
+        return [snapshots]
+    nodes = counted(story.node_count, "node")
+    if story.lost_nodes:
+        nodes += f", {len(story.lost_nodes):,} unreachable"
+    return [snapshots, nodes]

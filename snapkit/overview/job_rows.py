@@ -1,0 +1,98 @@
+"""Chooses the jobs for the picture of the report, and the text and the lane of each."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import UTC, datetime
+from typing import NamedTuple
+
+from snapkit.analysis.why.display import leading_changes, marks_of
+from snapkit.analysis.why.explanation import Change
+from snapkit.overview.headline import moment
+from snapkit.overview.story import MAX_EXPLAINED, JobStory, Story
+from snapkit.report.picture import Cell, Mark
+from snapkit.report.text import counted
+
+SCREEN_LINES = 16  # that the picture fills, if there are enough jobs
+
+
+class JobRow(NamedTuple):
+    """A job in the picture."""
+
+    job: JobStory
+    lane: list[Cell]
+    is_outage: bool  # whether the job is in trouble, or was down earlier
+    text: str  # its symptom, or how it ended
+    changes: Sequence[Change]  # the cause and the triggers
+    findings: Sequence[int]  # the numbers of those about this job
+
+
+class JobRows(NamedTuple):
+    shown: list[JobRow]
+    folded: list[JobRow]
+    fold_title: str
+
+
+def job_rows(story: Story, lines_used: int, limit: int | None) -> JobRows:
+    """Return the outages, and as many other jobs as fit on the first screen. `limit`: the rows of the fold."""
+    findings: dict[str, list[int]] = {}
+    for number, finding in enumerate(story.to_review, 1):
+        findings.setdefault(finding.place, []).append(number)
+
+    def interest(job: JobStory) -> tuple[bool, ...]:
+        was_in_trouble = any(state.tone in ("down", "impaired") for state in job.states)
+        return not job.has_ended, job.place not in findings, not was_in_trouble, job.now.tone == "absent"
+
+    outages = [*story.in_trouble, *story.down_earlier]
+    others = sorted((job for job in story.jobs if not _is_outage(job)), key=interest)
+    room_for_outages = MAX_EXPLAINED - lines_used
+    lines_used += len(outages) * (1 if story.is_dense else 3)
+    count = min(len(outages), room_for_outages) + max(SCREEN_LINES - lines_used, 0)
+    jobs = [*outages, *others]
+    if len(jobs) == count + 1:  # A fold would take the room of this job.
+        count += 1
+    shown = [_row(story, job, findings) for job in jobs[:count]]
+    folded = [_row(story, job, findings) for job in jobs[count:][:limit]]
+    return JobRows(shown, folded, _fold_title(jobs[count:], len(folded), is_first=not shown))
+
+
+def _is_outage(job: JobStory) -> bool:
+    return job.is_in_trouble or job.last_down is not None
+
+
+def _fold_title(jobs: Sequence[JobStory], listed: int, *, is_first: bool) -> str:
+    title = counted(len(jobs), "job" if is_first else "more job")
+    if in_trouble := sum(job.is_in_trouble for job in jobs):
+        title += f", {in_trouble:,} of them down, failed or impaired"
+    else:
+        title += ", none down or impaired in the last snapshot"
+    if listed < len(jobs):
+        title += f" (the first {listed:,} are listed)"
+    return title
+
+
+def _row(story: Story, job: JobStory, findings: dict[str, list[int]]) -> JobRow:
+    changes: Sequence[Change] = ()
+    marks = []
+    if job.explanation is not None:
+        changes, marks = leading_changes(job.explanation), marks_of(job.explanation)
+    if job.ending is not None:
+        action = job.ending.action
+        marks.append(Mark(story.axis.position(action.latest_index), action.action.value, is_open=bool(marks)))
+    lane = story.axis.job_lane(job.states, marks)
+    return JobRow(job, lane, _is_outage(job), _text(story, job), changes, findings.get(job.place, ()))
+
+
+def _text(story: Story, job: JobStory) -> str:
+    if job.last_down is not None and not job.is_in_trouble:
+        return f"was down {moment(story, job.last_down)}: {job.reason_when_down}"
+    if job.ending is None:
+        return job.reason or "not in the last snapshot"
+    earliest, latest = job.ending.window
+    if latest is not None and latest != earliest:
+        latest += 10**9 - 1  # round up, because the action may have happened within this second
+    return f"{job.ending.action.action.value} · {story.axis.when(_time(earliest), _time(latest))}"
+
+
+def _time(nanoseconds: int | None) -> datetime | None:
+    return None if nanoseconds is None else datetime.fromtimestamp(nanoseconds // 10**9, UTC)

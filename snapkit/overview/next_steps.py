@@ -1,0 +1,195 @@
+"""Collects what the reader of the report should do: one line for the first screen, and the steps with commands."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Sequence
+from itertools import cycle
+from string import ascii_lowercase
+from typing import NamedTuple
+
+from snapkit.analysis.triage.rotation_list import RotationRow, review_rows, rotation_list
+from snapkit.errors import SnapshotError
+from snapkit.overview.evidence_files import EvidenceFile
+from snapkit.overview.headline import named_jobs
+from snapkit.overview.story import JobStory, Story
+from snapkit.report.picture import capitalized
+from snapkit.report.text import counted, key_text, listed
+
+MAX_OPEN = 5  # steps of a plan before its fold
+MAX_NAMES = 4  # in one step
+#: Listing the secrets decodes every version of every job, which would double the time of a large report.
+MAX_BYTES_FOR_SECRETS = 50_000_000  # of all states together
+
+
+class Step(NamedTuple):
+    title: str
+    text: str
+    commands: Sequence[str] = ()
+    names: str = ""  # of the objects that it is about
+    #: The name and the command of each object. They stand apart, because pasting all could delete the reader's token.
+    choices: Sequence[tuple[str, str]] = ()
+
+
+class Plan(NamedTuple):
+    """Steps with one aim."""
+
+    title: str
+    remark: str
+    steps: Sequence[Step]
+    open_count: int = MAX_OPEN  # the steps before the fold. With 0, the whole plan is folded
+
+
+def what_to_do(story: Story, files: Sequence[EvidenceFile]) -> str:
+    """Return the steps in a few words."""
+    sentences = [_for_jobs(story), _for_findings(story)]
+    if not story.leads_with_jobs:
+        sentences.reverse()
+    if not story.snapshots:
+        sentences.append("Get an intact copy, or an older backup. The folded sections show what could still be read.")
+    elif any(file.verdict == "damaged" for file in files):
+        sentences.append("Replace the damaged evidence with an intact copy.")
+    elif story.jobs_problem or story.triage_problem or any(file.verdict == "errors" for file in files):
+        sentences.append("Read the errors under Evidence.")
+    elif any(file.verdict == "foreign" for file in files):
+        sentences.append("Write one report for each cluster.")
+    if any(sentences):
+        return " ".join(filter(None, sentences))
+    return "Nothing, as far as the snapshots show. If you suspect an attack, read the changes under Evidence."
+
+
+def _for_jobs(story: Story) -> str:
+    jobs = story.in_trouble
+    traced = [job for job in jobs if job.explanation and job.explanation.cause]
+    if traced and len(traced) == len(jobs):
+        return f"Undo or repair the {'cause' if len(jobs) == 1 else 'causes'} named below."
+    if traced:
+        others = counted(len(jobs) - len(traced), "other job")
+        return f"Undo or repair the causes named below, and follow up the symptoms of {others}."
+    if jobs:
+        return f"Follow up the {'symptom' if len(jobs) == 1 else 'symptoms'} of {named_jobs(jobs)}."
+    flagged = {finding.place for finding in story.to_review}
+    if ended := [job for job in story.ended if job.place not in flagged]:
+        return f"Confirm that {named_jobs(ended)} should no longer run."
+    if story.lost_nodes:
+        return f"Check {counted(len(story.lost_nodes), 'unreachable node')}: {listed(story.lost_nodes, 3)}."
+    if story.down_earlier:
+        return "The outage is over. Check that its cause can't return."
+    return ""
+
+
+def _for_findings(story: Story) -> str:
+    count = len(story.to_review)
+    if not count:
+        return ""
+    changes = {1: "change 1", 2: "changes 1 and 2"}.get(count, f"changes 1 to {count:,}")
+    sentence = f"Ask who made {changes}, and why."
+    if story.urgent:
+        sentence += " If nobody can say, lock out and rotate the secrets."
+    return sentence
+
+
+def plans(story: Story, files: Sequence[EvidenceFile], limit: int | None) -> list[Plan]:
+    """Return the plans that have steps, the most urgent first. `limit`: the number of items of a list."""
+    used = [file for file in files if file.verdict in ("intact", "errors")]
+    repair = Plan("Bring the jobs back", "Suggestions. Check each against the live cluster.", _repairs(story, used))
+    ordered = [Plan("Find out who made each change, and why", "", _inquiries(story, limit))]
+    if story.to_review:
+        title = "If nobody can account for a change: lock out, in this order"
+        steps = _lettered(_lockout(story, used, limit))
+        ordered.append(Plan(title, "Assumes that a management token leaked.", steps, len(steps) if story.urgent else 0))
+    ordered.insert(0 if story.leads_with_jobs else len(ordered), repair)
+    ordered.append(Plan("Check the evidence", "", _file_checks(files)))
+    return [plan for plan in ordered if plan.steps]
+
+
+def _repairs(story: Story, files: Sequence[EvidenceFile]) -> list[Step]:
+    """Return one step for the jobs with the same cause and advice, and one for all that got no advice."""
+    groups: dict[tuple[str, str, str], list[JobStory]] = {}
+    without_advice = []
+    for job in story.in_trouble:
+        explanation = job.explanation
+        if explanation is None or not explanation.advice:
+            without_advice.append(job)
+            continue
+        problem = explanation.cause.headline if explanation.cause else job.reason
+        groups.setdefault((problem, explanation.advice, explanation.command), []).append(job)
+    steps = []
+    for (problem, advice, command), jobs in groups.items():
+        steps.append(Step(f"{_names(jobs)}: {problem}", advice, [command] if command else []))
+    if without_advice:
+        job_name = key_text(without_advice[0].key)
+        command = " ".join(["snapkit why", shlex.quote(job_name), *(file.argument for file in files)])
+        can_be_pasted = job_name.isprintable() and not job_name.startswith("-")
+        text = "This page has no next step. To see what the snapshots know about a job:"
+        steps.append(Step(_names(without_advice), text, [command] if can_be_pasted else []))
+    return steps
+
+
+def _names(jobs: Sequence[JobStory]) -> str:
+    return listed([job.name for job in jobs], MAX_NAMES)
+
+
+def _inquiries(story: Story, limit: int | None) -> list[Step]:
+    steps = []
+    for number, finding in enumerate(story.to_review[:limit], 1):
+        commands = [finding.advice] if finding.advice else []
+        steps.append(Step(f"{number}. {capitalized(finding.subject)}", finding.why, commands))
+    return steps
+
+
+def _lettered(steps: Sequence[Step]) -> list[Step]:
+    """Put steps in order with letters, because numbers refer to findings."""
+    lettered = []
+    for letter, step in zip(cycle(ascii_lowercase), steps):
+        lettered.append(step._replace(title=f"{letter}. {step.title}"))
+    return lettered
+
+
+def _lockout(story: Story, files: Sequence[EvidenceFile], limit: int | None) -> list[Step]:
+    """Return one step for each kind of object in the rotation list, and then the call for the whole list."""
+    is_small = sum(snapshot.meta.size for snapshot in story.snapshots) <= MAX_BYTES_FOR_SECRETS
+    try:
+        if is_small:
+            frame = rotation_list(*story.snapshots, log=story.log)
+            rows = [RotationRow(*values) for values in frame.to_numpy().tolist()]
+        else:
+            rows = review_rows(story.snapshots, story.log)
+    except SnapshotError as error:
+        return [Step("The list is missing", str(error))]
+    groups: dict[tuple[str, str], list[RotationRow]] = {}
+    for row in rows:
+        groups.setdefault((row.step, row.kind), []).append(row)
+    steps = [_lockout_step(group, limit) for group in groups.values()]
+    arguments = [repr(file.source) for file in files]
+    if story.log is not None:
+        arguments.append(f"log={story.log.source!r}")
+    call = f"snapkit.rotation_list({', '.join(arguments)})"
+    if is_small:
+        return [*steps, Step("Work through the whole list", "It has each object with its reason. In Python:", [call])]
+    text = "The snapshots are too large for this page to list the secrets. In Python:"
+    return [*steps, Step("Rotate the tokens, the root keys and all other secrets", text, [call])]
+
+
+def _lockout_step(rows: Sequence[RotationRow], limit: int | None) -> Step:
+    first = rows[0]
+    title = f"{capitalized(first.step)} {counted(len(rows), first.kind)}"
+    if first.step == "check":
+        title = "Check what this list leaves out"
+    elif first.step == "rotate" and first.kind in ("job", "node"):
+        title = f"Rotate the secrets of {counted(len(rows), first.kind)}"
+    names = listed([row.label or row.what for row in rows], MAX_NAMES)
+    text = " ".join(dict.fromkeys(row.instruction for row in rows))
+    commands = {row.command: row.label for row in rows[:limit] if row.command}
+    if len(rows) == 1:
+        return Step(title, text, list(commands), names)
+    return Step(title, text, names=names, choices=[(label, command) for command, label in commands.items()])
+
+
+def _file_checks(files: Sequence[EvidenceFile]) -> list[Step]:
+    steps = []
+    for file in files:
+        if file.verdict in ("damaged", "errors"):
+            problem = "is damaged" if file.verdict == "damaged" else "failed verification"
+            steps.append(Step(f"{file.name} {problem}", "To see what is wrong:", [f"snapkit verify {file.argument}"]))
+    return steps
