@@ -223,7 +223,7 @@ def test_the_commands_of_a_restore_name_the_identity(sealed: Path, key: Path) ->
     command = run("restore", sealed, "--identity", key, "--plan", "-o", plan).out.splitlines()[-1]
     assert command.startswith(f"To restore: snapkit restore {sealed} --identity={key} --apply {plan}")
     done = run(*shlex.split(command)[3:], "--journal", journal, "--timeout", 0)
-    assert f"To restart the lost jobs: snapkit restore --resume {journal} --identity={key} --restart-lost" in done.out
+    assert f"\n   snapkit restore --resume {journal} --identity={key} --restart-lost" in done.out
 
 
 @pytest.mark.usefixtures("friday")

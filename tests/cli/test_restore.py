@@ -54,7 +54,7 @@ def files(folder: Path) -> list[str]:
 @pytest.mark.essential
 def test_plan_apply_and_rollback(friday: ServedCluster, tmp_path: Path) -> None:
     text = output_of("restore", THURSDAY, "--plan", "-o", "plan.json")
-    assert text.startswith("Plan: restore ")
+    assert text.startswith("The restore can start. 2 objects will be restored")
     assert "jobs: 1 restored (payments/payments)" in text
     assert f"To confirm, type {CONFIRM}" in text
     assert text.endswith(f"To restore: snapkit restore {THURSDAY} --apply plan.json --confirm {CONFIRM}\n")
@@ -63,7 +63,14 @@ def test_plan_apply_and_rollback(friday: ServedCluster, tmp_path: Path) -> None:
     ran = restore(THURSDAY, "--apply", "plan.json", "--confirm", CONFIRM, "--journal", "j.jsonl", "--who", "ann@desk")
     assert (ran.status, ran.err) == (1, ""), "three jobs of Thursday had ended on Friday"
     assert ran.out.startswith("Restored and checked thursday.snap. The state is correct, but 3 jobs are not running.\n")
-    assert ran.out.endswith("\nJobs: 0 running, 3 not running, 0 unknown.\n")
+    assert ran.out.splitlines()[1] == "Jobs: 0 running, 3 not running, 0 unknown."
+    assert ran.out.splitlines()[-4:] == [
+        "To roll back the restore: snapkit restore --rollback j.jsonl",
+        "What is left to do, in this order:",
+        "1. Restart the lost jobs.",
+        "   snapkit restore --resume j.jsonl --restart-lost",
+    ]
+    assert "JOURNAL" not in ran.out
     assert is_(friday, THURSDAY)
     assert files(tmp_path) == ["j-before.snap", "j.jsonl", "plan.json"]
     assert (tmp_path / "j-before.snap").read_bytes() == FRIDAY.read_bytes()
@@ -121,11 +128,15 @@ def test_a_refused_attempt_can_be_repeated(
 
 def test_lost_jobs_can_be_restarted(friday: ServedCluster) -> None:
     ran = restore(THURSDAY, "--confirm", CONFIRM, "--journal", "j.jsonl")
-    (command,) = re.findall("To restart the lost jobs: snapkit (.*)", ran.out)
+    (command,) = re.findall("^   snapkit (.*)", ran.out, re.MULTILINE)
     ran = run(*command.split(), "--timeout", 0)
     assert (ran.status, ran.err) == (0, "")
-    assert ran.out.endswith("\nJobs: 2 running, 1 degraded (payments/payments: 3 of 4), 0 not running, 0 unknown.\n")
-    assert restore("--resume", "j.jsonl", "--restart-job", "shop/web").status == 0, "it runs, so there is nothing to do"
+    assert "\nJobs: 2 running, 1 degraded (payments/payments: 3 of 4), 0 not running, 0 unknown.\n" in ran.out
+    assert "What is left to do" not in ran.out
+    again = restore("--resume", "j.jsonl", "--restart-job", "shop/web")
+    assert again.status == 0, "it runs, so there is nothing to do"
+    assert "check.drift" not in again.out, "these are the writes of the repair"
+    assert "check.drift" in restore("--resume", "j.jsonl", "--json").out
 
 
 def test_an_unknown_job_to_restart_is_refused_before_the_upload(friday: ServedCluster, tmp_path: Path) -> None:

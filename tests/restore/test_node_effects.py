@@ -1,6 +1,9 @@
 """The plan predicts what a restore does on the nodes, and the loss of sticky data has to be accepted."""
 
-import shlex
+import os
+import subprocess
+from pathlib import Path
+from unittest import mock
 
 import pytest
 
@@ -15,8 +18,9 @@ from tests.support import samples
 WRITTEN = {"CreateIndex": 1, "ModifyIndex": 1}
 
 
-def job(name, *, sticky=False, port=0, kind="service", **fields):
-    group = {"Name": "g", "Count": 1, "EphemeralDisk": {"Sticky": sticky}}
+def job(name, *, sticky=False, migrate=False, port=0, kind="service", **fields):
+    group = {"Name": "g", "Count": 1, "EphemeralDisk": {"Sticky": sticky, "Migrate": migrate}}
+    group["Update"] = {"MaxParallel": 1}
     if port:
         group["Networks"] = [{"ReservedPorts": [{"Value": port}]}]
     return {"Namespace": "default", "ID": name, "Type": kind, "TaskGroups": [group], "Version": 0} | WRITTEN | fields
@@ -66,10 +70,31 @@ def test_each_newer_allocation_that_holds_sticky_data_is_named(allocs, holder):
     assert list(found) == (["db, group g"] if holder else [])
     if holder:
         (finding,) = found.values()
-        words = shlex.split(finding.advice.split("`")[1])
         assert finding.severity == "error"
-        assert (words[2], words[-1]) == ("${DATA_DIR:?}/alloc/new/alloc/data", "${DATA_DIR:?}/alloc/old/alloc/data")
+        assert "/alloc/new " in finding.advice
         assert "mid" not in finding.advice
+
+
+def test_the_printed_commands_hand_over_the_whole_disk(tmp_path):
+    files = {"alloc/data/rows": "1 2 3", "my task/local/queue": "4 5"}
+    for name, text in (files | {"my task/secrets/token": "x"}).items():
+        file = tmp_path / "data dir/alloc/new" / name
+        file.parent.mkdir(parents=True)
+        file.write_text(text)
+    (finding,) = of_check(effects(state([alloc("new", DB)]), BACKUP), DATA_LOST).values()
+    directories = {"DATA_DIR": str(tmp_path / "data dir"), "SAVE_DIR": str(tmp_path)}
+    subprocess.run(["sh", "-c", finding.advice.split("`")[1]], env=os.environ | directories, check=True)
+    heir = tmp_path / "data dir/alloc/old"
+    assert {str(file.relative_to(heir)): file.read_text() for file in heir.rglob("*") if file.is_file()} == files
+    assert (tmp_path / "new.tar").stat().st_mode & 0o077 == 0
+
+
+@pytest.mark.parametrize(("disk", "count"), [({"sticky": True}, 2), ({"migrate": True}, 1)], ids=["sticky", "migrate"])
+def test_data_follows_an_allocation_to_another_node_only_with_migrate(disk, count):
+    db = job("db", **disk)
+    live = state([alloc("mid", db, runs=False, NextAllocation="new"), alloc("new", db, node="two")])
+    (finding,) = of_check(effects(live, BACKUP), DATA_LOST).values()
+    assert f"data of {count} allocation" in finding.message
 
 
 def test_a_service_on_a_node_that_is_gone_is_named():
@@ -85,6 +110,8 @@ def test_new_servers_warn_of_all_sticky_groups_and_static_ports():
     assert {place: each.severity for place, each in of_check(findings, DATA_LOST).items()} == {"db, group g": "warning"}
     assert list(of_check(findings, "preflight.needs-agent-restart")) == ["ingress"]
     assert "job default/db, group g" in about_possible_loss(findings)
+    (advice,) = [finding.advice for finding in findings if finding.check == DATA_LOST]
+    assert advice == "Save this data before the restore: docs/on-call.md#save-the-sticky-data"
 
 
 def test_only_a_ghost_that_its_client_remembers_needs_a_restart_for_its_static_port():
@@ -99,6 +126,15 @@ def test_only_a_ghost_that_its_client_remembers_needs_a_restart_for_its_static_p
     assert set(of_check(findings, "preflight.allocs-ghost")) == {"released", "forgotten", "stopping"}
 
 
+def deploying(status, group, earlier):
+    """Return the findings about the deployment of a release that follows the earlier versions."""
+    web = job("web", port=80, Version=len(earlier))
+    deployment = {"ID": "d", "Namespace": "default", "JobID": "web", "JobVersion": len(earlier), "JobCreateIndex": 1}
+    deployment |= WRITTEN | {"Status": status, "TaskGroups": {"g": group | {"DesiredTotal": 1}}}
+    backup = state([alloc("a", web)], deployments=[deployment], job_versions=[web, *earlier])
+    return of_check(effects(backup, backup), "preflight.deployment")
+
+
 @pytest.mark.parametrize(
     ("status", "group", "command"),
     [
@@ -111,15 +147,57 @@ def test_only_a_ghost_that_its_client_remembers_needs_a_restart_for_its_static_p
     ],
 )
 def test_a_deployment_that_has_not_succeeded_is_named_with_its_way_out(status, group, command):
-    web = job("web", Version=1)
-    deployment = {"ID": "d", "Namespace": "default", "JobID": "web", "JobVersion": 1, "JobCreateIndex": 1} | WRITTEN
-    deployment |= {"Status": status, "TaskGroups": {"g": group | {"DesiredTotal": 1}}}
-    backup = state([alloc("a", web)], deployments=[deployment], job_versions=[web, job("web", Stable=True)])
-    found = of_check(effects(backup, backup), "preflight.deployment")
+    found = deploying(status, group, [job("web", Stable=True)])
     assert bool(found) == bool(command)
     if command:
         assert f"`nomad {command} " in found["web"].advice
         assert ("revert the job to version 0" in found["web"].message) == ("AutoRevert" in group)
+
+
+def test_without_a_version_that_has_worked_there_is_no_revert():
+    finding = deploying("running", {"AutoRevert": True}, [job("web")])["web"]
+    assert finding.advice.endswith("`nomad job history -namespace=default -p web`")
+    assert "revert" not in finding.message
+
+
+def test_the_way_out_avoids_a_stop_that_nomad_would_revert_to():
+    earlier = [job("web", Stable=True), job("web", Version=1, Stable=True, Stop=True)]
+    finding = deploying("running", {"AutoRevert": True, "DesiredCanaries": 1}, earlier)["web"]
+    assert finding.advice.endswith("`nomad job revert -namespace=default -detach web 0`")
+    assert "revert the job to version 1" in finding.message
+
+
+@pytest.mark.parametrize("field", ["Promoted", "AutoPromote", "AutoRevert"])
+def test_only_canaries_that_nomad_does_not_promote_wait_for_the_operator(field):
+    finding = deploying("running", {"DesiredCanaries": 1, field: True}, [job("web", Stable=True)])["web"]
+    assert ("waiting for the promotion" in finding.message) == (field == "AutoRevert")
+
+
+def recorded(folder, *, are_new_servers=False):
+    """Return the findings for snapshots of a real cluster with Consul, a CSI plugin and host volumes."""
+    folder = Path(__file__).with_name("snapshots") / folder
+    live = samples.archive({}) if are_new_servers else folder / "before.snap"
+    return effects(live, folder / "backup.snap", are_new_servers=are_new_servers)
+
+
+def test_the_jobs_whose_dead_allocations_claim_csi_volumes_are_named():
+    findings = recorded("csi")
+    claims = of_check(findings, "preflight.csi-claim")
+    assert set(claims) == {"orders-db", "legacy-db"}
+    assert "will claim the CSI volume orders." in claims["orders-db"].message
+    assert set(of_check(findings, "preflight.needs-agent-restart")) == {"orders-db", "legacy-db"}
+
+
+def test_new_servers_name_each_job_with_a_csi_volume():
+    claims = of_check(recorded("total-loss", are_new_servers=True), "preflight.csi-claim")
+    assert "on node-2 will claim the CSI volume orders." in claims["orders-db"].message
+    assert "detach the disk at the provider" in claims["orders-db"].advice
+
+
+def test_an_allocation_on_a_disconnected_client_may_keep_running():
+    stops = [finding for finding in recorded("disconnected") if finding.check == "preflight.allocs-stop"]
+    messages = [finding.message for finding in stops if finding.place == "job default/single"]
+    assert messages == ["1 allocation may keep running on node-3."]
 
 
 @pytest.fixture
@@ -138,11 +216,25 @@ def test_a_restore_needs_acceptance_and_a_rollback_only_warns(friday, tmp_path):
     assert list(tmp_path.iterdir()) == []
     snapkit.apply_restore(client, plan, THURSDAY, accept=[DATA_LOST], restart_lost=True, **options)
 
-    with pytest.raises(ConfirmationError, match="sticky disks of job shop/web, group "):
+    with pytest.raises(ConfirmationError, match=r"sticky disks of job shop/web, group .* tar -cf "):
         snapkit.rollback_restore(client, tmp_path / "j", timeout=0)
     outcome = snapkit.rollback_restore(client, tmp_path / "j", confirm=CONFIRM, timeout=0)
     assert (outcome.status, outcome.state_ok) == ("rolled back", True)
     assert "check.data-lost" in set(outcome.to_frame()["Check"])
+
+
+@pytest.mark.essential
+@pytest.mark.usefixtures("all_sticky")
+def test_a_resume_that_has_sent_nothing_needs_the_acceptance_too(runs, monkeypatch):
+    with monkeypatch.context() as killed, pytest.raises(KeyboardInterrupt):  # noqa: PT012
+        killed.setattr("snapkit.restore.procedure.replace_state", mock.Mock(side_effect=KeyboardInterrupt))
+        runs.apply()
+    with pytest.raises(PreflightError, match=DATA_LOST):
+        runs.resume()
+    assert "upload begun" not in runs.steps
+    outcome = runs.resume(accept=[DATA_LOST])
+    assert outcome.status == "restored"
+    assert "check.data-lost" not in set(outcome.to_frame()["Check"])
 
 
 @pytest.mark.usefixtures("all_sticky")

@@ -1,7 +1,10 @@
 """Which steps a restore takes after the upload, and what it settles when it is resumed."""
 
+from unittest import mock
+
 import pytest
 
+from snapkit.client.cluster_errors import ServerError
 from snapkit.restore.clients import client_probe
 from snapkit.restore.clients.client_probe import Probed
 from snapkit.restore.journal import Journal
@@ -37,6 +40,16 @@ def test_a_client_with_removed_tasks_that_gets_no_probe_fails_the_first_check(ru
 
     assert severities(runs.apply()) == {"error"}
     assert severities(runs.resume(restart_lost=True)) == {"warning"}
+
+
+@pytest.mark.essential
+def test_an_error_after_the_upload_says_so_and_names_the_journal(runs, monkeypatch):
+    refusal = ServerError("The server returned 400.", status=400)
+    monkeypatch.setattr("snapkit.restore.procedure.check_state", mock.Mock(side_effect=refusal))
+    with pytest.raises(ServerError) as caught:
+        runs.apply()
+    assert str(caught.value).startswith("The state of the cluster was replaced, but a later step failed. The server")
+    assert f"The journal is {runs.journal}." in caught.value.advice
 
 
 def test_the_probe_of_a_killed_process_is_purged(runs):

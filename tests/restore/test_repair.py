@@ -48,6 +48,12 @@ def repaired(cluster, journal, named=()):
     return repair, replace(workloads, steps=tuple(operator_steps(cluster, workloads, repair.left, 0)))
 
 
+def in_place(cluster):
+    """Stand in for the `Replacement` of a restore."""
+    run = SimpleNamespace(timeout=60, find_client=lambda: cluster)
+    return SimpleNamespace(run=run, index_before=len(cluster.allocs), following=set(), sent=None)
+
+
 # -- looking
 
 
@@ -70,8 +76,7 @@ def test_a_second_look_waits_for_a_job_that_is_still_starting():
     checked = Checked(Report("backup", ()), None, watch.look(), watch)
     assert checked.workloads.down
     cluster.checks["web"] = "success"
-    replacement = SimpleNamespace(run=SimpleNamespace(timeout=60))
-    assert check_goal(replacement, checked).report.finding_list == ()
+    assert check_goal(in_place(cluster), checked).report.finding_list == ()
 
 
 def test_the_last_look_waits_for_a_job_that_went_down_after_the_repair(monkeypatch):
@@ -82,8 +87,7 @@ def test_the_last_look_waits_for_a_job_that_went_down_after_the_repair(monkeypat
     checked = Checked(Report("backup", ()), None, watch.look(), watch, repair=Repair())
     cluster.checks["web"] = "pending"
     monkeypatch.setattr(time, "sleep", lambda _: cluster.checks.update(web="success"))
-    run = SimpleNamespace(timeout=60, find_client=lambda: cluster)
-    assert check_goal(SimpleNamespace(run=run, index_before=0), checked).report.finding_list == ()
+    assert check_goal(in_place(cluster), checked).report.finding_list == ()
 
 
 def test_an_allocation_claims_the_resources_of_its_largest_phase():
@@ -225,16 +229,69 @@ def test_a_client_that_ignores_the_scheduler_gets_no_shared_port_and_is_not_wait
     cluster.ended.update(cluster.add_job("db", ["n0"], port=5432))
     monkeypatch.setattr("snapkit.restore.clients.liveness._NomadClient._socket_sign", lambda *_: "forgotten")
     watch = JobWatch(cluster, cluster.goals())
-    _, workloads = Repairer(cluster, journal, watch, lambda *_: None, lambda _: None).run((), 120, {"n0"})
+    _, workloads = Repairer(cluster, journal, watch, lambda *_: None, lambda _: None).run(["db"], 120, {"n0"})
     assert (len(cluster.allocs), len(workloads.leftovers)) == (1, 1)
     assert time.monotonic() < 10
 
 
-def test_replicas_on_one_node_are_reported(journal):
+def test_replicas_that_the_repair_has_gathered_on_one_node_are_reported(journal):
     cluster = MockCluster()
-    cluster.ended.update([*cluster.add_job("web", ["n0", "n0"]), *cluster.add_job("api", ["n0", "n1"])])
+    cluster.ended.update([*cluster.add_job("pinned", ["n0", "n0"]), *cluster.add_job("web", ["n0", "n1"])])
+    cluster.node_stubs["n1"]["SchedulingEligibility"] = "ineligible"
+    cluster.waits_for_reports = False
     repair, workloads = repaired(cluster, journal)
-    assert [finding.place for finding in crowded_jobs(workloads, repair.restarted)] == ["job default/web"]
+    (finding,) = crowded_jobs(workloads, repair)
+    assert finding.place == "job default/web"
+    assert "`nomad alloc stop -namespace=default -detach 0000000" in finding.advice
+    assert cluster.node_stubs["n1"]["SchedulingEligibility"] == "ineligible"
+
+
+def test_a_disk_that_only_migrates_is_sticky_too(journal):
+    cluster = MockCluster(1)
+    (db,) = cluster.add_job("db", ["n0"], port=5432)
+    cluster.job_specs["db"]["TaskGroups"][0]["EphemeralDisk"] = {"Migrate": True}
+    cluster.ended.add(db)
+    repair, _ = repaired(cluster, journal)
+    assert (cluster.collected, [allocation.id for allocation in repair.left]) == (set(), [db])
+
+
+def test_the_sticky_data_of_a_system_job_is_deleted_only_by_the_operator_after_a_copy(journal):
+    cluster = MockCluster(1)
+    (ghost,) = cluster.add_job("logs", ["n0"], kind="system", sticky=True, port=514)
+    cluster.ended.add(ghost)
+    _, workloads = repaired(cluster, journal)
+    assert cluster.collected == set()
+    save, collect, put_back, restart = workloads.steps
+    assert (save.node, collect.node, put_back.node, restart.restart_nodes) == ("n0", "", "n0", ("n0",))
+    assert "alloc/data */local" in save.command
+
+
+def test_a_job_of_all_pools_is_kept_on_its_node_too(journal):
+    cluster = MockCluster(3)
+    cluster.ended.update(cluster.add_job("web", ["n2"]))
+    cluster.job_specs["web"]["NodePool"] = "all"
+    repaired(cluster, journal)
+    assert cluster.nodes_of("web") == ["n2"]
+
+
+def test_a_job_whose_replacements_keep_ending_is_given_up(journal):
+    cluster = MockCluster(1)
+    cluster.ended.update(cluster.add_job("web", ["n0"]))
+    place = cluster._place
+    cluster._place = lambda *where: cluster.ended.add(new := place(*where)) or new
+    repaired(cluster, journal)
+    assert len(cluster.allocs) == 1 + 3
+
+
+def test_a_job_with_a_csi_volume_that_stays_down_gets_a_step_after_the_restart(journal):
+    cluster = MockCluster(1)
+    for name, port, kind in (("orders", 1, "csi"), ("uploads", 2, "host")):
+        cluster.ended.update(cluster.add_job(name, ["n0"], port=port))
+        cluster.job_specs[name]["TaskGroups"][0]["Volumes"] = {"data": {"Type": kind}}
+    _, workloads = repaired(cluster, journal)
+    restart, volumes = workloads.steps
+    assert restart.restart_nodes == ("n0",)
+    assert volumes.text.startswith("If default/orders stays down")
 
 
 def test_a_large_cluster_needs_few_writes_and_one_timeout_for_each_look(journal, monkeypatch):

@@ -1125,7 +1125,7 @@ def test_check_finds_lost_and_missing_clients(monkeypatch: pytest.MonkeyPatch) -
         f"node {CLIENT1}: The client client1 was ready before."
     ]
     assert found(checked(FRIDAY, FRIDAY, before=without), "check.node-ghost") == [
-        f"node {CLIENT1}: The client client1 is listed as ready."
+        f"node {CLIENT1}: The client client1 does not respond, although Nomad lists it as ready."
     ]
     get = Client.get
     answer = ApiResponse({}, None, None)
@@ -1192,7 +1192,9 @@ def test_a_restore_into_a_cluster_without_its_old_clients(tmp_path: Path) -> Non
         assert found(planned.report, "preflight.node-ghost")
         outcome = apply(client, planned, FRIDAY, journal=tmp_path / "j", confirm=CONFIRM, timeout=0)
         assert outcome.report is not None
-        assert found(outcome.report, "check.node-ghost") == [f"node {CLIENT1}: The client client1 is listed as ready."]
+        assert found(outcome.report, "check.node-ghost") == [
+            f"node {CLIENT1}: The client client1 does not respond, although Nomad lists it as ready."
+        ]
 
 
 # -- real servers

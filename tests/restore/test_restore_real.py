@@ -200,14 +200,16 @@ def test_a_leader_that_dies_at_the_end_of_an_upload_gets_the_common_state(cluste
 
     def kill(before: set[Path]) -> None:
         """Kill the leader as soon as it has the backup on its disk."""
-        while not [each for each in set(snapshots.iterdir()) - before if each.suffix != ".tmp"]:
-            pass
-        leader.stop()
+        deadline = time.monotonic() + 60  # If the upload fails early, the backup never arrives.
+        while time.monotonic() < deadline:  # no pause, because the replication follows within milliseconds
+            if any(path.suffix != ".tmp" for path in set(snapshots.iterdir()) - before):
+                leader.stop()
+                return
 
     killers: list[threading.Thread] = []
 
     def watch() -> None:
-        killers.append(threading.Thread(target=kill, args=[set(snapshots.iterdir())]))
+        killers.append(threading.Thread(target=kill, args=[set(snapshots.iterdir())], daemon=True))
         killers[0].start()
 
     journal = cluster.folder / "killed.jsonl"

@@ -180,6 +180,13 @@ def test_without_the_option_new_servers_get_one_upload_and_the_advice_to_restart
         assert "preflight.new-servers" in set(plan.report.findings["Check"])
         options = {"journal": tmp_path / "j", "confirm": "0a1b2c3d", "timeout": 0, "skip_safety_save": True}
         outcome = snapkit.apply_restore(client, plan, THURSDAY, **options)
-        assert "restart the Nomad agent of each client" in outcome.message
+        assert "the agents need a restart" in outcome.message
+        assert outcome.next_steps[0].restart_nodes == ("client1", "client2")
+        assert not outcome.can_roll_back
+        assert plan.to_text().startswith("The restore can start. The servers are new and empty")
+        assert ["preflight.other-cluster" in plan.to_text(details=details) for details in (False, True)] == [
+            False,
+            True,
+        ]
         steps = [entry.step for entry in read(outcome.journal) if entry.event == "done"]
         assert steps == ["begin", "preflight", "safety-save", "upload", "check", "end"]

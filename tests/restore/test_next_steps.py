@@ -1,0 +1,248 @@
+"""The order of a recovery, and the numbered list of each outcome, on a mock."""
+
+from contextlib import ExitStack
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+import snapkit
+from snapkit.remedies import advice_for
+from snapkit.report.findings import Report
+from snapkit.restore import procedure
+from snapkit.restore.clients import waking
+from snapkit.restore.clients.client_probe import Probed
+from snapkit.restore.clients.unreachable import find_orphans, orphan_findings, running_elsewhere
+from snapkit.restore.clients.workloads import JobWatch
+from snapkit.restore.journal import Journal
+from snapkit.restore.next_steps import next_steps
+from snapkit.restore.state.after_restore import Checked
+from snapkit.restore.state.replacement import Replacement
+from tests.restore.mock_cluster import MockCluster, simulate_clock
+from tests.restore.test_node_effects import WRITTEN, alloc, job
+from tests.support import samples
+
+REPAIR = "snapkit restore --resume j --restart-lost"
+
+
+class Recovery:
+    """The steps after the upload of a backup that has the jobs of a mock."""
+
+    def __init__(self, journal, stack):
+        self.cluster = MockCluster()
+        self.journal = journal
+        self.stack = stack
+        self.has_new_servers = True
+
+    def lose(self, name, nodes=("n0",), *, group=None, **options):
+        """Add a job whose allocations have ended since the backup."""
+        self.cluster.ended.update(self.cluster.add_job(name, nodes, **options))
+        self.cluster.job_specs[name]["TaskGroups"][0].update(group or {})
+
+    def upload(self):
+        cluster = self.cluster
+        self.goals = cluster.goals()
+        jobs = [job(name) | {"TaskGroups": spec["TaskGroups"]} for name, spec in cluster.job_specs.items()]
+        fields = ("ID", "Namespace", "JobID", "ClientStatus", "DesiredStatus")
+        allocs = [{field: stub[field] for field in fields} for stub in cluster.allocs.values()]
+        nodes = [{"ID": name, "Name": name, "Status": "ready"} for name in cluster.node_stubs]
+        backup = self.stack.enter_context(
+            snapkit.open(samples.archive({"jobs": jobs, "allocs": allocs, "nodes": nodes}))
+        )
+        plan = SimpleNamespace(has_new_servers=self.has_new_servers, live={}, archive={"index": len(allocs)})
+        run = SimpleNamespace(journal=self.journal, plan=plan, options={}, timeout=10, find_client=lambda: cluster)
+        run.resume_command = "snapkit restore --resume j"
+        self.replacement = Replacement(run, None, backup)
+
+    def look(self, probes=None, *, named=(), silent=(), orphans=(), awaits_data=False):
+        """Return the numbered list. With `probes`, the result for each node, there is a repair first."""
+        replacement = self.replacement
+        watch = JobWatch(self.cluster, self.goals, elsewhere=running_elsewhere(orphans))
+        clients = {name: name for name in self.cluster.node_stubs}
+        checked = Checked(Report("", ()), None, watch.look(), watch, clients=clients, silent=silent, orphans=orphans)
+        if probes is not None:
+            results = [Probed(name, name, result) for name, result in zip(clients, probes, strict=True)]
+            obeying = [probe.node for probe in results if probe.result == "accepts"]
+            ignoring = [probe.node for probe in results if probe.result == "ignores"]
+            self.journal.write("probe", "done", obeying=obeying, ignoring=ignoring)
+            checked = replace(checked, probes=results)
+        checked = checked.with_findings(waking.advice_to_restart(replacement))
+        if probes is not None:
+            checked = procedure.repair_jobs(replacement, checked, named, awaits_data=awaits_data)
+        self.checked = procedure.check_goal(replacement, checked)
+        return next_steps(replacement, self.checked)
+
+    @property
+    def restarted(self):
+        return {name for _, name in self.checked.repair.restarted}
+
+    def findings(self, check):
+        return {found.place: found for found in self.checked.report.finding_list if found.check == check}
+
+
+@pytest.fixture
+def recovery(tmp_path, monkeypatch):
+    simulate_clock(monkeypatch)
+    with Journal(tmp_path / "j", new=True) as journal, ExitStack() as stack, advice_for("command"):
+        journal.write("begin", "done")
+        yield Recovery(journal, stack)
+
+
+def beginnings(steps):
+    return [" ".join(step.text.split()[:3]) for step in steps]
+
+
+IGNORES = ("accepts", "ignores")
+FOLLOWS = ("accepts", "accepts")
+
+
+def test_while_a_client_ignores_the_scheduler_only_jobs_that_may_run_twice_are_restarted(recovery):
+    both = ("n0", "n1")
+    recovery.lose("ingress", ["n0"], kind="system", group={"Volumes": {"certificates": {"Type": "host"}}})
+    recovery.lose("web", both)
+    recovery.lose("single")
+    recovery.lose("named")
+    recovery.lose("sticky", both, sticky=True)
+    recovery.lose("logs", both, kind="system", sticky=True)
+    recovery.lose("volume", both, group={"Volumes": {"data": {"Type": "host"}}})
+    recovery.upload()
+    steps = recovery.look(IGNORES, named=["named"])
+    assert recovery.restarted == {"ingress", "web", "named"}
+    assert beginnings(steps) == ["If you have", "Restart the Nomad", "Put the saved", "When the newer"]
+    assert (steps[1].restart_nodes, steps[-1].command) == (("n1",), REPAIR)
+    assert "deletes their directories" in steps[1].text
+    assert "data of default/logs, default/sticky back" in steps[2].text
+    finding = recovery.findings("check.job-lost")["job default/single"]
+    assert finding.severity == "error"
+    assert finding.message.endswith("A newer version may still run. Its repair follows after the restart.")
+
+    recovery.look(FOLLOWS)
+    assert recovery.restarted >= {"single", "sticky", "logs", "volume"}
+
+
+@pytest.mark.parametrize(
+    ("sticky", "expected"),
+    [
+        (False, ["Repair the system", "Restart the Nomad", "When the newer"]),
+        (True, ["If you have", "Restart the Nomad", "Put the saved", "When the newer"]),
+    ],
+    ids=["stateless", "sticky"],
+)
+def test_system_jobs_are_repaired_before_the_restart_unless_that_risks_sticky_data(recovery, sticky, expected):
+    recovery.lose("ingress", kind="system")
+    recovery.lose("db", sticky=sticky)
+    recovery.upload()
+    assert beginnings(recovery.look()) == expected
+
+
+def test_sticky_jobs_wait_for_their_data_even_if_all_clients_follow_at_once(recovery):
+    recovery.lose("db", sticky=True, port=5432)
+    recovery.lose("single")
+    recovery.upload()
+    assert procedure.is_first_outcome(recovery.replacement)
+    steps = recovery.look(FOLLOWS, awaits_data=True)
+    assert (recovery.restarted, beginnings(steps)) == ({"single"}, ["Put the saved", "Restart the lost"])
+
+    recovery.journal.end("restored", "")
+    assert not procedure.is_first_outcome(recovery.replacement)
+    steps = recovery.look(FOLLOWS)
+    assert beginnings(steps) == ["Replace default/db on", "Restart the Nomad", "Wait until Nomad", "Check the result."]
+    assert steps[1].text.endswith("Running tasks keep running.")
+
+
+def test_on_the_old_servers_no_data_has_to_be_put_back(recovery):
+    recovery.has_new_servers = False
+    recovery.lose("db", sticky=True)
+    recovery.upload()
+    assert not procedure.is_first_outcome(recovery.replacement)
+    assert beginnings(recovery.look()) == ["Restart the lost"]
+    assert recovery.look(FOLLOWS) == []
+
+
+def test_the_restart_of_a_client_that_never_accepted_a_probe_is_not_called_harmless(recovery):
+    recovery.lose("ingress", ["n1"], kind="system", port=443)
+    recovery.upload()
+    (restart, _) = recovery.look(("accepts", "not probed"))
+    assert "deletes their directories" in restart.text
+
+
+def test_a_silent_client_is_not_restarted_with_the_others(recovery):
+    recovery.upload()
+    restart, silent, _ = recovery.look(silent={"n1"})
+    assert restart.restart_nodes == ("n0",)
+    assert silent.text.startswith("There is no response from n1.")
+
+
+def test_a_job_that_must_run_once_is_named_if_it_is_pending_in_the_backup(recovery):
+    cluster = recovery.cluster
+    for pending in (*cluster.add_job("single", ["n0"]), *cluster.add_job("web", ["n0", "n1"])):
+        cluster.allocs[pending]["ClientStatus"] = "pending"
+    cluster.add_job("unhealthy", ["n0"])
+    cluster.checks["unhealthy"] = "failure"
+    recovery.upload()
+    stop, _, _ = recovery.look()
+    assert "`nomad job stop -namespace=default -detach single`" in stop.text
+    assert stop.command == "", "only the operator knows whether that is the lesser harm"
+
+
+def test_the_consul_checks_of_restarted_jobs_are_named(recovery):
+    def services(name, provider, checks=({"Type": "tcp"},)):
+        return {"Services": [{"Name": name, "Provider": provider, "Checks": list(checks)}]}
+
+    recovery.lose("api", group=services("api", "consul"))
+    recovery.lose("mail", group={"Tasks": [{"Name": "t"} | services("mail", "")]})
+    recovery.lose("web", group=services("web", "nomad"))
+    recovery.lose("unchecked", group=services("unchecked", "consul", ()))
+    recovery.cluster.add_job("untouched", ["n0"])
+    recovery.cluster.job_specs["untouched"]["TaskGroups"][0].update(services("untouched", "consul"))
+    recovery.upload()
+    recovery.look(FOLLOWS)
+    (finding,) = recovery.findings("check.consul-not-read").values()
+    assert (finding.severity, finding.message.rpartition(": ")[2]) == ("warning", "api, mail.")
+
+
+def orphans_of(cluster, status, following=()):
+    """Return the orphans if `single` and a system job have got new allocations on n1 since the backup."""
+    nodes = [{"ID": "n0", "Name": "n0", "Status": "ready"}, {"ID": "n1", "Name": "n1", "Status": status}]
+    allocs = [alloc("a", job("single"), node="n1"), alloc("b", job("logs", kind="system"), node="n1")]
+    allocs.append(alloc("c", job("ended"), node="n1", runs=False))
+    before = samples.archive({"nodes": [node | WRITTEN for node in nodes], "allocs": allocs})
+    with snapkit.open(before) as replaced, snapkit.open(samples.archive({})) as restored:
+        return find_orphans(cluster, replaced, restored, following)
+
+
+@pytest.mark.parametrize(
+    ("status", "silent", "following", "count"),
+    [
+        ("disconnected", {"n1"}, (), 2),
+        ("disconnected", {"n0", "n1"}, (), 2),
+        ("ready", {"n1"}, (), 2),
+        ("ready", {"n0", "n1"}, (), 0),
+        ("disconnected", set(), (), 0),
+        ("disconnected", {"n1"}, {"n1"}, 0),
+    ],
+    ids=["disconnected", "also the others", "just died", "no client responds", "back", "woken since"],
+)
+def test_removed_allocations_are_orphans_while_their_client_cannot_be_reached(
+    recovery, status, silent, following, count
+):
+    recovery.cluster.silent = silent
+    assert len(orphans_of(recovery.cluster, status, following)) == count
+
+
+def test_a_job_that_may_run_on_an_unreachable_client_is_restarted_only_by_name(recovery):
+    recovery.has_new_servers = False
+    recovery.lose("single")
+    recovery.lose("logs", kind="system")
+    recovery.cluster.silent = {"n1"}
+    orphans = orphans_of(recovery.cluster, "disconnected")
+    (warning,) = orphan_findings(orphans)
+    assert (warning.check, warning.severity) == ("check.client-unreachable", "warning")
+    assert warning.message.endswith("may still run default/logs, default/single.")
+    recovery.upload()
+    steps = recovery.look(("accepts", "not probed"), orphans=orphans)
+    assert (recovery.restarted, recovery.checked.workloads.jobs["default", "single"]) == ({"logs"}, "unknown")
+    assert "may still run on n1" in recovery.findings("check.job-unknown")["job default/single"].message
+    assert (beginnings(steps)[-1], steps[-1].command) == ("When n1 is", REPAIR)
+    recovery.look(("accepts", "not probed"), orphans=orphans, named=["single"])
+    assert "single" in recovery.restarted
