@@ -19,7 +19,8 @@ from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.restores import restorations
 from snapkit.analysis.actions.selection import ALL, Selection
 from snapkit.analysis.diff.changed_object import ChangedObject
-from snapkit.analysis.diff.result import Changes, field_html, field_lines, object_json, text_diff
+from snapkit.analysis.diff.field_groups import grouped_html, grouped_lines
+from snapkit.analysis.diff.result import Changes, object_json, text_diff
 from snapkit.analysis.log import Log, LogSource, enter_log
 from snapkit.analysis.records.changed_fields import changes_of, task_settings
 from snapkit.analysis.records.names import names_in
@@ -127,7 +128,7 @@ class ActionTable:
             lines.append(plain("  ".join(line)))
             if between := _between(*self.files(position)):
                 lines.append(plain(f"    {between}"))
-            lines += [text for change in self.changes(position) for text in field_lines(change)]
+            lines += grouped_lines(self.changes(position))
         return "".join(f"{line}\n" for line in lines)
 
     __repr__ = to_text
@@ -135,7 +136,7 @@ class ActionTable:
     def _repr_html_(self) -> str:
         rows = []
         for position, (when, token, summary) in enumerate(self.lines):
-            fields = "".join(field_html(change) for change in self.changes(position))
+            fields = grouped_html(self.changes(position))
             files = f"<div><small>{escaped(_between(*self.files(position)))}</small></div>"
             rows.append([escaped(when), escaped(token), f"{escaped(summary)}{files}{fields}"])
         return table(rows, ("When (UTC)", "Token", "What"))
