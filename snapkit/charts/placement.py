@@ -66,6 +66,8 @@ def chart_of_workload(workload: ClusterHealth, limit: int) -> Chart:
     rows = placement_rows(workload, limit)
     nodes = workload.nodes.values()
     title = cluster_headline(workload.jobs.values(), nodes)
+    if workload.snapshot.salvage is not None:
+        title += ", as far as the intact records show"
     if not rows:
         return empty_chart(title, "No jobs are running or unhealthy.", data)
     used = {node for row in rows for node, _ in row.allocations}

@@ -17,10 +17,11 @@ from snapkit.analysis.health.evidence import JobKey
 from snapkit.analysis.health.records import Alloc, TaskRun
 from snapkit.analysis.health.tasks import failure
 from snapkit.analysis.health.words import JobHealth
-from snapkit.analysis.health.workload import ClusterHealth, NodeHealth, Workload, ranked
+from snapkit.analysis.health.workload import STATES, ClusterHealth, NodeHealth, Workload, ranked
 from snapkit.errors import SnapshotError
 from snapkit.report.dataframe import STR
 from snapkit.report.frames import TIME, own_frame, typed_frame
+from snapkit.report.theme import tone_of
 from snapkit.schema.credentials import mask_credentials
 from snapkit.snapshot import Snapshot, opens_snapshots
 
@@ -28,14 +29,14 @@ from snapkit.snapshot import Snapshot, opens_snapshots
 __all__ = ["TONES", "Tone", "Workload", "add_health", "failure_reason", "failures", "job_health", "placements"]
 
 Tone: TypeAlias = Literal["bad", "warn", "good", "quiet"]
-#: A Nomad status or snapkit state -> its color category.
+_OF_THEME: Mapping[str, Tone] = {"down": "bad", "impaired": "warn", "healthy": "good", "idle": "quiet"}
+#: A state of a job, or a status of another object -> how its word is coloured. `report/theme.py` decides for jobs.
 TONES: Mapping[str, Tone] = {
-    **dict.fromkeys(("failed", "lost", "down", "disconnected", "error"), "bad"),
-    **dict.fromkeys(("degraded", "recovering", "waiting", "unknown"), "warn"),
+    **{state: _OF_THEME[tone_of(state, is_down=False)[0]] for state in STATES},
+    **dict.fromkeys(("lost", "down", "disconnected", "error"), "bad"),
     **dict.fromkeys(("pending", "blocked", "draining", "ineligible", "paused", "warning"), "warn"),
-    **dict.fromkeys(("running", "healthy", "deploying", "ready", "successful", "eligible"), "good"),
-    **dict.fromkeys(("complete", "dead", "cancelled", "canceled", "finished", "stopped", "scheduled"), "quiet"),
-    "scaled down": "quiet",
+    **dict.fromkeys(("running", "ready", "successful", "eligible"), "good"),
+    **dict.fromkeys(("complete", "dead", "cancelled", "canceled"), "quiet"),
 }
 TERMINAL = ("complete", "failed", "lost")  # terminal client statuses
 #: A job state -> its name in the first release, the worst first.
@@ -61,11 +62,23 @@ def why_failed(workload: ClusterHealth, alloc: Alloc) -> str:
     return mask_credentials(reason, workload.snapshot.mask, free_text=True) or "unknown"
 
 
-def add_health(table: pd.DataFrame, health: Mapping[Any, JobHealth | NodeHealth]) -> pd.DataFrame:
-    """Return the table `jobs` or `nodes` with the columns Health and Why in front."""
+def add_health(
+    table: pd.DataFrame, health: Mapping[Any, JobHealth | NodeHealth], *, down: bool = False
+) -> pd.DataFrame:
+    """Return the table `jobs` or `nodes` with the columns Health and Why in front.
+
+    With `down`, Health is `down` for a job that is down, as in the explorer. Otherwise it is the job's state.
+    """
     known = [health.get(key) for key in table.index]
-    table.insert(0, "Why", pd.Series([(each and each.why) or None for each in known], table.index, dtype=STR))
-    table.insert(0, "Health", pd.Series([each and each.state for each in known], table.index, dtype=STR))
+    reasons = [(item and item.why) or None for item in known]
+    states: list[str | None] = []
+    for item in known:
+        if down and isinstance(item, JobHealth) and item.is_down:
+            states.append("down")
+        else:
+            states.append(item.state if item else None)
+    table.insert(0, "Why", pd.Series(reasons, table.index, dtype=STR))
+    table.insert(0, "Health", pd.Series(states, table.index, dtype=STR))
     return table
 
 
@@ -74,11 +87,6 @@ def worst_first(table: pd.DataFrame, health: Mapping[JobKey, JobHealth]) -> pd.D
     places = {key: place for place, (key, _) in enumerate(ranked(health))}
     order = pd.Series([places.get(key, len(places)) for key in table.index], dtype="int64")
     return table.iloc[order.argsort(kind="stable").to_numpy()]
-
-
-def tone_of(job: JobHealth) -> Tone:
-    """Return the color category of a job. A service with nothing running is red, whatever its state."""
-    return "bad" if job.is_critical else TONES[job.state]
 
 
 def with_health(snapshot: Snapshot, name: str, table: pd.DataFrame) -> pd.DataFrame:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import html
 import json
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass
 from datetime import UTC, datetime, timedelta
@@ -20,19 +20,29 @@ from snapkit.analysis.access.acl import ANONYMOUS
 from snapkit.analysis.access.permissions import Access
 from snapkit.analysis.access.possible_actors import possible_actors, possible_anonymous
 from snapkit.analysis.access.scopes import MANAGEMENT, explain, required_right
-from snapkit.analysis.health.workload import ClusterHealth, headline, ranked
+from snapkit.analysis.health.evidence import JobKey
+from snapkit.analysis.health.words import JobHealth
+from snapkit.analysis.health.workload import NOT_FINE, ClusterHealth, headline, ranked
 from snapkit.errors import SnapshotError
 from snapkit.overview.health import LEGACY_STATES, TONES, Tone, failed_allocs, why_failed
+from snapkit.report.headline import cluster_headline
 from snapkit.report.html import AMBER, GREEN, RED, brief, plain, render
 from snapkit.report.text import aligned, counted, duration_text, format_time, listed
+from snapkit.report.theme import SIZES, tone_of
 from snapkit.schema.types import format_version_range
-from snapkit.snapshot import Snapshot
+from snapkit.snapshot import Snapshot, opens_snapshots
 
 ROWS = 12  # rows of each table
 JOB_ROWS = 20  # rows of the table of jobs, which matters most
 MAX_CELL_LENGTH = 200  # characters of a cell in HTML
 MAX_WIDTH = 60  # characters of a column in text
-COLOURS: dict[Tone, str] = {"bad": RED, "warn": AMBER, "good": GREEN, "quiet": ""}
+#: The theme's variables, and their substitutes for an output without a style sheet.
+COLOURS: dict[Tone, str] = {
+    "bad": f"var(--sk-down,{RED})",
+    "warn": f"var(--sk-impaired-text,{AMBER})",
+    "good": f"var(--sk-good,{GREEN})",
+    "quiet": "",
+}
 
 #: A task's failure reason -> its usual meaning.
 MEANINGS = {
@@ -65,10 +75,16 @@ class OverviewRow:
     link: tuple[str, ...] = ()  # the table and key of the object that the first cell names. Empty: none
     health: str = ""  # the state of a job as in `snapkit.health()`. Empty: it is not a job
     is_critical: bool = False  # whether a job has failed, or is a service with nothing running
+    is_down: bool = False  # as the column Down of `snapkit.health()`
 
     @property
     def word(self) -> str:
         return self.health or self.state
+
+    @property
+    def shown_word(self) -> str:
+        """The word that people see. Programs read `word`."""
+        return tone_of(self.word, self.is_down)[1]
 
     @property
     def colour(self) -> str:
@@ -83,9 +99,10 @@ class OverviewPart:
     rows: tuple[OverviewRow, ...] = ()  # the rows, the worst first, no more than `ROWS` or `JOB_ROWS`
     count: int = 0  # the total number of objects
     link: str = ""  # the table that has all rows
+    caption: str = ""  # shown instead of `headline`, if it is not empty
 
     def __repr__(self) -> str:
-        return plain(f"<OverviewPart {self.heading}: {self.headline}>")
+        return plain(f"<OverviewPart {self.heading}: {self.caption or self.headline}>")
 
     @property
     def heading(self) -> str:
@@ -109,18 +126,21 @@ class Overview:
     facts: tuple[tuple[str, str], ...]  # names and values, such as the cluster's ID
     parts: tuple[OverviewPart, ...]  # jobs, nodes, failures and management access
     alerts: tuple[str, ...] = ()  # the critical facts, as sentences
+    headline: str = ""  # how many jobs and nodes are down, as one sentence
+    open_access: str = ""  # the alert that anyone can change the cluster, if that is so
 
     def __repr__(self) -> str:
-        headlines = "; ".join(f"{part.heading}: {part.headline}" for part in self.parts)
+        headlines = "; ".join(f"{part.heading}: {part.caption or part.headline}" for part in self.parts)
         return plain(f"<Overview {self.source}. {headlines}>")
 
     def to_text(self, now: datetime | None = None) -> str:
         """Return the overview as text. `now` adds the age of the snapshot."""
-        lines = [self.source, *(f"{name}: {value}" for name, value in self._facts(now))]
+        lines = [*filter(None, (self.open_access, self.headline)), "", self.source]
+        lines += [f"{name}: {value}" for name, value in self._facts(now)]
         for part in self.parts:
-            lines += ["", f"{part.heading}: {part.headline}"]
+            lines += ["", f"{part.heading}: {part.caption or part.headline}"]
             if part.rows:
-                rows = [part.columns, *((row.word, *row.cells) for row in part.rows)]
+                rows = [part.columns, *((row.shown_word, *row.cells) for row in part.rows)]
                 cells = [[*(brief(cell, MAX_WIDTH) for cell in row[:-1]), row[-1]] for row in rows]
                 lines += [f"  {line}" for line in aligned(cells)]
             if part.count > len(part.rows):
@@ -128,15 +148,15 @@ class Overview:
         return "".join(f"{plain(line).rstrip()}\n" for line in lines)
 
     def to_html(self, now: datetime | None = None, *, links: bool = False) -> str:
-        """Return an HTML fragment, with the alerts first. With `links`, names are buttons for the viewer."""
+        """Return an HTML fragment, with the headline first. With `links`, names are buttons for the viewer."""
         return self.alerts_html() + self.tables_html(now, links=links)
 
     def alerts_html(self) -> str:
-        """Return only the alerts."""
-        return render("alerts.html", alerts=self.alerts)
+        """Return only the headline, and the alert about open access."""
+        return render("alerts.html", overview=self, sizes=SIZES, red=COLOURS["bad"])
 
     def tables_html(self, now: datetime | None = None, *, links: bool = False) -> str:
-        """Return everything except the alerts."""
+        """Return everything except the headline."""
         facts = dict(self._facts(now))
         if links and now is not None and self.created is not None:  # the viewer's heading has the time and the release
             facts["Taken"] = _age(self.created, now)
@@ -153,6 +173,7 @@ class Overview:
             "schema": "snapkit.overview/1",
             "source": self.source,
             "created": self.created and self.created.isoformat(),
+            "headline": self.headline,
             "facts": dict(self.facts),
             "parts": [part.to_json() for part in self.parts],
         }
@@ -167,6 +188,7 @@ class Overview:
         yield from self.facts
 
 
+@opens_snapshots
 def overview(snapshot: Snapshot, *, now: datetime | None = None, workload: ClusterHealth | None = None) -> Overview:
     """Return the cluster overview: jobs by health, nodes, recent failures, and the holders of management access."""
     meta = snapshot.meta
@@ -189,6 +211,7 @@ def overview(snapshot: Snapshot, *, now: datetime | None = None, workload: Clust
     )
     jobs, nodes, _, managers = parts
     alerts = list(_open_access(managers)) if snapshot.salvage is None else []  # salvage may have lost the tokens
+    open_access = "".join(alerts)
     if nodes.rows:  # else there are none, or their records are damaged
         down = [node.name or id for id, node in workload.nodes.items() if TONES.get(node.state) == "bad"]
         alerts += _alert(sorted(down), "node", "down or disconnected")
@@ -196,7 +219,17 @@ def overview(snapshot: Snapshot, *, now: datetime | None = None, workload: Clust
         critical = {key: job for key, job in workload.jobs.items() if job.is_critical}
         state = "down or failed" if any(job.state != "failed" for job in critical.values()) else "failed"
         alerts += _alert(["/".join(key) for key, _ in ranked(critical)], "job", state)
-    return Overview(meta.source, meta.created, tuple(facts), parts, tuple(alerts))
+    return Overview(meta.source, meta.created, tuple(facts), parts, tuple(alerts), _headline(workload), open_access)
+
+
+def _headline(workload: ClusterHealth) -> str:
+    try:
+        text = cluster_headline(workload.jobs.values(), workload.nodes.values())
+    except SnapshotError:  # the part about jobs or nodes reports the error
+        return "The health of the cluster is unknown, because a record is damaged."
+    if workload.snapshot.salvage is not None:
+        return f"{text}, as far as the intact records show."
+    return f"{text}."
 
 
 def _open_access(managers: OverviewPart) -> Iterator[str]:
@@ -227,14 +260,28 @@ def _jobs(workload: ClusterHealth) -> OverviewPart:
     jobs = workload.jobs
     # Finished child jobs are counted in their parent's row.
     shown = {key: job for key, job in jobs.items() if not (job.parent and job.state in ("finished", "stopped"))}
-    rows = tuple(
-        OverviewRow(
-            LEGACY_STATES[job.state], ("/".join(key), job.type, job.why), ("jobs", *key), job.state, job.is_critical
-        )
-        for key, job in ranked(shown)[:JOB_ROWS]
-    )
+    rows = []
+    for key, job in ranked(shown)[:JOB_ROWS]:
+        cells = ("/".join(key), job.type, job.why)
+        state = LEGACY_STATES[job.state]
+        rows.append(OverviewRow(state, cells, ("jobs", *key), job.state, job.is_critical, job.is_down))
     summary = headline(job.state for job in jobs.values())
-    return OverviewPart("Jobs", summary, ("Health", "Job", "Type", "Why"), rows, len(jobs), "jobs")
+    columns = ("Health", "Job", "Type", "Why")
+    return OverviewPart("Jobs", summary, columns, tuple(rows), len(jobs), "jobs", _jobs_caption(jobs))
+
+
+def _jobs_caption(jobs: Mapping[JobKey, JobHealth]) -> str:
+    """Return how many jobs are in each state, counted as in the headline. Empty if none needs attention."""
+    if not any(job.state in NOT_FINE for job in jobs.values()):
+        return ""
+    words: Counter[str] = Counter()
+    for _, job in ranked(jobs):
+        if not job.parent:
+            words[tone_of(job.state, job.is_down)[1]] += 1
+    parts = [f"{count:,} {word}" for word, count in words.items()]
+    if runs := len(jobs) - words.total():
+        parts.append(f"{counted(runs, 'run')} of periodic or dispatched jobs")
+    return ", ".join(parts)
 
 
 def _nodes(workload: ClusterHealth) -> OverviewPart:
@@ -268,7 +315,7 @@ def _failures(workload: ClusterHealth) -> OverviewPart:
 
 def _managers(snapshot: Snapshot, now: datetime | None) -> OverviewPart:
     rows: list[OverviewRow] = []
-    summary = "none"
+    summary, caption = "none", ""
     for holder in privileged_holders(snapshot, now, only_management=True):
         link: tuple[str, ...] = ()
         if holder.kind == ANONYMOUS:
@@ -284,8 +331,10 @@ def _managers(snapshot: Snapshot, now: datetime | None) -> OverviewPart:
     if rows:
         is_open = rows[0].state == "warning"
         summary = "ANYONE can change the cluster" if is_open else f"{len(rows):,} with full access"
+        if not is_open:  # a snapshot does not record whether ACLs were switched off
+            caption = f"{summary}, if ACLs are enabled"
     columns = ("State", "Who", "May", "How")
-    return OverviewPart(MANAGEMENT_TITLE, summary, columns, tuple(rows[:ROWS]), len(rows), "acl_tokens")
+    return OverviewPart(MANAGEMENT_TITLE, summary, columns, tuple(rows[:ROWS]), len(rows), "acl_tokens", caption)
 
 
 class PrivilegedHolder(NamedTuple):

@@ -94,7 +94,7 @@ def test_text_html_and_json_have_the_same_content(opened: Open) -> None:
     data = json.loads(json.dumps(result.to_json()))
     for form in (text, re.sub("<[^>]*>", "", result.to_html())):
         for each in data["parts"]:
-            assert each["headline"] in form
+            assert (each["caption"] or each["headline"]) in form
             assert all(row["cells"][0] in form for row in each["rows"])
 
 
@@ -174,6 +174,15 @@ def test_critical_facts_come_first() -> None:
     assert jobs.startswith("13 jobs down or failed: data/feature-store, data/warehouse, ")
     colours = [row.colour for row in larger.parts[0].rows]
     assert set(colours[:13]) == {colours[0]} != {colours[13]}
+
+
+def test_the_headline_and_the_rows_count_the_same_jobs_as_down() -> None:
+    larger = overview(path_of("larger/larger"))
+    lines = larger.to_text().splitlines()
+    assert lines[0] == "12 of 45 jobs are down, 1 failed, and node app-3 is down."
+    assert larger.parts[0].caption.startswith("12 down, 1 failed, ")
+    assert [row.shown_word for row in larger.parts[0].rows].count("down") == 12
+    assert larger.to_json()["parts"][0]["rows"][0]["fields"]["Health"] == "waiting", "programs still read the state"
 
 
 def test_the_json_has_named_fields(opened):
