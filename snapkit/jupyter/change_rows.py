@@ -13,6 +13,7 @@ import numpy as np
 import pandas as pd
 
 from snapkit.analysis.actions import ACL_TABLES
+from snapkit.analysis.diff.field_groups import field_groups
 from snapkit.analysis.diff.history import ActionTable
 from snapkit.analysis.diff.result import Changes
 from snapkit.analysis.records.changed_fields import noun
@@ -229,18 +230,24 @@ def _object_label(key: tuple[Any, ...], name: Any = "") -> str:
 
 
 def _fields(rows: pd.DataFrame) -> str:
-    """Return a table of changed fields, from rows of `changes.readable()`."""
-    if rows.empty:
-        return ""
-    cells = []
-    for row in rows.head(MAX_ROWS).to_dict("records"):
-        change = row["Change"] if row["Change"] in SIGNS else "changed"
-        cells.append([_change_label(change), _code(brief(row["Path"]), "break-word"), _values(row)])
-    shown = table(cells, ("Change", "Field", f"Before {ARROW} after"))
-    return shown + omitted_rows_note(len(rows), MAX_ROWS, ". changes.readable() returns all of them.")
+    """Return changed fields as HTML, from rows of `changes.readable()`."""
+    parts = []
+    for path, fields in field_groups(rows.head(MAX_ROWS).to_dict("records")):
+        if path:
+            lines = [f"<div>{_code(brief(field['Path']))}: {_values(field)}</div>" for field in fields]
+            parts.append(_field(fields[0]["Change"], path, "".join(lines)))
+        else:
+            parts += [_field(field["Change"], field["Path"], _values(field)) for field in fields]
+    return "".join(parts) + omitted_rows_note(len(rows), MAX_ROWS, ". changes.readable() returns all of them.")
 
 
-def _values(row: dict[Any, Any]) -> str:
+def _field(change: str, path: str, values: str) -> str:
+    """Return a path with its values below it. Beside it, a narrow pane would have no room for them."""
+    heading = f"{_change_label(change if change in SIGNS else 'changed')} {_code(brief(path))}"
+    return f'<div class="snapkit-field"><div>{heading}</div><div style="margin-left:16px">{values}</div></div>'
+
+
+def _values(row: Mapping[Any, Any]) -> str:
     """Return a field's old and new value, or the diff of a multi-line string."""
     if row["Diff"]:
         return _pre(map(_diff_line, truncate(row["Diff"], MAX_TEXT).splitlines()))
@@ -259,7 +266,7 @@ def _diff_line(line: str) -> str:
 
 #: The sign of each change. Colour-blind readers need the sign and the word.
 SIGNS = {"added": "+", "removed": "\N{MINUS SIGN}", "changed": "~", "moved": "~"}
-MONO = "font-family:var(--jp-code-font-family,monospace);font-size:var(--jp-code-font-size,13px)"
+MONO = "font-family:var(--sk-mono,monospace);font-size:var(--sk-small)"
 
 
 def _change_label(change: str) -> str:
@@ -286,9 +293,9 @@ def _collapsed(title: str, html: str) -> str:
     return f"<details><summary>{title}</summary>{html}</details>"
 
 
-def _code(text: str, wrap: str = "anywhere") -> str:
+def _code(text: str) -> str:
     if text:
-        return f'<code style="{MONO};overflow-wrap:{wrap}">{escaped(text)}</code>'
+        return f'<code style="{MONO};overflow-wrap:anywhere">{escaped(text)}</code>'
     return "<i>empty</i>"
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import cached_property, partial
 from pathlib import Path
@@ -15,8 +16,9 @@ from snapkit.analysis.actions import ACL_TABLES
 from snapkit.analysis.diff.compare import compare
 from snapkit.analysis.diff.history import ActionTable, actions_between
 from snapkit.analysis.diff.result import Changes
-from snapkit.analysis.log import Log
+from snapkit.analysis.log import LogSource, enter_log
 from snapkit.analysis.triage import triage
+from snapkit.analysis.triage.findings import Triage
 from snapkit.client.client import Client
 from snapkit.jupyter.browser import (
     Browser,
@@ -58,6 +60,10 @@ class Comparison:
     def snapshots(self) -> list[Snapshot]:
         """The snapshots, the earliest first."""
         return by_index(self.opened or [open_snapshot(side.source) for side in (self.changes.a, self.changes.b)])
+
+    @cached_property
+    def findings(self) -> Triage:
+        return triage(*self.snapshots)
 
     @cached_property
     def by_source(self) -> dict[str, Snapshot]:
@@ -137,7 +143,6 @@ class ChangesBrowser(Browser):
     def _show(self, comparison: Comparison) -> None:
         """Show a comparison, beginning with the user actions."""
         self._comparison = comparison
-        self._header.value = _header(comparison.changes, comparison.actions)
         self._objects = _objects(comparison.changes)
         routine = int(self._objects["Routine"].sum())
         views = [(f"all changed objects ({len(self._objects) - routine:,})", "objects")]
@@ -182,13 +187,14 @@ class ChangesBrowser(Browser):
         for control in (self.table, self.change, self.noise):
             set_visible(control, self.view.value == "objects")
         self._rows = self._view_rows()
+        self._header.value = _header(self._comparison, shows_findings=isinstance(self._rows, LeadRows))
         self.grid.show(self._rows.frame, filter=self.grid.filter)
         self.tell("", leads_on=False)
 
     def _view_rows(self) -> ChangeRows:
         comparison = self._comparison
         if comparison.actions is not None and self.view.value == "first":
-            return LeadRows(triage(*comparison.snapshots), comparison.snapshots)
+            return LeadRows(comparison.findings, comparison.snapshots)
         if comparison.actions is not None and self.view.value == "actions":
             return ActionRows(comparison.actions, comparison.changes)
         shown = self._included_objects()
@@ -313,15 +319,16 @@ class ChangesBrowser(Browser):
         return rows if self.grid.selected is None else f"{rows}{self.detail.value}"
 
 
-def browser_of_changes(sides: Sequence[Any], log: Log | None = None, reveal: bool = False) -> ChangesBrowser:
+def browser_of_changes(sides: Sequence[Any], log: LogSource | None = None, reveal: bool = False) -> ChangesBrowser:
     """Return the browser for some snapshots, paths or clients."""
     client = next((each for each in sides if isinstance(each, Client)), None)
     return ChangesBrowser(_compare(sides, log, reveal), client=client, compare=partial(_compare, sides, log, reveal))
 
 
-def _compare(sides: Sequence[Any], log: Log | None, reveal: bool) -> Comparison:
+def _compare(sides: Sequence[Any], log: LogSource | None, reveal: bool) -> Comparison:
     """Compare the first and the last of these snapshots. A client stands for its cluster's current state."""
     snapshots = list(map(snapshot_of, sides))
+    log = enter_log(ExitStack(), log, snapshots)  # it stays open for the widget
     changes = compare(snapshots[0], snapshots[-1], reveal=reveal)
     actions = actions_between(snapshots, log, reveal)
     # The key of a deleted object is known only from a snapshot that has it. Add such files until each one has a key, or
@@ -363,11 +370,15 @@ def _taken(snapshot: Snapshot) -> str:
     return time_element(snapshot.meta.created)
 
 
-def _header(changes: Changes, actions: ActionTable | None) -> str:
-    """Return the number of changes, the two snapshots, and the findings about this pair, as HTML."""
-    action_count = ""
+def _header(comparison: Comparison, shows_findings: bool) -> str:
+    """Return one headline, the other counts, the two snapshots, and the findings about this pair, as HTML."""
+    changes, actions = comparison.changes, comparison.actions
+    counts = [changes.headline]
     if actions is not None:
-        action_count = f"{counted(len(actions.frame), 'user action')}. Objects: "
+        counts = [f"{counted(len(actions.frame), 'user action')}.", f"Objects: {changes.headline}"]
+    if shows_findings:
+        counts.insert(0, comparison.findings.verdict)
+    lead, *others = map(escaped, counts)
     sides = " \N{RIGHTWARDS ARROW} ".join(
         escaped(side.source) + (f", {time_element(side.created)}" if side.created is not None else "")
         for side in (changes.a, changes.b)
@@ -377,4 +388,5 @@ def _header(changes: Changes, actions: ActionTable | None) -> str:
         for f in changes.finding_list[:MAX_FINDINGS]
     )
     more = omitted_rows_note(len(changes.finding_list), MAX_FINDINGS, ". changes.findings lists all of them.")
-    return f"<p><b>{action_count}{escaped(changes.headline)}</b><br><small>{sides}</small></p>{findings}{more}"
+    heading = f'<b class="snapkit-lead">{lead}</b> {" ".join(others)}'
+    return f'<p>{heading}<br><span class="snapkit-facts">{sides}</span></p>{findings}{more}'

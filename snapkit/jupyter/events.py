@@ -30,6 +30,7 @@ from snapkit.overview.timeline_svg import timeline_svg
 from snapkit.report.dataframe import STR
 from snapkit.report.html import brief, escaped, plain, render, time_element
 from snapkit.report.text import format_time
+from snapkit.report.theme import LIGHT
 from snapkit.snapshot import Snapshot
 
 COLUMNS = ("Time", "TimeEarliest", "TimeLatest", "Kind", "Table", "Key", "Namespace", "Job", "Node", "Message", "Index")
@@ -354,7 +355,7 @@ class TimelineBrowser(Browser):
             # JupyterLab shows no <svg> in a notebook that nobody ran here, but it shows images.
             picture = b64encode(timeline_svg(shown, self.view[1]).encode()).decode()
             source = f"data:image/svg+xml;base64,{picture}"
-            parts.append(f'<img alt="The events over time" src="{source}" style="background:#fff">')
+            parts.append(f'<img alt="The events over time" src="{source}" style="background:{LIGHT["paper"]}">')
         if self.grid.selected is not None:
             parts.append(f"<p>Selected: {escaped(brief(str(self._events['Message'].iloc[self.grid.selected])))}</p>")
         return "".join([*parts, first_rows(self.grid.frame.iloc[self.grid.positions])])

@@ -253,8 +253,8 @@ class SnapshotBrowser(Browser):
         self._update_static()
 
     def _fill_overview(self, summary: Overview) -> None:
-        alerts = with_links(summary.alerts_html(), self._workload)
-        self.page.value = alerts + summary.tables_html(datetime.now(UTC), links=True)
+        headline = with_links(summary.alerts_html(), self._workload)
+        self.page.value = headline + summary.tables_html(datetime.now(UTC), links=True)
         self._draw_chart()
 
     def _draw_chart(self) -> None:

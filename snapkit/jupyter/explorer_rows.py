@@ -134,7 +134,7 @@ class RowReader:
             frame = self._readable_columns(place.table, columns)
         if place.table in WITH_HEALTH:
             with suppress(SnapshotError):  # the overview reports the damage
-                frame = add_health(frame, getattr(self._workload, place.table))
+                frame = add_health(frame, getattr(self._workload, place.table), down=True)
                 if place.table == "jobs":
                     numbered = pd.DataFrame({"position": range(len(frame))}, index=frame.index)
                     by_health = worst_first(numbered, self._workload.jobs)["position"].to_numpy()
@@ -169,7 +169,8 @@ class RowReader:
             rows = f"snap.table({place.table!r}, {names!r}{reveal})"
         if place.table in WITH_HEALTH:
             imports.append("from snapkit.overview.health import Workload, add_health")
-            rows = f"add_health({rows}, Workload(snap).{place.table})"
+            down = ", down=True" if place.table == "jobs" else ""
+            rows = f"add_health({rows}, Workload(snap).{place.table}{down})"
         lines = [rows]
         if place.filter.strip():
             selection = selection_code(self.read(place.unfiltered).frame, place.filter)

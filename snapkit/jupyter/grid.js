@@ -5,6 +5,7 @@ const MAX_HEIGHT = 8_000_000; // pixels: the maximum height that all browsers ca
 const SHORT = 160; // pixels: a column that needs less is never truncated
 const NARROW = 160; // pixels: beside sentences, other columns keep this width
 const ROOM = "max(300px, 100vh - 344px)"; // the height that a window has for a table
+const MAX_SENTENCE = 600; // characters that a cell shows in full, if it wraps
 const PAGE = 100; // rows in one request, and with a new view (FIRST in grid.py)
 
 const TIME = /^(before |after )?\d{4}-\d\d-\d\d[T ][\d:.Z]+( to [\d:. -]+)?$/; // a moment, or the time between two
@@ -18,6 +19,13 @@ function hint(cell) {
 }
 
 const text = (cell) => (typeof cell === "string" ? cell : cell[0]);
+
+// The kernel truncates a long text, and sends more of it for the tooltip.
+function sentence(cell) {
+  if (typeof cell === "string") return cell;
+  const [truncated, , full] = cell;
+  return full.length <= MAX_SENTENCE ? full : truncated;
+}
 
 function render({ model, el }) {
   // The ID is random, because each widget has its own copy of this script, and can't count the others.
@@ -61,6 +69,7 @@ function render({ model, el }) {
   const height = () => Math.min(view.count * ROW, MAX_HEIGHT);
   const inView = () => Math.max(1, Math.floor((box.clientHeight - ROW) / ROW));
   const scaled = () => height() < view.count * ROW;
+  const wraps = () => view.count <= PAGE && view.columns.some((column) => column.sentences);
   // With too many rows for the height of a page, the scroll bar gives the share of the rows above the view.
   const farthest = () => Math.max(1, height() + ROW - box.clientHeight);
   const first = () =>
@@ -131,7 +140,8 @@ function render({ model, el }) {
     if (view.headings.length) shrink(all, all.length, room, 60); // the counts stay in view
     else if (sentences.length) {
       shrink(words, all.length, room, NARROW);
-      shrink(sentences, all.length, room, Math.min(2 * NARROW, 0.8 * (room - sum(view.pinned))));
+      const share = Math.min(0.8, 1 / sentences.length);
+      shrink(sentences, all.length, room, Math.min(2 * NARROW, share * (room - sum(view.pinned))));
     } else shrink(words, all.length, room, 200);
     // If this is not enough, the keys leave 30% to the other columns.
     if (sum(all.length) > room) shrink(keys, view.pinned, 0.7 * room, 60);
@@ -194,9 +204,10 @@ function render({ model, el }) {
 
   function draw() {
     if (!view) return;
-    const from = Math.max(0, first() - 5);
-    const to = Math.min(view.count, first() + inView() + 6);
-    space.style.height = `${height()}px`;
+    const from = wraps() ? 0 : Math.max(0, first() - 5);
+    const to = wraps() ? view.count : Math.min(view.count, first() + inView() + 6);
+    root.classList.toggle("snapkit-wraps", wraps());
+    space.style.height = wraps() ? "" : `${height()}px`;
     if (to > from) ask(from, to - 1);
     const offset = scaled() ? box.scrollTop - (first() - from) * ROW : from * ROW;
     const rows = [];
@@ -209,7 +220,6 @@ function render({ model, el }) {
       });
       line.style.top = `${offset + (place - from) * ROW}px`;
       if (place === chosen && !view.by_cell) line.classList.add("snapkit-chosen");
-      if (place % 2) line.classList.add("snapkit-odd");
       view.columns.forEach((column, i) => {
         const cell = element("div", "snapkit-cell", line, {
           role: "gridcell",
@@ -217,8 +227,9 @@ function render({ model, el }) {
           id: `${id}-${place}-${i}`,
         });
         if (column.right) cell.classList.add("snapkit-right");
+        if (column.sentences) cell.classList.add("snapkit-sentence");
         if (cells) {
-          cell.textContent = text(cells[i]);
+          cell.textContent = wraps() && column.sentences ? sentence(cells[i]) : text(cells[i]);
           cell.title = hint(cells[i]);
           const tone = column.states && view.tones[cell.textContent.match(/\w+/)?.[0]];
           if (tone) cell.classList.add(`snapkit-${tone}`);
@@ -240,6 +251,14 @@ function render({ model, el }) {
     mark();
   }
 
+  // The height is that of all rows, so that it does not jump while the user types a filter.
+  function fitHeight() {
+    const scrollBar = box.offsetHeight - box.clientHeight; // and the border
+    const rows = Math.max(ROW * Math.max(view.total, 1), wraps() ? space.offsetHeight : 0);
+    const most = view.height === null ? ROOM : `${view.height}px`;
+    box.style.height = `min(${ROW + rows + scrollBar}px, ${most})`;
+  }
+
   function mark() {
     const [place, column] = active;
     for (const old of box.querySelectorAll(".snapkit-active")) old.classList.remove("snapkit-active");
@@ -256,7 +275,12 @@ function render({ model, el }) {
   function reveal() {
     const [place, column] = active;
     if (place >= 0) {
-      if (scaled()) {
+      if (wraps()) {
+        draw();
+        const line = space.children[place];
+        const bottom = line ? ROW + line.offsetTop + line.offsetHeight - box.clientHeight : 0;
+        box.scrollTop = Math.min(Math.max(box.scrollTop, bottom), line?.offsetTop ?? 0);
+      } else if (scaled()) {
         if (place < first() || place >= first() + inView()) {
           box.scrollTop = (place / Math.max(1, view.count - inView())) * farthest();
         }
@@ -297,7 +321,9 @@ function render({ model, el }) {
     status.textContent = view.count === view.total ? all : `${number(view.count)} of ${all}`;
   }
 
-  box.addEventListener("scroll", () => draw());
+  box.addEventListener("scroll", () => {
+    if (view && !wraps()) draw();
+  });
   box.addEventListener("keydown", (event) => {
     if ((event.ctrlKey || event.metaKey) && event.key === "c" && !getSelection().toString()) {
       const cell = box.querySelector(".snapkit-active");
@@ -451,9 +477,8 @@ function render({ model, el }) {
       box.setAttribute("aria-rowcount", String(view.count + 1));
       box.setAttribute("aria-colcount", String(view.columns.length));
       drawHead();
-      const scrollBar = box.offsetHeight - box.clientHeight; // and the border
-      const most = view.height === null ? ROOM : `${view.height}px`;
-      box.style.height = `min(${ROW * (Math.max(view.total, 1) + 1) + scrollBar}px, ${most})`;
+      draw(); // rows that wrap have a height only now
+      fitHeight();
       say();
       if (chosen === null) draw();
       else {
@@ -477,6 +502,8 @@ function render({ model, el }) {
       drawHead();
     }
     draw();
+    // A resize during this callback would be reported as an error.
+    if (view && wraps()) requestAnimationFrame(fitHeight);
   });
   resized.observe(box);
   const disconnect = connect(model, root, hear);

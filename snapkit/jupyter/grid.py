@@ -34,8 +34,8 @@ from snapkit.report.spreadsheets import sanitize_cell
 FIRST = 100  # rows that are sent with a new view. PAGE in grid.js has to be the same
 STATIC_ROWS, STATIC_COLUMNS = 10, 8  # rows and columns in the static HTML
 MAX_ROWS = 500  # rows in one message
-#: Columns with sentences, which get the remaining width.
-SENTENCES = frozenset({"What", "Message"})
+#: Columns with sentences, which get the remaining width. In a short table, they wrap.
+SENTENCES = frozenset({"What", "How", "Why", "Message"})
 
 
 class Grid:

@@ -21,10 +21,11 @@ from snapkit.errors import SnapshotError
 from snapkit.jupyter.browser import is_recoverable
 from snapkit.jupyter.grid_columns import Column, columns, truncate
 from snapkit.jupyter.summary import Section, Summaries
-from snapkit.overview.health import TONES, Tone, failure_reason, tone_of
+from snapkit.overview.health import TONES, Tone, failure_reason
 from snapkit.report.dataframe import STR
 from snapkit.report.html import brief, plain
 from snapkit.report.text import size_text
+from snapkit.report.theme import tone_of
 from snapkit.schema.codec import go_duration
 from snapkit.schema.types import ANY, BY_TABLE, TYPES, Type, fields, table_type
 from snapkit.snapshot import Snapshot
@@ -127,7 +128,8 @@ class RecordReader:
         """Return the health of a job, a node or a failed allocation, its tone, and the reason."""
         with suppress(SnapshotError):
             if record.table == "jobs" and (job := self._workload.jobs.get((record.key[0], record.key[1]))):
-                return job.state, tone_of(job), job.why
+                _, word = tone_of(job.state, job.is_down)
+                return word, TONES[word], job.why
             if record.table == "nodes" and (node := self._workload.nodes.get(record.key[0])):
                 return node.state, TONES.get(node.state, "quiet"), node.why
             if record.table == "allocs" and value.get("ClientStatus") == "failed":

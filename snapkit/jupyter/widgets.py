@@ -16,6 +16,9 @@ from typing import Any
 
 from snapkit.errors import SnapshotError, requires
 from snapkit.report.html import RED, brief, escaped, without_math
+from snapkit.report.theme import notebook_css
+
+_ROOTS = ".snapkit-browser,.snapkit-grid,.snapkit-tree,.snapkit-events,.snapkit-clock"  # have the theme's variables
 
 # -- widgets of ipywidgets
 
@@ -114,9 +117,8 @@ def create_widget(name: str) -> Any:
 def _widget_class(name: str) -> Any:
     with requires("A widget", "ipywidgets", "anywidget"):
         import anywidget
-    return type(
-        f"Snapkit{name.title()}", (anywidget.AnyWidget,), {"_esm": _read(name, "js"), "_css": _read(name, "css")}
-    )
+    style = notebook_css(_ROOTS) + _read(name, "css")
+    return type(f"Snapkit{name.title()}", (anywidget.AnyWidget,), {"_esm": _read(name, "js"), "_css": style})
 
 
 def _read(name: str, suffix: str) -> str:

@@ -88,6 +88,7 @@ def test_a_person_finds_who_opened_the_cluster_and_exports_the_finding(lab: Lab,
             use_theme(page, theme)
             assert faint(viewer) == []
             picture(page, "happened" if theme.endswith("Light") else "happened-dark")
+        assert viewer.get_by_role("gridcell").evaluate_all(ARE_WHOLE), "long sentences wrap"
         assert viewer.locator(".snapkit-panes").bounding_box()["height"] > 0.6 * page.viewport_size["height"]
         who = viewer.get_by_role("button", name="Who could have changed it")
         expect(who).to_be_in_viewport()

@@ -150,15 +150,24 @@ def links(fragment: str) -> dict[str, list[str]]:
     return {name: json.loads(unescape(target)) for target, name in found}
 
 
-def test_jobs_and_nodes_in_alerts_and_explanations_are_links() -> None:
+def test_jobs_and_nodes_in_the_headline_and_explanations_are_links() -> None:
     larger = SnapshotBrowser(snapkit.open(path_of("larger/larger")))
-    alerts = links(larger.page.value.partition("Taken")[0])
-    assert alerts["data/warehouse"] == ["jobs", "data", "warehouse"]
-    larger.open(*alerts["app-3"])
+    headline = links(larger.page.value.partition("Taken")[0])
+    assert links(larger.page.value)["data/warehouse"] == ["jobs", "data", "warehouse"]
+    larger.open(*headline["app-3"])
     assert larger.at.startswith("nodes/")
     outage = SnapshotBrowser(snapkit.open(path_of("outage/friday")), at="jobs/default/checkout")
     outage._receive(None, {"ask": "why"}, None)
     assert {table for table, *_ in links(outage.explanation.value).values()} == {"jobs", "nodes"}
+
+
+def test_the_table_of_jobs_and_its_code_say_down_as_the_headline_does() -> None:
+    larger = SnapshotBrowser(snapkit.open(path_of("larger/larger")), at="jobs")
+    larger.filter("Health=down")
+    *setup, selection = larger._code().splitlines()
+    names: dict[str, object] = {}
+    exec("\n".join(setup), names)
+    assert len(larger.grid.positions) == len(eval(selection, names)) == 12
 
 
 def test_links_leave_markup_and_ambiguous_names_alone() -> None:

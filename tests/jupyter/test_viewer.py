@@ -54,7 +54,7 @@ def buttons(widget: Any) -> dict[str, Any]:
 def test_a_valid_snapshot_opens_in_the_explorer(archive: str) -> None:
     browser = show(str(path_of(archive)))
     assert isinstance(browser, SnapshotBrowser)
-    assert "Jobs: " in browser.page.value
+    assert "<b>Jobs:</b> " in browser.page.value
 
 
 def test_the_next_steps_are_buttons(folder: Path) -> None:
