@@ -105,7 +105,15 @@ def test_a_total_loss_is_restored_with_the_printed_commands_alone(tmp_path: Path
 
         for title in ("Connect", "Choose the backup", "Plan", "Restore"):
             paste(*steps.pop(title))
-        restart, respond = steps.pop("Wait for the clients")
+        respond, restart = steps.pop("Wait for the clients")
+        list_ghosts, stop_ghosts, *_ = steps["Restart jobs"]
+        until(lambda: "no response" not in paste(respond))
+        paste(list_ghosts)
+        ghosts = [line.split() for line in (tmp_path / "no-processes.txt").read_text().splitlines()]
+        assert "service" in {job_type for _, _, job_type, _ in ghosts}
+        system = [" ".join(ghost) + "\n" for ghost in ghosts if ghost[2] == "system"]
+        (tmp_path / "no-processes.txt").write_text("".join(system))
+        paste(stop_ghosts)
         paste(restart)
         until(lambda: "no response" not in paste(respond))
         for block in steps.pop("Restart jobs"):
