@@ -169,16 +169,23 @@ class Reader:
 
 
 def dotted_columns(
-    kind: RecordType, records: Iterable[Buffer], names: Iterable[str], mask: Mask
+    kind: RecordType, records: Iterable[Buffer], names: Iterable[str], mask: Mask, items: Sequence[str] = ()
 ) -> dict[str, pa.Array | list[Any]]:
-    """Return one value for each record at each path. Nested values are lists of dicts and lists, as in Nomad's JSON."""
-    paths = {name: resolve(Type("struct", struct=kind.struct), name) for name in names}
+    """Return one value for each record at each path. Nested values are lists of dicts and lists, as in Nomad's JSON.
+
+    With `items`, such as `("TaskGroups", "Tasks")`, there is one value for each innermost item, where the paths begin.
+    """
+    paths = {name: resolve(type_of_item(kind, items), name) for name in names}
+    selection = Selection.of(kind.table)
+    for container in items:
+        selection = selection.each(container)
     columns: dict[str, pa.Array | list[Any]] = {}
     records = list(records)
     # One pass for each depth, so that no leaf is inside another one.
     for depth in {len(path.keys) for path in paths.values()}:
         root = _Node()
-        leaves = {name: root.at(path.keys) for name, path in paths.items() if len(path.keys) == depth}
+        item = _add_to_plan(root, kind, selection)[-1].item
+        leaves = {name: item.at(path.keys) for name, path in paths.items() if len(path.keys) == depth}
         try:
             _run(root, _decoder(root), records)
             for name, leaf in leaves.items():
@@ -190,6 +197,14 @@ def dotted_columns(
         except RecordError as error:
             raise error.at(f"{kind.name} records") from error
     return columns
+
+
+def type_of_item(kind: RecordType, items: Sequence[str]) -> Type:
+    """Return the type of the innermost items of some nested lists and maps. Without any, that of the record."""
+    type_ = Type("struct", struct=kind.struct)
+    for container in items:
+        type_ = resolve(type_, container).type.element or ANY
+    return type_
 
 
 def _add_to_plan(root: _Node, kind: RecordType, selection: Selection) -> list[_Level]:

@@ -21,9 +21,9 @@ from snapkit.report.dataframe import STR
 from snapkit.schema.codec import Buffer, Mask
 from snapkit.schema.credentials import mask_credentials
 from snapkit.schema.task_events import with_masked_events
-from snapkit.schema.types import BY_TABLE, RecordType
+from snapkit.schema.types import BY_TABLE, RecordType, fields
 from snapkit.snapshot.arrow_frames import to_frame
-from snapkit.snapshot.decoder import Own, Reader, Selection
+from snapkit.snapshot.decoder import Own, Reader, Selection, dotted_columns, type_of_item
 from snapkit.snapshot.reservations import BEFORE_POSTSTART, ENDED, HOOKS, PHASES, phases_of
 from snapkit.snapshot.tables import TEXT
 from snapkit.snapshot.template_references import references
@@ -46,11 +46,26 @@ class FlatTable:
     from_secrets: str = ""
     has_messages: bool = False  #: Whether it shows the messages of task events
     counts_resources: bool = False  #: Whether `combine` also takes `counts_poststart`, which depends on the release
+    #: Whether its rows are the items of the first selection, in their order. Then it has their other fields too
+    has_item_fields: bool = False
 
     @property
     def sources(self) -> list[str]:
         """The stored tables that it is computed from."""
         return list(dict.fromkeys(selection.table for selection in self.selections))
+
+    @property
+    def fields_of_item(self) -> list[str]:
+        """The names that `item_fields()` takes, apart from longer paths."""
+        if not self.has_item_fields:
+            return []
+        return list(fields(type_of_item(*self._items).struct))
+
+    @property
+    def _items(self) -> tuple[RecordType, list[str]]:
+        """The records of the first selection, and the nested lists and maps that lead to its rows."""
+        selection = self.selections[0]
+        return BY_TABLE[selection.table], [path for path, _ in selection.levels[1:]]
 
     def frame(self, records_of: Callable[[RecordType], Iterable[Buffer]], mask: Mask) -> pd.DataFrame:
         """Compute the table."""
@@ -60,6 +75,20 @@ class FlatTable:
         if self.counts_resources:
             reader.take(BEFORE_POSTSTART, records_of(BY_TABLE[BEFORE_POSTSTART]))
         return reader.frame(self)
+
+    def item_fields(
+        self, records_of: Callable[[RecordType], Iterable[Buffer]], paths: Iterable[str], mask: Mask
+    ) -> pd.DataFrame:
+        """Return more columns for the rows of `frame()`: fields of each row's task, group or node, by their paths."""
+        kind, items = self._items
+        records = with_masked_events(kind.table, records_of(kind), mask)
+        columns = {}
+        for path, values in dotted_columns(kind, records, paths, mask, items).items():
+            if isinstance(values, list):
+                columns[path] = pd.Series(values, dtype="object")
+            else:
+                columns[path] = _plain_frame(pa.table({path: values}))[path]
+        return pd.DataFrame(columns)
 
 
 class FlatReader:
@@ -293,6 +322,7 @@ FLAT_TABLES: Mapping[str, FlatTable] = {
     "task_groups": FlatTable(
         "a task group of a job",
         (_GROUPS.plus(Count="Count", NetworkMode="Networks[0].Mode", DiskMB="EphemeralDisk.SizeMB"),),
+        has_item_fields=True,
     ),
     "job_counts": FlatTable(
         "a task group of a job, with its numbers of allocations",
@@ -312,6 +342,7 @@ FLAT_TABLES: Mapping[str, FlatTable] = {
             ),
         ),
         _job_counts,
+        has_item_fields=True,
     ),
     "tasks": FlatTable(
         "a task of a job",
@@ -329,6 +360,7 @@ FLAT_TABLES: Mapping[str, FlatTable] = {
                 Lifecycle="Lifecycle.Hook",
             ),
         ),
+        has_item_fields=True,
     ),
     "task_states": FlatTable(
         "a task of an allocation",
@@ -351,6 +383,7 @@ FLAT_TABLES: Mapping[str, FlatTable] = {
             ),
         ),
         _task_states,
+        has_item_fields=True,
     ),
     "task_events": FlatTable(
         "an event of a task",
@@ -367,8 +400,9 @@ FLAT_TABLES: Mapping[str, FlatTable] = {
         ),
         _task_events,
         has_messages=True,
+        has_item_fields=True,
     ),
-    "alloc_resources": FlatTable("an allocation", _RESOURCES, _alloc_resources, counts_resources=True),
+    "alloc_resources": FlatTable("an allocation", _RESOURCES, _alloc_resources, counts_resources=True, has_item_fields=True),
     "node_resources": FlatTable(
         "a node",
         (
@@ -391,6 +425,7 @@ FLAT_TABLES: Mapping[str, FlatTable] = {
         ),
         _node_resources,
         counts_resources=True,
+        has_item_fields=True,
     ),
     "ports": FlatTable(
         "a port of an allocation",

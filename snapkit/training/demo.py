@@ -6,7 +6,7 @@ import os
 import sys
 import threading
 import weakref
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 from datetime import datetime
 from pathlib import Path
@@ -26,6 +26,8 @@ from snapkit.parameters import (
     expand_home,
     normalize_arguments,
 )
+from snapkit.runbooks.screen import scroll_here
+from snapkit.runbooks.verdict import StepFailedError, Verdict
 from snapkit.snapshot import open_snapshot
 
 if TYPE_CHECKING:
@@ -76,9 +78,9 @@ class RestoreLesson:
         backup: The backup to restore.
         identity: The age identity that opens it, from SNAPKIT_IDENTITY.
         objects: The objects to recover.
-        client: The demo cluster, after `start()`.
-        journal: The path for the journal, after `start()`.
-        wizard: The wizard, if `start()` has shown one.
+        client: The demo cluster, after `begin()`.
+        journal: The path for the journal, after `begin()`.
+        wizard: The wizard, if `begin()` has shown one.
     """
 
     client: Client
@@ -91,6 +93,8 @@ class RestoreLesson:
             SnapshotError: A parameter is invalid, or there is an address without a backup.
         """
         self.wizard: RestoreWizard | None = None
+        self._parameters = parameters
+        self._has_begun = False
         self._address = as_target("address", parameters.get("address"))
         self._work = as_text(parameters.get("work"))
         confirm = parameters.get("confirm")
@@ -110,11 +114,16 @@ class RestoreLesson:
     def __repr__(self) -> str:
         return f"<RestoreLesson of {self.backup!r} on {self._address or 'the demo cluster'}>"
 
-    def start(self) -> None:
+    @property
+    def is_running(self) -> bool:
+        """Whether the cells of the lesson may use the demo cluster. That ends as soon as `address` is set."""
+        return self._has_begun and not as_text(self._parameters.get("address"))
+
+    def begin(self) -> None:
         """Start the demo cluster for the lesson.
 
         With `address`, run the steps of a runbook on that cluster instead. With `attended`, show the wizard instead.
-        Both end Run All at this cell, and papermill exits with 0.
+        Then `is_running` stays false.
 
         Raises:
             SnapshotError: A step failed, or was not confirmed.
@@ -122,12 +131,23 @@ class RestoreLesson:
         if self._address is not None:
             folder = self._work or f"~/snapkit-restores/{datetime.now():%Y-%m-%d-%H%M%S}"
             self._run_runbook(self._address, as_path(folder))
-        else:
-            self._start_demo()
-            if not self._is_attended:
-                return
+            scroll_here()
+            return
+        self._start_demo()
+        if self._is_attended:
             self._show_wizard(self.client, self.backup, timeout=0)
-        raise _EndOfNotebook
+            scroll_here()
+            return
+        self._has_begun = True
+
+    def start(self) -> None:
+        """Call `begin()`, and end Run All at this cell unless the lesson runs. papermill then exits with 0.
+
+        It is for copies of the notebook whose cells don't ask `is_running`.
+        """
+        self.begin()
+        if not self._has_begun:
+            raise _EndOfNotebook
 
     def _start_demo(self) -> None:
         with open_snapshot(self.backup, identity=self.identity) as backup, open_snapshot(DEMO_STATE) as state:
@@ -155,12 +175,19 @@ class RestoreLesson:
             _show(recovery.check())
             return
         restore = RestoreCluster(address=address, practice=False, **options)
-        _begin(restore)
-        _show(restore.plan())
         if self._is_attended or self._confirm == "":
+            verdicts = [restore.start(), restore.connect(), restore.choose_backup(), restore.plan()]
             self._show_wizard(restore.client, restore.chosen.source, self._timeout)
-        else:
-            self._restore_unattended(restore)
+            _show_folded("The checks that ran before the wizard", verdicts)
+            return
+        _begin(restore)
+        try:
+            _show(restore.plan())
+        except StepFailedError as error:
+            if _loses_sticky_data(restore):
+                error.advice = "Save the data, and use the runbook restore-cluster. This notebook has no `accept`."
+            raise
+        self._restore_unattended(restore)
 
     def _restore_unattended(self, restore: RestoreCluster) -> None:
         """Restore as planned. Unlike the runbook's step, this keeps the notebook's journal name and exit status."""
@@ -183,10 +210,26 @@ class RestoreLesson:
         _show(self.wizard)
 
 
+def _loses_sticky_data(restore: RestoreCluster) -> bool:
+    from snapkit.restore.planning.node_effects import DATA_LOST
+
+    plan = getattr(restore, "planned", None)  # the step may have failed before it had one
+    return plan is not None and any(error.check == DATA_LOST for error in plan.errors())
+
+
 def _begin(run: Runbook) -> None:
     _show(run.start())
     _show(run.connect())
     _show(run.choose_backup())
+
+
+def _show_folded(title: str, verdicts: Sequence[Verdict]) -> None:
+    from IPython.display import display
+
+    body = "".join(verdict._repr_html_() for verdict in verdicts)
+    text = "\n".join(map(str, verdicts))
+    output = {"text/html": f"<details><summary>{title}</summary>{body}</details>", "text/plain": text}
+    display(output, raw=True)  # type: ignore[no-untyped-call]
 
 
 def _show(result: object) -> None:

@@ -28,6 +28,7 @@ from snapkit.training.learner import (
 if TYPE_CHECKING:
     import pandas as pd
 
+FIRST_EXERCISE = 2  # the one before it, on the file format, is optional
 PAGE = "my-course.html"  # the learner's summary
 
 
@@ -108,7 +109,7 @@ class Course:
     def save_and_link(self) -> tuple[tuple[str, str], ...]:
         """Return the title and file of the next exercise, and of the summary page. This also writes the page."""
         done = [number for number, plan in PLANS.items() if self._place.is_solved(plan)]
-        after = max(done, default=0)
+        after = max(done, default=FIRST_EXERCISE)
         # First those after the last one that is done, then those that were skipped.
         later = sorted(PLANS.keys() - done, key=lambda number: (number < after, number))
         links = [(f"Next: {number}. {PLANS[number].title}", PLANS[number].notebook) for number in later[:1]]

@@ -135,7 +135,8 @@ class Exercise:
         parts = [f"<p><b>Goal:</b> {escaped(self.plan.goal)} <b>Time:</b> about {self.plan.minutes} minutes.</p>"]
         if files := sorted(path.name for path in self.folder.iterdir() if path.name in files_of(self.plan.number)):
             parts.append(f"<p><b>Files:</b> {escaped(', '.join(files))}</p>")
-        parts.append(table(cells, ["", "Question", "State"]))
+        questions = table(cells, ["", "Question", "State"])  # the notebook asks them again below
+        parts.append(f"<details><summary>Your answers so far</summary>{questions}</details>")
         hint = f'<code>{self.variable}.hint("a")</code>'
         parts.append(f"<p>Stuck? {hint} gives a hint for a. Run it again for the next one.</p>")
         return "".join(parts)

@@ -2,11 +2,12 @@
 
 from pathlib import Path
 
+import nbformat
 import pytest
 
 import snapkit
 from snapkit.restore.journal import read
-from snapkit.training.demo import _EndOfNotebook
+from snapkit.training.demo import RestoreLesson, _EndOfNotebook
 
 from ..conftest import ROOT, path_of
 from .conftest import run
@@ -31,10 +32,14 @@ def real(cluster, tmp_path):
 
 
 def run_without_lesson(shell, parameters):
-    with pytest.raises(_EndOfNotebook):
-        run(shell, NOTEBOOK, parameters)
-    assert "plan" not in shell.user_ns
+    run(shell, NOTEBOOK, parameters)
+    assert {"plan", "client"}.isdisjoint(shell.user_ns)
     return shell.user_ns["lesson"]
+
+
+def code_cells():
+    cells = nbformat.read(ROOT / f"notebooks/{NOTEBOOK}.ipynb", 4).cells
+    return [cell.source for cell in cells if cell.cell_type == "code"]
 
 
 def has_payments(client):
@@ -82,6 +87,22 @@ def test_an_attended_restore_waits_in_the_wizard(shell, cluster, real, changed):
     assert cluster.changes == 0
 
 
+def test_no_cell_uses_the_demo_once_an_address_is_set(shell, real, tmp_path, monkeypatch):
+    monkeypatch.chdir(ROOT / "notebooks")
+    run(shell, NOTEBOOK, {"work": str(tmp_path)}, to_the_end=False)
+    assert shell.user_ns["lesson"].is_running
+    shell.user_ns["address"] = real["address"]
+    for cell in code_cells()[2:]:
+        shell.run_cell(cell).raise_error()
+    assert {"plan", "client"}.isdisjoint(shell.user_ns)
+
+
+def test_start_still_ends_a_copy_of_the_notebook_whose_cells_do_not_ask(monkeypatch):
+    monkeypatch.chdir(ROOT / "notebooks")
+    with pytest.raises(_EndOfNotebook):
+        RestoreLesson({"attended": True}).start()
+
+
 def test_the_wizard_can_use_the_demo_cluster(shell, monkeypatch):
     monkeypatch.chdir(ROOT / "notebooks")
     lesson = run_without_lesson(shell, {"attended": True})
@@ -107,8 +128,7 @@ def test_papermill_restores_unattended_and_keeps_the_undo_file(cluster, real, tm
     (folder,) = (tmp_path / "snapkit-restores").iterdir()
     assert str(folder) in output.read_text()
     assert cluster.token not in output.read_text()
-    assert "ends here" in output.read_text()
-    assert "An exception has occurred" not in output.read_text()
+    assert '"output_type": "error"' not in output.read_text()
     assert (folder / "restore-before.snap").exists()
     back = snapkit.rollback_restore(client_of(cluster), folder / "restore.journal", confirm=CONFIRM, timeout=0)
     assert back.status == "rolled back"

@@ -263,3 +263,51 @@ def test_the_manual_lists_the_columns_of_each_flat_table(empty):
     for table in FLAT_TABLES:
         [row] = [line for line in page.splitlines() if line.startswith(f"| `{table}` |")]
         assert row.endswith(f"| {', '.join(empty.columns(table))} |")
+
+
+def test_a_flat_table_takes_the_paths_of_its_items():
+    job = job_with({"Name": "main", "Config": {"privileged": True}, "Env": {"PASSWORD": SECRET}})
+    job["TaskGroups"][0]["Tasks"].append({"Name": "flush", "Lifecycle": {"Hook": "poststop"}})
+    columns = ["Task", "Lifecycle.Hook", "Config.privileged", "Env"]
+    with snapkit.open(samples.archive({"jobs": [job]})) as snap:
+        tasks = snap.table("tasks", columns)
+        revealed = snap.table("tasks", ["Env.PASSWORD"], reveal=True)
+        assert SECRET not in snap.table("tasks", ["Env", "Env.PASSWORD"]).to_string()
+    assert list(tasks) == columns
+    assert values(tasks, "Task", "Lifecycle.Hook") == [["main", None], ["flush", "poststop"]]
+    assert tasks["Config.privileged"].notna().tolist() == [True, False]
+    assert values(revealed, "Env.PASSWORD") == [[SECRET], [None]]
+
+
+@pytest.mark.parametrize(
+    ("table", "column", "path"),
+    [
+        ("task_groups", "DiskMB", "EphemeralDisk.SizeMB"),
+        ("job_counts", "TaskGroup", "Name"),
+        ("tasks", "Image", "Config.image"),
+        ("task_events", "Message", "DisplayMessage"),
+        ("alloc_resources", "AllocID", "ID"),
+        ("node_resources", "NodeID", "ID"),
+    ],
+)
+def test_a_path_lines_up_with_the_rows(table, column, path, opened, empty):
+    frame = opened("larger/larger").table(table, [column, path])
+    assert len(frame) > 5
+    assert values(frame, path) == values(frame, column)
+    assert list(empty.table(table, [path])) == [path]
+
+
+def test_the_events_of_a_task_state_line_up(opened):
+    states = opened("larger/larger").table("task_states", ["LastExitCode", "Events.Type"])
+    has_exited = ["Terminated" in types for types in states["Events.Type"]]
+    assert states.LastExitCode.notna().tolist() == has_exited
+
+
+@pytest.mark.parametrize(
+    ("table", "column", "suggestion"),
+    [("tasks", "Imag", "Image"), ("tasks", "Lifecycle.Hok", "Hook"), ("ports", "Job.Version", "")],
+)
+def test_an_unknown_path_of_a_flat_table_is_an_error(table, column, suggestion, empty):
+    with pytest.raises(NotInSnapshotError, match=re.escape(column)) as caught:
+        empty.table(table, [column])
+    assert suggestion in caught.value.advice
