@@ -55,6 +55,8 @@ DATA_DIR = "/var/lib/nomad"  # of every agent, on its machine
 SUBNET = "192.0.2"  # reserved for documentation
 SERVER_IP = f"{SUBNET}.1"
 CNI_PLUGINS = ("bridge", "firewall", "host-local", "loopback", "portmap")
+#: Without one of these, Nomad uses no cgroup v2, and its driver exec is unhealthy.
+CONTROLLERS = ("cpuset", "cpu", "io", "memory", "pids")
 
 AGENT = {
     "data_dir": DATA_DIR,
@@ -91,8 +93,17 @@ def obstacle():
         return f"the cluster with Docker needs Debian's packages {', '.join(missing)}"
     if subprocess.run(["unshare", *keeper.NAMESPACES, "--fork", "true"], capture_output=True, check=False).returncode:
         return "the cluster with Docker needs the right to create namespaces"
-    if not os.access("/sys/fs/cgroup/freezer", os.W_OK):
-        return "the cluster with Docker needs a writable cgroup v1"
+    return cgroup_obstacle()
+
+
+def cgroup_obstacle():
+    if not os.access(keeper.ROOT if keeper.has_only_v2() else keeper.ROOT / "freezer", os.W_OK):
+        return f"the cluster with Docker needs writable cgroups in {keeper.ROOT}"
+    if keeper.has_only_v2():
+        file = keeper.ROOT / "cgroup.subtree_control"
+        enabled = file.read_text().split()
+        if missing := [controller for controller in CONTROLLERS if controller not in enabled]:
+            return f"the cluster with Docker needs the cgroup controllers {', '.join(missing)} in {file}"
     return None
 
 

@@ -1,7 +1,7 @@
 """Holds the namespaces and cgroups of one machine, and removes them when its standard input ends.
 
 `machine.py` runs this file in a session of its own. So it also cleans up after a test that was killed. It prints one
-line of JSON when the machine is ready: a process that is in its namespaces, and its cgroups.
+line of JSON when the machine is ready: a process that is in its namespaces, its cgroups, and those for its daemons.
 """
 
 import json
@@ -17,20 +17,29 @@ NAMESPACES = ("--net", "--mount", "--pid", "--uts", "--ipc", "--cgroup")
 #: The first process of a PID namespace has to reap orphans. When it ends, the kernel kills all others.
 INIT = ("docker-init", "--", "sh", "-c", "echo ready; exec cat")
 TIMEOUT = 120  # seconds
+ROOT = Path("/sys/fs/cgroup")
+
+
+def has_only_v2():
+    return (ROOT / "cgroup.controllers").exists()
 
 
 def hierarchies():
     """Return the type, the mount point and the controllers of each cgroup hierarchy."""
+    if has_only_v2():
+        return [("cgroup2", str(ROOT), "rw")]
     found = []
     for line in Path("/proc/self/mounts").read_text().splitlines():
         _, point, kind, options, *_ = line.split()
-        if kind in ("cgroup", "cgroup2") and Path(point).parent == Path("/sys/fs/cgroup"):
+        if kind in ("cgroup", "cgroup2") and Path(point).parent == ROOT:
             found.append((kind, point, options))
     return found
 
 
-def own_cgroups():
-    """Return the directory of this process's cgroup in each hierarchy."""
+def parent_cgroups():
+    """Return, for each hierarchy, the directory in which a machine's cgroup goes: that of this process, if possible."""
+    if has_only_v2():  # There, only the root can both have processes and pass controllers on.
+        return [ROOT]
     memberships = [line.split(":", 2) for line in Path("/proc/self/cgroup").read_text().splitlines()]
     found = []
     for kind, point, options in hierarchies():
@@ -43,9 +52,22 @@ def own_cgroups():
 
 def create(cgroup):
     cgroup.mkdir()
+    if has_only_v2():
+        return
     for name in ("cpuset.cpus", "cpuset.mems"):  # A new cpuset is empty, and accepts no process.
         if (cgroup / name).exists():
             (cgroup / name).write_text((cgroup.parent / name).read_text())
+
+
+def make_room(cgroup):
+    """Return the cgroup for a machine's daemons. With v2, Docker and Nomad need the machine's own cgroup empty."""
+    if not has_only_v2():
+        return cgroup
+    daemons = cgroup / "daemons"
+    daemons.mkdir()
+    for process in (cgroup / "cgroup.procs").read_text().split():
+        (daemons / "cgroup.procs").write_text(process)
+    return daemons
 
 
 def joining(cgroups):
@@ -73,7 +95,7 @@ def remove(cgroups):
 def main():
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, lambda *_: sys.exit(1))
-    cgroups = [parent / f"snapkit-test-{os.getpid()}" for parent in own_cgroups()]
+    cgroups = [parent / f"snapkit-test-{os.getpid()}" for parent in parent_cgroups()]
     holder = None
     try:
         for cgroup in cgroups:
@@ -81,7 +103,9 @@ def main():
         command = [*joining(cgroups), "unshare", *NAMESPACES, "--fork", "--kill-child", "--mount-proc", *INIT]
         holder = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         if holder.stdout.readline():
-            sys.stdout.write(json.dumps({"pid": holder.pid, "cgroups": list(map(str, cgroups))}) + "\n")
+            for_daemons = [make_room(cgroup) for cgroup in cgroups]
+            told = {"pid": holder.pid, "cgroups": cgroups, "for_daemons": for_daemons}
+            sys.stdout.write(json.dumps(told, default=str) + "\n")
             sys.stdout.flush()
             sys.stdin.buffer.read(1)
     finally:

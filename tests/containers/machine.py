@@ -47,16 +47,18 @@ class Machine:
         told = json.loads(line)
         self.pid = told["pid"]
         self.cgroups = told["cgroups"]
+        self._for_daemons = told["for_daemons"]
         (self.folder / "bin").mkdir(exist_ok=True)
         lines = [
             f"mount --bind {shlex.quote(str(self.folder))} /srv",
             f"mount --bind -o ro {shlex.quote(str(nomad.parent))} /srv/bin",
             "umount --recursive --lazy /sys",
             "mount -t sysfs sysfs /sys",
-            "mount -t tmpfs tmpfs /sys/fs/cgroup",
         ]
+        if not keeper.has_only_v2():  # Nomad takes this tmpfs for the sign of v1.
+            lines.append("mount -t tmpfs tmpfs /sys/fs/cgroup")
         for kind, point, options in keeper.hierarchies():  # In a cgroup namespace, these show only the machine's part.
-            lines.append(f"mkdir {point}")
+            lines.append(f"mkdir -p {point}")
             lines.append(f"mount -t {kind} -o {options} {kind} {point}")
         for folder in PRIVATE:
             if Path(folder).is_dir():
@@ -69,6 +71,10 @@ class Machine:
     def _entering(self):
         processes = f"--pid=/proc/{self.pid}/ns/pid_for_children"
         return ["nsenter", f"--target={self.pid}", "--net", "--mount", "--uts", "--ipc", "--cgroup", processes]
+
+    def login(self):
+        """Return the words that run the script after them as ssh would. `nomad` is in its PATH."""
+        return ["env", "-i", f"PATH={ENVIRONMENT['PATH']}:/srv/bin", "HOME=/run", *self._entering(), "sh", "-c"]
 
     def sh(self, script, *, check=True):
         """Run a shell script as root, and return its output with its errors. With `check`, it must succeed."""
@@ -95,7 +101,7 @@ class Machine:
         script = f"echo $$ > /run/{name}.pid; exec {command}"
         with (self.folder / f"{name}.log").open("ab") as log:
             daemon = subprocess.Popen(
-                [*keeper.joining(self.cgroups), *self._entering(), "sh", "-c", script],
+                [*keeper.joining(self._for_daemons), *self._entering(), "sh", "-c", script],
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,

@@ -102,3 +102,15 @@ def test_a_missing_package_skips_the_test(tmp_path, monkeypatch):
     monkeypatch.setattr(module.sys, "platform", "linux")
     with pytest.raises(pytest.skip.Exception, match=r"docker\.io"), container_cluster(tmp_path):
         pass
+
+
+@pytest.mark.parametrize(
+    ("enabled", "missing"),
+    [("cpuset cpu io memory hugetlb pids", None), ("cpu memory pids", "controllers cpuset, io in")],
+)
+def test_cgroup_v2_needs_the_controllers_that_nomad_uses(tmp_path, monkeypatch, enabled, missing):
+    monkeypatch.setattr(module.keeper, "ROOT", tmp_path)
+    (tmp_path / "cgroup.controllers").touch()
+    (tmp_path / "cgroup.subtree_control").write_text(f"{enabled}\n")
+    reason = module.cgroup_obstacle()
+    assert reason is None if missing is None else missing in reason
