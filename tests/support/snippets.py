@@ -96,8 +96,8 @@ def is_shown(shown: str, printed: str) -> bool:
 class Reader:
     """Follows a page as a reader would: runs its snippets in order, in the current folder.
 
-    A command can state its exit status: `# exits with 1`. A server runs until `close()`, on a free port. Commands after
-    it get the environment variables that it prints.
+    A command can state its exit status: `# exits with 1`, and that it prints a warning: `# warns`. A server runs until
+    `close()`, on a free port. Commands after it get the environment variables that it prints.
     """
 
     def __init__(self) -> None:
@@ -128,7 +128,10 @@ class Reader:
             status, out, err = self._run(command, words)
             expected = int(found[1]) if (found := re.search(r"# exits with (\d)", command)) else 0
             assert status == expected, f"{command}: {status}; {err}"
-            assert expected == 2 or not err, f"{command}: {err}"
+            if "# warns" in command:
+                assert err.startswith("snapkit: warning: "), f"{command}: {err}"
+            else:
+                assert expected == 2 or not err, f"{command}: {err}"
             assert not output.strip("…\n") or is_shown(output, out), f"{command}: prints\n{out}"
 
     def _run(self, command: str, words: list[str]) -> tuple[int, str, str]:
