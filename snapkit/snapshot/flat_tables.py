@@ -402,7 +402,9 @@ FLAT_TABLES: Mapping[str, FlatTable] = {
         has_messages=True,
         has_item_fields=True,
     ),
-    "alloc_resources": FlatTable("an allocation", _RESOURCES, _alloc_resources, counts_resources=True, has_item_fields=True),
+    "alloc_resources": FlatTable(
+        "an allocation", _RESOURCES, _alloc_resources, counts_resources=True, has_item_fields=True
+    ),
     "node_resources": FlatTable(
         "a node",
         (
