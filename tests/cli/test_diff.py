@@ -100,7 +100,8 @@ def test_one_snapshot_can_come_from_standard_input() -> None:
 
 def test_json_has_all_differences() -> None:
     document = json.loads(differs("--json", TUESDAY, WEDNESDAY))
-    assert list(document) == [*("schema", "a", "b", "same", "findings", "summary", "objects", "fields", "sources")]
+    released = ["schema", "a", "b", "same", "findings", "summary", "objects", "fields", "sources"]
+    assert list(document) == [*released, "actions"]
     assert document["b"]["index"] == 148
     assert {"Table": "acl_policies", "Added": 0, "Removed": 0, "Changed": 1, "Noise": 0} in document["summary"]
     [token] = [item for item in document["objects"] if item["Table"] == "acl_tokens"]
@@ -177,3 +178,43 @@ def test_the_summary_warns_of_another_cluster_and_of_the_wrong_order(options: li
     assert "warning: compare.other-cluster: " in warnings_of(path_of("v1.8.4/tuesday"), TUESDAY)
     assert "note: compare.order: " in warnings_of(WEDNESDAY, TUESDAY)
     assert "compare." not in warnings_of(TUESDAY, WEDNESDAY)
+
+
+# -- more than two snapshots
+
+THURSDAY, FRIDAY = path_of("v2.0.5/thursday"), path_of("v2.0.5/friday")
+
+
+@pytest.mark.essential
+def test_json_and_html_have_the_actions_in_between() -> None:
+    ran = run("diff", TUESDAY, WEDNESDAY, THURSDAY, "--json")
+    document = json.loads(ran.out)
+    assert ["default", "metrics-agent"] in [action["Key"] for action in document["actions"]]
+    assert document["objects"] == json.loads(run("diff", TUESDAY, THURSDAY, "--json").out)["objects"]
+    assert f"Only the actions also use {WEDNESDAY}" in " ".join(ran.err.split())
+    assert "created token svc-backup" in run("diff", TUESDAY, WEDNESDAY, THURSDAY, "--format", "html").out
+
+
+@pytest.mark.essential
+def test_a_file_that_is_not_used_is_named() -> None:
+    ran = run("diff", TUESDAY, WEDNESDAY, THURSDAY, "--table", "acl_tokens")
+    assert ran.status == 0
+    assert f"Not used: {WEDNESDAY}" in " ".join(ran.err.split())
+
+
+@pytest.mark.essential
+def test_three_files_are_sorted_and_two_are_not() -> None:
+    def ends(*files: Path) -> list[str]:
+        return [line.split()[1].rstrip(":") for line in run("diff", *files, "--table", "jobs").out.splitlines()[:2]]
+
+    assert ends(THURSDAY, FRIDAY, TUESDAY) == [str(TUESDAY), str(FRIDAY)]
+    assert ends(FRIDAY, TUESDAY) == [str(FRIDAY), str(TUESDAY)]
+
+
+def test_each_of_two_directories_means_its_newest_snapshot(tmp_path: Path) -> None:
+    for name, files in {"a": (TUESDAY, WEDNESDAY), "b": (THURSDAY, FRIDAY)}.items():
+        (tmp_path / name).mkdir()
+        for file in files:
+            (tmp_path / name / file.name).symlink_to(file)
+    first_line = run("diff", tmp_path / "a", tmp_path / "b", "--table", "jobs").out.splitlines()[0]
+    assert first_line.startswith(f"--- {tmp_path}/a/wednesday.snap")

@@ -38,6 +38,7 @@ class Row(NamedTuple):
     latest: float
     accessor: str
     text: str
+    author: str = ""
 
     def may_be_at(self, operation):
         return self.earliest - TOLERANCE <= operation.end and operation.start <= self.latest + TOLERANCE
@@ -61,6 +62,7 @@ def rows_of(frame):
             latest=inf if pd.isna(latest) else latest.timestamp(),
             accessor="" if pd.isna(accessor) else accessor,
             text=row.get("Message") or row["Summary"],
+            author="" if pd.isna(row["Author"]) else row["Author"],
         )
 
 
@@ -133,6 +135,8 @@ def is_mistaken_for(operation, row):
 def details_are_right(claims, view, row, operation, steps):
     if row.accessor:
         claims.check(f"{view}: token", row.accessor == operation.accessor, str(row), steps)
+    if row.author.startswith(("task of ", "node ")) or (operation.sender and view == "log"):
+        claims.check(f"{view}: sender", row.author == operation.sender, f"{row} by {row.author}", steps)
     if HEDGE.search(row.text):
         return
     if row.action in ("created", "changed") and operation.table in ENDPOINTS:

@@ -4,7 +4,7 @@ from typing import NamedTuple
 
 import requests
 
-from tests.histories.steps import DEPLOYMENT_COMMANDS, SERVICES, VARIABLES, VERBS
+from tests.histories.steps import DEPLOYER, DEPLOYMENT_COMMANDS, SERVICES, VARIABLES, VERBS
 from tests.histories.truth import ROOT_TOKEN
 
 UNKNOWN_ID = "5eed0000-0000-4000-8000-0000000000ff"
@@ -179,7 +179,7 @@ def job_request(api, verb, key, rng):
 
 
 def job_specification(namespace, name, mark, fails):
-    is_service = name in SERVICES
+    is_service = name in (*SERVICES, DEPLOYER)
     command = {"command": "/bin/sleep", "args": ["1200" if is_service else "0"]}
     task = {
         "Name": "t",
@@ -204,6 +204,8 @@ def job_specification(namespace, name, mark, fails):
             group["Scaling"] = {"Enabled": True, "Min": 0, "Max": 3}
         case "canary":
             group["Update"]["Canary"] = 1
+        case "deployer":
+            task["Identity"] = {"File": True}
         case "cron":
             job["Periodic"] = {"Enabled": True, "SpecType": "cron", "Spec": f"*/{CRON_SECONDS} * * * * * *"}
         case "param":
@@ -235,6 +237,10 @@ def object_request(api, verb, table, name, rng):
     policy = rng.choice(["p1", "p2"])
     body = {"Name": name, "Description": f"text {rng.randrange(1000)}"}
     match table:
+        case "acl_policies" if name == DEPLOYER:
+            variables = 'variables { path "*" { capabilities = ["write", "read", "destroy"] } }'
+            body["Rules"] = f'namespace "*" {{\npolicy = "write"\n{variables}\n}}'
+            body["JobACL"] = {"Namespace": "default", "JobID": DEPLOYER}
         case "acl_policies":
             level = "write" if name == "dev" else rng.choice(["read", "write"])
             body["Rules"] = f'namespace "default" {{ policy = "{level}" }}'

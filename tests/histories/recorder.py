@@ -7,11 +7,18 @@ import time
 from contextlib import ExitStack, contextmanager
 
 from tests.histories.operations import ENDPOINTS, Api, path_of, request_for
+from tests.histories.steps import DEPLOYER
 from tests.histories.truth import ROOT_TOKEN, Operation, State, Truth, node_settings
 from tests.support import agents
 
 TRAILING_LOGS = 120  # the entries that a compacted log keeps
+REGISTERED = "node registration complete"  # in the log of a client
 SETUP = ("acl_policies/dev", "acl_tokens/alice", "acl_tokens/bob", "acl_tokens/carol")
+
+
+def has_identities_and_self_drain():
+    """Whether tasks can send requests with their identity, and clients can drain themselves. Both came with 1.5."""
+    return agents.release() >= (1, 6)
 
 
 @contextmanager
@@ -25,10 +32,13 @@ def recorded(folder, steps, seed=0):
     with agents.agent(folder, "agent", server=server, client=client) as agent, ExitStack() as stack:
         agents.wait_for_leader(agent.address)
         spare = None
-        if any("reconfigure" in step for step in steps):  # No job runs in its datacenter.
+        if any("reconfigure" in step or "drain_itself" in step for step in steps):  # No job runs in its datacenter.
             client |= {"servers": [f"127.0.0.1:{agent.ports['rpc']}"]}
-            spare = stack.enter_context(agents.agent(folder, "spare", datacenter="spare", client=client))
-        recorder = Recorder(Api(agent.address), folder, spare)
+            if has_identities_and_self_drain():
+                client |= {"drain_on_shutdown": {"deadline": "1s"}}
+            settings = {"datacenter": "spare", "client": client, "leave_on_terminate": True}
+            spare = stack.enter_context(agents.agent(folder, "spare", **settings))
+        recorder = Recorder(Api(agent.address), folder, agent, spare)
         with recorder.api.session:
             recorder.set_up()
             for number, step in enumerate(steps):
@@ -37,8 +47,9 @@ def recorded(folder, steps, seed=0):
 
 
 class Recorder:
-    def __init__(self, api, folder, spare):
+    def __init__(self, api, folder, agent, spare):
         self.api = api
+        self.agent = agent
         self.spare = spare
         self.folder = folder
         self.operations = []
@@ -66,6 +77,12 @@ class Recorder:
                 time.sleep(float(seconds))
             case [_, "reconfigure", _]:
                 self.reconfigure(step, rng)
+            case [_, "drain_itself", _]:
+                if has_identities_and_self_drain():
+                    self.drain_spare(step)
+            case ["task", verb, target] if has_identities_and_self_drain():
+                self.tokens["task"] = {"SecretID": self.identity_of_task(rng), "AccessorID": ""}
+                self.perform("task", verb, target, rng)
             case [sender, verb, target]:
                 self.perform(sender if sender in self.tokens else "bob", verb, target, rng)
                 if verb in ("gc", "rotate_full"):  # The server does this work after it has responded.
@@ -110,9 +127,46 @@ class Recorder:
             after=self.api.read(request.table, key),
             run=run,
             job_index=result.get("JobModifyIndex"),
+            sender=f"task of default/{DEPLOYER}" if sender == "task" else "",
         )
         self.operations.append(operation)
         return operation
+
+    def identity_of_task(self, rng):
+        """Return the workload identity of a running task. A drain may have stopped the previous one."""
+        node = self.api.read("nodes", [self.api.id_of("nodes", "agent")])
+        if node["SchedulingEligibility"] != "eligible":
+            self.perform("alice", "undrain", "-", rng)
+        if self.api.read("jobs", ["default", DEPLOYER]) is None:
+            self.perform("alice", "put", f"acl_policies/{DEPLOYER}", rng)
+            self.perform("alice", "register", DEPLOYER, rng)
+
+        def of_running_task():
+            for allocation in self.api.get(f"job/{DEPLOYER}/allocations"):
+                is_leaving = allocation["DesiredStatus"] != "run" or allocation["DesiredTransition"]["Migrate"]
+                if allocation["ClientStatus"] == "running" and not is_leaving:
+                    return (self.agent.data / "alloc" / allocation["ID"] / "t/secrets/nomad_token").read_text()
+            return None
+
+        return agents.until(of_running_task, 180)
+
+    def drain_spare(self, step):
+        """Shut the spare client down, so that it drains itself. Start it again, and record this."""
+        key = [self.api.id_of("nodes", "spare")]
+        before = self.api.read("nodes", key)
+        index_before = self.api.raft()
+        start = time.time()
+        self.spare.process.terminate()
+        self.spare.process.wait(180)
+        registrations = self.spare.log.count(REGISTERED)
+        self.spare.start()
+        agents.until(lambda: self.spare.log.count(REGISTERED) > registrations, 180)
+        self.wait_until_quiet()
+        times = {"index_before": index_before, "index_after": self.api.raft(), "start": start, "end": time.time()}
+        states = {"before": before, "after": self.api.read("nodes", key)}
+        unused = {"accessor": "", "error": "", "run": None, "job_index": None}
+        operation = Operation(step, "drain_itself", "nodes", key, **times, **states, **unused, sender="node spare")
+        self.operations.append(operation)
 
     def reconfigure(self, step, rng):
         """Restart the spare client with another setting, and record this."""

@@ -6,6 +6,8 @@ A step is `TOKEN VERB TARGET`, such as `alice stop shop:web` or `bob put variabl
     settle     wait until deployments have ended
     wait N     wait N seconds
     compact    as the first step: let the server drop old log entries whenever it saves a snapshot
+
+The token `task` is the workload identity of a task of the job `deployer`.
 """
 
 import random
@@ -74,11 +76,24 @@ VERBS = {
     "gc": Verb(2, CLUSTER, ("forced",)),
     "set_meta": Verb(0, CLUSTER, ("changed",)),
     "reconfigure": Verb(0, CLUSTER, ("changed",)),
+    "drain_itself": Verb(0, CLUSTER, ("drained", "ended the drain of", "made eligible")),  # the last two: at its start
     "bootstrap": Verb(0, CLUSTER, ("bootstrapped", "bootstrapped the ACLs with")),
 }
 #: `set_meta` changes the node that runs the jobs. `reconfigure` restarts a spare client with another setting.
 NODE_CHANGES = ("set_meta", "reconfigure")
 OPERATIONS_PER_NODE_CHANGE = 25  # each takes seconds
+#: The job whose task writes with its identity, and what a policy can allow it to do.
+DEPLOYER = "deployer"
+TASK_REQUESTS = (
+    *(f"register {job}" for job in ("web", "shop:web", "once", "param")),
+    *(f"{verb} variables/a" for verb in ("put", "put", "delete")),
+    "scale canary",
+    "stop canary",
+    "purge web",
+    "dispatch param",
+    "lock b/c",
+)
+OPERATIONS_PER_TASK_REQUEST = 8
 DEPLOYMENT_COMMANDS = ("promote", "pause", "resume", "fail")
 
 
@@ -100,4 +115,8 @@ def random_steps(seed, count):
             steps.append("snapshot")
     for number in range(count // OPERATIONS_PER_NODE_CHANGE):
         steps.insert(rng.randrange(5, len(steps)), f"alice {NODE_CHANGES[number % 2]} -")
+    steps.insert(rng.randrange(5, len(steps)), "spare drain_itself -")
+    steps.insert(rng.randrange(5, len(steps)), "task register once")  # Nomad may reject all the others.
+    for request in rng.choices(TASK_REQUESTS, k=count // OPERATIONS_PER_TASK_REQUEST):
+        steps.insert(rng.randrange(5, len(steps)), f"task {request}")
     return [*steps, "snapshot"]

@@ -31,6 +31,7 @@ class Operation:
     after: dict | None
     run: str | None  # the ID of the job that it dispatched or launched
     job_index: int | None  # the JobModifyIndex in the response
+    sender: str = ""  # who sent it without a token, as the column Author names a task or a node
 
     @property
     def had_effect(self):

@@ -523,3 +523,12 @@ def test_small_states_give_the_same_hits_without_the_fast_scan(
     scanned = snap.hits(wanted, regex=True, reveal=True)
     monkeypatch.setattr(module, "MIN_SCANNED_BYTES", 1 << 20)
     assert snap.hits(wanted, regex=True, reveal=True) == scanned != []
+
+
+def test_a_value_of_a_var_flag_is_found_although_it_is_url_encoded() -> None:
+    submission = {"Namespace": "shop", "JobID": "report", "Version": 0, "VariableFlags": {"pw": "Hx7+made%2Fup%2B99"}}
+    with snapkit.open(samples.archive({"job_submissions": [submission]})) as snap:
+        for hits in (snap.search("Hx7 made/up+99"), snap.search(r"made/\w+\+", regex=True), snap.search("%2Fup")):
+            assert list(hits["Path"]) == ["VariableFlags.pw"]
+            assert hits["Context"].iloc[0].startswith("masked:")
+        assert list(snap.search("made/up", reveal=True)["Context"]) == ["Hx7 made/up+99"]

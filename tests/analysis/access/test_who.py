@@ -799,3 +799,31 @@ def test_the_snapshots_have_all_recorded_tokens(day: Day) -> None:
     for made in tokens.values():
         found = [d for d in ("monday", "tuesday", "wednesday") if made["AccessorID"] in set(subjects(day(d)).ID)]
         assert found, made["Name"]
+
+
+def test_whoever_may_submit_a_job_can_read_its_variables(open_: Open) -> None:
+    policies = [
+        policy("submit", 'namespace "shop" { capabilities = ["submit-job"] }'),
+        policy("ops", 'namespace "ops" { capabilities = ["submit-job"] }'),
+        policy(
+            "db",
+            'namespace "shop" { variables { path "db" { capabilities = ["read"] } } }',
+            Namespace="ops",
+            JobID="backup",
+        ),
+    ]
+    snapshot = cluster(open_, policies=policies, acl_tokens=[token("intern", "submit"), token("operator", "ops")])
+    assert could(snapshot, "read", "shop", "nomad/jobs/new") == {"intern": "yes"}
+    assert could(snapshot, "read", "shop", "db") == {"ops/backup": "yes", "operator": "yes"}
+    assert could(snapshot, "write", "shop", "nomad/jobs/new") == {}
+    assert could(snapshot, "read", "shop", "nomad/jobs-old") == {}
+    assert could(snapshot, "read", "default", "nomad/jobs/new") == {}
+
+
+def test_whoever_may_replace_a_deployer_can_read_what_it_can_deploy(open_: Open) -> None:
+    policies = [
+        policy("deploy", 'namespace "*" { capabilities = ["submit-job"] }', Namespace="ops", JobID="deployer"),
+        policy("ops", 'namespace "ops" { capabilities = ["submit-job"] }'),
+    ]
+    snapshot = cluster(open_, policies=policies, acl_tokens=[token("operator", "ops")])
+    assert could(snapshot, "read", "shop", "nomad/jobs/api") == {"ops/deployer": "yes", "operator": "yes"}

@@ -1,0 +1,141 @@
+"""An action of the snapshots stays unless the log has the same write, and then the two are one action."""
+
+import base64
+import json
+from pathlib import Path
+
+import msgpack
+import pytest
+
+import snapkit
+from snapkit.analysis.log import Log, audit
+from snapkit.raftlog.entries import Entries, Entry
+from snapkit.raftlog.requests import REQUESTS
+from tests.analysis.timeline.test_timeline import archive
+from tests.cli import output_of
+from tests.histories.series import series_named
+
+BYTES = {request.name: request.byte for request in REQUESTS}
+NO_OPERATION = 1  # a type of Raft's own entries
+ADMIN = {"AccessorID": "a-admin", "SecretID": "s-admin", "Name": "admin", "CreateIndex": 2, "ModifyIndex": 2}
+BASE = {"acl_tokens": [ADMIN], "indexes": [{"Key": "acl_token_bootstrap", "Value": 2}]}
+POLICY = {"Name": "ops", "Rules": "", "CreateIndex": 5, "ModifyIndex": 5}
+NODE = {"ID": "n1", "Name": "c1", "SecretID": "s-node", "Status": "ready", "CreateIndex": 3, "ModifyIndex": 3}
+BY_ADMIN = {"AuthToken": "s-admin", "Region": "global"}
+BY_SERVER = {"Region": ""}
+
+
+def merged(before, after, requests, *, first=11, last=20, columns=("Action", "Index", "Author")):
+    """Return the actions between snapshots at 10 and 20. The log has requests by index, and else empty entries."""
+    entries = []
+    for index in range(first, last + 1):
+        if index in requests:
+            name, fields = requests[index]
+            entries.append(Entry(index, 2, 0, bytes([BYTES[name]]) + msgpack.packb(fields), None))
+        else:
+            entries.append(Entry(index, 2, NO_OPERATION, b"", None))
+    log = Log(Entries(Path("raft.db"), tuple(entries)), [])
+    snapshots = archive(BASE | before, 10, "2-10-1795471711682"), archive(BASE | after, 20, "2-20-1795471901682")
+    frame = snapkit.actions(*snapshots, log=log)
+    frame = frame.assign(Index=frame["Index"].fillna(20)).query("Index > 10 and Action != 'lost contact with'")
+    return list(frame[list(columns)].itertuples(index=False, name=None))
+
+
+def variable(index, data, **fields):
+    record = {"Namespace": "default", "Path": "a", "CreateIndex": 5, "ModifyIndex": index, "Data": data}
+    return record | {"CreateTime": 1, "ModifyTime": index} | fields
+
+
+def test_a_write_that_both_have_is_listed_once_with_its_token():
+    changed = POLICY | {"Description": "new", "ModifyIndex": 15}
+    requests = {15: ("ACLPolicyUpsert", BY_ADMIN | {"Policies": [changed]})}
+    assert merged({"acl_policies": [POLICY]}, {"acl_policies": [changed]}, requests) == [("changed", 15, "admin")]
+
+
+def test_a_write_stays_although_the_log_covers_it_and_does_not_list_it():
+    changed = POLICY | {"Description": "new", "ModifyIndex": 15}
+    assert merged({"acl_policies": [POLICY]}, {"acl_policies": [changed]}, {}) == [("changed", 15, "unknown")]
+
+
+def test_a_deletion_stays_unless_the_log_has_a_deletion():
+    before = {"acl_policies": [POLICY]}
+    change = {17: ("ACLPolicyUpsert", BY_ADMIN | {"Policies": [POLICY]})}
+    assert merged(before, {}, change, first=16, last=18) == [("changed", 17, "admin"), ("deleted", 20, "unknown")]
+    deletion = {17: ("ACLPolicyDelete", BY_ADMIN | {"Names": ["ops"]})}
+    assert merged(before, {}, deletion, first=16, last=18) == [("deleted", 17, "admin")]
+
+
+def test_a_creation_is_not_reduced_to_a_write():
+    created = POLICY | {"CreateIndex": 15, "ModifyIndex": 15}
+    requests = {15: ("ACLPolicyUpsert", BY_ADMIN | {"Policies": [created]})}
+    assert merged({}, {"acl_policies": [created]}, requests, first=14) == [("created", 15, "admin")]
+
+
+def test_a_certain_action_of_a_server_stays_and_names_nomad():
+    requests = {15: ("NodeBatchDeregister", BY_SERVER | {"NodeIDs": ["n1"]})}
+    assert merged({"nodes": [NODE]}, {}, requests) == [("removed", 15, "Nomad")]
+
+
+def test_only_a_log_that_covers_a_guess_settles_it():
+    before = {"nodes": [NODE | {"Status": "down"}]}  # Nomad removes such a node by itself.
+    assert merged(before, {}, {}) == []
+    assert merged(before, {}, {}, first=12) == [("removed", 20, "unknown")]
+
+
+def test_a_user_who_deletes_an_expired_token_is_not_taken_for_nomad():
+    expired = {"AccessorID": "a-old", "CreateIndex": 4, "ModifyIndex": 4, "ExpirationTime": msgpack.Timestamp(1)}
+    indexes = [*BASE["indexes"], {"Key": "acl_token", "Value": 15}]
+    requests = {15: ("ACLTokenDelete", BY_ADMIN | {"AccessorIDs": ["a-old"]})}
+    assert merged({"acl_tokens": [ADMIN, expired]}, {"indexes": indexes}, requests) == [("deleted", 15, "admin")]
+
+
+@pytest.mark.parametrize("sender", [BY_ADMIN, BY_SERVER], ids=["released", "expired"])
+def test_the_end_of_a_lock_neither_hides_nor_repeats_the_write_before_it(sender):
+    before = {"variables": [variable(5, b"old")]}
+    after = {"variables": [variable(18, b"new", ModifyTime=14)]}
+    locked = variable(5, b"new", Lock={"ID": "lock"})
+    requests = {
+        14: ("VarApplyState", BY_ADMIN | {"Op": "lock-acquire", "Var": locked}),
+        18: ("VarApplyState", sender | {"Op": "lock-release", "Var": locked}),
+    }
+    assert merged(before, after, requests) == [("locked", 14, "admin")]
+    assert merged(before, after, requests, first=16) == [("changed", 18, "unknown")]
+
+
+def test_a_task_is_an_author():
+    claims = {"nomad_namespace": "ci", "nomad_job_id": "deployer", "nomad_allocation_id": "a1"}
+    identity = f"header.{base64.urlsafe_b64encode(json.dumps(claims).encode()).decode()}.signature"
+    requests = {15: ("VarApplyState", {"AuthToken": identity, "Op": "set", "Var": variable(0, b"new")})}
+    assert merged({}, {}, requests) == [("created", 15, "task of ci/deployer")]
+
+
+def test_a_node_is_the_author_of_its_drain_but_not_of_its_reports():
+    by_node = {"AuthToken": "s-node", "Region": "global", "NodeID": "n1"}
+    requests = {
+        14: ("NodeUpdateStatus", by_node | {"Status": "ready"}),
+        15: ("NodeUpdateDrain", by_node | {"DrainStrategy": {"Deadline": 1}, "Meta": {"message": "spot"}}),
+    }
+    nodes = {"nodes": [NODE]}
+    assert merged(nodes, nodes, requests, columns=("Summary", "Author")) == [("drained node c1 (spot)", "node c1")]
+
+
+@pytest.mark.essential
+def test_the_job_of_a_task_is_in_every_view_with_its_author(tmp_path):
+    series = series_named("task-writes-1.11.3")
+    author = "task of default/deployer"
+    assert list(snapkit.history("jobs/default/second", log=series.log).frame["Author"]) == [author]
+    events = snapkit.timeline(*series.snapshots, log=series.log)
+    assert list(events[events["Object"] == "jobs/default/second"]["Author"]) == [author]
+    assert not snapkit.triage(*series.snapshots, log=series.log).ok
+    audit.append(series.log, tmp_path / "audit.jsonl")
+    assert f"{author}  registered default/second" in output_of("log", tmp_path / "audit.jsonl")
+
+
+@pytest.mark.essential
+def test_the_purge_of_a_run_and_a_drain_are_the_same_with_and_without_the_log():
+    series = series_named("self-drain-1.11.3")
+    for log in series.logs:
+        history = snapkit.history("jobs/default/render", *series.snapshots, log=log).frame
+        assert history["Summary"].iloc[-1] == "purged a run of job default/render: dispatch-1798320393-50a2d7eb"
+        drains = series.ask(snapkit.actions, *series.snapshots, log=log).query("Action == 'drained'")
+        assert drains[["Summary", "Author"]].to_numpy().tolist() == [["drained node c1 (shutting down)", "node c1"]]
