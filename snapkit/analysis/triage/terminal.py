@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 # The limits of the default output. What exceeds one is counted.
 MAX_FINDING_LINES = 60
 MAX_OTHER_LINES = 80
+ALWAYS_LISTED = 10  # the first lines of each part
 MAX_IN_FULL = 10  # errors
 MAX_TITLES = 3  # of additional rules in the text of a finding
 
@@ -53,12 +54,14 @@ class _Text:
         lines = [line for line in self._triage.lines if line.number is not None]
         if not lines:
             return
-        shown = lines if self._details else lines[:MAX_FINDING_LINES]
-        width = len(str(len(shown)))
+        limit = len(lines) if self._details else MAX_FINDING_LINES
+        shown, left_out = _fitting(lines, limit)
+        width = len(str(shown[-1].number))
         yield ""
-        for line, finding in zip(shown, self._triage.finding_list, strict=False):
+        for line in shown:
+            finding = self._triage.finding_list[(line.number or 1) - 1]
             yield f"{line.number:>{width}}  {line.severity:<7}  {_title(finding)}: {line.what} {self._origin(line)}"
-        if left_out := lines[len(shown) :]:
+        if left_out:
             titles = Counter(line.title for line in left_out).most_common()
             yield f"Not listed: {counted(len(left_out), 'more finding')}{self._hint}. {_counts(titles)}"
 
@@ -71,9 +74,10 @@ class _Text:
         if self._details:
             yield from self._steps(lines)
             return
-        for line in lines[:MAX_OTHER_LINES]:
+        shown, left_out = _fitting(lines, MAX_OTHER_LINES)
+        for line in shown:
             yield f"  {line.what} {self._origin(line)}"
-        if left_out := lines[MAX_OTHER_LINES:]:
+        if left_out:
             objects = counted(len(left_out), "more object")
             yield f"Not listed: the actions on {objects}{self._hint}. {_counts(count_kinds(left_out))}"
 
@@ -121,6 +125,24 @@ class _Text:
         """Return `[ci-deploy, 09:00:00]`, without the part of the date that the heading has."""
         when = "time unknown" if when == "unknown" else when.replace(self._date, "")
         return f"[{who}, {when}]" if who else f"[{when}]"
+
+
+def _fitting(lines: Sequence[Line], limit: int) -> tuple[list[Line], list[Line]]:
+    """Return the lines that fit into a limit, and the others, each in their order.
+
+    The first lines and the errors come first. Then the kinds take turns, so that a frequent one can't hide a rare one.
+    """
+    seen: Counter[str] = Counter()
+    priorities = []
+    for position, line in enumerate(lines):
+        kind = line.title or line.steps[0].kind
+        seen[kind] += 1
+        turn = 0 if position < ALWAYS_LISTED else seen[kind]
+        priorities.append((line.severity != "error", turn, position))
+    fitting = {position for _, _, position in sorted(priorities)[:limit]}
+    shown = [line for position, line in enumerate(lines) if position in fitting]
+    left_out = [line for position, line in enumerate(lines) if position not in fitting]
+    return shown, left_out
 
 
 def _common_date(triage: Triage) -> str:

@@ -2,20 +2,22 @@
 
 Each has about 100 ordinary writes by a dozen tokens, some harmless oddities, and an intruder who hides. `borrower` and
 `thief` are shorter, and ran on a single server, `thief` on Nomad 1.11.3. All names and secrets are invented. The lists
-contain the intruder's actions that a snapshot can show. `MISSED` contains those that triage does not list.
+contain the intruder's actions that a snapshot can show. `FOUND` has those in the findings, and `IN_NO_FINDING` those
+that only the rest of the list has. `MISSED` has what the list does not tell from ordinary work.
 """
 
 from __future__ import annotations
 
 import lzma
+from collections import Counter
 from functools import cache
 from pathlib import Path
 
 import pytest
 
 from snapkit import actions, open_log
-from snapkit.analysis.triage import triage
-from snapkit.report.findings import Report
+from snapkit.analysis.triage import Triage, triage
+from snapkit.raftlog.verbs import BY_NOMAD
 from snapkit.snapshot import open_snapshot
 from snapkit.snapshot.actors import job_registrations
 
@@ -186,23 +188,50 @@ FOUND = {
         "token Ysolde (security)",  # day 6: deleted
     ],
 }
+IN_NO_FINDING = {
+    "quick": ["scaled job web/storefront-cache-warm"],  # the miner, to 4
+    "outsider": ["scaled job partners/gpu-healthcheck"],  # the miner, to 5
+    "thief": ["created token metrics-exporter-2: policies deploy-shop, deploy-payments"],
+}
 MISSED = {
-    "quick": ["the miner was scaled to 4"],
-    "patient": [],
     "insider": ["a sample of 0 and a moved decimal point, both in environment values", "a purged job that came back"],
     "tenant": ["an export was dispatched for all records", "the genuine machine was taken out for a while"],
     "worm": ["messages to all patients were dispatched"],
     "blamer": ["videos were exported"],
-    "miner": [],
-    "clinic": [],
-    "borrower": [],
-    "supplier": [],
-    "leaver": [],
-    "outsider": ["the miner was scaled to 5"],
     "engineer": ["the purge of host-baseline, which looks like a garbage collection"],
     "hijacker": ["the token of somebody on call was deleted, and created again"],
     "departure": ["a token in the name of a colleague who is away"],
-    "thief": ["day 3: the new token metrics-exporter-2, which may deploy to shop and payments"],
+}
+#: The lines that `to_text(details=False)` had when it showed the first 15 findings in full, and nothing else.
+LINES_OF_15_FINDINGS = {
+    "blamer": 135,
+    "borrower": 74,
+    "clinic": 112,
+    "departure": 116,
+    "engineer": 142,
+    "hijacker": 155,
+    "insider": 158,
+    "leaver": 141,
+    "miner": 168,
+    "outsider": 146,
+    "patient": 135,
+    "quick": 195,
+    "supplier": 117,
+    "tenant": 56,
+    "thief": 168,
+    "worm": 159,
+}
+#: The acts of `FOUND` that are in the findings 11 to 15.
+AFTER_THE_FIRST_TEN = {
+    "quick": ["the scheduler configuration", "job media/gpu-bench"],
+    "insider": ["variable storage/backup/archive-key"],
+    "worm": ["job ci/ci-runner-extra", "node pg-app-4", "job messages/send-limits"],
+    "blamer": ["job tools/geo-test", "job accounts/customers-db"],
+    "miner": ["the scheduler configuration", "job data/etl-worker"],
+    "leaver": ["role oncall"],
+    "engineer": ["role support"],
+    "hijacker": ["job shop/tst7f3a"],
+    "thief": ["binding rule 34c20ce0"],
 }
 #: Ordinary work that looks suspicious.
 ORDINARY = {
@@ -216,6 +245,42 @@ ORDINARY = {
 def test_triage_lists_the_intruder_s_actions_first(name: str) -> None:
     first = "\n".join(finding.message for finding in report(name).finding_list[:FIRST])
     assert [act for act in FOUND[name] if act not in first] == []
+
+
+@pytest.mark.parametrize("name", FOUND)
+def test_the_first_ten_findings_keep_their_acts(name: str) -> None:
+    first = "\n".join(finding.message for finding in report(name).finding_list[:10])
+    assert {act for act in FOUND[name] if act not in first} <= set(AFTER_THE_FIRST_TEN.get(name, ()))
+
+
+@pytest.mark.parametrize("name", FOUND)
+def test_the_default_output_is_short_and_has_every_act(name: str) -> None:
+    found = report(name)
+    text = found.to_text(details=False)
+    assert len(text.splitlines()) < LINES_OF_15_FINDINGS[name]
+    assert "Not listed" not in text
+    listed = []  # each action of a line that the text has in full
+    for line in found.lines:
+        if line.what in text and "more action" not in line.what:
+            listed += [step.what for step in line.steps]
+    acts = [*FOUND[name], *IN_NO_FINDING.get(name, ())]
+    assert [act for act in acts if not any(act in what for what in listed)] == []
+
+
+def test_the_incidents_have_134_acts() -> None:
+    assert sum(map(len, [*FOUND.values(), *IN_NO_FINDING.values()])) == 134
+
+
+@pytest.mark.parametrize("name", FOUND)
+def test_each_action_after_the_first_snapshot_is_listed_or_counted_once(name: str) -> None:
+    found = report(name)
+    baseline = found.snapshots[0].raft_index
+    done = actions(*days(name))
+    recent = done[(done["Index"] > baseline) & ~done["Action"].isin(BY_NOMAD)]
+    expected = Counter(zip(recent["Action"], recent["Table"], recent["Key"], strict=True))
+    listed = [action for line in (*found.lines, *found.routine_lines) for action in line.actions]
+    assert len(listed) == len(set(listed))
+    assert expected - Counter((action.action, action.table, action.key) for action in listed) == Counter()
 
 
 @pytest.mark.parametrize("name", ORDINARY)
@@ -301,7 +366,7 @@ def test_rotated_passwords_are_no_finding() -> None:
 
 
 @cache
-def report(name: str) -> Report:
+def report(name: str) -> Triage:
     return triage(*days(name))
 
 

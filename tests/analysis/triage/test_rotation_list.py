@@ -1,12 +1,16 @@
 """The rotation list: the ACL objects that were written in a period, and then the probable secrets."""
 
+import shlex
+import subprocess
+
 import pytest
 
 import snapkit
+from snapkit.analysis.access.rotation import _root_key, delete_command, unseen_jobs
 from tests.analysis.triage.stories import env, gone, job, policy, snapshots, template, token, variable
 from tests.conftest import DATA, path_of
 from tests.histories.operations import PUBLIC_KEY
-from tests.support.agents import bootstrap, servers
+from tests.support.agents import binary, bootstrap, servers, wait_for_key
 
 WEEK = [path_of(f"v2.0.5/{day}") for day in ("monday", "tuesday", "wednesday", "thursday")]
 
@@ -72,6 +76,66 @@ def test_a_log_adds_the_authors():
     with snapkit.open_log(DATA / "who-did-it/server") as log:
         listed = snapkit.rotation_list(DATA / "who-did-it/monday.snap", DATA / "who-did-it/friday.snap", log=log)
     assert rows(listed, "review", "Name", "Why") == [("anonymous", "changed by svc-metrics")]
+
+
+def test_each_command_has_its_argument():
+    listed = snapkit.rotation_list(*snapshots([], [token("thief"), policy("write", name="-x; y")]))
+    assert rows(listed, "review", "Label", "Command") == [
+        ("-x; y", "nomad acl policy delete -- '-x; y'"),
+        ("thief", "nomad acl token delete thief"),
+    ]
+    assert not listed["Instruction"].str.contains("nomad ").any()
+
+
+def test_a_name_that_can_not_be_shown_gets_no_command():
+    assert delete_command("policy", "a\nb") == ""
+
+
+@pytest.mark.parametrize(
+    ("releases", "command", "has_caveat"),
+    [
+        (">=1.9.0", "nomad operator root keyring rotate -full -now", False),
+        (">1.7.7,<1.9.0", "nomad operator root keyring rotate -full -now", True),
+        (">=1.4.0,<1.8.3", "nomad operator root keyring rotate -full", False),
+        (">=1.4.0,<=1.7.7", "nomad operator root keyring rotate -full", False),
+    ],
+)
+def test_the_key_is_rotated_with_the_options_of_its_release(releases, command, has_caveat):
+    key = _root_key("key", releases, "")
+    assert (key.command, "omit -now" in key.instruction) == (command, has_caveat)
+
+
+def test_a_job_is_decoded_once_although_its_status_and_the_order_of_its_maps_differ():
+    writes = [env(A="1", B="2"), env(B="2", A="1"), env(A="1", B="3")]
+    seen, counts = set(), []
+    for write, status in zip(writes, ("pending", "running", "running"), strict=True):
+        [archive] = snapshots(write._replace(record=write.record | {"Status": status}))
+        with snapkit.open(archive) as snapshot:
+            counts.append([key for key, _ in unseen_jobs(snapshot, seen)].count(("default", "web")))
+    assert counts == [1, 0, 1]
+
+
+@pytest.mark.nomad
+def test_the_commands_work_on_a_real_server(tmp_path, each_release):
+    with servers(tmp_path, 1) as (server,):
+        secret = bootstrap(server.address)
+        client = snapkit.Client(server.address, token=secret)
+        wait_for_key(server.address, secret)
+        before = client.save(tmp_path / "before.snap").path
+        client.put("/v1/acl/policy/-wide", {"Name": "-wide", "Rules": 'node { policy = "write" }'})
+        client.put("/v1/acl/role", {"Name": "ops", "Policies": [{"Name": "-wide"}]})
+        client.put("/v1/acl/token", {"Name": "ci-deploy", "Type": "management"})
+        after = client.save(tmp_path / "after.snap").path
+        listed = snapkit.rotation_list(before, after)
+        wanted = listed[(listed["Step"] == "review") | (listed["Kind"] == "root key")]
+        assert wanted["Kind"].tolist() == ["policy", "role", "token", "root key"]
+        environment = {"NOMAD_ADDR": server.address, "NOMAD_TOKEN": secret}
+        for command in wanted["Command"]:
+            subprocess.run([binary(), *shlex.split(command)[1:]], env=environment, check=True, timeout=60)
+        rotated = client.save(tmp_path / "rotated.snap").path
+    remaining = snapkit.rotation_list(before, rotated)
+    assert rows(remaining, "review", "Name") == []
+    assert (remaining["Kind"] == "root key").sum() == 2
 
 
 @pytest.mark.nomad
