@@ -1,4 +1,4 @@
-"""Measures `triage` of eight large snapshots, and compares it with `timeline` and `compare` of the same files.
+"""Measures `triage` and `rotation_list` of eight large snapshots, beside `timeline` and `compare` of the same files.
 
     python -m bench.triage                                  # print the figures
     python -m bench.triage --write results.md  # and save them
@@ -34,15 +34,22 @@ def main() -> None:
     if sys.argv[1:2] == ["--child"]:
         what, *paths = sys.argv[2:]
         started = time.process_time()
-        timeline_and_diff(paths) if what == "both" else snapkit.triage(*paths)
+        if what == "both":
+            timeline_and_diff(paths)
+        elif what == "triage":
+            snapkit.triage(*paths)
+        else:
+            snapkit.rotation_list(*paths)
         print(time.process_time() - started, peak_memory())
         return
     given = options(__doc__, 3).parse_args()
     with tempfile.TemporaryDirectory() as folder:
         paths = [str(Path(folder) / day.name) for day in DAYS]
         sizes = [grow(day, Path(path), copies=COPIES)[0] for day, path in zip(DAYS, paths, strict=True)]
-        figures = medians({what: ("bench.triage", what, *paths) for what in ("both", "triage")}, given.rounds)
+        children = {what: ("bench.triage", what, *paths) for what in ("both", "triage", "rotation")}
+        figures = medians(children, given.rounds)
     (both, both_memory), (triage, triage_memory) = figures["both"], figures["triage"]
+    rotation, rotation_memory = figures["rotation"]
     page = f"""# Triage
 
 {len(DAYS)} snapshots with {sum(sizes) / 1e6:,.0f} MB of state in all, made by `bench/grow.py`. Processor time,
@@ -53,6 +60,7 @@ same files.
 | --- | --- | --- | --- |
 | `timeline` and `compare` | {both:.1f} | 1.00 | {both_memory / 1024:.0f} MiB |
 | `triage` | {triage:.1f} | {triage / both:.2f} | {triage_memory / 1024:.0f} MiB |
+| `rotation_list` | {rotation:.1f} | {rotation / both:.2f} | {rotation_memory / 1024:.0f} MiB |
 """
     publish(page, given.write)
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import shlex
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack
@@ -23,7 +22,6 @@ from snapkit.report.frames import typed_frame
 from snapkit.report.text import key_text
 from snapkit.schema.codec import MSGSPEC_ERRORS, Buffer, split_map
 from snapkit.snapshot import Snapshot, enter_snapshot, opens_snapshots
-from snapkit.snapshot.release import allows, parse
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -39,7 +37,6 @@ _ROTATE_VALUE = "Rotate each value where it was issued."
 _REPLACE_TOKEN = "Create a new token for its owner, then delete this one"
 _ROTATE_KEY = "nomad operator root keyring rotate -full"
 _NOW_SINCE = "1.8.3"  # the release that added `-now`, and refuses to rotate a key without it
-_LAST_WITHOUT_NOW = "1.8.2"
 _HOW = {
     "token": f"{_REPLACE_TOKEN}: nomad acl token delete ACCESSOR",
     "root key": f"First replace the tokens. Then: {_ROTATE_KEY} -now (before {_NOW_SINCE}, omit -now)",
@@ -139,8 +136,7 @@ def _everything(access: Access, why: str, seen: set[bytes] | None) -> Iterator[S
     for holder in access.holders.all:
         if holder.subject.kind == "token" and holder.validity(access.holders.now) != "expired":
             yield _token(holder, why)
-    for key in dict.fromkeys([*snapshot.records("root_keys"), *snapshot.records("root_key_meta")]):
-        yield _root_key(key_text(key), snapshot.meta.version_range, why)
+    yield from _root_keys(snapshot, why)
     for key in snapshot.records("variables"):
         yield Secret("variable", key_text(key), "all items", why, _HOW["variable"])
     for key, fields in _job_fields(snapshot, seen).items():
@@ -207,14 +203,17 @@ def delete_command(subcommand: str, name: str) -> str:
     return shlex.join([*words, name])
 
 
-def _root_key(key_id: str, releases: str, why: str) -> Secret:
-    """Return the row of a root key. `releases` can have written its snapshot, which rarely proves an exact one."""
-    instruction = "First replace the tokens. Then rotate the root key."
-    command = f"{_ROTATE_KEY} -now"
-    if is_older(releases, _NOW_SINCE):
-        command = _ROTATE_KEY
-    elif allows(releases, _LAST_WITHOUT_NOW):
-        instruction += f" Before Nomad {_NOW_SINCE}, omit -now."
+def _root_keys(snapshot: Snapshot, why: str) -> Iterator[Secret]:
+    records = {**snapshot.records("root_keys"), **snapshot.records("root_key_meta")}
+    command = _ROTATE_KEY
+    # `-now` came with prepublished keys, which Nomad Enterprise also has in older releases. So the version can't tell.
+    if any("PublishTime" in dict(split_map(record)) for record in records.values()):
+        command += " -now"
+    for key in records:
+        yield _root_key(key_text(key), command, why)
+
+
+def _root_key(key_id: str, command: str, why: str) -> Secret:
     return Secret(
         kind="root key",
         name=key_id,
@@ -222,17 +221,9 @@ def _root_key(key_id: str, releases: str, why: str) -> Secret:
         why=why,
         how=_HOW["root key"],
         label=key_id[:8],
-        instruction=instruction,
+        instruction="First replace the tokens. Then rotate the root key.",
         command=command,
     )
-
-
-def is_older(releases: str, release: str) -> bool:
-    """Whether a version specifier has only releases before one."""
-    for sign, bound in re.findall(r"(<=?)([\d.]+)", releases):
-        if parse(bound) < parse(release) or (bound == release and sign == "<"):
-            return True
-    return False
 
 
 def _job(key: tuple[str, str], fields: set[str], why: str) -> Secret:

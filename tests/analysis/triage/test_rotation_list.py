@@ -6,11 +6,11 @@ import subprocess
 import pytest
 
 import snapkit
-from snapkit.analysis.access.rotation import _root_key, delete_command, unseen_jobs
+from snapkit.analysis.access.rotation import _root_keys, delete_command, unseen_jobs
 from tests.analysis.triage.stories import env, gone, job, policy, snapshots, template, token, variable
 from tests.conftest import DATA, path_of
 from tests.histories.operations import PUBLIC_KEY
-from tests.support.agents import binary, bootstrap, servers, wait_for_key
+from tests.support.agents import binary, bootstrap, release, servers, wait_for_key
 
 WEEK = [path_of(f"v2.0.5/{day}") for day in ("monday", "tuesday", "wednesday", "thursday")]
 
@@ -92,17 +92,12 @@ def test_a_name_that_can_not_be_shown_gets_no_command():
 
 
 @pytest.mark.parametrize(
-    ("releases", "command", "has_caveat"),
-    [
-        (">=1.9.0", "nomad operator root keyring rotate -full -now", False),
-        (">1.7.7,<1.9.0", "nomad operator root keyring rotate -full -now", True),
-        (">=1.4.0,<1.8.3", "nomad operator root keyring rotate -full", False),
-        (">=1.4.0,<=1.7.7", "nomad operator root keyring rotate -full", False),
-    ],
+    ("folder", "options"), [("v1.4.14", "-full"), ("v1.8.4", "-full -now"), ("v2.0.5", "-full -now")]
 )
-def test_the_key_is_rotated_with_the_options_of_its_release(releases, command, has_caveat):
-    key = _root_key("key", releases, "")
-    assert (key.command, "omit -now" in key.instruction) == (command, has_caveat)
+def test_the_key_is_rotated_with_the_options_of_its_release(folder, options):
+    with snapkit.open(path_of(f"{folder}/monday")) as snapshot:
+        commands = [key.command for key in _root_keys(snapshot, "")]
+    assert commands == [f"nomad operator root keyring rotate {options}"]
 
 
 def test_a_job_is_decoded_once_although_its_status_and_the_order_of_its_maps_differ():
@@ -125,12 +120,18 @@ def test_the_commands_work_on_a_real_server(tmp_path, each_release):
         client.put("/v1/acl/policy/-wide", {"Name": "-wide", "Rules": 'node { policy = "write" }'})
         client.put("/v1/acl/role", {"Name": "ops", "Policies": [{"Name": "-wide"}]})
         client.put("/v1/acl/token", {"Name": "ci-deploy", "Type": "management"})
+        kinds = ["policy", "role", "token", "root key"]
+        if release() >= (1, 6):  # JWT logins
+            method = {"Name": "sso", "Type": "JWT", "TokenLocality": "local", "MaxTokenTTL": "1h"}
+            client.put("/v1/acl/auth-method", method | {"Config": {"JWTValidationPubKeys": [PUBLIC_KEY]}})
+            client.put("/v1/acl/binding-rule", {"AuthMethod": "sso", "BindType": "management"})
+            kinds = ["auth method", "binding rule", *kinds]
         after = client.save(tmp_path / "after.snap").path
         listed = snapkit.rotation_list(before, after)
         wanted = listed[(listed["Step"] == "review") | (listed["Kind"] == "root key")]
-        assert wanted["Kind"].tolist() == ["policy", "role", "token", "root key"]
+        assert wanted["Kind"].tolist() == kinds
         environment = {"NOMAD_ADDR": server.address, "NOMAD_TOKEN": secret}
-        for command in wanted["Command"]:
+        for command in wanted["Command"][::-1]:  # Deleting an auth method also deletes its binding rules.
             subprocess.run([binary(), *shlex.split(command)[1:]], env=environment, check=True, timeout=60)
         rotated = client.save(tmp_path / "rotated.snap").path
     remaining = snapkit.rotation_list(before, rotated)
