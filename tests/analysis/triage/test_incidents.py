@@ -247,12 +247,14 @@ def test_triage_lists_the_intruder_s_actions_first(name: str) -> None:
     assert [act for act in FOUND[name] if act not in first] == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", FOUND)
 def test_the_first_ten_findings_keep_their_acts(name: str) -> None:
     first = "\n".join(finding.message for finding in report(name).finding_list[:10])
     assert {act for act in FOUND[name] if act not in first} <= set(AFTER_THE_FIRST_TEN.get(name, ()))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", FOUND)
 def test_the_default_output_is_short_and_has_every_act(name: str) -> None:
     found = report(name)
@@ -271,6 +273,7 @@ def test_the_incidents_have_134_acts() -> None:
     assert sum(map(len, [*FOUND.values(), *IN_NO_FINDING.values()])) == 134
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", FOUND)
 def test_each_action_after_the_first_snapshot_is_listed_or_counted_once(name: str) -> None:
     found = report(name)

@@ -271,6 +271,17 @@ def test_a_finding_knows_what_became_of_its_change(steps, outcome, end):
     assert (finding.start.snapshot, finding.outcome, finding.end and finding.end.snapshot) == (1, outcome, end)
 
 
+def test_a_finding_claims_no_outcome_that_only_one_of_its_objects_had():
+    second = job("second", sh="xmrig --donate-level 1")
+    both = triage([], [MINER, second], []).finding_list[0]
+    assert (both.named_title, both.outcome) == (
+        "Job miner looks like a cryptominer (and 1 more)",
+        "no later change seen",
+    )
+    mixed = triage([], [MINER, second], scaled(1, 2, name="second")).finding_list[0]
+    assert (mixed.named_title, mixed.outcome) == (both.named_title, "")
+
+
 def test_a_finding_has_a_token_only_if_nomad_recorded_it():
     miner, administrator = triage([], [MINER, token("new")]).finding_list
     assert (miner.tokens, miner.start.author, miner.benign) == ((("ci", "ci"),), "ci", "authorized mining")
