@@ -217,6 +217,7 @@ OTHERS: dict[str, Operation] = {
     "`history` of one job": partial(command, f"history jobs/{JOB} {THURSDAY} {FRIDAY}"),
     "`overview`": partial(command, f"overview {FRIDAY}"),
     "`report`": partial(command, f"report {FRIDAY} -o out.html"),
+    "`report`, 7 files": partial(command, "report {}/week/*.snap -o out.html"),
     "served `/v1/jobs/statuses`": partial(request, "/v1/jobs/statuses?namespace=*"),
     "served `/v1/allocations?per_page=25`": partial(request, "/v1/allocations?namespace=*&per_page=25"),
 }

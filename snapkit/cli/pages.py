@@ -11,7 +11,7 @@ from typing import Annotated
 import typer
 
 from snapkit.cli.app import app
-from snapkit.cli.inputs import moment_of, opened, opened_log, require_free, source_of
+from snapkit.cli.inputs import matching, moment_of, opened, opened_log, require_free, time_taken
 from snapkit.cli.options import FILE, Identity, Json, Now, Output, Overwrite, RaftLog, argument, option
 from snapkit.cli.output import echo, note, print_json, print_prose, print_text
 from snapkit.errors import SnapshotError
@@ -33,7 +33,7 @@ def report(
     identity: Identity = None,
     json_: Json = False,
 ) -> None:
-    """Write an HTML report: verification, tables, sizes, timeline. For several snapshots, it includes user actions.
+    """Write an HTML report: the jobs that were down and why, suspicious changes, what to do, and the evidence.
 
     The report is self-contained and masks secrets. Exits 1 if verify finds an error. Exits 2 if a snapshot is damaged;
     the report then covers the readable part.
@@ -44,7 +44,13 @@ def report(
     if output is None and not json_ and sys.stdout.isatty():
         name = shlex.join(["snapkit", "report", *files, "-o", "report.html"])
         raise SnapshotError("The report is an HTML page.", advice=f"Write it to a file: `{name}`")
-    require_free(overwrite, output, inputs=files)
+    names = []
+    for file in files:
+        matches = matching([file], identity)
+        if len(matches) > 1:
+            matches.sort(key=lambda path: time_taken(path, identity))
+        names += matches
+    require_free(overwrite, output, inputs=names)
     from snapkit.overview.page import handout
     from snapkit.overview.sections import ROWS
 
@@ -53,7 +59,7 @@ def report(
         rows = limit or None  # None: all
     with opened_log(log) as raft_log:
         page = handout(
-            *map(source_of, files),
+            *(sys.stdin.buffer if name == "-" else name for name in names),
             log=raft_log,
             now=moment_of(now),
             key=os.environ.get(KEY) or None,

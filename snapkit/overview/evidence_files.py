@@ -35,7 +35,7 @@ def usable_snapshots(checked: Sequence[CheckedSource]) -> list[Snapshot]:
 def evidence_files(
     checked: Sequence[CheckedSource], used: Sequence[Snapshot], skipped: Sequence[CheckedSource]
 ) -> list[EvidenceFile]:
-    """Return each source with its verdict. `used` is the result of `usable_snapshots()`."""
+    """Return each source with its verdict, the used ones first and in order. See `usable_snapshots()`."""
     sources = [*checked, *skipped]
     names = [PurePosixPath(source.report.source).name for source in sources]
     if len(set(names)) < len(names):
@@ -49,4 +49,4 @@ def evidence_files(
             if any(snapshot is other for other in used):
                 file = file._replace(verdict="intact" if source.report.ok else "errors")
         files.append(file)
-    return files
+    return sorted(files, key=lambda file: (file.verdict in ("damaged", "foreign"), file.raft_index or 0))

@@ -8,7 +8,7 @@ from snapkit.analysis.triage.display import MAX_OPEN, finding_rows, fold_title
 from snapkit.overview.evidence_files import EvidenceFile
 from snapkit.overview.headline import answers, headline
 from snapkit.overview.job_rows import job_rows
-from snapkit.overview.next_steps import plans, what_to_do
+from snapkit.overview.next_steps import plans, rotation_of, what_to_do
 from snapkit.overview.sections import Section
 from snapkit.overview.story import Story
 from snapkit.report.html import as_ascii, render, style_sheet
@@ -26,6 +26,7 @@ def page_html(
 ) -> str:
     """Return the report. `sections` have their HTML, and `limit` is the number of rows of a fold."""
     style = page_css() + style_sheet("snapkit.report", "display.css") + style_sheet("snapkit.overview", "page.css")
+    rotation = rotation_of(story)
     page = render(
         "handout.html",
         style=style,
@@ -36,7 +37,9 @@ def page_html(
         answers=answers(story, files),
         what_to_do=what_to_do(story, files),
         picture=_picture(story, limit) if story.snapshots else "",
-        plans=plans(story, files, limit),
+        plans=plans(story, files, rotation, limit),
+        rotation=rotation.rows,
+        limit=limit,
         files=files,
         story=story,
         explained=[job for job in story.jobs if job.explanation is not None],

@@ -82,7 +82,7 @@ def _trouble(story: Story) -> str:
     if story.failed:
         return f"{_calm(story)}, but {named_jobs(story.failed)} had failed"
     if story.ended:
-        return f"{_calm(story)}, but {named_jobs(story.ended)} had been {_how_ended(story.ended)}"
+        return f"{_calm(story)}, but {named_jobs(story.ended)} had been {how_ended(story.ended)}"
     if story.impaired:
         return f"{_calm(story)}, but {named_jobs(story.impaired)} did not fully work"
     if story.lost_nodes:
@@ -137,7 +137,8 @@ def _was(subjects: Sequence[object]) -> str:
     return "was" if len(subjects) == 1 else "were"
 
 
-def _how_ended(jobs: Sequence[JobStory]) -> str:
+def how_ended(jobs: Sequence[JobStory]) -> str:
+    """Return `stopped`, or `removed or stopped`."""
     return " or ".join(sorted({_ending_word(job) for job in jobs}))
 
 

@@ -41,7 +41,8 @@ def job_rows(story: Story, lines_used: int, limit: int | None) -> JobRows:
 
     def interest(job: JobStory) -> tuple[bool, ...]:
         was_in_trouble = any(state.tone in ("down", "impaired") for state in job.states)
-        return not job.has_ended, job.place not in findings, not was_in_trouble, job.now.tone == "absent"
+        was_taken_out = job.has_ended and (job.is_service or job.ending is not None)
+        return not was_taken_out, job.place not in findings, not was_in_trouble, job.now.tone == "absent"
 
     outages = [*story.in_trouble, *story.down_earlier]
     others = sorted((job for job in story.jobs if not _is_outage(job)), key=interest)

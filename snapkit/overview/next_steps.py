@@ -11,7 +11,7 @@ from typing import NamedTuple
 from snapkit.analysis.triage.rotation_list import RotationRow, review_rows, rotation_list
 from snapkit.errors import SnapshotError
 from snapkit.overview.evidence_files import EvidenceFile
-from snapkit.overview.headline import named_jobs
+from snapkit.overview.headline import how_ended, named_jobs
 from snapkit.overview.story import JobStory, Story
 from snapkit.report.picture import capitalized
 from snapkit.report.text import counted, key_text, listed
@@ -38,6 +38,27 @@ class Plan(NamedTuple):
     remark: str
     steps: Sequence[Step]
     open_count: int = MAX_OPEN  # the steps before the fold. With 0, the whole plan is folded
+
+
+class Rotation(NamedTuple):
+    """What to review and rotate, if a change was an attack."""
+
+    rows: Sequence[RotationRow] = ()
+    has_secrets: bool = True  # False: it has only the objects to review
+    problem: str = ""  # why it has no rows
+
+
+def rotation_of(story: Story) -> Rotation:
+    """Return the rotation list, if there is a finding to review."""
+    if not story.to_review:
+        return Rotation()
+    try:
+        if sum(snapshot.meta.size for snapshot in story.snapshots) > MAX_BYTES_FOR_SECRETS:
+            return Rotation(review_rows(story.snapshots, story.log), has_secrets=False)
+        frame = rotation_list(*story.snapshots, log=story.log)
+    except SnapshotError as error:
+        return Rotation(problem=str(error))
+    return Rotation([RotationRow(*values) for values in frame.to_numpy().tolist()])
 
 
 def what_to_do(story: Story, files: Sequence[EvidenceFile]) -> str:
@@ -70,7 +91,7 @@ def _for_jobs(story: Story) -> str:
         return f"Follow up the {'symptom' if len(jobs) == 1 else 'symptoms'} of {named_jobs(jobs)}."
     flagged = {finding.place for finding in story.to_review}
     if ended := [job for job in story.ended if job.place not in flagged]:
-        return f"Confirm that {named_jobs(ended)} should no longer run."
+        return f"Check that {named_jobs(ended)} {'was' if len(ended) == 1 else 'were'} {how_ended(ended)} on purpose."
     if story.lost_nodes:
         return f"Check {counted(len(story.lost_nodes), 'unreachable node')}: {listed(story.lost_nodes, 3)}."
     if story.down_earlier:
@@ -89,14 +110,14 @@ def _for_findings(story: Story) -> str:
     return sentence
 
 
-def plans(story: Story, files: Sequence[EvidenceFile], limit: int | None) -> list[Plan]:
+def plans(story: Story, files: Sequence[EvidenceFile], rotation: Rotation, limit: int | None) -> list[Plan]:
     """Return the plans that have steps, the most urgent first. `limit`: the number of items of a list."""
     used = [file for file in files if file.verdict in ("intact", "errors")]
     repair = Plan("Bring the jobs back", "Suggestions. Check each against the live cluster.", _repairs(story, used))
     ordered = [Plan("Find out who made each change, and why", "", _inquiries(story, limit))]
     if story.to_review:
         title = "If nobody can account for a change: lock out, in this order"
-        steps = _lettered(_lockout(story, used, limit))
+        steps = _lettered(_lockout(story, used, rotation, limit))
         ordered.append(Plan(title, "Assumes that a management token leaked.", steps, len(steps) if story.urgent else 0))
     ordered.insert(0 if story.leads_with_jobs else len(ordered), repair)
     ordered.append(Plan("Check the evidence", "", _file_checks(files)))
@@ -146,29 +167,24 @@ def _lettered(steps: Sequence[Step]) -> list[Step]:
     return lettered
 
 
-def _lockout(story: Story, files: Sequence[EvidenceFile], limit: int | None) -> list[Step]:
-    """Return one step for each kind of object in the rotation list, and then the call for the whole list."""
-    is_small = sum(snapshot.meta.size for snapshot in story.snapshots) <= MAX_BYTES_FOR_SECRETS
-    try:
-        if is_small:
-            frame = rotation_list(*story.snapshots, log=story.log)
-            rows = [RotationRow(*values) for values in frame.to_numpy().tolist()]
-        else:
-            rows = review_rows(story.snapshots, story.log)
-    except SnapshotError as error:
-        return [Step("The list is missing", str(error))]
+def _lockout(story: Story, files: Sequence[EvidenceFile], rotation: Rotation, limit: int | None) -> list[Step]:
+    """Return one step for each kind of object in the rotation list, and the call that lists what the page lacks."""
+    if rotation.problem:
+        return [Step("The list is missing", rotation.problem)]
     groups: dict[tuple[str, str], list[RotationRow]] = {}
-    for row in rows:
+    for row in rotation.rows:
         groups.setdefault((row.step, row.kind), []).append(row)
     steps = [_lockout_step(group, limit) for group in groups.values()]
     arguments = [repr(file.source) for file in files]
     if story.log is not None:
         arguments.append(f"log={story.log.source!r}")
     call = f"snapkit.rotation_list({', '.join(arguments)})"
-    if is_small:
-        return [*steps, Step("Work through the whole list", "It has each object with its reason. In Python:", [call])]
-    text = "The snapshots are too large for this page to list the secrets. In Python:"
-    return [*steps, Step("Rotate the tokens, the root keys and all other secrets", text, [call])]
+    if not rotation.has_secrets:
+        text = "The snapshots are too large for this page to list the secrets. In Python:"
+        steps.append(Step("Rotate the tokens, the root keys and all other secrets", text, [call]))
+    elif limit is not None and len(rotation.rows) > limit:
+        steps.append(Step("Work through the whole list", "This page has only its first rows. In Python:", [call]))
+    return steps
 
 
 def _lockout_step(rows: Sequence[RotationRow], limit: int | None) -> Step:

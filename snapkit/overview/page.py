@@ -133,7 +133,7 @@ def handout(
 
     Args:
         a: Any source that `snapkit.open()` accepts; the earliest of several.
-        later: The later snapshots, in order. None is ignored.
+        later: The later snapshots. Three or more snapshots can be in any order. None is ignored.
         log: The Raft log of a server, as a path or from `snapkit.open_log()`. It adds exact times and authors.
         now: The reference time for token expiry and snapshot age. Default: the time of each snapshot.
         key: The key for masking secrets. Default: a random key per process.

@@ -12,7 +12,6 @@ from snapkit.charts.placement import chart_of_workload
 from snapkit.errors import SnapshotError
 
 JOBS, NODES = 10, 6  # rows, so that both charts fit on the first screen
-CRITICAL_JOBS = 20  # rows, if that many jobs are down or failed
 
 
 def overview_charts(workload: ClusterHealth) -> list[Chart]:
@@ -20,7 +19,6 @@ def overview_charts(workload: ClusterHealth) -> list[Chart]:
     charts = []
     with suppress(SnapshotError):  # the overview's tables report the damaged record
         if find_spec("matplotlib") and workload.nodes:
-            critical = sum(job.is_critical and not job.parent for job in workload.jobs.values())
-            charts.append(chart_of_workload(workload, max(JOBS, min(critical, CRITICAL_JOBS))))
+            charts.append(chart_of_workload(workload, JOBS))
             charts.append(capacity_chart(workload.snapshot, most=NODES))
     return charts

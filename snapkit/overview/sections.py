@@ -156,17 +156,26 @@ class SectionWriter:
     @cached_property
     def _opened(self) -> list[Snapshot]:
         """The snapshots that could be opened."""
-        return [each.snapshot for each in self.checked if each.snapshot is not None]
+        return [snapshot for snapshot, _ in self._in_order]
+
+    @cached_property
+    def _in_order(self) -> list[tuple[Snapshot, str]]:
+        """Those snapshots, each as an argument of a command too. Two keep their order, as in `diff`."""
+        opened = [(source.snapshot, source.argument) for source in self.checked if source.snapshot is not None]
+        if len(opened) > 2 and self._are_related:  # A shell sorts `*.snap` by name.
+            opened.sort(key=lambda pair: pair[0].meta.index or 0)
+        return opened
 
     @cached_property
     def _are_related(self) -> bool:
         """Whether the snapshots belong to one cluster, according to their cluster IDs."""
-        return len({snapshot.meta.cluster_id for snapshot in self._opened} - {None}) < 2
+        cluster_ids = {source.snapshot.meta.cluster_id for source in self.checked if source.snapshot is not None}
+        return len(cluster_ids - {None}) < 2
 
     @cached_property
     def _files(self) -> list[str]:
         """The snapshots that could be opened, as arguments of a command."""
-        return [each.argument for each in self.checked if each.snapshot is not None]
+        return [argument for _, argument in self._in_order]
 
     def _command(self, name: str, *options: str) -> str:
         """Return a command about the last snapshot that could be opened."""
@@ -209,13 +218,13 @@ class SectionWriter:
         yield from (chart.to_html() for chart in overview_charts(workload))
         workload.forget_records()  # The later sections need the memory.
         for part in status.parts:
-            caption = f"{part.heading}: {part.headline}"
+            caption = f"{part.heading}: {part.caption or part.headline}"
             if not part.rows:
                 yield f"<p><b>{_text(caption)}</b></p>"
                 continue
             state, object_, *others = part.columns
             rows = (
-                (_Html(label(row.word, row.colour)), *(brief(c, MAX_CELL_LENGTH) for c in row.cells))
+                (_Html(label(row.shown_word, row.colour)), *(brief(c, MAX_CELL_LENGTH) for c in row.cells))
                 for row in part.rows
             )
             command = self._command("show", part.link)

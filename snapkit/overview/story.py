@@ -78,9 +78,9 @@ class JobStory:
 
     @property
     def has_ended(self) -> bool:
-        """Whether it was meant to run in an earlier snapshot, and is now stopped or gone."""
+        """Whether it was active in an earlier snapshot, and is now stopped or gone."""
         was_active = any(state.tone not in ("idle", "absent") for state in self.states)
-        return self.is_service and was_active and self.now.word in ("absent", "stopped", "scaled down")
+        return was_active and self.now.word in ("absent", "stopped", "scaled down")
 
     @property
     def duration(self) -> int:
@@ -156,7 +156,8 @@ class Story:
 
     @property
     def ended(self) -> list[JobStory]:
-        return [job for job in self.jobs if job.has_ended]
+        """The services that no longer run. It is normal that a batch job disappears."""
+        return [job for job in self.jobs if job.is_service and job.has_ended]
 
     @property
     def is_dense(self) -> bool:
@@ -205,7 +206,7 @@ def _add_jobs(story: Story, series: SnapshotSeries) -> None:
     if not story.is_dense:
         _explain_earlier_outages(story)
     with suppress(SnapshotError):  # Triage reads the same actions, and reports the error.
-        _add_endings(story.ended, series, story.log)
+        _add_endings([job for job in story.jobs if job.has_ended], series, story.log)
 
 
 def _job_stories(series: SnapshotSeries) -> list[JobStory]:
@@ -230,8 +231,7 @@ def _job_stories(series: SnapshotSeries) -> list[JobStory]:
 
 
 def _without_runs(jobs: Mapping[JobKey, JobHealth]) -> dict[JobKey, JobHealth]:
-    """Return the jobs for which no parent stands. The parent of a run can have been purged."""
-    return {key: job for key, job in jobs.items() if not job.parent or (key[0], job.parent) not in jobs}
+    return {key: job for key, job in jobs.items() if not job.parent}
 
 
 @cache  # A large cluster has many jobs, but few states.
