@@ -9,6 +9,7 @@ import pytest
 
 import snapkit
 from snapkit.restore.journal import read
+from snapkit.restore.planning import impact, preflight
 from snapkit.restore.planning.node_effects import DATA_LOST, about_possible_loss, node_effects
 from snapkit.restore.restore import ConfirmationError, PreflightError
 from snapkit.runbooks.verdict import StepFailedError
@@ -253,3 +254,13 @@ def test_only_a_prompt_that_names_the_groups_accepts_the_loss_in_the_runbook(fri
     run.restore()
     assert "sticky disks of job shop/web, group " in " ".join(prompts[0].split())
     assert read(run.journal)[0].about["accepted"] == [DATA_LOST]
+
+
+def test_a_restore_changes_only_the_record_of_a_volume():
+    folder = Path(__file__).with_name("snapshots") / "csi"
+    with snapkit.open(folder / "before.snap") as live, snapkit.open(folder / "backup.snap") as backup:
+        findings = list(preflight._effects(impact.effects(live, backup)))
+    messages = {finding.place: finding.message for finding in findings}
+    assert messages["table csi_volumes, default/billing (billing)"].startswith("Nomad forgets this volume.")
+    assert messages["table csi_volumes, default/legacy (legacy)"].startswith("Only its record returns.")
+    assert messages["table jobs, default/billing-db"].endswith("will be deleted.")

@@ -296,7 +296,7 @@ def test_changed_namespaces_pools_volumes_and_policies_are_named() -> None:
         damage.put("scheduler_config", {"SchedulerAlgorithm": b"spread"}),
     )
     report = preflight_of(FRIDAY, fewer)
-    assert "will be deleted" in found(report, "preflight.volumes")[0]
+    assert "Nomad forgets this volume" in found(report, "preflight.volumes")[0]
     severities = {finding.check: finding.severity for finding in report.finding_list}
     assert severities["preflight.node-pools"] == "warning", "what goes away is lost"
     assert severities["preflight.policies"] == "warning", "somebody may get back a right"

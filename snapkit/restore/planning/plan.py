@@ -20,7 +20,7 @@ from snapkit.files import atomic
 from snapkit.formats import PLAN
 from snapkit.parameters import check_arguments, normalize_arguments
 from snapkit.progress import phase
-from snapkit.report.findings import COPY, Finding, Report, fragment
+from snapkit.report.findings import COPY, TABLE, Finding, Report, fragment
 from snapkit.report.frames import typed_frame
 from snapkit.report.hash_chain import canonical, digest
 from snapkit.report.html import display, page, plain, render
@@ -328,6 +328,8 @@ def answer(planned: Plan) -> list[str]:
         sentences.append("The servers are new and empty, and get the backup's cluster ID.")
     else:
         sentences.append(f"{planned.summary}.")
+    if jobs := {finding.place for finding in findings if finding.check == "preflight.allocs-stop"}:
+        sentences.append(f"It removes running tasks of {counted(len(jobs), 'job')}.")
     return sentences
 
 
@@ -345,12 +347,24 @@ def _by_advice(findings: Iterable[Finding]) -> dict[tuple[str, str], list[Findin
     return groups
 
 
+def _by_message(findings: Iterable[Finding]) -> list[str]:
+    """Return a line for each message, with all the places that have it."""
+    groups: dict[str, list[Finding]] = {}
+    for finding in findings:
+        groups.setdefault(finding.message, []).append(finding)
+    lines = []
+    for message, group in groups.items():
+        places = "; ".join(finding.place.removeprefix(TABLE) for finding in group)
+        lines.append(group[0].located if len(group) == 1 else f"{places}, each: {message}")
+    return lines
+
+
 def _grouped(findings: Iterable[Finding]) -> Iterator[str]:
-    """Return one line for each check, with its first locations. Effects on the nodes get a line each."""
+    """Return one line for each check, with its first locations. Effects on nodes and volumes are all listed."""
     for (check, advice), group in _by_advice(findings).items():
         if check in (*NODE_CHECKS, "preflight.volumes") and len(group) > 1:
             yield f"  {check}: {as_sentence(advice)}"
-            yield from (f"    {finding.located}" for finding in group)
+            yield from (f"    {line}" for line in _by_message(group))
             continue
         locations = [finding.located.removesuffix(".") for finding in group[:MAX_LISTED]]
         if len(group) > MAX_LISTED:

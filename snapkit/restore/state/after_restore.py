@@ -354,4 +354,5 @@ def blocked_findings(jobs: Iterable[JobKey]) -> Iterator[Finding]:
 def _blocked(snapshot: Snapshot) -> set[tuple[str, str]]:
     """Return the namespaces and IDs of the jobs with a blocked evaluation."""
     evals = snapshot.table("evals", ["Namespace", "JobID", "Status"])
-    return set(evals[evals["Status"] == "blocked"][["Namespace", "JobID"]].itertuples(index=False, name=None))
+    blocked = evals[evals["Status"] == "blocked"]
+    return {(str(row.Namespace), str(row.JobID)) for row in blocked.itertuples()}

@@ -1,0 +1,270 @@
+"""Each check of restore/checks.toml has an example that triggers it. Other tests have the borderline cases."""
+
+from contextlib import ExitStack
+from datetime import UTC, datetime
+from functools import cache
+from types import SimpleNamespace
+from unittest import mock
+
+import pytest
+
+import snapkit
+from snapkit.analysis.diff.compare import compare
+from snapkit.archive import RereadableSource
+from snapkit.client.cluster_errors import ClusterError, NoLeaderError, ServerError
+from snapkit.report.findings import Finding, Report
+from snapkit.restore import procedure
+from snapkit.restore.clients import job_findings, unreachable, waking
+from snapkit.restore.clients.client_probe import Probed
+from snapkit.restore.clients.dead_addresses import address_findings, delete_addresses
+from snapkit.restore.clients.job_goals import JobCount
+from snapkit.restore.clients.repair import Repair
+from snapkit.restore.clients.workloads import Allocation, Workloads
+from snapkit.restore.planning import node_effects, preflight, preflight_inputs
+from snapkit.restore.planning.impact import MANAGED, Effect
+from snapkit.restore.planning.preflight_inputs import PreflightInputs, RegionServer
+from snapkit.restore.state import after_restore, state_check
+from snapkit.restore.wording import CHECKS
+from tests.conftest import path_of
+from tests.restore.test_node_effects import BACKUP, DB, alloc, deploying, effects, job, recorded, state
+from tests.support import samples
+
+NOW = datetime(2030, 1, 1, tzinfo=UTC)
+WEB = ("default", "web")
+EXAMPLES = {}  # the ID of a check -> a function that yields findings, given one that opens snapshots
+
+
+def example(level, names):
+    def register(function):
+        EXAMPLES.update({f"{level}.{name}": function for name in names.split()})
+        return function
+
+    return register
+
+
+def failing(error):
+    """Return a client whose requests all fail."""
+    methods = ("get", "put", "delete", "leader", "nodes", "snapshot", "self_token", "regions", "find", "at")
+    return mock.Mock(address="http://cluster", region="", **{f"{name}.side_effect": error for name in methods})
+
+
+def inputs_of(client=None, **fields):
+    return PreflightInputs(client or failing(ClusterError("No.")), SimpleNamespace(name="backup"), {}, NOW, **fields)
+
+
+def node(name, status="ready", **fields):
+    return {"ID": name, "Name": name, "Status": status} | fields
+
+
+# -- before the restore
+
+
+@example("preflight", "unreachable leader untold")
+def _no_cluster(_):
+    for error in (ClusterError("No route."), NoLeaderError("No leader.")):
+        inputs = inputs_of(failing(error))
+        with ExitStack() as stack:
+            if preflight_inputs._query_cluster(inputs):
+                preflight_inputs._read_live_state(inputs, stack, None)
+        yield from inputs.findings
+
+
+@example("preflight", "servers quorum versions")
+def _servers(_):
+    servers = [RegionServer("a", "1.9.7", "alive", ""), RegionServer("b", "1.11.3", "alive", "")]
+    return preflight._servers(inputs_of(servers=[*servers, RegionServer("c", "", "failed", "")], peers=5))
+
+
+@example("preflight", "not-an-archive wrapped disk")
+def _files(_):
+    wrapped = Finding("archive.wrapped", "error", "backup", "It is wrapped.", "")
+    with snapkit.open(samples.archive({})) as archive:
+        bare_state = b"".join(archive.chunks())
+    with snapkit.open(bare_state) as backup, RereadableSource(bare_state) as source:
+        options = {"folder": "/no/such/folder"}
+        inputs = PreflightInputs(None, source, options, NOW, Report("backup", (wrapped,)), backup)
+        return preflight.run_checks(inputs).finding_list
+
+
+@example("preflight", "token token-lost token-stays")
+def _tokens(opened):
+    backup = opened({"acl_tokens": [{"AccessorID": "a", "SecretID": "old", "Type": "management"}]})
+    for kind, secret in (("client", "old"), ("management", "old"), ("management", "new")):
+        yield from preflight._token(
+            inputs_of(token={"Type": kind, "AccessorID": "b", "SecretID": secret}, backup=backup)
+        )
+
+
+@example("preflight", "key-missing key-in-keystore key-on-disk key-external")
+def _keys(_):
+    path = path_of("v1.8.4/monday")
+    with snapkit.open(path) as backup:
+        yield from preflight._keys(backup, None, None)
+        yield from preflight._keys(backup, None, path.with_name("keystore"))
+        yield from preflight._keys(backup, backup, None)
+        in_a_kms = backup.keyring().assign(Material="external", Providers="awskms")
+    yield from preflight._keys(SimpleNamespace(keyring=lambda _: in_a_kms), None, None)
+
+
+@example("preflight", "node-vanishes node-ghost node-secret")
+def _clients(opened):
+    live = opened({"nodes": [node("new"), node("same", SecretID="b")]})
+    return preflight._clients(live, opened({"nodes": [node("old"), node("same", SecretID="a")]}))
+
+
+@example("preflight", "data-lost allocs-stop allocs-deleted allocs-ghost new-servers deployment")
+def _nodes(_):
+    yield from effects(state([alloc("new", DB), alloc("done", job("web"), runs=False)]), BACKUP)
+    yield from effects(samples.archive({}), BACKUP, are_new_servers=True)
+    yield from deploying("failed", {}, []).values()
+
+
+@example("preflight", "needs-agent-restart csi-claim")
+def _volumes(_):
+    return recorded("csi")
+
+
+@example("preflight", "recovery-point ahead raft watchers other-cluster")
+def _history(opened):
+    with snapkit.open(path_of("v2.0.5/thursday")) as thursday, snapkit.open(path_of("v2.0.5/friday")) as friday:
+        yield from preflight._recovery_point(inputs_of(), thursday, friday)
+        yield from preflight._recovery_point(inputs_of(), opened({"cluster_metadata": [{"ClusterID": "x"}]}), friday)
+        yield from preflight._watchers(friday, thursday)
+
+
+@example("preflight", "autopilot volume-claims region federation periodic")
+def _surroundings(opened):
+    claim = dict.fromkeys(("TaskGroupName", "VolumeName", "VolumeID", "Namespace", "JobID"), "x")
+    inputs = inputs_of(autopilot={"MinQuorum": 3}, claims=[claim], region="east", regions=["east", "west"])
+    nightly = job("nightly", Region="west", Dispatched=False, ParameterizedJob=None, Stop=False)
+    nightly["Periodic"] = {"Enabled": True, "Spec": "@daily"}
+    launch = {"Namespace": "default", "ID": "nightly", "Launch": samples.GO_TIME}
+    backup = opened({"jobs": [nightly], "periodic_launches": [launch]})
+    jobs = backup.table("jobs", ["Region", "Stop"])
+    return [*preflight._unsaved(inputs), *preflight._region(inputs, jobs), *preflight._periodic(backup, jobs, NOW)]
+
+
+@example("preflight", "jobs variables tokens policies namespaces node-pools volumes")
+@example("preflight", "scaling-policies scheduler root-keys nodes")
+def _objects(_):
+    return preflight._effects(Effect(table, ("x",), "changes", "", 1, "Name") for table in MANAGED)
+
+
+# -- after the restore
+
+
+@example("check", "leader unreadable autopilot variable")
+def _silent_servers(opened):
+    client = failing(ServerError("The server returned 500.", status=500))
+    backup = opened({"variables": [{"Namespace": "default", "Path": "p", "KeyID": "k"}]})
+    yield from after_restore.check_cluster(client, backup, autopilot={"MinQuorum": 3}, timeout=0).report.finding_list
+    yield from after_restore._variables(client, backup, backup)
+
+
+@example("check", "index index-table missing extra changed counts drift")
+def _another_state(opened):
+    empty, with_job = opened({}), opened({"jobs": [job("web")]})
+    yield from after_restore._objects(compare(with_job, empty), empty, with_job, NOW)
+    with snapkit.open(path_of("v2.0.5/thursday")) as live, snapkit.open(path_of("v2.0.5/friday")) as backup:
+        drift = compare(backup, live)
+        yield from after_restore._indexes(live, backup, backup)
+        yield from after_restore._objects(drift, live, backup, NOW)
+        yield from after_restore._counts(drift, live, backup)
+
+
+@example("check", "node-vanished node-ghost node-not-back evals-pending evals-failed blocked")
+def _unsettled(opened):
+    evals = [{"ID": status, "Status": status} for status in ("pending", "failed", "blocked")]
+    live = opened({"nodes": [node("silent"), node("late", "down")], "evals": evals})
+    backup = opened({"nodes": [node("silent"), node("late")]})
+    yield from after_restore._nodes(live, backup, opened({"nodes": [node("late"), node("new")]}), {"silent"})
+    yield from after_restore._evaluations(live, backup, NOW)
+    yield from after_restore.blocked_findings(after_restore._blocked(live))
+
+
+@example("check", "restart-clients client-ignores client-not-probed client-asleep client-unreachable index-not-raised")
+def _clients_afterwards(opened):
+    replacement = mock.MagicMock(sent=opened({"nodes": [node("a"), node("b")]}), following=set())
+    replacement.run.journal.last.return_value = None
+    replacement.run.plan.has_new_servers = False
+    replacement.saved.latest.return_value = {"b": ["removed"]}
+    yield from waking.advice_to_restart(replacement)
+    yield from waking.client_findings(
+        replacement, [Probed("a", "a", "ignores"), Probed("b", "b", "not probed", "full")]
+    )
+    yield from unreachable.orphan_findings([unreachable.Orphan(WEB, False, "c", "c")])
+    yield from procedure._raise_index(replacement)
+
+
+@example("check", "job-lost job-failed job-down job-unknown job-idle job-leftovers node-blocked")
+def _jobs(_):
+    allocations = [Allocation(name, ("default", name), "service", name) for name in ("lost", "failed", "unknown")]
+    jobs = {allocation.job: allocation.state for allocation in allocations}
+    jobs |= {WEB: "starting", ("default", "idle"): "starting"}
+    leftovers = (Allocation("old", WEB, "service", "lost"),)
+    counts = {WEB: JobCount(0, 1, 1)}
+    workloads = Workloads(tuple(allocations), jobs, counts, leftovers=leftovers, down=(WEB,), overbooking=leftovers)
+    return job_findings.job_findings(workloads, is_final=True)
+
+
+@example("check", "job-on-one-node consul-not-read address-kept")
+def _repaired_jobs(opened):
+    replicas = tuple(Allocation(name, WEB, "service", "running", group="g", node_name="a") for name in "xy")
+    workloads = Workloads(replicas, {WEB: "running"}, newest={WEB: 2})
+    repair = Repair({WEB: 1})
+    repair.origins[WEB, "g"].add("b")
+    yield from job_findings.crowded_jobs(workloads, repair)
+    group = {"Name": "g", "Count": 2, "Services": [{"Name": "web", "Checks": [{"Type": "tcp"}]}]}
+    yield from job_findings.consul_findings(workloads, opened({"jobs": [job("web", TaskGroups=[group])]}), 1)
+    address = dict.fromkeys(("ID", "ServiceName", "Namespace", "JobID", "AllocID", "NodeID", "Address", "Port"), "x")
+    refusing = failing(ServerError("The server returned 400.", status=400))
+    yield from address_findings(delete_addresses(refusing, mock.MagicMock(), [address]))
+
+
+@example("check", "data-lost lost-write unsaved-entries")
+def _losses(opened):
+    with snapkit.open(state([alloc("new", DB)])) as replaced:
+        yield from node_effects.deleted_data(replaced, opened({}))
+    yield state_check._lost_write(Effect("jobs", WEB, "goes away", "", 1, ""), "before.snap")
+    yield from state_check._unsaved_entries(SimpleNamespace(details={"index": 7}, latest=lambda _: 2))
+
+
+@example("check", "other-restore server-differs server-unread server-not-compared")
+def _other_servers(_):
+    def check_cluster(*_, on_live, **__):
+        on_live(None)
+        return after_restore.Checked(Report("backup", ()), None, None, None)
+
+    replacement = mock.MagicMock(is_rollback=False, states={"sent": None})
+    replacement.run.journal.last.return_value = None
+    replacement.run.clients[0].address = "http://cluster"
+    replacement.run.options = {"servers": ["http://differs", "http://silent"]}
+    with mock.patch.multiple(
+        state_check,
+        check_cluster=check_cluster,
+        origin_of=lambda *_: "other",
+        region_servers=lambda _: ("", [RegionServer("follower", "", "alive", "")]),
+        detect_state=mock.Mock(side_effect=[("before", ""), ("unreadable", "No route.")]),
+    ):
+        yield from state_check.compare_named_servers(replacement)
+        yield from state_check.compare_state(replacement).report.finding_list
+
+
+@cache
+def findings_of(function):
+    with ExitStack() as stack:
+        return list(function(lambda tables: stack.enter_context(snapkit.open(samples.archive(tables)))))
+
+
+def test_each_check_has_an_example():
+    # Each table that users manage has a check of its own. Scripts may still name this ID.
+    assert set(EXAMPLES) == set(CHECKS) - {"preflight.others"}
+
+
+@pytest.mark.parametrize("check", EXAMPLES)
+def test_each_example_triggers_its_check(check):
+    findings = [finding for finding in findings_of(EXAMPLES[check]) if finding.check == check]
+    assert findings
+    assert all(
+        finding.message and finding.advice and "{" not in finding.advice.partition("`")[0] for finding in findings
+    )
