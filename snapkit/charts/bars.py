@@ -59,7 +59,7 @@ def label_text(label: Any) -> str:
     """Return a label as text. The parts of a tuple are joined. A missing value becomes `no job`."""
     import pandas as pd
 
-    parts = label if isinstance(label, tuple) else (label,)
+    parts: Sequence[Any] = label if isinstance(label, tuple) else (label,)
     known = [str(part) for part in parts if pd.isna(part) is not True]
     return short("/".join(known), 60) or "no job"
 

@@ -39,6 +39,8 @@ STYLE: Any = {
     **dict.fromkeys(("figure.facecolor", "axes.facecolor"), PAINT["paper"]),
     **dict.fromkeys(("font.size", "xtick.labelsize", "ytick.labelsize"), SMALL.size * POINT),
     "axes.grid": False,
+    "figure.autolayout": False,
+    "figure.constrained_layout.use": False,
     "font.family": [FAMILY],
     "legend.frameon": False,
     "savefig.bbox": None,
@@ -145,7 +147,7 @@ class Chart:
 
         if self._figure is not None:
             return self._figure
-        figure = Figure(layout="none")
+        figure = Figure()
         self._fill(figure)
         return figure
 

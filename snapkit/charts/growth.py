@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 HEIGHT = 260  # pixels of the plot
 LABEL_HEIGHT = 17
 MAX_LABELS = 15  # as many as fit beside the plot
-MAX_DOTS = 40  # on a line. With more points, it has none
+MAX_DOTS = 15  # on a line. With more points and no gap, it has none
 
 
 class Line(NamedTuple):
@@ -36,7 +36,7 @@ class Line(NamedTuple):
 
     @property
     def label(self) -> str:
-        return f"{number_text(self.last)} {self.name}"
+        return f"{self.name}: {number_text(self.last)}"
 
 
 def growth_chart(values: pd.DataFrame, title: str = "") -> Chart:
@@ -64,7 +64,9 @@ def growth_chart(values: pd.DataFrame, title: str = "") -> Chart:
         plot.axes.grid(axis="y", color=PAINT["rule"], linewidth=POINT)
         for line in reversed(lines):
             colour, width = ("ink", 2.5 * POINT) if line is lines[0] else ("faint", 1.5 * POINT)
-            marker = "o" if np.isfinite(line.numbers).sum() <= MAX_DOTS else ""
+            is_known = np.isfinite(line.numbers)
+            # A value between two gaps is part of no line, so it needs a dot.
+            marker = "o" if len(times) <= MAX_DOTS or not is_known.all() else ""
             style: dict[str, Any] = {"color": PAINT[colour], "linewidth": width, "markersize": 2.4 * width}
             plot.axes.plot(days(times), line.numbers, marker=marker, label=line.name, clip_on=False, **style)
         _label_lines(canvas, plot, labelled)

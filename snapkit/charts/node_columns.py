@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
+from collections.abc import Sequence
+from os.path import commonprefix
 from typing import NamedTuple
 
 from snapkit.analysis.health.workload import ClusterHealth
@@ -34,6 +36,22 @@ def node_columns(workload: ClusterHealth, used: set[str]) -> tuple[dict[str, int
     names = sorted(members)
     columns = [_group(name, Counter(nodes[id].state for id in members[name])) for name in names]
     return {id: column for column, name in enumerate(names) for id in members[name]}, columns
+
+
+def distinguishing_parts(names: Sequence[str], limit: int) -> list[str]:
+    """Return the names of nodes without their domain. If one is still longer than `limit`, also without a shared start.
+
+    Truncation in the middle would leave the same text of `ip-10-1-4-7.ec2.internal` and its neighbours.
+    """
+    hosts = [name.partition(".")[0] for name in names]
+    if len(set(hosts)) < len(set(names)) or any(host.isdigit() or not host for host in hosts):  # such as IP addresses
+        hosts = list(names)
+    if len(hosts) < 2 or max(map(len, hosts)) <= limit:
+        return hosts
+    shared, _, _ = commonprefix(hosts).rpartition("-")  # noqa: RUF071 (these are no paths)
+    if not shared:
+        return hosts
+    return [f"…{host[len(shared) + 1 :]}" for host in hosts]
 
 
 def node_colour(state: str) -> str:

@@ -12,7 +12,7 @@ from snapkit.analysis.health.workload import ClusterHealth
 from snapkit.archive import Source
 from snapkit.charts.canvas import GAP, LABEL, LEFT, LINE, PAINT, POINT, RIGHT, ROW, SMALL, Canvas, Key
 from snapkit.charts.chart import Chart, canvas_chart, empty_chart, require_rows
-from snapkit.charts.node_columns import Column, node_colour, node_columns
+from snapkit.charts.node_columns import Column, distinguishing_parts, node_colour, node_columns
 from snapkit.charts.placement_frame import placement_frame
 from snapkit.charts.placement_rows import Row, placement_rows
 from snapkit.report.headline import cluster_headline
@@ -23,6 +23,7 @@ STATE_WIDTH = 78  # pixels, as all widths here
 MAX_GRID_WIDTH, MAX_COLUMN_WIDTH, MAX_CELL_WIDTH = 340, 84, 48
 TALL_ROW, REASON_LINE = 30, 13  # the height of a row with two lines of a reason, and of one line
 MAX_LEVELS = 4  # of headings that do not fit side by side
+MAX_NAME_LENGTH = 13  # characters of a node's name that always fit above its column
 UNPLACED = "on no node"
 KEYS = (Key("running", "healthy"), Key("pending or unreachable", "impaired"), Key("failed or lost", "down"))
 
@@ -72,6 +73,9 @@ def chart_of_workload(workload: ClusterHealth, limit: int) -> Chart:
         return empty_chart(title, "No jobs are running or unhealthy.", data)
     used = {node for row in rows for node, _ in row.allocations}
     column_of, columns = node_columns(workload, used)
+    if not any(column.members for column in columns):
+        names = distinguishing_parts([column.name for column in columns], MAX_NAME_LENGTH)
+        columns = [column._replace(name=name) for column, name in zip(columns, names, strict=True)]
 
     def draw(canvas: Canvas) -> float:
         name_width = LABEL.widest([row.name for row in rows], 200)
@@ -163,7 +167,9 @@ def _draw_cells(canvas: Canvas, grid: Grid, y: float, row: Row, column_of: Mappi
         counts[column_of[node], tone] += count
     for column in range(len(grid.columns)):
         tones = [key.colour for key in KEYS if counts[column, key.colour]]
-        texts = [_count_text(counts[column, tone]) for tone in tones]
+        texts = [str(counts[column, tone]) for tone in tones]
+        if SMALL.bold.width("".join(texts)) > grid.step - 6:
+            texts = [_rounded(counts[column, tone]) for tone in tones]
         needs = [SMALL.bold.width(text) + 6 for text in texts]
         width = min(max(sum(needs), MAX_CELL_WIDTH), grid.step - 3)
         left = grid.middle(column) - width / 2
@@ -173,5 +179,5 @@ def _draw_cells(canvas: Canvas, grid: Grid, y: float, row: Row, column_of: Mappi
             left += part
 
 
-def _count_text(count: int) -> str:
-    return str(count) if count < 10_000 else f"{count // 1000}k"
+def _rounded(count: int) -> str:
+    return str(count) if count < 1000 else f"{count / 1000:.0f}k"

@@ -80,7 +80,7 @@ def _sums(
     totals: dict[str, Allocations] = defaultdict(Counter)
     for key in keys:
         tone, word = tone_of(health[key].state, health[key].is_down)
-        group = "healthy" if tone == "idle" else tone
+        group: str = "healthy" if tone == "idle" else tone
         words[group][word] += 1
         totals[group].update(allocations[key])
     rows = []

@@ -92,7 +92,8 @@ def _selected(events: pd.DataFrame) -> pd.DataFrame:
     taken = dated["Time"][dated["Kind"] == SNAPSHOT].dropna()
     if len(taken) < 2:
         return dated
-    return dated[(dated["TimeLatest"] >= taken.min()) & (dated["TimeEarliest"] <= taken.max())]
+    is_between: pd.Series[bool] = (dated["TimeLatest"] >= taken.min()) & (dated["TimeEarliest"] <= taken.max())
+    return dated[is_between]
 
 
 def _snapshots(events: pd.DataFrame) -> list[tuple[int, str]]:
@@ -181,7 +182,7 @@ def _draw_row(canvas: Canvas, plot: TimePlot, y: float, row: Row, name_width: fl
     inexact = row.events[~row.events["IsExact"]]
     canvas.text(LEFT, y, LABEL.fit(row.name, name_width), "ink", LABEL)
     canvas.rule((plot.left, y), (plot.right, y))
-    plot.periods(y, inexact[["Earliest", "Latest"]].to_numpy().tolist(), row.colour)
+    plot.periods(y, list(zip(inexact["Earliest"], inexact["Latest"], strict=True)), row.colour)
     plot.dots(y, exact["Earliest"].tolist(), row.colour)
     canvas.text(RIGHT, y, f"{len(row.events):,}", "ink", SMALL, "right")
 

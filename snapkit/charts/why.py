@@ -18,7 +18,6 @@ if TYPE_CHECKING:
 TEXT_WIDTH = 340  # pixels for the description of a change
 LANE = LEFT + TEXT_WIDTH + GAP  # where the columns of the snapshots start
 MAX_STEP, MIN_LABEL_STEP = 130, 80  # pixels between two snapshots, and between two that have a label
-CHANGE_ROW = 44
 CAUSES = ("cause", "likely cause")  # the roles whose marker is filled
 
 
@@ -37,12 +36,15 @@ def why_chart(explanation: Explanation) -> Chart:
         canvas.text(LEFT, y, LABEL.bold.fit(explanation.job, TEXT_WIDTH), "ink", LABEL.bold)
         unnamed = _draw_health(canvas, y, moments, step)
         top = y + ROW / 2 + 6
-        bottom = top + CHANGE_ROW * len(changes)
+        middles = []
+        bottom = top
+        for change in changes:
+            height = _describe(canvas, bottom, change)
+            middles.append(bottom + height / 2)
+            bottom += height
         axes = canvas.plot(LANE, LANE + step * len(moments), y, bottom)
         axes.set_xlim(-0.5, len(moments) - 0.5)
-        for row, change in enumerate(changes):
-            middle = top + CHANGE_ROW * (row + 0.5)
-            _describe(canvas, middle, change)
+        for change, middle in zip(changes, middles, strict=True):
             axes.vlines(change.snapshot - 0.5, y, middle, color=PAINT["change"], linewidth=POINT, clip_on=False)
             canvas.marker(LANE + step * change.snapshot, middle, "D", "change", is_filled=change.role in CAUSES)
         return canvas.legend(bottom, unnamed)
@@ -87,10 +89,17 @@ def _draw_health(canvas: Canvas, y: float, moments: Sequence[Moment], step: floa
     return [Key(" or ".join(dict.fromkeys(words)), tone) for tone, words in unnamed.items()]
 
 
-def _describe(canvas: Canvas, y: float, change: Change) -> None:
-    top = y - CHANGE_ROW / 2
-    font = LABEL.bold if change.role in CAUSES else LABEL
+def _describe(canvas: Canvas, top: float, change: Change) -> float:
+    """Write what changed, and return the height of its row."""
     headline = f"{capitalized(change.role)}: {change.headline or change.summary}"
+    parts = (
+        (headline, "ink", LABEL.bold if change.role in CAUSES else LABEL),
+        (change.difference or change.link, "soft", SMALL),
+    )
     canvas.rule((LEFT, top), (RIGHT, top))
-    canvas.text(LEFT, y - 8, font.fit(headline, TEXT_WIDTH), "ink", font)
-    canvas.text(LEFT, y + 9, SMALL.fit(change.difference or change.link, TEXT_WIDTH), "soft")
+    height = 6
+    for text, colour, font in parts:
+        for line in font.wrap(text, TEXT_WIDTH, 2):
+            canvas.text(LEFT, top + height + LINE / 2, line, colour, font)
+            height += LINE + 1
+    return height + 4

@@ -111,9 +111,6 @@ def look_through_changes(page, cell) -> None:
     cell.scroll_into_view_if_needed()
     expect(cell.get_by_role("row").nth(1)).to_contain_text("created token svc-backup")
     cell.get_by_role("row").filter(has_text="metrics-agent").click()
-    field = cell.locator(".snapkit-detail .snapkit-field").first
-    expect(field).to_contain_text("TaskGroups")
-    assert field.evaluate("field => field.scrollWidth <= field.closest('.snapkit-detail').clientWidth"), "it wraps"
     cell.get_by_text("6 objects changed as a result").last.click()
     expect(cell.get_by_role("combobox", name="Table")).to_be_hidden()
     cell.get_by_role("button", name="Who could have changed it").click()

@@ -9,6 +9,7 @@ import pytest
 
 import snapkit
 from snapkit.analysis.health.workload import NOT_FINE, ClusterHealth
+from snapkit.charts.node_columns import distinguishing_parts
 from snapkit.charts.placement_rows import placement_rows
 from snapkit.charts.tokens import Mark, _rows
 from snapkit.report.theme import LIGHT
@@ -124,6 +125,19 @@ def test_capacity_names_the_scarce_resource_and_the_node_that_is_down():
     texts = labels(snapkit.capacity_chart(LARGER))
     assert texts[0] == "3 of 8 schedulable nodes have 90% or more of their memory allocated"
     assert "Without app-3, which is down" in texts[1]
+
+
+@pytest.mark.parametrize(
+    ("names", "parts"),
+    [
+        (["app-1.example.com", "app-2.example.com"], ["app-1", "app-2"]),
+        (["app.east", "app.west"], ["app.east", "app.west"]),
+        (["10.0.0.1", "192.0.2.1"], ["10.0.0.1", "192.0.2.1"]),
+        (["ip-10-1-140-188.ec2.internal", "ip-10-1-141-7.ec2.internal"], ["…140-188", "…141-7"]),
+    ],
+)
+def test_long_names_of_nodes_keep_what_tells_them_apart(names, parts):
+    assert distinguishing_parts(names, 13) == parts
 
 
 def test_the_data_of_a_chart_has_the_same_columns_without_rows():
