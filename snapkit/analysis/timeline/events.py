@@ -1,6 +1,6 @@
 """Extracts events from the records of snapshots, and deletions from the differences between them.
 
-Each function in `_READERS` yields the events that the records of one or more tables show. `events_of()` merges those of
+Each function of `_readers()` yields the events that the records of one or more tables show. `events_of()` merges those of
 all snapshots, and `snapkit.analysis.timeline` dates them. Their messages don't identify users. If a record has the
 token that was used, the event has it.
 """
@@ -8,7 +8,8 @@ token that was used, the event has it.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any, TypeAlias
 
@@ -18,7 +19,7 @@ from msgspec.structs import replace
 from snapkit.analysis.actions.ledger import actions_in
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.periods import Deletion, Period, periods
-from snapkit.analysis.records.packed import MAX_SECONDS, index_of, number, scaling_events
+from snapkit.analysis.records.packed import MAX_SECONDS, Key, index_of, number, scaling_events
 from snapkit.archive import Progress
 from snapkit.archive.locations import shown
 from snapkit.errors import RecordError
@@ -78,14 +79,36 @@ def events_of(snapshots: Sequence[Snapshot], progress: Progress | None) -> list[
     for position, period in enumerate(periods(snapshots)):
         mask = period.after.mask
         deletions = list(_deletions(period, recorded))  # named as in the snapshot before
+        unchanged = {table: _unchanged(period, table) for table in ("evals", "allocs")}
+        carried = [event for event in recorded if event.key in unchanged.get(event.table, ())]
         recorded = []
-        for step, read in enumerate(_READERS, 1):
+        readers = _readers(unchanged)
+        for step, read in enumerate(readers, 1):
             recorded += [replace(event, mask=mask) for event in read(period.after) if event.index or event.time]
             if progress is not None:
-                progress(position * len(_READERS) + step, len(snapshots) * len(_READERS))
+                progress(position * len(readers) + step, len(snapshots) * len(readers))
         actions |= {(each.table, each.key, each.index): each for each in actions_in(period)}
         events |= {event.identity: _attributed(event, actions) for event in [*recorded, *deletions]}
+        recorded += carried
     return list(events.values())
+
+
+def _unchanged(period: Period, table: str) -> set[Key]:
+    """Return the keys of the records whose events are known from the snapshot before. That is most of them.
+
+    The bytes can't tell, because Nomad writes maps in any order. After a restore, an index can stand for another write.
+    """
+    before, after = period.before, period.after
+    if before is None or period.restored or before.salvage is not None or after.salvage is not None:
+        return set()
+    if (before.mask and before.mask(b"")) != (after.mask and after.mask(b"")):  # the last snapshot's masks count
+        return set()
+    earlier = period.state_before(table)
+    keys = set()
+    for key, record in period.state(table).items():
+        if key in earlier and len(earlier[key]) == len(record) and 0 < index_of(record) == index_of(earlier[key]):
+            keys.add(key)
+    return keys
 
 
 #: The action of a system write -> the predicate of its event.
@@ -241,8 +264,9 @@ def _launches(snapshot: Snapshot) -> Iterator[Event]:
             yield Event("periodic.launched", "periodic_launches", key, _job(*key), "was launched", index, time, *key)
 
 
-def _evaluations(snapshot: Snapshot) -> Iterator[Event]:
-    for key, record in _records(snapshot, "evals", *_COMMON_FIELDS, "Status", "StatusDescription", "TriggeredBy"):
+def _evaluations(snapshot: Snapshot, skipped: Container[Key]) -> Iterator[Event]:
+    names = ("Status", "StatusDescription", "TriggeredBy")
+    for key, record in _records(snapshot, "evals", *_COMMON_FIELDS, *names, skipped=skipped):
         subject = f"Evaluation {key[0]!s:.8}"
         if job := text_field(record.get(b"JobID")):
             subject += f" for job {job}{_in_namespace(record.get(b'Namespace'))}"
@@ -312,10 +336,10 @@ def _status_and_drain(registration: Event, record: Record) -> Iterator[Event]:
     yield registration.then("node.drain", ended, time=_time(drain.get(b"UpdatedAt")))
 
 
-def _allocations(snapshot: Snapshot) -> Iterator[Event]:
+def _allocations(snapshot: Snapshot, skipped: Container[Key]) -> Iterator[Event]:
     names = ("Name", "NodeName", "ClientStatus", "DesiredStatus", "DesiredDescription")
     nested = ("TaskStates", "RescheduleTracker", "DeploymentStatus", "AllocStates")
-    for key, record in _records(snapshot, "allocs", *_COMMON_FIELDS, *names, *nested):
+    for key, record in _records(snapshot, "allocs", *_COMMON_FIELDS, *names, *nested, skipped=skipped):
         name, node, status, desired, reason = (text_field(record.get(name.encode())) for name in names)
         if desired:
             desired = f"to {desired}"
@@ -368,10 +392,14 @@ def _reschedules(alloc: Event, name: str, tracker: Mapping[Any, Any]) -> Iterato
         yield alloc.then("alloc.rescheduled", predicate, time=time, key=(previous,), subject=subject, node=node)
 
 
-_READERS = (
-    _cluster, _labelled_records, _tokens, _jobs, _job_versions, _job_submissions, _launches, _evaluations, _deployments,
-    _scaling, _nodes, _allocations,
-)  # fmt: skip
+def _readers(skipped: Mapping[str, Container[Key]]) -> list[Callable[[Snapshot], Iterator[Event]]]:
+    """Return the functions that yield the events of a snapshot. `skipped`: the keys to leave out, by table."""
+    evaluations = partial(_evaluations, skipped=skipped["evals"])
+    allocations = partial(_allocations, skipped=skipped["allocs"])
+    return [
+        _cluster, _labelled_records, _tokens, _jobs, _job_versions, _job_submissions, _launches, evaluations,
+        _deployments, _scaling, _nodes, allocations,
+    ]  # fmt: skip
 
 
 # -- deletions and restores
@@ -431,7 +459,9 @@ def _deletion(kind: RecordType, deletion: Deletion, earlier: Event | None, perio
 # -- values
 
 
-def _records(snapshot: Snapshot, table: str, *names: str) -> Iterator[tuple[tuple[Any, ...], Record]]:
+def _records(
+    snapshot: Snapshot, table: str, *names: str, skipped: Container[Key] = ()
+) -> Iterator[tuple[tuple[Any, ...], Record]]:
     """Yield some fields of each record of a table, with its key.
 
     A value of another type is an error, because its events would be missing. `_map()` and `_maps()` check nested ones.
@@ -440,7 +470,7 @@ def _records(snapshot: Snapshot, table: str, *names: str) -> Iterator[tuple[tupl
     types = {name: field.type for name, field in fields(kind.struct).items() if name in subset}
     scalars = {name.encode(): type_.kind for name, type_ in types.items() if not type_.nested}
     expected = {name: None if type_ == "time" else _UNPACKED.get(type_, int) for name, type_ in scalars.items()}
-    records = snapshot.records(table)
+    records = {key: packed for key, packed in snapshot.records(table).items() if key not in skipped}
     for key, packed in zip(records, with_masked_events(table, records.values(), snapshot.mask), strict=True):
         record = pick(packed, subset)
         for name, value in record.items():
