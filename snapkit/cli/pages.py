@@ -48,7 +48,7 @@ def report(
     for file in files:
         matches = matching([file], identity)
         if len(matches) > 1:
-            matches.sort(key=lambda path: time_taken(path, identity))
+            matches.sort(key=lambda path: _time_or_zero(path, identity))
         names += matches
     require_free(overwrite, output, inputs=names)
     from snapkit.overview.page import handout
@@ -80,6 +80,13 @@ def report(
         raise typer.Exit(2)
     if not page.ok:
         raise typer.Exit(1)
+
+
+def _time_or_zero(file: str, identity: str | None) -> int:
+    try:
+        return time_taken(file, identity)
+    except SnapshotError:  # The report says what is wrong with the file.
+        return 0
 
 
 @app.subcommand(

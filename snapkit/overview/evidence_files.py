@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from datetime import datetime
 from pathlib import PurePosixPath
@@ -24,11 +25,12 @@ class EvidenceFile(NamedTuple):
 
 
 def usable_snapshots(checked: Sequence[CheckedSource]) -> list[Snapshot]:
-    """Return the snapshots that were opened completely and are from the cluster of the last one, the oldest first."""
+    """Return the snapshots that were opened completely and are from one cluster, the oldest first."""
     whole = [source.snapshot for source in checked if source.snapshot is not None and not source.damage]
-    cluster_ids = [snapshot.meta.cluster_id for snapshot in whole if snapshot.meta.cluster_id is not None]
-    if cluster_ids:
-        whole = [snapshot for snapshot in whole if snapshot.meta.cluster_id in (None, cluster_ids[-1])]
+    counts = Counter(snapshot.meta.cluster_id for snapshot in reversed(whole) if snapshot.meta.cluster_id is not None)
+    if counts:
+        [(cluster_id, _)] = counts.most_common(1)  # In a tie, that of the last snapshot wins.
+        whole = [snapshot for snapshot in whole if snapshot.meta.cluster_id in (None, cluster_id)]
     return sorted(whole, key=lambda snapshot: snapshot.meta.index or 0)
 
 

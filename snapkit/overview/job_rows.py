@@ -49,12 +49,13 @@ def job_rows(story: Story, lines_used: int, limit: int | None) -> JobRows:
     room_for_outages = MAX_EXPLAINED - lines_used
     lines_used += len(outages) * (1 if story.is_dense else 3)
     count = min(len(outages), room_for_outages) + max(SCREEN_LINES - lines_used, 0)
-    jobs = [*outages, *others]
-    if len(jobs) == count + 1:  # A fold would take the room of this job.
+    jobs = [job for job in (*outages, *others) if job.is_followed]
+    unlisted = [job for job in story.jobs if not job.is_followed]
+    if len(jobs) == count + 1 and not unlisted:  # A fold would take the room of this job.
         count += 1
     shown = [_row(story, job, findings) for job in jobs[:count]]
     folded = [_row(story, job, findings) for job in jobs[count:][:limit]]
-    return JobRows(shown, folded, _fold_title(jobs[count:], len(folded), is_first=not shown))
+    return JobRows(shown, folded, _fold_title(jobs[count:] + unlisted, len(folded), is_first=not shown))
 
 
 def _is_outage(job: JobStory) -> bool:
@@ -68,7 +69,7 @@ def _fold_title(jobs: Sequence[JobStory], listed: int, *, is_first: bool) -> str
     else:
         title += ", none down or impaired in the last snapshot"
     if listed < len(jobs):
-        title += f" (the first {listed:,} are listed)"
+        title += f" ({listed:,} are listed)"
     return title
 
 

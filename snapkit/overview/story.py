@@ -5,7 +5,7 @@ Only snapshots that were opened completely count. In a salvaged one, a lost reco
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cache, cached_property
@@ -14,6 +14,7 @@ from typing import NamedTuple
 from snapkit.analysis.actions import Action
 from snapkit.analysis.actions.ledger import ledger
 from snapkit.analysis.health.evidence import JobKey
+from snapkit.analysis.health.records import Job, read
 from snapkit.analysis.health.words import JobHealth
 from snapkit.analysis.health.workload import ClusterHealth, ranked
 from snapkit.analysis.log import Log
@@ -34,6 +35,10 @@ from snapkit.snapshot import Snapshot
 
 MAX_EXPLAINED = 18  # jobs in trouble; as many fit on the first screen
 MAX_DETAILED = 6  # jobs in trouble. If there are more, each gets one line
+#: Batch jobs that are followed through all snapshots, the worst first. A batch job is never down, and its runs are
+#: most of the work.
+MAX_BATCH_JOBS = 50
+_SERVICES = ("service", "system")
 ABSENT = State("absent", "absent")
 DOWN = State("down", "down")
 
@@ -58,6 +63,7 @@ class JobStory:
     reason_when_down: str = ""
     explanation: Explanation | None = None  # of its present trouble, or else of its last outage. None: not examined
     ending: Ending | None = None
+    is_followed: bool = True  # False: only its last state is known, so it is counted, but gets no row
 
     @property
     def name(self) -> str:
@@ -192,7 +198,7 @@ def _add_jobs(story: Story, series: SnapshotSeries) -> None:
     """Add the jobs and the nodes to a story, and explain the worst outages."""
     story.workload = series.latest
     try:
-        story.jobs = _job_stories(series)
+        story.jobs = _job_stories(series, {finding.place for finding in story.to_review})
         nodes = series.latest.nodes
     except SnapshotError as error:
         story.jobs, story.jobs_problem = [], str(error)
@@ -209,25 +215,35 @@ def _add_jobs(story: Story, series: SnapshotSeries) -> None:
         _add_endings([job for job in story.jobs if job.has_ended], series, story.log)
 
 
-def _job_stories(series: SnapshotSeries) -> list[JobStory]:
-    """Return each job of any snapshot, the worst in the last snapshot first."""
+def _job_stories(series: SnapshotSeries, flagged: Container[str]) -> list[JobStory]:
+    """Return the jobs of all snapshots, the worst in the last snapshot first. `flagged`: the places of findings."""
     count = len(series.snapshots)
     jobs: dict[JobKey, JobStory] = {}
-    to_explain = []
+    batch_jobs = 0
     for key, health in ranked(_without_runs(series.latest.jobs)):
-        jobs[key] = JobStory(key, [ABSENT] * count, reason=health.why)
-        if _state(health.state, health.is_down).tone in ("down", "impaired"):
-            to_explain.append(key)
+        job = jobs[key] = JobStory(key, [ABSENT] * count, health.type in _SERVICES, health.why)
+        job.states[-1] = _state(health.state, health.is_down)
+        batch_jobs += not job.is_service
+        job.is_followed = job.is_service or batch_jobs <= MAX_BATCH_JOBS or job.place in flagged
+    unfollowed = {key for key, job in jobs.items() if not job.is_followed}
+    to_explain = [key for key, job in jobs.items() if job.is_in_trouble]
     for position, cluster in enumerate(series.observe_all(to_explain[:MAX_EXPLAINED])):
-        for key, health in _without_runs(cluster.jobs).items():
+        healths = cluster.jobs if cluster is series.latest else _health_without(cluster, unfollowed)
+        for key, health in _without_runs(healths).items():
             if key not in jobs:
                 jobs[key] = JobStory(key, [ABSENT] * count)
             job = jobs[key]
             job.states[position] = _state(health.state, health.is_down)
-            job.is_service |= health.type in ("service", "system")
+            job.is_service |= health.type in _SERVICES
             if health.is_down:
                 job.last_down, job.reason_when_down = position, health.why
     return list(jobs.values())
+
+
+def _health_without(cluster: ClusterHealth, left_out: Container[JobKey]) -> dict[JobKey, JobHealth]:
+    """Return the health of all jobs except some, and except their runs."""
+    jobs = read(cluster.snapshot, "jobs", Job)
+    return cluster.health_of(job for job in jobs if (job.Namespace, job.ParentID or job.ID) not in left_out)
 
 
 def _without_runs(jobs: Mapping[JobKey, JobHealth]) -> dict[JobKey, JobHealth]:
