@@ -1,7 +1,7 @@
 """Extracts events from the records of snapshots, and deletions from the differences between them.
 
-Each function of `_readers()` yields the events that the records of one or more tables show. `events_of()` merges those of
-all snapshots, and `snapkit.analysis.timeline` dates them. Their messages don't identify users. If a record has the
+Each function of `_readers()` yields the events that the records of one or more tables show. `events_of()` merges those
+of all snapshots, and `snapkit.analysis.timeline` dates them. Their messages don't identify users. If a record has the
 token that was used, the event has it.
 """
 
