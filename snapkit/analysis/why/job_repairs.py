@@ -107,8 +107,8 @@ def _revert(changed: Outage, job: Job, edits: Sequence[JobEdit]) -> Step:
     if revert.version is None:
         return _look(job, f"{revert.remark} {_EDIT_FILE}")
     target = next(version for version in versions if (version.get("Version") or 0) == revert.version)
-    if _has_failed(changed, target.get("JobModifyIndex") or 0):
-        return _look(job, f"It has also failed with version {revert.version}, so a revert would not repair it.")
+    if _has_failed(changed, target.get("JobModifyIndex") or 0) or _was_rescheduling(changed, edits, revert.version):
+        return _look(job, f"It has also failed with version {revert.version}, so a revert may not repair it.")
     lead = "Fix this change, or revert"
     if edits[-1].action.action == Verb.STOPPED or (len(edits) == 1 and is_off(edits[0].after)):
         lead = "Unless it was turned off on purpose, revert"
@@ -118,6 +118,18 @@ def _revert(changed: Outage, job: Job, edits: Sequence[JobEdit]) -> Step:
 def _has_failed(changed: Outage, version: int) -> bool:
     """Whether the present failures began with a version, or before it. `version` is a Raft index."""
     return any(0 < failure.version <= version for failure in changed.failures)
+
+
+def _was_rescheduling(changed: Outage, edits: Sequence[JobEdit], version: int) -> bool:
+    """Whether a version had a failed allocation when it was stopped. Its delayed evaluation outlasts the allocation."""
+    stop = edits[0]
+    if stop.action.action != Verb.STOPPED or stop.before is None or stop.before.Version != version:
+        return False
+    for evaluation in changed.evidence.evals_of.get(stop.before.key, ()):
+        is_retry = (evaluation.TriggeredBy, evaluation.Status) == ("alloc-failure", "pending")
+        if is_retry and evaluation.CreateIndex > stop.before.JobModifyIndex:
+            return True
+    return False
 
 
 def _revert_step(job: Job, revert: Revert, lead: str) -> Step:

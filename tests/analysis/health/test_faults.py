@@ -13,6 +13,7 @@ from tests.analysis.health.test_health import (
     MINUTE,
     NODE,
     NOW,
+    RETRY,
     UNFIT,
     alloc,
     failed,
@@ -229,3 +230,86 @@ def test_services_with_nothing_running_come_first():
         running = snapshot.job_counts.groupby(["Namespace", "JobID"]).Running.sum()
     assert [running[key] for key in table.index[:16]] == [0] * 13 + [1, 7, 9]
     assert list(table.Type[:13]) == ["service"] * 12 + ["batch"]
+
+
+@pytest.mark.parametrize(("is_automatic", "kinds"), [(True, []), (False, [Kind.AWAITS_PROMOTION])])
+def test_only_a_manual_canary_waits_for_a_person(is_automatic, kinds):
+    group = {"DesiredCanaries": 1, "DesiredTotal": 1, "HealthyAllocs": 1, "AutoPromote": is_automatic}
+    deployment = DEPLOYMENT | {"JobVersion": 1, "Status": "running", "TaskGroups": {"app": group}}
+    found = health_of(jobs=[job(Version=1)], allocs=[alloc(), alloc(1, version=1)], deployments=[deployment])
+    assert [fault.kind for fault in found.faults] == kinds
+    assert found.awaits_promotion is not is_automatic
+
+
+def test_free_memory_is_neither_reserved_nor_held_by_a_stopping_allocation():
+    node = NODE | {"NodeResources": {"Memory": {"MemoryMB": 1000}}, "ReservedResources": {"Memory": {"MemoryMB": 100}}}
+    resources = {"Tasks": {"app": {"Memory": {"MemoryMB": 200}}}}
+    stopping = alloc(AllocatedResources=resources, DesiredStatus="stop")
+    ended = alloc(1, AllocatedResources=resources, ClientStatus="complete")
+    with snapkit.open(samples.archive({"nodes": [node], "allocs": [stopping, ended]})) as snapshot:
+        evidence = ClusterHealth(snapshot).evidence
+        assert evidence.resources.free(evidence.nodes["n1"], MEMORY) == 700
+
+
+def pending_for_volume(writers=("a1",), mode="single-node-writer", age=MINUTE, volume="data", **request):
+    group = {"Name": "app", "Count": 1, "Volumes": {"v": {"Type": "csi", "Source": "data"} | request}}
+    spec = job(TaskGroups=[group])
+    pending = alloc(ClientStatus="pending", TaskStates=None, Job=spec, CreateTime=NOW - age)
+    stopped = alloc(1, ClientStatus="complete", DesiredStatus="stop")
+    claimed = {"Namespace": "default", "ID": volume, "AccessMode": mode, "WriteAllocs": dict.fromkeys(writers)}
+    return health_of(jobs=[spec], allocs=[pending, stopped], csi_volumes=[claimed])
+
+
+def test_a_pending_allocation_waits_for_the_claim_of_another():
+    found = pending_for_volume()
+    assert (found.state, found.is_down, found.works) == ("waiting", True, False)
+    assert found.why == "its CSI volume data is claimed by allocation a1 on client1"
+    assert pending_for_volume(volume="data[0]", PerAlloc=True).faults[0].volume == "data[0]"
+    assert "no longer exists" in pending_for_volume(writers=["gone"]).detail
+
+
+@pytest.mark.parametrize(
+    "difference",
+    [{"writers": ["a0"]}, {"writers": []}, {"mode": "multi-node-multi-writer"}, {"age": 0}, {"ReadOnly": True}],
+    ids=str,
+)
+def test_an_allocation_that_can_get_its_volume_is_starting(difference):
+    assert pending_for_volume(**difference).state == "deploying"
+
+
+def test_a_wrong_checksum_is_named():
+    error = "failed to download artifact: Checksums did not match for /x.\nExpected: ab\nGot: cd\n*sha256.digest"
+    found = health_of(allocs=[failed(events=[{"Type": "Failed Artifact Download", "DownloadError": error}])])
+    assert found.faults[0].summary == "artifact download failed: checksums did not match"
+
+
+def test_a_forbidden_capability_is_not_masked():
+    spec = job(TaskGroups=[{"Name": "app", "Count": 1, "Tasks": [{"Config": {"cap_add": ["net_admin"]}}]}])
+    error = "failed to create container configuration: driver does not allow the following capabilities: net_admin"
+    found = health_of(allocs=[failed(Job=spec, events=[{"Type": "Driver Failure", "DriverError": error}])])
+    assert "capabilities: net_admin" in found.why
+
+
+def test_a_stopped_job_notes_the_evaluations_that_keep_it():
+    [note] = health_of(jobs=[job(Stop=True)], evals=[RETRY]).notes
+    assert "1 delayed evaluation" in note.detail
+    assert not health_of(jobs=[job(Stop=True)], evals=[RETRY | {"Status": "complete"}]).notes
+
+
+@pytest.mark.parametrize(
+    ("plugin", "is_schedulable"),
+    [
+        ({"ControllerRequired": True, "ControllersHealthy": 1, "NodesHealthy": 2}, True),
+        ({"ControllerRequired": True, "NodesHealthy": 2}, False),
+        ({"NodesHealthy": 2}, True),
+        ({"NodesHealthy": 0}, False),
+        ({"ID": "other", "NodesHealthy": 0}, False),
+    ],
+)
+def test_a_csi_volume_has_the_health_of_its_plugin(plugin, is_schedulable):
+    stale = {"Schedulable": not is_schedulable, "NodesHealthy": 7}
+    volume = {"Namespace": "default", "ID": "data", "PluginID": "disk"} | stale
+    with snapkit.open(samples.archive({"csi_volumes": [volume], "csi_plugins": [{"ID": "disk"} | plugin]})) as snapshot:
+        row = snapshot.table("csi_volumes").iloc[0]
+        assert (row.Schedulable, row.NodesHealthy) == (is_schedulable, plugin["NodesHealthy"])
+        assert snapshot.table("csi_volumes", ["Schedulable"]).Schedulable.tolist() == [is_schedulable]

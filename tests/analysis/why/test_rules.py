@@ -5,99 +5,24 @@ from __future__ import annotations
 import pytest
 
 import snapkit
+from tests.analysis.why.cluster import (
+    EXIT,
+    MOUNTS,
+    NO_IMAGE,
+    NO_MOUNT,
+    OUT_OF_MEMORY,
+    REFUSED,
+    UNREACHABLE,
+    VAULT,
+    Cluster,
+    at,
+    blocked,
+    driver_failure,
+)
+from tests.cli import run
 from tests.conftest import ROOT
-from tests.support import forge, samples
 
-SECOND = 10**9
-START = 1_800_000_000 * SECOND
 TOKEN = "0f0f0f0f-1111-2222-3333-444444444444"
-
-
-def at(index):
-    """Return the time of a Raft index. The cluster has one write a minute."""
-    return START + index * 60 * SECOND
-
-
-def driver_failure(message):
-    return [{"Type": "Driver Failure", "DriverError": message}]
-
-
-EXIT = [{"Type": "Started"}, {"Type": "Terminated", "ExitCode": 1}]
-OUT_OF_MEMORY = [{"Type": "Started"}, {"Type": "Terminated", "ExitCode": 137, "Details": {"oom_killed": "true"}}]
-NO_IMAGE = driver_failure("Failed to pull `r/web`: manifest unknown")
-REFUSED = driver_failure("Failed to pull `r/web`: unauthorized")
-UNREACHABLE = driver_failure("Failed to pull `r/web`: dial tcp: connection refused")
-NO_MOUNT = driver_failure("Failed to create container configuration: volumes are not enabled")
-VAULT = [{"Type": "Killing", "DisplayMessage": "Vault: failed to derive token", "Details": {"fails_task": "true"}}]
-MOUNTS = {"driver.docker.volumes.enabled": "true"}
-
-
-class Cluster:
-    """Each method is one write. It starts with the job `web`, which has worked on the node `old` in a snapshot."""
-
-    def __init__(self, *, meta=None, constraints=None, **task):
-        self.index, self.archives = 1, []
-        self.nodes, self.versions, self.allocs, self.tables = [], [], [], {}
-        self.task = {"Name": "app", "Driver": "docker", "Config": {"image": "r/web:1"}, "Resources": {"MemoryMB": 256}}
-        self.group = {"Name": "web", "Count": 1, "Update": {"MinHealthyTime": 10 * SECOND}, "Constraints": constraints}
-        self.add_node("old", MOUNTS, meta)
-        self.release(**task)
-        self.run()
-        self.save()
-
-    def write(self):
-        self.index += 1
-        return {"CreateIndex": self.index, "ModifyIndex": self.index}
-
-    def add_node(self, name, attributes, meta=None):
-        node = {"ID": name, "Name": name, "Status": "ready", "Datacenter": "dc1", "Meta": meta}
-        node["SchedulingEligibility"] = "eligible"
-        self.nodes.append(node | {"Attributes": {"driver.docker": "1"} | attributes} | self.write())
-
-    def replace_node(self, attributes, meta=None):
-        self.nodes, self.allocs = [], []
-        self.add_node(f"new{self.index}", attributes, meta)
-
-    def release(self, image=None, group=None, **task):
-        self.task |= task | ({"Config": {"image": image}} if image else {})
-        self.group |= group or {}
-        self.write()
-        created = self.versions[0]["CreateIndex"] if self.versions else self.index
-        self.versions.append({
-            "Namespace": "default", "ID": "web", "Type": "service", "Version": len(self.versions),
-            "CreateIndex": created, "ModifyIndex": self.index, "JobModifyIndex": self.index,
-            "SubmitTime": at(self.index), "TaskGroups": [self.group | {"Tasks": [dict(self.task)]}],
-        })  # fmt: skip
-
-    def run(self, failure=None):
-        """Replace the allocation with one that passes its deployment, or that fails with some events."""
-        indexes = self.write()
-        events = failure or [{"Type": "Started"}]
-        events = [event | {"Time": at(self.index) + number * SECOND} for number, event in enumerate(events)]
-        if failure is None:
-            self.versions[-1]["Stable"] = True
-        task = {"State": "dead" if failure else "running", "Failed": bool(failure), "Events": events}
-        self.allocs = [indexes | {
-            "ID": f"alloc{self.index}", "Namespace": "default", "JobID": "web", "TaskGroup": "web",
-            "Name": "web.web[0]", "NodeID": self.nodes[-1]["ID"], "Job": dict(self.versions[-1]),
-            "DesiredStatus": "run", "ClientStatus": "failed" if failure else "running", "TaskStates": {"app": task},
-        }]  # fmt: skip
-
-    def save(self):
-        self.write()
-        for alloc in self.allocs:
-            alloc["ModifyTime"] = at(self.index)  # which dates the snapshot
-        tables = {"nodes": self.nodes, "jobs": self.versions[-1:], "job_versions": self.versions, "allocs": self.allocs}
-        state = forge.state(*(samples.records(name, *values) for name, values in (tables | self.tables).items()))
-        self.archives.append(forge.archive(state, forge.meta_json(len(state), Index=self.index)))
-
-    def why(self, **options):
-        self.save()
-        return snapkit.why("web", *self.archives, **options)
-
-    def rows(self):
-        """Return the role of each change, and its summary up to the changed fields."""
-        return [(change.role, change.summary.partition(",")[0]) for change in self.why().changes]
 
 
 def version(number):
@@ -238,6 +163,19 @@ def test_the_token_of_a_task_loses_a_policy():
     assert TOKEN not in explanation.to_text()
 
 
+def test_a_ban_after_a_stop_is_a_further_obstacle():
+    cluster = Cluster()
+    cluster.stop()
+    namespace = {"Name": "default", "CreateIndex": 1, "Capabilities": {"DisabledTaskDrivers": ["docker"]}}
+    cluster.tables["namespaces"] = [namespace | {"ModifyIndex": cluster.write()["ModifyIndex"]}]
+    explanation = cluster.why()
+    assert [(change.role, change.place) for change in explanation.changes] == [
+        ("cause", "jobs/default/web"),
+        ("further obstacle", "namespaces/default"),
+    ]
+    assert explanation.command.startswith("nomad job history ")  # Nomad would refuse the revert
+
+
 def test_a_namespace_refuses_the_driver_of_a_stopped_job():
     cluster = Cluster()
     namespace = {"Name": "default", "CreateIndex": 1, "Capabilities": {"DisabledTaskDrivers": ["docker"]}}
@@ -245,13 +183,6 @@ def test_a_namespace_refuses_the_driver_of_a_stopped_job():
     cluster.release()
     cluster.versions[-1]["Stop"], cluster.allocs = True, []
     assert [change.place for change in cluster.why().changes] == ["namespaces/default", "jobs/default/web"]
-
-
-def blocked(cluster, reason):
-    """Remove the allocation, and record that the scheduler filtered the node."""
-    metric = {"web": {"ConstraintFiltered": {reason: 1}}}
-    evaluation = {"ID": "e1", "Namespace": "default", "JobID": "web", "Status": "blocked", "FailedTGAllocs": metric}
-    cluster.allocs, cluster.tables["evals"] = [], [evaluation | cluster.write()]
 
 
 def test_the_scheduler_outranks_the_checks_that_are_repeated():
@@ -299,3 +230,137 @@ def test_an_unhealthy_driver_is_no_setting_to_restore():
 def test_a_task_that_crashed_before_its_node_was_disconnected_needs_no_other_node():
     explanation = snapkit.why("data/etl-refunds", ROOT / "tests/analysis/health/tuesday-noon.snap")
     assert explanation.notes[-1].startswith("nomad alloc logs")
+
+
+@pytest.mark.parametrize("events", [[], [{"Type": "Received"}], [{"Type": "Received"}, {"Type": "Alloc Unhealthy"}]])
+def test_a_task_that_never_started_is_not_explained_by_its_environment(events):
+    cluster = Cluster()
+    for mode in ("a", "b"):
+        cluster.release(f"r/web:{mode}", Env={"MODE": mode})
+        cluster.hang(events)
+        cluster.save()
+    explanation = cluster.why()
+    assert {change.role for change in explanation.changes} == {"trigger"}
+    assert explanation.command.startswith("nomad alloc status ")
+
+
+def test_a_task_that_never_started_is_explained_by_a_new_volume():
+    cluster = Cluster()
+    cluster.release(group={"Volumes": {"data": {"Type": "csi", "Source": "data"}}})
+    cluster.hang([{"Type": "Received"}, {"Type": "Alloc Unhealthy"}])
+    assert cluster.rows() == [("likely cause", version(1))]
+
+
+@pytest.mark.parametrize(("user", "role"), [("nobody", "trigger"), ("${MODE}", "likely cause")])
+@pytest.mark.parametrize("failure", [NO_MOUNT, [{"Type": "Setup Failure", "SetupError": "claim: timed out"}]])
+def test_a_failed_start_depends_only_on_variables_that_are_interpolated(failure, user, role):
+    cluster = Cluster(Env={"MODE": "a"}, User=user)
+    cluster.release(Env={"MODE": "b"})
+    cluster.run(failure)
+    assert cluster.rows() == [(role, version(1))]
+
+
+def test_a_job_that_was_purged_is_compared_with_its_earlier_self():
+    cluster = Cluster(meta={"rack": "a"})
+    cluster.purge()
+    cluster.release(group={"Constraints": [{"LTarget": "${meta.rack}", "Operand": "=", "RTarget": "b"}]})
+    blocked(cluster, "${meta.rack} = b")
+    assert cluster.rows() == [("cause", version(0))]
+
+
+def test_an_automatic_revert_is_neither_blamed_nor_said_to_have_passed():
+    cluster = Cluster()
+    cluster.release(User="nobody")
+    cluster.run()
+    cluster.save()
+    cluster.copy_version(0)
+    cluster.run(EXIT)
+    explanation = cluster.why()
+    assert [change for change in explanation.changes if change.verb == "rolled back"] == []
+    assert "already rolled" not in explanation.advice
+    assert "revert" not in explanation.command
+
+
+def test_a_failed_release_has_not_passed_because_its_automatic_revert_is_stable():
+    cluster = Cluster()
+    cluster.release("r/web:2")
+    cluster.copy_version(0)
+    cluster.run(EXIT)
+    assert not any("passed the deployment" in note for note in cluster.why().notes)
+
+
+def other_job(cluster, name, task, **fields):
+    indexes = cluster.write()
+    job = {"Namespace": "default", "ID": name, "Type": "service", "JobModifyIndex": cluster.index} | indexes
+    return job | {"SubmitTime": at(cluster.index), "TaskGroups": [{"Name": "g", "Count": 1, "Tasks": [task]}]} | fields
+
+
+@pytest.mark.parametrize(("tag", "places"), [("primary", ["jobs/default/db"]), ("replica", [])])
+def test_a_service_needs_the_tag_that_is_read(tag, places):
+    cluster = Cluster(Templates=[{"EmbeddedTmpl": '{{ range nomadService "primary.db" }}{{ end }}'}])
+    cluster.others = [other_job(cluster, "db", {"Name": "db", "Services": [{"Name": "db", "Tags": [tag]}]})]
+    cluster.save()
+    cluster.others = []
+    cluster.run(EXIT)
+    assert [change.place for change in cluster.why().changes] == places
+
+
+@pytest.mark.parametrize(("priority", "expected"), [(60, ["jobs/default/web"]), (59, [])])
+def test_a_job_preempts_only_with_a_margin_of_ten(priority, expected):
+    cluster = Cluster()
+    cluster.nodes[0]["NodeResources"] = {"Memory": {"MemoryMB": 300}}
+    cluster.versions[0]["Priority"] = priority
+    memory = {"Tasks": {"app": {"Memory": {"MemoryMB": 200}}}}
+    holder = cluster.allocs[0] | {"ID": "other", "JobID": "db", "Job": {"Priority": 50}, "AllocatedResources": memory}
+    cluster.archives.clear()
+    cluster.save()
+    cluster.release()
+    cluster.versions[1]["Priority"] = 10
+    blocked(cluster, "memory")
+    cluster.allocs = [holder]
+    assert [change.place for change in cluster.why().changes if "priority" in change.link] == expected
+
+
+def test_a_volume_that_was_deleted_while_the_job_was_stopped_is_the_cause():
+    cluster = Cluster(group={"Volumes": {"data": {"Type": "host", "Source": "data"}}})
+    cluster.nodes[0]["HostVolumes"] = {"data": {"ID": "v1", "Name": "data"}}
+    volume = {"ID": "v1", "Name": "data", "Namespace": "default", "NodeID": "old", "CreateIndex": 1}
+    cluster.tables["host_volumes"] = [volume]
+    cluster.archives.clear()
+    cluster.save()
+    cluster.stop()
+    cluster.save()
+    cluster.tables["host_volumes"], cluster.nodes[0]["HostVolumes"] = [], {}
+    cluster.release()
+    blocked(cluster, "missing compatible host volumes")
+    explanation = cluster.why()
+    assert [(change.role, change.verb) for change in explanation.changes] == [("cause", "deleted")]
+    assert explanation.first_failed == explanation.moments[-1]
+
+
+@pytest.mark.parametrize(("runs_on_own_node", "is_blamed"), [(True, False), (False, True)])
+def test_a_csi_plugin_matters_only_where_the_job_runs(runs_on_own_node, is_blamed):
+    cluster = Cluster(group={"Volumes": {"data": {"Type": "csi", "Source": "data"}}})
+    cluster.tables["csi_volumes"] = [{"Namespace": "default", "ID": "data", "PluginID": "disk", "CreateIndex": 1}]
+    cluster.nodes[0]["CSINodePlugins"] = {"disk": {"Healthy": True}}
+    cluster.add_node("far", {})
+    plugin = other_job(cluster, "plugin", {"Name": "app", "CSIPluginConfig": {"ID": "disk"}}, Type="system")
+    cluster.others = [plugin]
+    running = cluster.allocs[0] | {"JobID": "plugin", "TaskGroup": "g", "Job": plugin}
+    near, far = running | {"ID": "near"}, running | {"ID": "far", "NodeID": "far"}
+    cluster.allocs += [near, far]
+    cluster.save()
+    cluster.nodes[1] |= {"Status": "down", "ModifyIndex": cluster.write()["ModifyIndex"]}
+    blocked(cluster, "CSI volume data is unschedulable")
+    cluster.allocs = [far | {"ClientStatus": "lost"}] + [near] * runs_on_own_node
+    links = [change.link for change in cluster.why().changes if change.place == "nodes/far"]
+    assert any("plugin" in link for link in links) is is_blamed
+
+
+def test_a_healthy_canary_that_awaits_its_promotion_works():
+    file = ROOT / "data/v2.0.5/friday.snap"
+    explanation = snapkit.why("web", file)
+    assert (explanation.works, explanation.needs_attention, explanation.first_failed) == (True, False, None)
+    assert explanation.last_worked == explanation.moments[-1]
+    assert explanation.command.startswith("nomad deployment promote -namespace=shop ")
+    assert run("why", "web", file).status == 0

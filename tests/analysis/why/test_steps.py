@@ -1,0 +1,159 @@
+"""The command of the next step for each kind of past. `test_next_step.py` pastes such commands into real Nomad."""
+
+from __future__ import annotations
+
+import shlex
+from pathlib import Path
+
+import pytest
+
+import snapkit
+from tests.analysis.why.cluster import EXIT, OUT_OF_MEMORY, Cluster, at
+from tests.conftest import path_of
+
+HISTORY = "nomad job history -p -namespace=default web"
+
+
+def revert(version):
+    return f"nomad job revert -namespace=default web {version}"
+
+
+def scale(count):
+    return f"nomad job scale -namespace=default web web {count}"
+
+
+def play(past):
+    """Return the explanation after some events. A number is a scaling."""
+    cluster = Cluster()
+    for number, event in enumerate(past.split(), 2):
+        if event in ("good", "bad", "unstarted"):
+            cluster.release(f"r/web:{number}")
+        elif event in ("harmful", "lean"):
+            cluster.release(**{"User": f"user{number}"} if event == "harmful" else {"Resources": {"MemoryMB": 16}})
+        elif event.isdecimal():
+            cluster.scale(int(event))
+        elif event in ("stop", "purge", "save"):
+            getattr(cluster, event)()
+        elif event == "gc":
+            cluster.allocs = []
+        if event in ("good", "harmful", "lean"):
+            cluster.run()
+        elif event in ("bad", "crash", "oom"):
+            cluster.run(OUT_OF_MEMORY if event == "oom" else EXIT)
+    return cluster.why()
+
+
+@pytest.mark.parametrize(
+    ("past", "command"),
+    [
+        ("good bad", revert(1)),
+        ("stop bad", revert(0)),
+        ("bad bad", revert(0)),
+        ("bad 3", f"{revert(0)} && {scale(3)}"),
+        ("harmful crash bad", revert(0)),
+        ("lean save good oom", HISTORY),
+        ("good stop", revert(1)),
+        ("bad stop", revert(0)),
+        ("bad stop gc", revert(0)),
+        ("harmful crash stop", revert(0)),
+        ("crash stop", HISTORY),
+        ("good 0", scale(1)),
+        ("0 unstarted", scale(1)),
+        ("0 stop", revert(0)),
+        ("bad 0", revert(0)),
+        ("bad 0 gc", revert(0)),
+        ("crash 0", HISTORY),
+    ],
+)
+def test_the_command_for_a_job_with_versions(past, command):
+    assert play(past).command == command
+
+
+@pytest.mark.parametrize(
+    ("past", "flags"),
+    [
+        ("purge", []),
+        ("stop save purge", []),
+        ("purge bad", ["--overwrite"]),
+        ("bad save purge", ["--overwrite", "--dry-run"]),
+        ("purge bad 3", ["--overwrite", "--dry-run"]),
+    ],
+)
+def test_a_purged_job_is_recovered_only_if_that_loses_nothing_else(past, flags):
+    words = shlex.split(play(past).command)
+    assert (words[:2], words[3:]) == (["snapkit", "recover"], ["jobs/default/web", *flags])
+
+
+def test_the_step_says_what_else_it_undoes():
+    assert "version 2" in play("bad bad").advice
+    assert "scaling of group web to 3" in play("bad 3").advice
+
+
+def test_a_stopped_job_names_the_version_that_was_failing():
+    changes = play("bad stop").changes
+    assert [(change.role, change.verb) for change in changes] == [("cause", "stopped"), ("likely cause", "registered")]
+
+
+def test_a_revert_does_not_wait_for_a_promotion():
+    cluster = Cluster(group={"Update": {"MaxParallel": 1, "Canary": 1}})
+    cluster.release("r/web:2")
+    cluster.run(EXIT)
+    explanation = cluster.why()
+    assert explanation.command == "nomad job revert -detach -namespace=default web 0"
+    assert "promote" in explanation.advice
+
+
+def test_nomad_does_not_scale_during_a_deployment():
+    cluster = Cluster()
+    cluster.scale(0)
+    cluster.tables["deployments"] = [{"ID": "d1", "Namespace": "default", "JobID": "web", "Status": "running"}]
+    assert cluster.why().command == revert(0)
+
+
+def test_a_version_that_awaited_rescheduling_is_not_started_again():
+    cluster = Cluster()
+    retry = {"ID": "e1", "Namespace": "default", "JobID": "web", "Status": "pending", "TriggeredBy": "alloc-failure"}
+    cluster.tables["evals"] = [retry | cluster.write() | {"CreateTime": at(cluster.index)}]
+    cluster.stop()
+    assert cluster.why().command == HISTORY
+
+
+@pytest.mark.parametrize(
+    ("job", "arguments", "fact"),
+    [
+        ("computed", "variables/default/nomad/jobs/computed", "deleted on purpose"),
+        ("noop", "variables/default/nomad/jobs/noop --overwrite --dry-run", "every job that reads it"),
+        ("detached", "acl_policies/shared-db --overwrite --dry-run", "every job and token"),
+        ("denied", "nomad acl policy info lockdown", "every job and token"),
+        ("cache-user", "nomad job history -p -namespace=default cache", "other jobs may rely"),
+    ],
+)
+@pytest.mark.essential
+def test_what_others_depend_on_is_not_written(recorded, job, arguments, fact):
+    explanation = snapkit.why(job, *recorded)
+    assert explanation.command.endswith(arguments)
+    assert fact in explanation.advice
+
+
+@pytest.fixture(scope="module")
+def recorded():
+    snapshots = [snapkit.open(path) for path in sorted(Path(__file__).parent.glob("recorded/day*.snap"))]
+    yield snapshots
+    for snapshot in snapshots:
+        snapshot.close()
+
+
+def test_a_stopped_provider_is_started_again():
+    files = [path_of(f"outage/{day}") for day in ("thursday", "friday")]
+    assert snapkit.why("storefront", *files).command == "nomad job revert -namespace=default catalog 0"
+
+
+def test_a_variable_without_its_root_key_gets_no_command():
+    cluster = Cluster(Templates=[{"EmbeddedTmpl": '{{ with nomadVar "db" }}{{ end }}'}])
+    cluster.tables["variables"] = [{"Namespace": "default", "Path": "db", "KeyID": "k1", "CreateIndex": 1}]
+    cluster.save()
+    cluster.tables["variables"] = []
+    cluster.run(EXIT)
+    explanation = cluster.why()
+    assert (explanation.cause.verb, explanation.command) == ("deleted", "")
+    assert "--keystore" in explanation.advice
