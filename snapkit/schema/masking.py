@@ -13,7 +13,6 @@ from snapkit.schema.types import ANY, Type
 _SETTINGS = {
     "image": Type("any", content="image"),
     "ports": Type("any", Type("any", content="image"), content="image"),
-    "cap_add": Type("any", Type("any", content="image"), content="image"),
     "command": Type("any", content="command"),
 }
 _METADATA = Type("any", content="metadata")
@@ -57,7 +56,7 @@ def shown_text(value: bytes, type_: Type, mask: Mask, secret: bool) -> str:
     | text | what is shown |
     | --- | --- |
     | in a field that is not sensitive | all but its credentials |
-    | the image, command, port labels and `cap_add` of a task | the same. The options of a command are masked too |
+    | the image, the command and the port labels of a task | the same. The options of a command are masked too |
     | metadata | its mask. With `MetadataShown`, all but its credentials |
     | a template | its mask, and the paths that it reads: `masked:… (nomadVar "nomad/jobs/web")` |
     | in other sensitive fields | its mask |

@@ -33,6 +33,12 @@ _PROSE = re.compile(r"[A-Z]?[a-z]+|[A-Z]+|\d{1,5}")  # Nomad's own text consists
 #: A variable from `env`, `meta` or a template. Those of the node and the allocation are no secrets.
 _VARIABLE = re.compile(r"\$\{(?!attr\.|node\.|NOMAD_(?!META_))")
 _INTERPOLATED = ("Task.Config", "TaskArtifact.GetterSource", "TaskArtifact.RelativeDest", "ChangeScript.Command")
+#: Drivers name the capabilities in `cap_add` that they forbid. Those without an underscore count as prose anyway.
+_CAPABILITY = re.compile(
+    r"(?:cap_)?(?:audit_(?:control|read|write)|block_suspend|checkpoint_restore|dac_(?:override|read_search)"
+    r"|ipc_(?:lock|owner)|linux_immutable|mac_(?:admin|override)|net_(?:admin|bind_service|broadcast|raw)|wake_alarm"
+    r"|sys_(?:admin|boot|chroot|module|nice|pacct|ptrace|rawio|resource|time|tty_config))"
+)
 _NIL = msgspec.Raw(NIL)
 _JOB = Type("struct", struct="Job")
 
@@ -100,8 +106,11 @@ class _GroupFields:
             is_quoted[quote.start() : quote.end()] = b"\1" * len(quote[0])
         without_credentials = MASKED.sub(" ", mask_credentials(message, _blank))
         candidates = set(_WORD.findall(without_credentials)) - self._shown
+        names_capabilities = "does not allow the following capabilities" in message
         for match in _WORD.finditer(message):
-            if match[0] in candidates and self._is_secret(match[0], bool(is_quoted[match.start()])):
+            if match[0] not in candidates or (names_capabilities and _CAPABILITY.fullmatch(match[0])):
+                continue
+            if self._is_secret(match[0], bool(is_quoted[match.start()])):
                 yield match.span()
 
     def _is_secret(self, word: str, is_quoted: bool) -> bool:

@@ -10,9 +10,8 @@ Source: nomad/job_endpoint.go (Revert, Scale, doRegister), `Job.SpecChanged` and
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from itertools import pairwise
-from math import inf
 from typing import Any
 
 from snapkit.analysis.health.evidence import JobKey
@@ -32,7 +31,6 @@ class Revert:
     version: int | None  # None: no revert is safe. Print `nomad job history -p` instead
     remark: str = ""  # whole sentences: what else the revert undoes, or why none is safe
     has_canaries: bool = False  # whether it can wait for a manual promotion, so that the command needs `-detach`
-    counts: Mapping[str, int] = field(default_factory=dict)  # by task group: the scalings to repeat after it
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +38,6 @@ class _Version:
     number: int
     release: Record  # the specification without what a stop or a scaling changes
     counts: Mapping[str, int]  # by task group
-    max_counts: Mapping[str, float]  # that the scaling policies allow
     is_off: bool  # whether it is stopped or scaled to 0, or its schedule is disabled
     is_stable: bool
     has_deployments: bool  # if not, it is never stable
@@ -60,13 +57,12 @@ def stored_versions(snapshot: Snapshot, jobs: Collection[JobKey]) -> dict[JobKey
     return versions
 
 
-def choose_revert(versions: Iterable[Record], causes: Collection[int] = (), *, may_scale: bool = False) -> Revert:
+def choose_revert(versions: Iterable[Record], causes: Collection[int] = ()) -> Revert:
     """Return the newest version before the causes that runs and has passed, unless a revert would lose other work.
 
     Args:
         versions: All versions that Nomad retains of a job, with the current one: whole records, in any order.
         causes: The numbers of the versions to undo. Default: the current version, whose deployment has not succeeded.
-        may_scale: Whether the caller waits for the revert's deployment, and then scales the job to `Revert.counts`.
     """
     history = _history(versions)
     if not history:
@@ -80,15 +76,13 @@ def choose_revert(versions: Iterable[Record], causes: Collection[int] = (), *, m
         return Revert(
             None, f"A revert to version {target.number} would change nothing: the job has that specification."
         )
-    counts = _later_counts(since_target, causes)
-    loss = _lost_release(since_target, causes) or _deleted_versions(since_target)
-    loss = loss or _lost_scaling(target, counts, may_scale=may_scale)
+    loss = _lost_release(since_target, causes) or _lost_scaling(since_target, causes) or _deleted_versions(since_target)
     if loss:
         return Revert(None, f"A revert to version {target.number} would also undo {loss}.")
-    remarks = [_other_releases(since_target, causes), _other_counts(since_target, counts)]
+    remarks = [_other_releases(since_target, causes), _other_counts(target, history[-1])]
     if target.has_canaries:
         remarks.append("If Nomad starts canaries, promote them when they are healthy.")
-    return Revert(target.number, " ".join(filter(None, remarks)), target.has_canaries, counts)
+    return Revert(target.number, " ".join(filter(None, remarks)), target.has_canaries)
 
 
 def _unfinished(history: Sequence[_Version]) -> list[int]:
@@ -138,8 +132,12 @@ def _releases(versions: Sequence[_Version]) -> list[_Version]:
     return releases
 
 
-def _later_counts(versions: Sequence[_Version], causes: Collection[int]) -> dict[str, int]:
-    """Return the counts that a scaling has set, unless it is a cause or the target has them too."""
+def _lost_scaling(versions: Sequence[_Version], causes: Collection[int]) -> str:
+    """Describe a scaling that is no cause, and whose count the target does not have.
+
+    Scaling again after the revert is no way out. Nomad refuses that during a deployment, and on 1.11.3 the deployment
+    of a revert that lowers the count of failed allocations was seen never to end.
+    """
     scaled_by: dict[str, int] = {}  # the last scaling of each group
     for previous, version in pairwise(versions):
         if version.release != previous.release or version.is_off:
@@ -148,20 +146,9 @@ def _later_counts(versions: Sequence[_Version], causes: Collection[int]) -> dict
             if count != previous.counts.get(group):
                 scaled_by[group] = version.number
     last_running = [version for version in versions if not version.is_off][-1]
-    counts = {}
     for group, count in last_running.counts.items():
         is_scaled = group in scaled_by and scaled_by[group] not in causes
         if is_scaled and count != versions[0].counts.get(group):
-            counts[group] = count
-    return counts
-
-
-def _lost_scaling(target: _Version, counts: Mapping[str, int], *, may_scale: bool) -> str:
-    """Describe a later scaling that can't be repeated after the revert."""
-    for group, count in counts.items():
-        # Nomad refuses to scale during a deployment. And a higher count, if only for a while, may find no room.
-        is_repeatable = target.counts.get(group, count) < count <= target.max_counts[group] and not target.has_canaries
-        if not (may_scale and is_repeatable):
             return f"the scaling of group {group} to {count}"
     return ""
 
@@ -188,20 +175,14 @@ def _other_releases(versions: Sequence[_Version], causes: Collection[int]) -> st
     return f"The revert also undoes {names}, which did not pass a deployment."
 
 
-def _other_counts(versions: Sequence[_Version], repeated: Mapping[str, int]) -> str:
-    """Name the counts that a revert changes, and the scalings that are repeated after it."""
-    target, current = versions[0], versions[-1]
+def _other_counts(target: _Version, current: _Version) -> str:
+    """Name the counts that a revert changes."""
     changes = []
     for group, count in current.counts.items():
         restored = target.counts.get(group, 0)
-        if restored != count and group not in repeated:
+        if restored != count:
             changes.append(f"{group} from {count} to {restored}")
-    sentences = []
-    if changes:
-        sentences.append(f"It changes the count of group {listed(changes, MAX_LISTED)}.")
-    for group, count in repeated.items():
-        sentences.append(f"It also undoes the scaling of group {group} to {count}, so the command repeats that.")
-    return " ".join(sentences)
+    return f"It changes the count of group {listed(changes, MAX_LISTED)}." if changes else ""
 
 
 # -- reading versions
@@ -218,7 +199,6 @@ def _history(records: Iterable[Record]) -> list[_Version]:
 def _version(job: Record, *, was_ever_stable: bool) -> _Version:
     groups = [group for group in job.get("TaskGroups") or () if group]
     counts = {group.get("Name") or "": group.get("Count") or 0 for group in groups}
-    max_counts = {group.get("Name") or "": (group.get("Scaling") or {}).get("Max", inf) for group in groups}
     updates = [group.get("Update") or {} for group in groups]
     is_rolling = any(update.get("MaxParallel") for update in updates)
     is_disabled = bool(job.get("Periodic")) and not job["Periodic"].get("Enabled")
@@ -226,7 +206,6 @@ def _version(job: Record, *, was_ever_stable: bool) -> _Version:
         number=job.get("Version") or 0,
         release=_release(job, groups),
         counts=counts,
-        max_counts=max_counts,
         is_off=bool(job.get("Stop")) or not any(counts.values()) or is_disabled,
         is_stable=bool(job.get("Stable")),
         has_deployments=is_rolling and (job.get("Type") == "service" or was_ever_stable),

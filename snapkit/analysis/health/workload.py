@@ -210,7 +210,7 @@ class ClusterHealth:
         if not delayed:
             return health
         count = counted(len(delayed), "delayed evaluation")
-        note = Fault(Kind.OTHER, count, f"It still has {count}. Until they have run, Nomad does not collect the job.")
+        note = Fault(Kind.OTHER, count, f"It is waiting for {count}. Nomad collects the job only after that.")
         return health._replace(notes=(note,))
 
     def _with_notes(self, health: JobHealth, job: Job, job_slots: Sequence[Slot]) -> JobHealth:

@@ -67,7 +67,8 @@ def _with_failures(outage: Outage, suspects: list[Suspect]) -> list[Suspect]:
     if any(each.rank < Rank.LATE and not outage.is_late(each.action) for each in suspects):
         suspects = [each.at_best(Rank.LATE) if outage.is_late(each.action) else each for each in suspects]
     suspects = ranked(suspects)
-    if outage.now.works is None and not outage.failures:
+    is_stuck = outage.stalled is not None and not outage.is_deploying
+    if outage.now.works is None and not outage.failures and not is_stuck:
         return suspects
     if not any(each.rank < Rank.LATE for each in suspects):
         suspects = ranked([*suspects, *_restores(outage)])

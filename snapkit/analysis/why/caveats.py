@@ -111,7 +111,10 @@ def _versions_ruled_out(outage: Outage, suspects: Sequence[Suspect], *, is_expla
             return "after the first failure"
         return "routine, or unrelated to the fault"
 
-    edits = [edit for edit in outage.edits if edit.version > good_index and edit.action.action != Verb.ROLLED_BACK]
+    edits = []
+    for edit in outage.edits:
+        if edit.version > good_index and edit.after is not None and edit.action.action != Verb.ROLLED_BACK:
+            edits.append(edit)
     parts = [f"{_version_range(list(same))} ({text})" for text, same in groupby(edits, reason) if text]
     if parts:
         yield f"Other job versions: {listed(parts, MAX_RANGES)}."

@@ -82,7 +82,9 @@ def _difference(suspect: Suspect, action: Action, mask: Mask) -> str:
         text = action.detail
     elif action.action in (Verb.REGISTERED, Verb.SCALED, Verb.CHANGED) and action.changes:
         relevant = [change for change in action.changes if change.path in suspect.fields]
-        text = describe_change((relevant or action.changes)[0], mask)
+        # A release after a stop also starts the job, which is never what broke it.
+        others = sorted(action.changes, key=lambda change: change.path == "Stop")
+        text = describe_change((relevant or others)[0], mask)
     else:
         text = ""
     return text if len(text) <= MAX_DIFFERENCE else ""

@@ -10,6 +10,7 @@ from itertools import groupby
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from snapkit.analysis.health.words import state_word
+from snapkit.analysis.why.display import explanation_html
 from snapkit.report import html
 from snapkit.report.text import counted, format_time
 
@@ -102,8 +103,10 @@ class Explanation:
         if cause is None:
             return f"{state}. No change in these snapshots explains it." if self.works is False else f"{state}."
         reason = f"{cause.headline} ({cause.difference})" if cause.difference else cause.headline
+        if cause.place == f"jobs/{self.job}" and cause.verb in ("stopped", "purged"):  # there is no doubt about these
+            return f"{state}: somebody {cause.verb} it."
         if self.works is not False:
-            return f"{state}. {cause.role.capitalize()} of a fault: {reason}."
+            return f"{state}. The {cause.role} of its trouble: {reason}."
         return f"{state}, {'because' if cause.role == 'cause' else 'probably because'} {reason}."
 
     @property
@@ -176,7 +179,7 @@ class Explanation:
         return self.to_text().rstrip("\n")
 
     def _repr_html_(self) -> str:
-        return self._evidence_html()
+        return explanation_html(self)
 
     def _evidence_html(self) -> str:
         facts = [(html.label(label), html.escaped(text)) for label, text in (("Job", self.job), *self._facts())]

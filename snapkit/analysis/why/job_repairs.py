@@ -46,11 +46,15 @@ def job_step(outage: Outage, suspects: Sequence[Suspect]) -> Step | None:
 def _edits_to_undo(changed: Outage, suspects: Sequence[Suspect]) -> list[JobEdit]:
     """Return the first suspect and the other likely ones among the changes of a job, oldest first."""
     first = suspects[0]
+    first_failed = changed.failures[0].version if changed.failures else 0
     actions = {first.action}
     for suspect in suspects:
         # A stop is certain, but it does not clear the versions that failed before it.
         is_outranked = first.rank == Rank.PROVEN < suspect.rank and not is_off(changed.now.spec)
-        if suspect.rank == Rank.LATE or (suspect.rank < Rank.WEAK and not is_outranked):
+        is_likely = suspect.rank < Rank.WEAK and not is_outranked
+        # A version that passed its deployment is a weak suspect. But it is no target if the failures began with it.
+        has_failed = suspect.rank == Rank.WEAK and suspect.action.latest_index == first_failed
+        if is_likely or has_failed or suspect.rank == Rank.LATE:
             actions.add(suspect.action)
     return [edit for edit in changed.edits if edit.action in actions]
 
@@ -103,7 +107,7 @@ def _would_run(changed: Outage, version: Job) -> bool:
 def _revert(changed: Outage, job: Job, edits: Sequence[JobEdit]) -> Step:
     versions = stored_versions(changed.evidence.snapshot, [job.key])[job.key]
     causes = [edit.after.Version for edit in edits if edit.after is not None]
-    revert = choose_revert(versions, causes, may_scale=job.Type == "service")
+    revert = choose_revert(versions, causes)
     if revert.version is None:
         return _look(job, f"{revert.remark} {_EDIT_FILE}")
     target = next(version for version in versions if (version.get("Version") or 0) == revert.version)
@@ -136,5 +140,4 @@ def _revert_step(job: Job, revert: Revert, lead: str) -> Step:
     text = f"{lead} {job.ID} to version {revert.version}"
     text += f". {revert.remark}" if revert.remark else ":"
     flags = ["-detach"] if revert.has_canaries else []  # the command would wait for the promotion
-    scalings = [_command("scale", job, group, str(count)) for group, count in revert.counts.items()]
-    return Step(text, _command("revert", job, str(revert.version), flags=flags), tuple(scalings))
+    return Step(text, _command("revert", job, str(revert.version), flags=flags))

@@ -71,8 +71,8 @@ def _variable_step(outage: Outage, suspects: Sequence[Suspect], source: Snapshot
         return Step(f"{text} To recover it, copy server/keystore from a server, and pass it with --keystore.")
     if action.key in outage.evidence.snapshot.records("variables"):
         readers = _other_readers(outage, action)
-        others = f"also {listed(readers, MAX_LISTED)}" if readers else "no other job's template does"
-        text = f"If the new value is wrong, recover the old one. That affects {_AFFECTED['variables']} ({others})."
+        text = f"If the new value is wrong, recover the old one. That affects {_AFFECTED['variables']}"
+        text += f", also {listed(readers, MAX_LISTED)}." if readers else ". No other running job names it."
         return Step(f"{text} {_PREVIEW}", _preview(source, action))
     keys = [
         suspect.action.key for suspect in suspects if suspect.rank < Rank.WEAK and suspect.action.table == "variables"

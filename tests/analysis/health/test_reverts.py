@@ -21,13 +21,13 @@ def batch(release, **fields):
     return version(release, type="batch", **fields)
 
 
-def chosen(past, causes=(), **options):
+def chosen(past, causes=()):
     """Number the versions as Nomad does. None stands for one that it has deleted."""
     records = []
     for number, record in enumerate(past):
         if record is not None:
             records.append({**record, "Version": number, "JobModifyIndex": 10 + number, "SubmitTime": number})
-    return choose_revert(reversed(records), causes, **options)
+    return choose_revert(reversed(records), causes)
 
 
 NEVER_STABLE = {"MaxParallel": 0}
@@ -96,19 +96,6 @@ def test_it_says_what_else_the_revert_undoes():
     assert "undoes versions 1, 2" in chosen([good(), good("b"), good("c")], [1, 2]).remark.replace(" and", ",")
     assert "group app from 3 to 1" in chosen([good(), version("b", count=3)], [1]).remark
     assert "group app from 3 to 1" in chosen([good(), good(count=3)]).remark
-
-
-def test_a_later_scaling_is_repeated_only_if_nomad_will_accept_it():
-    def after_scaling(count, scaling=None, **fields):
-        past = [good(count=2, **fields), version("b", count=2), version("b", count=count)]
-        past[0]["TaskGroups"][0]["Scaling"] = scaling
-        revert = chosen(past, [1], may_scale=True)
-        return revert.version, revert.counts
-
-    assert after_scaling(3) == after_scaling(3, {"Max": 3}) == (0, {"app": 3})
-    assert after_scaling(1) == (None, {})
-    assert after_scaling(3, {"Max": 2}) == (None, {})
-    assert after_scaling(3, update={"MaxParallel": 1, "Canary": 1}) == (None, {})
 
 
 def test_only_manual_canaries_need_a_promotion():

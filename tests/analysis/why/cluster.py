@@ -83,6 +83,9 @@ class Cluster:
         self.group["Count"] = count
         [group] = self.versions[-1]["TaskGroups"]
         self.copy_version(-1, TaskGroups=[group | {"Count": count}], SubmitTime=at(self.index + 1))
+        event = {"Count": count, "PreviousCount": group["Count"], "Time": at(self.index), "CreateIndex": self.index + 1}
+        self.tables["scaling_events"] = [{"Namespace": "default", "JobID": "web", "ScalingEvents": {"web": [event]}}]
+        self.write()
         if not count:
             self.allocs = [alloc for alloc in self.allocs if alloc["ClientStatus"] == "failed"]
 

@@ -166,7 +166,7 @@ def two_bad_releases(job):
     job.bad_release(LOG_LEVEL="debug")
 
 
-@outage({1: 2})
+@outage(None)
 def bad_release_then_scaled_up(job):
     job.release()
     yield

@@ -80,7 +80,7 @@ def test_an_earlier_snapshot_has_the_first_failure(explain):
     [
         ("check", "nomad job revert -namespace=default check 4"),
         ("grown", "nomad job revert -namespace=default grown 4"),  # Nomad refuses to scale during its deployment
-        ("hung", "nomad job stop -namespace=default hung/periodic-"),
+        ("hung", "nomad alloc logs -stderr -namespace=default "),
         ("large", "nomad node status -verbose "),
         ("outside", "nomad alloc logs -stderr -namespace=default "),
         ("bad-rotation", "snapkit recover "),

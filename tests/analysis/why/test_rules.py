@@ -295,14 +295,14 @@ def other_job(cluster, name, task, **fields):
     return job | {"SubmitTime": at(cluster.index), "TaskGroups": [{"Name": "g", "Count": 1, "Tasks": [task]}]} | fields
 
 
-@pytest.mark.parametrize(("tag", "places"), [("primary", ["jobs/default/db"]), ("replica", [])])
+@pytest.mark.parametrize(("tag", "places"), [("primary", {"jobs/default/db"}), ("replica", set())])
 def test_a_service_needs_the_tag_that_is_read(tag, places):
     cluster = Cluster(Templates=[{"EmbeddedTmpl": '{{ range nomadService "primary.db" }}{{ end }}'}])
     cluster.others = [other_job(cluster, "db", {"Name": "db", "Services": [{"Name": "db", "Tags": [tag]}]})]
     cluster.save()
     cluster.others = []
     cluster.run(EXIT)
-    assert [change.place for change in cluster.why().changes] == places
+    assert {change.place for change in cluster.why().changes} == places
 
 
 @pytest.mark.parametrize(("priority", "expected"), [(60, ["jobs/default/web"]), (59, [])])
