@@ -5,10 +5,12 @@ from dataclasses import dataclass, field
 from tests.containers.cluster import IMAGE
 
 SECOND = 10**9
-#: Nomad replaces `${NAME}` in arguments, and leaves `$NAME` to the shell.
+#: Nomad replaces `${NAME}` in arguments, and leaves `$NAME` to the shell. Like a database, a sticky task keeps its
+#: file open, and does not start if the file has another owner.
 SERVE = """
 cd $NOMAD_TASK_DIR
 echo $NOMAD_JOB_ID $RELEASE $NOMAD_ALLOC_ID > index.html
+if [ $ROWS ]; then umask 077; exec 3>> $ROWS; fi
 if [ $HEALTHY = yes ]; then echo ok > health; else /bin/busybox ln -sf /run/healthy-$NOMAD_JOB_ID health; fi
 exec /bin/busybox httpd -f -p $NOMAD_PORT_http -h .
 """
@@ -30,6 +32,8 @@ class Job:
     bridge: bool = False  #: Whether the group has a network namespace, which takes a second container
     memory: int = 32  #: MB for each task
     sticky: bool = False
+    migrate: bool = True  #: Whether a sticky disk follows its replica to another node
+    local: bool = False  #: Whether the sticky data is in the task's local/, and not in alloc/data
     sidecar: bool = False
     prestart: bool = False  #: Whether a task has to finish first. With raw_exec, the file /run/block-NAME holds it
     check: bool = False  #: Whether Nomad checks /health, which an unhealthy release lacks
@@ -45,6 +49,8 @@ class Job:
         """Return the job for Nomad's API. With raw_exec, the file /run/healthy-NAME cures an unhealthy release."""
         server = self._task("server", SERVE)
         server["Env"] = {"RELEASE": str(release), "HEALTHY": "yes" if healthy else "no"}
+        if self.sticky:
+            server["Env"]["ROWS"] = "${NOMAD_TASK_DIR}/rows" if self.local else "${NOMAD_ALLOC_DIR}/data/rows"
         if self.driver == "docker" and not self.bridge:
             server["Config"]["network_mode"] = "host"
         tasks = [server]
@@ -65,7 +71,7 @@ class Job:
             "Tasks": tasks,
             "Networks": [network],
             "Services": [service],
-            "EphemeralDisk": {"Sticky": self.sticky, "Migrate": self.sticky, "SizeMB": 50},
+            "EphemeralDisk": {"Sticky": self.sticky, "Migrate": self.sticky and self.migrate, "SizeMB": 50},
             "RestartPolicy": {"Attempts": 2, "Delay": 5 * SECOND, "Mode": "fail"},
         }
         quick = {"MaxParallel": 10, "MinHealthyTime": SECOND // 2, "Stagger": SECOND}

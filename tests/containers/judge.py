@@ -4,7 +4,7 @@ import re
 from collections import Counter
 from dataclasses import dataclass
 
-from tests.containers.scenario import CANARIES, DEPLOYING, JOBS, KEPT, Day, desired
+from tests.containers.scenario import ADDED, CANARIES, DEPLOYING, JOBS, KEPT, Day, desired
 
 NEW_SERVERS = "preflight.new-servers"
 STOPS = "preflight.allocs-stop"
@@ -13,9 +13,12 @@ NEEDS_RESTART = "preflight.needs-agent-restart"
 DEPLOYMENT = "preflight.deployment"
 
 
+def mentions(text, name):
+    return re.search(rf"(?<![\w-]){re.escape(name)}(?![\w-])", text) is not None
+
+
 def is_named(name, findings):
-    pattern = re.compile(rf"(?<![\w-]){re.escape(name)}(?![\w-])")
-    return any(pattern.search(f"{finding.place} {finding.message}") for finding in findings)
+    return any(mentions(f"{finding.place} {finding.message}", name) for finding in findings)
 
 
 @dataclass(frozen=True)
@@ -23,7 +26,6 @@ class Judge:
     day: Day
     planned: tuple  #: The findings of the plan
     new_servers: bool
-    copied: frozenset = frozenset()  #: The jobs whose data the operator has copied as the plan advised
 
     def findings(self, *checks):
         return [finding for finding in self.planned if finding.check in checks]
@@ -64,9 +66,9 @@ class Judge:
         """Yield the faults when the restore has returned. A job may be down if the plan and the outcome say so."""
         yield from self._processes(world)
         yield from self._data(world)
-        errors = [finding for finding in outcome.report.finding_list if finding.severity == "error"]
+        errors = "\n".join(re.findall(r"^error: .*(?:\n  .*)*", outcome.text, re.M))
         for job, count in self.down(world).items():
-            if outcome.ok or not is_named(job, errors):
+            if outcome.status != 1 or not mentions(errors, job):
                 yield f"{job}: {count}, and the run does not fail with its name"
             if not self.predicts(job, NEEDS_RESTART, DEPLOYMENT):
                 yield f"{job}: {count}, and the plan did not predict that"
@@ -125,32 +127,11 @@ class Judge:
                 yield f"{node['Name']} is {node['Status']} and {node['SchedulingEligibility']}"
 
     def _data(self, world):
-        """Yield the sticky disks that lack rows. Only data that has left the backup's allocations may be lost."""
-        end = self.day.at_end
-        newest = {}  # A move to another node leaves an older copy behind. A purge has deleted the data already.
-        for each in sorted(end.allocs.values(), key=lambda each: each["CreateIndex"]):
-            if each["ID"] in end.rows:
-                newest[_slot(each)] = each["ID"]
-        for slot, alloc in newest.items():
-            job = end.allocs[alloc]["JobID"]
-            holders = {each["ID"] for each in world.allocs.values() if _slot(each) == slot}
-            if running := holders & {task.alloc for task in world.servers(job)}:
-                is_kept = all(world.rows.get(holder) == end.rows[alloc] for holder in running)
-            else:
-                is_kept = any(world.rows.get(holder) == end.rows[alloc] for holder in holders)
-            if is_kept:
-                continue
-            if alloc in self.day.at_backup.allocs:
-                yield f"{job}: its sticky data is lost, although the backup has its allocation"
-            elif job in self.copied:
-                yield f"{job}: its sticky data is lost, although it was copied as the plan advised"
-            elif not is_named(job, self.findings(DATA_LOST)) and (job in JOBS or not self.predicts(job)):
-                yield f"{job}: its sticky data is lost, and the plan did not name it"
-
-
-def _slot(alloc):
-    """Return what an allocation has in common with its replacements."""
-    return alloc["Name"], alloc["NodeID"] if alloc["JobType"] == "system" else ""
+        """Yield the sticky disks that lack rows. Only those of jobs that the backup lacks may be lost."""
+        yield from self.day.witness.lost_rows(self.day.at_backup, world)
+        for job in ADDED:
+            if job.sticky and not self.predicts(job.name, DATA_LOST):
+                yield f"{job.name}: its sticky data is lost, and the plan did not name it"
 
 
 def _should_run(alloc):

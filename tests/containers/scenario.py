@@ -4,9 +4,11 @@ import time
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from tests.containers.cluster import DATA_DIR, until
+from tests.containers import moves
+from tests.containers.cluster import until
 from tests.containers.jobs import SECOND, Job
-from tests.containers.world import ROWS, World, observe
+from tests.containers.witness import Witness
+from tests.containers.world import World, observe
 
 WORKERS = ("node-a", "node-b", "node-c")
 #: The only node of the pool `quiet`. It has no job to repair, so nothing wakes its client by chance.
@@ -59,7 +61,7 @@ RELEASED = (
     Job("released-distinct", "raw_exec", count=3, distinct_hosts=True),
     Job("released-sidecar", "raw_exec", sidecar=True, reschedule=False),
     Job("released-collected", "raw_exec", count=2),
-    Job("released-sticky", sticky=True, node="node-c"),
+    Job("released-sticky", sticky=True, migrate=False, local=True, node="node-c"),
     Job("released-sticky-cache", "raw_exec", sticky=True),
     Job("released-sticky-db", "raw_exec", sticky=True, port=3302, node="node-b", check=True),
     Job("released-sticky-system", "raw_exec", "system", sticky=True, port=3304),
@@ -72,7 +74,8 @@ FINISHED = (
     Job("rolling-finished", "raw_exec", count=2, check=True, update=REVERTING),
     Job("canary-promoted", count=2, check=True, update=CANARY),
 )
-JOBS = {job.name: job for job in (*KEPT, *STOPPED, *PURGED, *RELEASED, *SCALED, *FINISHED)}
+MOVING = (*moves.MOVED, moves.SWAPPED)
+JOBS = {job.name: job for job in (*KEPT, *STOPPED, *PURGED, *RELEASED, *MOVING, *SCALED, *FINISHED)}
 
 #: The jobs whose second release is in such a deployment at the time of the backup.
 ROLLING = ("rolling-kept", "rolling-finished")
@@ -94,9 +97,9 @@ ALL = JOBS | {job.name: job for job in ADDED}
 @dataclass(frozen=True)
 class Day:
     backup: Path
-    token: str  #: The management token in the backup
     at_backup: World
     at_end: World
+    witness: Witness
 
 
 def desired(job):
@@ -107,53 +110,58 @@ def stage(cluster):
     """Start the nodes and the jobs, save the backup, and go on with the day."""
     cluster.add_nodes({name: {} for name in WORKERS} | {QUIET: {"node_pool": "quiet"}})
     cluster.put("namespace/shop", {"Name": "shop"})
-    _release(cluster, JOBS.values(), 1)
-    _write_row(cluster, "before")
+    witness = Witness(cluster, ALL.values(), with_canaries=CANARIES)
+    moves.place_replicas(cluster)
+    release(cluster, JOBS.values(), 1)
+    witness.visit()
     _begin_deployments(cluster)
     backup = cluster.save(cluster.folder / "backup.snap")
     overdue = time.monotonic() + DEADLINE
     at_backup = observe(cluster)
 
     _finish_deployments(cluster)
+    moves.swap_replicas(cluster)
     for number in range(WRITES):
         cluster.put("var/counter", {"Items": {"value": str(number)}})
     _stop(cluster, (*STOPPED, *PURGED))  # A client can miss the purge of a job that runs.
     for job in PURGED:
         cluster.delete(f"{job.path()}&purge=true")
-    _release(cluster, (*RELEASED, *ADDED), 3)
-    _release(cluster, [replace(job, count=job.count + 1) for job in SCALED], 1)
-    _write_row(cluster, "after")
+        witness.forget(job)
+    release(cluster, (*RELEASED, *moves.moved(), *ADDED), 3)
+    release(cluster, [replace(job, count=job.count + 1) for job in SCALED], 1)
+    witness.visit()
     for task in at_backup.servers("released-collected"):  # as a client does when its disk fills up
         until(lambda task=task: cluster.request("PUT", f"client/allocation/{task.alloc}/gc").ok, "the collection")
     time.sleep(max(overdue - time.monotonic(), 0))
-    return Day(backup, cluster.token, at_backup, observe(cluster))
+    return Day(backup, at_backup, observe(cluster), witness)
 
 
-def _deployment(cluster, name):
-    return cluster.get(ALL[name].path("/deployment")) or {}
+def _deployment(cluster, job):
+    return cluster.get(job.path("/deployment")) or {}
 
 
-def _listed(cluster, name):
+def _listed(cluster, job):
     """Return the allocations of a job that Nomad does not list as ended."""
-    allocs = cluster.get(ALL[name].path("/allocations"))
+    allocs = cluster.get(job.path("/allocations"))
     return [alloc for alloc in allocs if alloc["ClientStatus"] in ("pending", "running")]
 
 
 def _wait_for_success(cluster, job):
     def is_done():
         version = cluster.get(job.path())["Version"]
-        deployment = _deployment(cluster, job.name)
+        deployment = _deployment(cluster, job)
         is_deployed = (deployment.get("JobVersion"), deployment.get("Status")) == (version, "successful")
         needs_none = job.type == "system" and not deployment  # before Nomad 1.11
-        states = [(alloc["JobVersion"], alloc["ClientStatus"]) for alloc in _listed(cluster, job.name)]
+        states = [(alloc["JobVersion"], alloc["ClientStatus"]) for alloc in _listed(cluster, job)]
         return states == [(version, "running")] * desired(job) and (is_deployed or needs_none)
 
     until(is_done, f"the release of {job.name}")
 
 
-def _release(cluster, jobs, release):
+def release(cluster, jobs, number):
+    """Run a release of some jobs, and wait until they answer."""
     for job in jobs:
-        cluster.put("jobs", job.spec(release))
+        cluster.put("jobs", job.spec(number))
     for job in jobs:
         _wait_for_success(cluster, job)
 
@@ -161,17 +169,17 @@ def _release(cluster, jobs, release):
         world = observe(cluster)
         return all(len(world.answers(job.name)) == desired(job) for job in jobs)
 
-    until(all_answer, f"the answers of release {release}")
+    until(all_answer, f"the answers of release {number}")
 
 
 def _begin_deployments(cluster):
     """Leave each job of `DEPLOYING` with one allocation of release 2. Only those of canaries are healthy."""
 
     def has_begun(name):
-        allocs = _listed(cluster, name)
+        allocs = _listed(cluster, JOBS[name])
         has_new = any(alloc["JobVersion"] == 1 for alloc in allocs)
         is_quiet = all((alloc["DesiredStatus"], alloc["ClientStatus"]) == ("run", "running") for alloc in allocs)
-        is_healthy = _deployment(cluster, name)["TaskGroups"]["app"]["HealthyAllocs"] == 1
+        is_healthy = _deployment(cluster, JOBS[name])["TaskGroups"]["app"]["HealthyAllocs"] == 1
         return has_new and is_quiet and (is_healthy or name not in CANARIES)
 
     hurried = "rolling-finished"
@@ -181,7 +189,7 @@ def _begin_deployments(cluster):
     for name in patient:
         until(lambda name=name: has_begun(name), f"the deployment of {name}")
     for name in FAILED:
-        cluster.put(f"deployment/fail/{_deployment(cluster, name)['ID']}", {})
+        cluster.put(f"deployment/fail/{_deployment(cluster, JOBS[name])['ID']}", {})
     cluster.put("jobs", replace(JOBS[hurried], update=HURRIED).spec(2, healthy=False))
     until(lambda: has_begun(hurried), f"the deployment of {hurried}")
 
@@ -189,7 +197,7 @@ def _begin_deployments(cluster):
 def _finish_deployments(cluster):
     for node in cluster.nodes.values():
         node.sh("echo ok > /run/healthy-rolling-finished")
-    canary = _deployment(cluster, "canary-promoted")["ID"]
+    canary = _deployment(cluster, JOBS["canary-promoted"])["ID"]
     cluster.put(f"deployment/promote/{canary}", {"DeploymentID": canary, "All": True})
     for job in FINISHED:
         _wait_for_success(cluster, job)
@@ -199,11 +207,4 @@ def _stop(cluster, jobs):
     for job in jobs:
         cluster.delete(job.path())
     for job in jobs:
-        until(lambda job=job: not _listed(cluster, job.name), f"the end of {job.name}")
-
-
-def _write_row(cluster, row):
-    """Append a line to the sticky disk of each job that runs."""
-    for job in ALL.values():
-        for alloc in _listed(cluster, job.name) if job.sticky else ():
-            cluster.nodes[alloc["NodeName"]].sh(f"echo {row} >> {DATA_DIR}/alloc/{alloc['ID']}/{ROWS}")
+        until(lambda job=job: not _listed(cluster, job), f"the end of {job.name}")

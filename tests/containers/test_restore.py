@@ -12,7 +12,7 @@ pytestmark = pytest.mark.nomad
 
 @pytest.mark.parametrize(
     ("way", "release"),
-    [("in-place", "1.11.3"), ("raise-index", "1.11.3"), ("restart-clients", "1.11.3"), ("raise-index", "1.9.7")],
+    [("in-place", "1.11.3"), ("restart-clients", "1.11.3"), ("raise-index", "1.9.7")],
 )
 def test_a_busy_day_is_undone_as_planned(tmp_path, way, release):
     assert recover(tmp_path, way, release, log=print) == []

@@ -7,7 +7,7 @@ import requests
 
 from tests.containers.cluster import DATA_DIR
 
-ROWS = "alloc/data/rows"  # the file of a sticky disk, in the directory of its allocation
+ROWS = ("alloc/data/rows", "server/local/rows")  # the file of a sticky disk, in the directory of its allocation
 
 
 @dataclass(frozen=True, order=True)
@@ -21,6 +21,7 @@ class Task:
     pid: int
     release: int = 0
     port: int = 0
+    replica: str = ""  #: The name of its allocation, such as `web.app[1]`
 
 
 @dataclass(frozen=True)
@@ -28,7 +29,7 @@ class World:
     tasks: frozenset  #: Each `Task` that runs
     answering: frozenset  #: The tasks whose web server answers as itself, and is healthy
     containers: frozenset  #: The allocations that have a running container, if only for their network
-    rows: dict  #: By allocation, the lines on its sticky disk
+    rows: dict  #: By the directory of an allocation, the lines on its sticky disk
     allocs: dict  #: By ID, the allocations that Nomad lists
     addresses: tuple  #: The registrations of services that Nomad lists
     nodes: tuple  #: The nodes that Nomad lists
@@ -62,7 +63,7 @@ class World:
         if not servers:
             words.append("NO PROCESS")
         if alloc in self.rows:
-            words.append(f"rows={','.join(self.rows[alloc])}")
+            words.append(f"rows={len(self.rows[alloc])}")
         return " ".join(words)
 
 
@@ -74,9 +75,7 @@ def observe(cluster):
     for node in cluster.nodes.values():
         tasks.update(tasks_on(node))
         containers.update(name[-36:] for name in node.sh("docker ps --format '{{.Names}}'").split())
-        for file in node.path(f"{DATA_DIR}/alloc").glob(f"*/{ROWS}"):
-            with suppress(OSError):
-                rows[file.parents[2].name] = file.read_text().split()
+        rows.update(_rows_on(node))
     answering = {task for task in tasks if task.name == "server" and _answers(cluster, task)}
     allocs = {alloc["ID"]: alloc for alloc in cluster.get("allocations?namespace=*&task_states=false")}
     addresses = []
@@ -85,6 +84,19 @@ def observe(cluster):
             addresses += cluster.get(f"service/{service['ServiceName']}?namespace={namespace['Namespace']}")
     nodes = tuple(cluster.get("nodes"))
     return World(frozenset(tasks), frozenset(answering), frozenset(containers), rows, allocs, tuple(addresses), nodes)
+
+
+def _rows_on(node):
+    rows = {}
+    for directory in node.path(f"{DATA_DIR}/alloc").glob("*"):
+        for file in ROWS:
+            with suppress(OSError):
+                rows[directory.name] = (directory / file).read_text().splitlines()
+    return rows
+
+
+def all_tasks(cluster):
+    return {task for node in cluster.nodes.values() for task in tasks_on(node)}
 
 
 def tasks_on(node):
@@ -103,7 +115,7 @@ def tasks_on(node):
             parents[pid] = int((process / "stat").read_text().rpartition(")")[2].split()[1])
             names = env["NOMAD_JOB_ID"], env["NOMAD_TASK_NAME"]
             numbers = int(env.get("RELEASE", 0)), int(env.get("NOMAD_HOST_PORT_http", 0))
-            found[pid] = Task(*names, node.name, env["NOMAD_ALLOC_ID"], pid, *numbers)
+            found[pid] = Task(*names, node.name, env["NOMAD_ALLOC_ID"], pid, *numbers, env["NOMAD_ALLOC_NAME"])
     return [task for pid, task in found.items() if parents[pid] not in found]  # httpd forks for each request
 
 
