@@ -22,7 +22,7 @@ from snapkit.restore.restore import Plan
 from snapkit.snapshot import Snapshot
 
 if TYPE_CHECKING:
-    from snapkit.analysis.log import Log
+    from snapkit.analysis.log import LogSource
     from snapkit.jupyter.changes import ChangesBrowser
     from snapkit.jupyter.explorer import SnapshotBrowser
 
@@ -46,7 +46,7 @@ _NO_CASE = _DefaultPath(CASE_FILE)
 def browse(
     x: Any,
     *others: Any,
-    log: Log | None = None,
+    log: LogSource | None = None,
     at: str = "",
     keep: str = "",
     case: str | os.PathLike[str] = _NO_CASE,
@@ -83,7 +83,7 @@ def browse(
 
 
 def _browser(
-    x: Any, others: Sequence[Any], log: Log | None, at: str, keep: str, reveal: bool
+    x: Any, others: Sequence[Any], log: LogSource | None, at: str, keep: str, reveal: bool
 ) -> SnapshotBrowser | Browser:
     # Each browser is imported when it is needed, because some take a while.
     if others and isinstance(x, pd.DataFrame):
@@ -132,7 +132,7 @@ def _browser(
     raise SnapshotError(f"browse() does not support the type {type(x).__name__}.", "", f"It takes {ACCEPTED}.")
 
 
-def browse_changes(sides: Sequence[Any], log: Log | None = None, reveal: bool = False) -> ChangesBrowser:
+def browse_changes(sides: Sequence[Any], log: LogSource | None = None, reveal: bool = False) -> ChangesBrowser:
     """Return a browser for the changes between snapshots: user actions, and all changed objects."""
     from snapkit.jupyter.changes import browser_of_changes
 

@@ -14,6 +14,7 @@ from functools import cache, cached_property
 from pathlib import Path
 
 import snapkit
+from snapkit.analysis.health.workload import NOT_FINE
 from tests.cli import run
 from tests.conftest import DATA, ORACLES
 from tests.raftlog.servers import data_directory
@@ -24,7 +25,6 @@ ARCHIVES = {path.name.removesuffix(".tar.xz"): path for path in sorted(_HERE.glo
 SAMPLES = ("v2.0.5", "outage", "who-did-it")
 SERVERS = ("server-v1.8.4", "server-v2.0.5-wal-short")  # their logs do not begin with the first entry
 NAMES = (*SAMPLES, *SERVERS, *ARCHIVES)
-NEEDS_ATTENTION = ("failed", "degraded", "recovering", "unknown", "waiting")
 MAX_JOBS = 3  # that `why` is asked about
 
 
@@ -59,7 +59,7 @@ class Series:
     @cached_property
     def jobs_in_trouble(self):
         health = self.ask(snapkit.health, self.snapshots[-1])
-        jobs = [key for key, job in health.iterrows() if job.State in NEEDS_ATTENTION and not job.ParentID]
+        jobs = [key for key, job in health.iterrows() if job.State in NOT_FINE and not job.ParentID]
         return jobs[:MAX_JOBS]
 
 

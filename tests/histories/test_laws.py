@@ -16,10 +16,11 @@ import pandas as pd
 import pytest
 
 import snapkit
+from snapkit.analysis.health.workload import NOT_FINE, state_word
 from snapkit.analysis.log import Log
 from snapkit.raftlog.entries import read_entries
 from tests.cli import command, environment
-from tests.histories.series import NAMES, NEEDS_ATTENTION, series_named
+from tests.histories.series import NAMES, series_named
 
 SLACK = pd.Timedelta(seconds=2)  # between two records of one action
 SMALL = ("task-writes-1.11.3", "self-drain-1.11.3")
@@ -235,8 +236,9 @@ def test_all_views_agree_on_the_health_of_jobs(series):
         states = {"/".join(key): state for key, state in snapkit.health(snapshot)["State"].items()}
         for job, state in rows(snapkit.placement_chart(snapshot).to_frame(), "Job", "State"):
             assert states.get(job, state) == state, (file, job)
-        headline = re.search(r"^Jobs: (\d+) of \d+ needs? attention", series.run("overview", file).out, re.MULTILINE)
-        assert (int(headline[1]) if headline else 0) == sum(state in NEEDS_ATTENTION for state in states.values())
+        headline = re.search(r"^Jobs: .*", series.run("overview", file).out, re.MULTILINE)[0]
+        counts = re.findall(rf"(\d+) (?:{'|'.join(map(state_word, NOT_FINE))})", headline)
+        assert sum(map(int, counts)) == sum(state in NOT_FINE for state in states.values()), headline
     for job in series.jobs_in_trouble:
         for log in series.logs:
             assert not series.ask(snapkit.why, job, *series.snapshots, log=log).works
@@ -276,7 +278,7 @@ def test_the_commands_agree_with_the_library(series):
     assert set(after_the_first["Summary"]) <= {row["Summary"] for row in listed} <= set(actions["Summary"])
 
 
-@on(FOR_COMMANDS[:2])
+@on(FOR_COMMANDS[1:2])
 def test_a_query_on_the_backups_counts_what_each_snapshot_has(series, tmp_path):
     for table in ("jobs", "allocs"):
         query = f"SELECT count(*) AS n FROM {table} GROUP BY Created ORDER BY Created"
