@@ -146,7 +146,7 @@ class ListWriter:
         return "; ".join(phrases)
 
     def _details(self, action: Action, limit: int | None) -> str:
-        details = self._texts.values.detail(action)
+        details = self._texts.values.detail(action).strip()
         if limit is not None:
             details = brief(details, limit)
         remarks = self._texts.brief_evidence(action)

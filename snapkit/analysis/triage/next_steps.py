@@ -56,12 +56,15 @@ def next_step(
     if log is not None and action.key and not (holder and holder.has_version):
         command = NEXT_STEPS["history_with_log" if holder else "history_in_log"]["command"]
     sources = [snapshot.meta.source for snapshot in snapshots]
+    following = [snapshot.meta.source for snapshot in snapshots if (snapshot.meta.index or 0) >= action.latest_index]
     values = {
         "first": sources[0],
+        "following": following[0] if following else sources[-1],  # Later ones lose the traces of a purged job.
         "last": sources[-1],
         "file": holder.source if holder else sources[-1],
         "table": action.table,
         "key": key_text(action.key),
+        "namespace": "".join(map(str, action.key[:1])),
         "name": "".join(map(str, action.key[-1:])),
         "token": action.accessor,
         "log": "" if log is None else log.source,
@@ -88,7 +91,6 @@ def _in_python(command: str, values: Mapping[str, str], files: Sequence[str], ke
         return ""
     literals = {name: repr(value) for name, value in values.items()}
     literals["object"] = repr(f"{values['table']}/{values['key']}")
-    literals["namespace"] = repr(next(iter(key), ""))
     literals["key_parts"] = ", ".join(map(repr, key))
     literals["files"] = ", ".join(map(repr, files))
     literals["before"] = repr(files[0])

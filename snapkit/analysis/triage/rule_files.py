@@ -88,7 +88,7 @@ FACTS: Mapping[str, Callable[[Action, FactFinder], Any]] = {
 }
 
 #: The placeholders in a rule's `next` command. `file` is the last snapshot that contains the object.
-PLACEHOLDERS = {"file", "files", "first", "last", "table", "key", "name", "token"}
+PLACEHOLDERS = {"file", "files", "first", "following", "last", "table", "key", "namespace", "name", "token"}
 MAX_RULE_SIZE = 100_000  # bytes
 #: The name of a rule's file. Some editors add `.txt`. Dotfiles are ignored.
 _FILE_NAME = re.compile(r"(?i)([^.].*?)\.toml(?:\.txt)?")

@@ -9,6 +9,7 @@ that only the rest of the list has. `MISSED` has what the list does not tell fro
 from __future__ import annotations
 
 import lzma
+import shlex
 from collections import Counter
 from functools import cache
 from pathlib import Path
@@ -359,6 +360,15 @@ def test_a_log_shows_what_was_overwritten_before_the_next_snapshot(tmp_path: Pat
 def test_a_management_token_that_was_never_used_is_suspicious() -> None:
     also = report("clinic").findings.set_index("Place").loc["jobs/ops/audit-ship", "Also"]
     assert "A dormant management token was used on a job" in also
+
+
+@pytest.mark.slow
+def test_the_search_for_a_purged_job_reads_the_snapshot_that_has_its_traces() -> None:
+    [finding] = [finding for finding in report("hijacker").finding_list if finding.place == "jobs/shop/tst7f3a"]
+    _, command, file, name = shlex.split(finding.advice)
+    assert command == "search"
+    with open_snapshot(file) as snapshot:
+        assert len(snapshot.search(name)) > 0
 
 
 def test_rotated_passwords_are_no_finding() -> None:
