@@ -42,6 +42,7 @@ from tests.support import forge, samples
 
 FORGED, TAG = "FORGED", "<zq>"
 CANARY = re.compile(r"zq(\d{5})qz")
+NEW_DOMAIN = re.compile(r"new host zq(\d{5})qz\.example\b")
 PASSWORD = re.compile(r"pw(\d{5})wp")
 #: Fields by which records refer to each other, and states. Output shows them as they are, so that they can be typed.
 IDENTIFIER = re.compile(r"(IDs?|(?<!ACLToken\.)(?<!VersionTag\.)Names?|Label|Namespace|Pool|AuthMethod|Hash|Status)$")
@@ -149,8 +150,15 @@ def may_come_out(place: str) -> bool:
     return place == KEY or (ends_so and place not in SECRETS and "Secret" not in place.rpartition(".")[2])
 
 
+def without_domain_in_job(match: re.Match[str]) -> str:
+    """Drop the domain of a URL if it is from a job. The threat model says that triage shows it."""
+    is_in_job = places[int(match[1])] in ("Task.Config", "Task.Env", "Template.EmbeddedTmpl", "Job.Meta", "Job.Payload")
+    return "" if is_in_job else match[0]
+
+
 def check_secrets(text: str, where: str) -> None:
     """Check that a text has only what may come out."""
+    text = NEW_DOMAIN.sub(without_domain_in_job, text)
     words = re.findall(r"[A-Za-z0-9+/]{24,}", text)
     encoded = [base64.b64decode(word[: len(word) // 4 * 4]).decode("latin-1") for word in words]
     shown = {places[int(number)] for number in CANARY.findall(text + "".join(encoded))}
