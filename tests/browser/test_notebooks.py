@@ -4,14 +4,16 @@ import re
 import shutil
 from io import BytesIO
 
+import nbformat
 import pytest
 from PIL import Image, ImageStat
 from playwright.sync_api import expect
 
+import snapkit
 from tests.browser.contrast import faint
 from tests.browser.driving import PANEL, PICTURES, THEMES, Lab, picture, run_all, use_theme, wait_until_idle
 
-from ..conftest import ROOT
+from ..conftest import ROOT, path_of
 
 EXPECTED = {
     "01-open-and-verify": ["meta.json", "It would restore", "masked:", "payments"],
@@ -164,3 +166,34 @@ def test_the_start_page_has_working_links_and_stays_unchanged(lab: Lab, browser)
         picture(page, "start")
         page.get_by_role("link", name="3. Compare").click()
         expect(page.locator(PANEL).get_by_role("heading", name="3.")).to_be_visible(timeout=30_000)
+
+
+def test_the_first_click_on_the_start_page_finds_a_cause(lab: Lab, browser) -> None:
+    with lab.page(browser, "notebooks/00-start-here.ipynb") as page:
+        run_all(page)
+        explorer = page.locator(PANEL).locator(".snapkit-explorer")
+        explorer.scroll_into_view_if_needed()
+        explorer.get_by_role("button", name="default/checkout").first.click()
+        explorer.get_by_role("button", name="Why?").click()
+        expect(explorer.locator(".snapkit-explanation")).to_contain_text("shared/reporting/*")
+        picture(page, "start-why")
+
+
+def test_notebook_4_with_an_address_ends_on_the_wizard(lab: Lab, browser) -> None:
+    notebook = nbformat.read(ROOT / "notebooks" / "04-restore-runbook.ipynb", 4)
+    with snapkit.serve(path_of("v2.0.5/friday")) as cluster:
+        parameters = next(cell for cell in notebook.cells if cell.cell_type == "code")
+        parameters.source += (
+            f"\naddress, archive, work = {cluster.address!r}, {str(path_of('v2.0.5/thursday'))!r}, '04'"
+        )
+        parameters.source += f"\nimport os; os.environ['NOMAD_TOKEN'] = {cluster.token!r}"
+        nbformat.write(notebook, lab.folder / "with-address.ipynb")
+        with lab.page(browser, "with-address.ipynb") as page:
+            run_all(page)
+            panel = page.locator(PANEL)
+            expect(panel.get_by_role("button", name="Check", exact=True)).to_be_in_viewport()
+            expect(panel.locator('[data-mime-type="application/vnd.jupyter.error"]')).to_have_count(0)
+            picture(page, "04-with-address")
+            cells = page.evaluate("() => window.jupyterapp.shell.currentWidget.context.model.toJSON().cells")
+            assert sum(bool(cell.get("outputs")) for cell in cells) == 1, "no outcome of the lesson is left"
+        assert cluster.changes == 0

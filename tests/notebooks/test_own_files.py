@@ -30,7 +30,7 @@ PARAMETERS = {
 #: What the outputs must contain.
 EXPECTED = {
     ("01-open-and-verify", "no ACLs"): "ACLs are disabled",
-    ("02-explore-state", "oldest release"): "Allocations of default/payments",
+    ("02-explore-state", "oldest release"): "<Chart default/payments",
     ("02-explore-state", "empty"): "The cluster has no nodes.",
     ("03-compare-snapshots", "oldest release"): "shop-deploy",
     ("03-compare-snapshots", "empty"): "no differences",
@@ -67,3 +67,8 @@ def test_notebook_6_verifies_each_file_once(shell, monkeypatch):
     verifications = calls_of(monkeypatch, backup_reader, "verify")
     run(shell, "06-fleet", {"backups": str(DATA / "v2.0.5/[mt]*.snap")})
     assert len(verifications) == 3
+
+
+def test_notebook_2_draws_a_job_that_is_down(shell):
+    run(shell, "02-explore-state", {"snapshot": DATA / "outage/friday.snap"})
+    assert shell.user_ns["health"].Down[shell.user_ns["worst"][0]]
