@@ -65,7 +65,7 @@ def browse(
             `backups/*.snap`, for a calendar of backups; a Client, for the current state of its cluster.
         others: Later snapshots to compare it with. Each is a Snapshot, its path or URL, or a Client. After a
             timeline: its snapshots, which have the details of each event.
-        log: The Raft log of a server, from `snapkit.open_log()`. It adds exact times and authors to the actions.
+        log: The Raft log of a server: its path, or an open log. It adds exact times and authors to the actions.
         at: The table or object of a snapshot to begin with, such as `jobs` or `jobs/shop/web`.
         keep: The retention rule of the backups in a calendar, such as `daily=14,monthly=12`. Pruned backups are
             not shown as missing.

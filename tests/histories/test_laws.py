@@ -237,7 +237,7 @@ def test_all_views_agree_on_the_health_of_jobs(series):
         for job, state in rows(snapkit.placement_chart(snapshot).to_frame(), "Job", "State"):
             assert states.get(job, state) == state, (file, job)
         headline = re.search(r"^Jobs: .*", series.run("overview", file).out, re.MULTILINE)[0]
-        counts = re.findall(rf"(\d+) (?:{'|'.join(map(state_word, NOT_FINE))})", headline)
+        counts = re.findall(rf"(\d+) (?:down|{'|'.join(map(state_word, NOT_FINE))})", headline)
         assert sum(map(int, counts)) == sum(state in NOT_FINE for state in states.values()), headline
     for job in series.jobs_in_trouble:
         for log in series.logs:

@@ -16,7 +16,7 @@ from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.periods import Period, indexes_around, log_covers
 from snapkit.analysis.log.authors import Author, sender_of
 from snapkit.analysis.records.changed_fields import changes_of
-from snapkit.analysis.records.excerpts import Excerpt, message_of
+from snapkit.analysis.records.excerpts import QUOTED, Excerpt, message_of
 from snapkit.analysis.records.node_fields import AVAILABILITY, is_configured
 from snapkit.analysis.records.packed import Key, index_of, number, time_of
 from snapkit.raftlog.requests import field_of
@@ -148,7 +148,7 @@ def _with_author(action: Action, drain: ActorReference, node: bytes, snapshot: S
 def _message_of_drain(node: bytes) -> Excerpt | None:
     """Return the text of `node drain -m`."""
     drain = dict(entries(pick(node, {"LastDrain": None}), b"LastDrain"))
-    return message_of(text_field(dict(entries(drain, b"Meta")).get(b"message")))
+    return message_of(text_field(dict(entries(drain, b"Meta")).get(b"message")), QUOTED)
 
 
 def _without_event(

@@ -32,9 +32,7 @@ def names_of_tokens(snapshots: Iterable[Snapshot], log: Log | None = None) -> di
 def summary(action: Action, tokens: Mapping[str, str]) -> str:
     """Return an action as a sentence without its subject: `created token svc-backup: management`."""
     sentence = f"{action.action} {name_of(action, tokens)}"
-    if action.detail.startswith(" ("):  # only the author's message
-        sentence += action.detail
-    elif action.detail:
+    if action.detail:
         sentence += f": {action.detail}"
     if action.doubt:
         sentence += f" ({action.doubt})"

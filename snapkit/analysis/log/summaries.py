@@ -31,7 +31,7 @@ def describe_write(write: ObjectWrite, before: bytes | None, authors: Authors, m
     verb = _ATTEMPTS.get(write.attempt, write.action)
     sentence = mask_credentials(f"{verb} {_name(write, before, authors)}", mask)
     if detail := write.detail + (write.message.shown(mask, MAX_MESSAGE_LENGTH) if write.message else ""):
-        sentence += detail if detail.startswith(" (") else f", {detail}"
+        sentence += f", {detail}"
     if write.verdict.outcome == "rejected":
         return f"{sentence}, {write.verdict.reason}"
     if write.record and before and (changes := describe_changes(write.table, before, write.record, mask)):

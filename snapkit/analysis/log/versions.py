@@ -30,7 +30,7 @@ from snapkit.analysis.log.outcomes import (
     text_of,
     variable_verdict,
 )
-from snapkit.analysis.records.excerpts import Excerpt, message_of
+from snapkit.analysis.records.excerpts import QUOTED, Excerpt, message_of
 from snapkit.analysis.records.packed import Key, index_of, version_tag
 from snapkit.errors import RecordError
 from snapkit.raftlog.requests import REQUEST, RequestType, field_of, plain
@@ -161,7 +161,7 @@ def _message(request: RequestType, values: Mapping[str, Buffer]) -> Excerpt | No
         return Excerpt("{}", str(field_of(values, "Name")), public=True)
     if request.name == "NodeUpdateDrain" and field_of(values, "DrainStrategy"):
         meta = field_of(values, "Meta")
-        return message_of(text_field(meta.get(b"message"))) if isinstance(meta, dict) else None
+        return message_of(text_field(meta.get(b"message")), QUOTED) if isinstance(meta, dict) else None
     if request.name == "ScalingEventRegister":
         return message_of(str(field_of(split_map(values.get("ScalingEvent", EMPTY_MAP)), "Message") or ""))
     return None

@@ -9,6 +9,7 @@ from snapkit.schema.credentials import Mask, mask_credentials
 from snapkit.snapshot.secrets import masker
 
 _MASK = masker()
+QUOTED = '"{}"'  # the template for a message that is the only detail of an action
 
 
 @dataclass(frozen=True, slots=True, repr=False)
@@ -44,6 +45,6 @@ class Excerpt:
         return self.shown(_MASK)
 
 
-def message_of(text: str) -> Excerpt | None:
-    """Return a user's message in parentheses, for the end of a summary; None if it is empty."""
-    return Excerpt(" ({})", text, public=True, free_text=True) if text else None
+def message_of(text: str, template: str = " ({})") -> Excerpt | None:
+    """Return a user's message for the end of a summary, by default in parentheses; None if it is empty."""
+    return Excerpt(template, text, public=True, free_text=True) if text else None

@@ -36,7 +36,7 @@ def test_a_cluster_without_acls_has_no_tokens():
     series = series_named("without-acls-1.9.7")
     actions = series.ask(snapkit.actions, *series.snapshots, log=None)
     assert set(actions["Accessor"]) == {""}
-    assert "drained node kali (kernel patch, ticket 812)" in set(actions["Summary"])
+    assert 'drained node kali: "kernel patch, ticket 812"' in set(actions["Summary"])
     assert snapkit.who_did(series.snapshots[-1])[["By", "ID"]].to_numpy().tolist() == [["anonymous", ""]]
     assert "snapkit log" not in output_of("who", series.files[-1], "--did")
 

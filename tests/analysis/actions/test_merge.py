@@ -116,7 +116,7 @@ def test_a_node_is_the_author_of_its_drain_but_not_of_its_reports():
         15: ("NodeUpdateDrain", by_node | {"DrainStrategy": {"Deadline": 1}, "Meta": {"message": "spot"}}),
     }
     nodes = {"nodes": [NODE]}
-    assert merged(nodes, nodes, requests, columns=("Summary", "Author")) == [("drained node c1 (spot)", "node c1")]
+    assert merged(nodes, nodes, requests, columns=("Summary", "Author")) == [('drained node c1: "spot"', "node c1")]
 
 
 @pytest.mark.essential
@@ -138,4 +138,4 @@ def test_the_purge_of_a_run_and_a_drain_are_the_same_with_and_without_the_log():
         history = snapkit.history("jobs/default/render", *series.snapshots, log=log).frame
         assert history["Summary"].iloc[-1] == "purged a run of job default/render: dispatch-1798320393-50a2d7eb"
         drains = series.ask(snapkit.actions, *series.snapshots, log=log).query("Action == 'drained'")
-        assert drains[["Summary", "Author"]].to_numpy().tolist() == [["drained node c1 (shutting down)", "node c1"]]
+        assert drains[["Summary", "Author"]].to_numpy().tolist() == [['drained node c1: "shutting down"', "node c1"]]
