@@ -49,6 +49,7 @@ PACKAGES = {
     "iptables": "/usr/sbin/iptables",
     "iproute2": "/bin/ip",
     "busybox-static": "/usr/share/doc/busybox-static",
+    "jq": "/usr/bin/jq",  # for the recipe in the manual
 }
 IMAGE = "busybox:1"
 DATA_DIR = "/var/lib/nomad"  # of every agent, on its machine

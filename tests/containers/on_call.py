@@ -14,8 +14,8 @@ PUT_BACK = "put-the-sticky-data-back"
 #: What the output asks the operator to set on a node. The first is the `data_dir` of the usual packages.
 ON_NODES = "export DATA_DIR=/var/lib/nomad SAVE_DIR=/var/lib/saved; mkdir -p $SAVE_DIR"
 LIST_TITLE = "What is left to do, in this order:"
-#: A command for a node. The sentence before it can ask for the file that the previous command has written.
-COPY = re.compile(r"(?P<carry>Copy that file into SAVE_DIR of \S+\s+)?On (?P<node>\S+): `(?P<command>[^`]*)`")
+#: A command for a node, or the request to carry the file that it has written to another node.
+COPY = re.compile(r"On (?P<node>\S+): `(?P<command>[^`]*)`|Copy that file into SAVE_DIR of (?P<target>[\w-]+)")
 
 
 @dataclass(frozen=True)
@@ -59,12 +59,13 @@ class OnCall:
             self._incident.stop_writes()
         source = None
         for copy in copies:
-            if copy["carry"]:
+            if copy["target"]:
                 pack = _over_ssh(source, "tar -C $SAVE_DIR -c .")
-                unpack = _over_ssh(copy["node"], "tar -C $SAVE_DIR -x")
+                unpack = _over_ssh(copy["target"], "tar -C $SAVE_DIR -x")
                 self._run(f"{pack} | {unpack}")
-            source = copy["node"]
-            self._run(_over_ssh(source, copy["command"]))
+            else:
+                source = copy["node"]
+                self._run(_over_ssh(source, copy["command"]))
 
     def restore(self, plan, *, raise_index=False):
         """Paste the last command of the plan, and return the outcome."""
