@@ -18,7 +18,7 @@ from snapkit.cli.app import app
 from snapkit.cli.inputs import require_free, source_of
 from snapkit.cli.options import Identity, Json, Keystore, Overwrite, argument, option
 from snapkit.cli.output import echo, print_json, print_text, prompt, write_document
-from snapkit.errors import SnapshotError, as_sentence
+from snapkit.errors import SnapshotError
 from snapkit.progress import phase
 
 if TYPE_CHECKING:
@@ -327,6 +327,7 @@ def _exit_on_preflight_error() -> Iterator[None]:
 
 def _resume(client: Client, journal: Path, confirm: str | None, **options: Any) -> Outcome:
     """Resume a restore, or roll it back. Prompt for confirmation if required."""
+    from snapkit.restore.planning.plan import prompt_lines
     from snapkit.restore.restore import ConfirmationError, resume
 
     try:
@@ -335,7 +336,7 @@ def _resume(client: Client, journal: Path, confirm: str | None, **options: Any) 
     except ConfirmationError as error:
         if confirm is not None or not sys.stdin.isatty():
             raise
-        echo(as_sentence(error.message), err=True)
+        echo(*prompt_lines(error), err=True)
         return _resume(client, journal, _prompt_for_cluster_id(), **options)
 
 
@@ -363,9 +364,9 @@ def _outcome_lines(outcome: Outcome) -> Iterator[str]:
     yield from _finding_lines(outcome)
     if outcome.server_error:
         yield f"Server error: {outcome.server_error}"
-    if outcome.status in ("restored", "rolled back") and os.environ.get("SNAPKIT_TOKEN_AFTER"):
+    if outcome.needs_token_after:
         swap = "export NOMAD_TOKEN=$SNAPKIT_TOKEN_AFTER SNAPKIT_TOKEN_AFTER=$NOMAD_TOKEN"  # for a rollback
-        yield f"If your token no longer works, swap the two tokens: {swap}"
+        yield f"Your token no longer works. Swap the two tokens: {swap}"
     yield f"Journal: {outcome.journal}. The SHA-256 of its last line is {outcome.head}."
     if outcome.safety and Path(outcome.safety).exists():
         yield f"The state before the restore: {outcome.safety}"

@@ -17,9 +17,17 @@ from snapkit.restore.clients.job_goals import JobKey
 from snapkit.restore.clients.job_traits import saved_traits
 from snapkit.restore.clients.operator_steps import restart_step
 from snapkit.restore.clients.workloads import OperatorStep, Workloads
+from snapkit.restore.planning.node_effects import late_disks
 from snapkit.restore.state.after_restore import Checked
 from snapkit.restore.state.replacement import Replacement
-from snapkit.restore.wording import CLIENT_DOES_NOT_CONNECT, PUT_THE_DATA_BACK, SAVE_THE_DATA, nomad_command
+from snapkit.restore.wording import (
+    CLIENT_DOES_NOT_CONNECT,
+    PUT_THE_DATA_BACK,
+    SAVE_THE_DATA,
+    SET_DIRECTORIES,
+    nomad_command,
+    put_disk_command,
+)
 
 MAX_LISTED = 20  # names in one sentence
 
@@ -33,7 +41,12 @@ def next_steps(replacement: Replacement, checked: Checked) -> list[OperatorStep]
     if waking.need_restart(checked):
         return list(_with_first_restart(replacement, checked, workloads, sticky))
 
-    steps = [*_put_back(sticky), *workloads.steps, *_silent_clients(replacement, checked)]
+    steps = [
+        *_put_back(sticky),
+        *_unpack(replacement, workloads),
+        *workloads.steps,
+        *_silent_clients(replacement, checked),
+    ]
     is_repaired = checked.repair is not None and not checked.repair.held
     if workloads.to_restart() and not is_repaired:
         steps.append(_repair(replacement, f"Restart the lost jobs. {remedy('same_repair')}"))
@@ -98,6 +111,20 @@ def _waiting_for_data(replacement: Replacement, workloads: Workloads) -> list[Jo
 def _put_back(sticky: list[JobKey]) -> Iterator[OperatorStep]:
     if sticky:
         yield OperatorStep(f"Put the saved sticky data of {_names(sticky)} back: {PUT_THE_DATA_BACK}")
+
+
+def _unpack(replacement: Replacement, workloads: Workloads) -> Iterator[OperatorStep]:
+    """Yield the steps for the disks that the plan or the prompt had the operator save, but not yet hand over."""
+    dead = {allocation.id for allocation in workloads.to_restart()}
+    replaced = replacement.states.get("before") if dead else None
+    if replaced is None:
+        return
+    for disk in late_disks(replaced, replacement.sent):
+        if disk.heir in dead:
+            text = (
+                f"On {disk.node_name}, unpack the data of {key_text(disk.job)}, if you have saved it. {SET_DIRECTORIES}"
+            )
+            yield OperatorStep(text, put_disk_command(disk.saved_from, disk.heir), node=disk.node_name, job=disk.job)
 
 
 def _pending_in_backup(replacement: Replacement, workloads: Workloads) -> list[JobKey]:

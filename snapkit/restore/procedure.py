@@ -199,7 +199,7 @@ def check_goal(replacement: Replacement, checked: Checked) -> Checked:
         workloads,
         is_final=not _has_finding(checked, waking.RESTART_CLIENTS),
         may_have_newer=waking.need_restart(checked),
-        held=repair.held if repair is not None else (),
+        repair=repair,
     )
     findings += consul_findings(workloads, replacement.sent, replacement.index_before)
     findings += blocked_findings(job for job in checked.blocked if workloads.jobs.get(job) != "running")
@@ -265,18 +265,24 @@ def finish(replacement: Replacement, checked: Checked) -> Outcome:
         sentences.append(raised_index.about_raise(run.journal))
     steps = next_steps(replacement, checked) if _has_expected_state(checked) else []
     outcome = run.end(status, " ".join(filter(None, sentences)), checked)
-    return replace(outcome, next_steps=tuple(steps), _routine=tuple(_routine_notes(replacement, checked)))
+    return replace(
+        outcome,
+        next_steps=tuple(steps),
+        needs_token_after=run.find_client() is not run.clients[0],
+        _routine=tuple(_routine_findings(replacement, checked)),
+    )
 
 
-def _routine_notes(replacement: Replacement, checked: Checked) -> Iterator[Finding]:
-    """Yield the notes that follow from snapkit's own writes, or from the fact that the servers were empty."""
+def _routine_findings(replacement: Replacement, checked: Checked) -> Iterator[Finding]:
+    """Yield the findings that follow from snapkit's own writes, or from the fact that the servers are new."""
     routine = set()
     if replacement.done_since_upload(client_probe.STEP, "restart-lost", "delete-addresses"):
         routine.add("check.drift")
     if replacement.has_new_servers and replacement.run.plan.live.get("empty"):
         routine.update(("check.drift", "check.unsaved-entries"))  # The clients report to them anew.
     for finding in checked.report.finding_list:
-        if finding.severity == "note" and finding.check in routine:
+        is_in_message = finding.check == waking.RESTART_CLIENTS
+        if is_in_message or (finding.severity == "note" and finding.check in routine):
             yield finding
 
 

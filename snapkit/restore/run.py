@@ -45,7 +45,8 @@ class Outcome:
     #: All that is left to do, in order, each with its `text` and maybe a `command`. It includes `workloads.steps`
     next_steps: tuple[OperatorStep, ...] = ()
     can_roll_back: bool = False  #: Whether the saved state exists, and is not that of new servers
-    _routine: tuple[Finding, ...] = field(default=(), repr=False)  # the notes that follow from the restore itself
+    needs_token_after: bool = False  #: Whether the cluster rejects the client's token, so that `token_after` was used
+    _routine: tuple[Finding, ...] = field(default=(), repr=False)  # the findings that tell the operator nothing new
 
     def __repr__(self) -> str:
         return plain(f"<Outcome {self.status}: {self.message}>")
@@ -59,7 +60,7 @@ class Outcome:
 
 
 def findings_to_read(outcome: Outcome) -> list[Finding]:
-    """Return the findings of an outcome, without the notes that only follow from the restore and its repair."""
+    """Return the findings of an outcome, without those that only follow from the restore and its repair."""
     if outcome.report is None:
         return []
     routine = set(outcome._routine)

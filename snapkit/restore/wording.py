@@ -41,9 +41,10 @@ def save_disk_command(allocation: str) -> str:
 
 
 def put_disk_command(saved_from: str, allocation: str) -> str:
-    """Return the command for a node that unpacks the saved disk of one allocation in the directory of another."""
+    """Return the command for a node that replaces the disk of an allocation with the saved disk of another."""
     target = _directory(allocation)
-    return f"mkdir -p {target} && tar --numeric-owner -C {target} -xpf {_saved_disk(saved_from)}"
+    # Stale files must not stay between the newer ones: a database would read both.
+    return f"mkdir -p {target} && tar --numeric-owner --recursive-unlink -C {target} -xpf {_saved_disk(saved_from)}"
 
 
 def _directory(allocation: str) -> str:

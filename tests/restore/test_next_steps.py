@@ -16,6 +16,7 @@ from snapkit.restore.clients.unreachable import find_orphans, orphan_findings, r
 from snapkit.restore.clients.workloads import JobWatch
 from snapkit.restore.journal import Journal
 from snapkit.restore.next_steps import next_steps
+from snapkit.restore.planning.node_effects import LateDisk
 from snapkit.restore.state.after_restore import Checked
 from snapkit.restore.state.replacement import Replacement
 from tests.restore.mock_cluster import MockCluster, simulate_clock
@@ -157,6 +158,24 @@ def test_on_the_old_servers_no_data_has_to_be_put_back(recovery):
     assert not procedure.is_first_outcome(recovery.replacement)
     assert beginnings(recovery.look()) == ["Restart the lost"]
     assert recovery.look(FOLLOWS) == []
+
+
+def test_a_saved_disk_is_unpacked_before_the_repair_and_never_after_it(recovery, monkeypatch):
+    recovery.has_new_servers = False
+    recovery.lose("db", sticky=True)
+    (ghost,) = recovery.cluster.allocs
+    recovery.upload()
+    monkeypatch.setattr(Replacement, "states", {"before": "the replaced state"})
+    monkeypatch.setattr(
+        "snapkit.restore.next_steps.late_disks", lambda *_: [LateDisk(("default", "db"), "new", ghost, "n0")]
+    )
+    unpack, repair = recovery.look()
+    assert (unpack.node, repair.command) == ("n0", REPAIR)
+    assert f"alloc/{ghost} -xpf" in unpack.command
+    recovery.look(FOLLOWS)
+    recovery.lose("web")
+    recovery.upload()
+    assert beginnings(recovery.look()) == ["Restart the lost"]
 
 
 def test_the_restart_of_a_client_that_never_accepted_a_probe_is_not_called_harmless(recovery):

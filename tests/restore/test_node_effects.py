@@ -10,7 +10,8 @@ import pytest
 import snapkit
 from snapkit.restore.journal import read
 from snapkit.restore.planning import impact, preflight
-from snapkit.restore.planning.node_effects import DATA_LOST, about_possible_loss, node_effects
+from snapkit.restore.planning.node_effects import DATA_LOST, about_possible_loss, late_disks, node_effects
+from snapkit.restore.planning.plan import prompt_lines
 from snapkit.restore.restore import ConfirmationError, PreflightError
 from snapkit.runbooks.verdict import StepFailedError
 from tests.restore.restoring import CONFIRM, THURSDAY, client_of
@@ -82,12 +83,42 @@ def test_the_printed_commands_hand_over_the_whole_disk(tmp_path):
         file = tmp_path / "data dir/alloc/new" / name
         file.parent.mkdir(parents=True)
         file.write_text(text)
-    (finding,) = of_check(effects(state([alloc("new", DB)]), BACKUP), DATA_LOST).values()
+    stale = tmp_path / "data dir/alloc/old/alloc/data/stale"
+    stale.parent.mkdir(parents=True)
+    stale.touch()
+    live = state([alloc("old", DB, runs=False), alloc("new", DB)])
+    (finding,) = of_check(effects(live, BACKUP), DATA_LOST).values()
     directories = {"DATA_DIR": str(tmp_path / "data dir"), "SAVE_DIR": str(tmp_path)}
     subprocess.run(["sh", "-c", finding.advice.split("`")[1]], env=os.environ | directories, check=True)
     heir = tmp_path / "data dir/alloc/old"
     assert {str(file.relative_to(heir)): file.read_text() for file in heir.rglob("*") if file.is_file()} == files
     assert (tmp_path / "new.tar").stat().st_mode & 0o077 == 0
+
+
+@pytest.mark.parametrize(
+    ("is_listed", "migrate", "previous", "is_late"),
+    [(False, False, "", True), (True, True, "first", True), (True, True, "", False), (True, False, "first", False)],
+    ids=["forgotten", "has migrated", "never moved", "only sticky"],
+)
+def test_a_disk_is_unpacked_after_the_upload_if_the_client_may_empty_the_directory(
+    is_listed, migrate, previous, is_late
+):
+    db = job("db", sticky=True, migrate=migrate)
+    backup = state([alloc("old", db, PreviousAllocation=previous)])
+    newer = [alloc("mid", db, runs=False), alloc("new", db, node="two")]
+    live = state([alloc("old", db, runs=False), *newer] if is_listed else newer)
+    (finding,) = of_check(effects(live, backup), DATA_LOST).values()
+    assert finding.advice.count(" -xpf ") == (0 if is_late else 1)
+    assert "Copy that file into SAVE_DIR of one." in finding.advice
+    with snapkit.open(live) as replaced, snapkit.open(backup) as restored:
+        assert late_disks(replaced, restored) == ([(("default", "db"), "new", "old", "one")] if is_late else [])
+
+
+def test_the_disk_of_a_system_job_is_not_handed_to_another_node():
+    logs = job("logs", sticky=True, kind="system")
+    live = state([alloc("old", logs, runs=False), alloc("new", logs, node="two")])
+    (finding,) = of_check(effects(live, state([alloc("old", logs)])), DATA_LOST).values()
+    assert "alloc/old" not in finding.advice
 
 
 @pytest.mark.parametrize(("disk", "count"), [({"sticky": True}, 2), ({"migrate": True}, 1)], ids=["sticky", "migrate"])
@@ -217,8 +248,9 @@ def test_a_restore_needs_acceptance_and_a_rollback_only_warns(friday, tmp_path):
     assert list(tmp_path.iterdir()) == []
     snapkit.apply_restore(client, plan, THURSDAY, accept=[DATA_LOST], restart_lost=True, **options)
 
-    with pytest.raises(ConfirmationError, match=r"sticky disks of job shop/web, group .* tar -cf "):
+    with pytest.raises(ConfirmationError, match=r"sticky disks of job shop/web, group .* tar -cf ") as caught:
         snapkit.rollback_restore(client, tmp_path / "j", timeout=0)
+    assert prompt_lines(caught.value)[-1] == f"To confirm, type {CONFIRM}."
     outcome = snapkit.rollback_restore(client, tmp_path / "j", confirm=CONFIRM, timeout=0)
     assert (outcome.status, outcome.state_ok) == ("rolled back", True)
     assert "check.data-lost" in set(outcome.to_frame()["Check"])

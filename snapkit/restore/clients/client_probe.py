@@ -105,9 +105,9 @@ def probe_clients(client: Client, journal: Journal, timeout: float, connect_time
     with journal.step(STEP) as details:
         seconds = min(max(timeout, WAIT[0]), WAIT[1])
         probes = results(*_run_probe(client, targets, seconds)) if targets else results({}, "")
-        details["obeying"] = [each.node for each in probes if each.result == "accepts"]
-        details["ignoring"] = [each.node for each in probes if each.result == "ignores"]
-        details["not_probed"] = [each.node for each in probes if each.result == "not probed"]
+        details["obeying"] = [probe.node for probe in probes if probe.result == "accepts"]
+        details["ignoring"] = [probe.node for probe in probes if probe.result == "ignores"]
+        details["not_probed"] = [probe.node for probe in probes if probe.result == "not probed"]
     return probes
 
 
@@ -151,7 +151,8 @@ def _run_probe(client: Client, nodes: Sequence[Stub], seconds: float) -> tuple[d
 
     def is_pending() -> bool:
         evaluations = client.get(f"/v1/job/{name}/evaluations", namespace=NAMESPACE).value or ()
-        return any(each["Status"] == "pending" and each["TriggeredBy"] == "job-register" for each in evaluations)
+        pending = [evaluation for evaluation in evaluations if evaluation["Status"] == "pending"]
+        return any(evaluation["TriggeredBy"] == "job-register" for evaluation in pending)
 
     def unreported() -> bool:
         for stub in client.get(f"/v1/job/{name}/allocations", namespace=NAMESPACE).value or ():

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shlex
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 
 from snapkit.remedies import remedy
 from snapkit.report.findings import JOB_DOWN, JOB_FAILED, JOB_IDLE, JOB_LOST, NODE_BLOCKED, Finding
@@ -35,7 +35,7 @@ def job_findings(
     *,
     is_final: bool = False,
     may_have_newer: bool = False,
-    held: Collection[JobKey] = (),
+    repair: Repair | None = None,
 ) -> Iterator[Finding]:
     """Report the jobs that are not running.
 
@@ -43,12 +43,15 @@ def job_findings(
         workloads: The last look at the jobs.
         is_final: Whether they have had their time, so that one that is down is an error.
         may_have_newer: Whether clients may run allocations that were started since the backup, unknown to Nomad.
-        held: The jobs that a repair has left for a later step.
+        repair: What was done about them, if anything.
     """
     by_job = defaultdict(list)
     for allocation in workloads.allocations:
         by_job[allocation.job].append(allocation)
     down = set(workloads.down if is_final else ())
+    held = repair.held if repair is not None else set()
+    restarted = repair.restarted if repair is not None else {}
+    awaits_repair = repair is None or may_have_newer  # Then the numbered list has one.
     in_steps = {step.job for step in workloads.steps}
     if workloads.steps:
         in_steps.update(leftover.job for leftover in workloads.leftovers)
@@ -60,7 +63,7 @@ def job_findings(
             message = _what_has_ended(affected, may_have_newer=may_have_newer)
             if job in held:
                 message += " Its repair follows after the restart." if may_have_newer else " It waits for its data."
-            has_step = job in in_steps or job in held or (may_have_newer and affected[0].job_type in LONG_RUNNING_TYPES)
+            has_step = job in in_steps or job in held or (awaits_repair and affected[0].job_type in LONG_RUNNING_TYPES)
             advice = FOLLOW_STEPS if has_step else _how_to_restart(affected[0])
             yield CHECKS[JOB_LOST if state == "lost" else JOB_FAILED].finding(place, message, advice)
         elif job in down:
@@ -73,6 +76,10 @@ def job_findings(
             yield CHECKS[JOB_UNKNOWN].finding(place, message, _how_to_find_out(job))
         elif state == "unknown":
             yield CHECKS[JOB_UNKNOWN].finding(place, _why_unknown(affected), _how_to_find_out(job))
+        elif state != "running" and may_have_newer and job in restarted:
+            yield CHECKS[JOB_IDLE].finding(
+                place, "It is repaired, and starts with the restart of the agents.", FOLLOW_STEPS
+            )
         elif state == "degraded":
             message = f"Only {workloads.counts[job]} allocations are running. {_reasons(by_job[job])}"
             yield CHECKS[JOB_IDLE].finding(place, message.strip(), FOLLOW_STEPS if may_have_newer else see_status)

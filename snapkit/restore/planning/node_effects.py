@@ -7,8 +7,10 @@ that may be affected.
 
 from __future__ import annotations
 
+import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import NamedTuple
 
 import msgspec
 
@@ -36,6 +38,7 @@ NODE_CHECKS = (
 )
 MAX_LISTED = 20  # names in one sentence
 WHAT_STOPS = "Tasks that were started since the backup will stop, and their directories will be deleted."
+HOW_TO_SAVE = f"To keep the data, stop its writer. {SET_DIRECTORIES}"
 
 JobKey = tuple[str, str]
 
@@ -111,7 +114,7 @@ def about_data_loss(findings: Iterable[Finding]) -> str:
     groups = groups_at_risk(findings, "error")
     if not groups:
         return ""
-    return f"It deletes the data on the sticky disks of {listed(groups, len(groups))}, unless you have copied it."
+    return f"It deletes the data on the sticky disks of {'; '.join(groups)}, unless you have copied it."
 
 
 def about_possible_loss(findings: Iterable[Finding]) -> str:
@@ -121,7 +124,7 @@ def about_possible_loss(findings: Iterable[Finding]) -> str:
         return ""
     return (
         "It deletes the sticky data of these groups if they were released or rescheduled since the backup: "
-        f"{listed(groups, MAX_LISTED)}. Save it before the restore: {SAVE_THE_DATA}."
+        f"{'; '.join(groups)}. Save it before the restore: {SAVE_THE_DATA}."
     )
 
 
@@ -259,14 +262,76 @@ def _disk_holders(now: Evidence, restored: Evidence) -> list[Alloc]:
 
 
 def _lost_disks(now: Evidence, restored: Evidence, *, can_be_accepted: bool = True) -> Iterator[Finding]:
-    for place, allocs in _by_group(_disk_holders(now, restored)).items():
+    holders = _disk_holders(now, restored)
+    heirs = _heirs(holders, now, restored)
+    for place, allocs in _by_group(holders).items():
         nodes = _node_names(allocs, now)
         message = f"The sticky data of {counted(len(allocs), 'allocation')} on {nodes} will be deleted."
-        sentences = ["To keep it, stop its writer.", SET_DIRECTORIES]
-        sentences += [_how_to_copy(alloc, now, restored) for alloc in allocs]
+        sentences = [HOW_TO_SAVE]
+        sentences += [_how_to_copy(alloc, heirs.get(alloc.ID), now, restored) for alloc in allocs]
+        if any(_may_rebuild_directory(heirs[alloc.ID], now) for alloc in allocs if alloc.ID in heirs):
+            sentences.append(
+                "Don't have the lost jobs restarted in the same run: the outcome has the step that unpacks."
+            )
         if can_be_accepted:
             sentences.append(f"Then {remedy('accept_data_loss')}.")
         yield CHECKS[DATA_LOST].finding(place, message, " ".join(sentences))
+
+
+def disk_lines(findings: Iterable[Finding]) -> list[str]:
+    """Return errors about sticky disks for a terminal: the preparation once, and each command on its own line."""
+    lines = [HOW_TO_SAVE]
+    for finding in findings:
+        lines.append(f"  {finding.located}")
+        advice = finding.advice.removeprefix(HOW_TO_SAVE).strip()
+        lines += [f"    {part}" for part in re.split(r"(?<=`\.) ", advice)]
+    return lines
+
+
+class LateDisk(NamedTuple):
+    """A saved disk that can be unpacked only after the upload."""
+
+    job: JobKey
+    saved_from: str  # the ID of the removed allocation
+    heir: str  # the ID of the restored one
+    node_name: str  # of the heir
+
+
+def late_disks(replaced: Snapshot, restored: Snapshot) -> list[LateDisk]:
+    before = Evidence(replaced)
+    after = Evidence(restored)
+    disks = []
+    for holder, heir in _heirs(_disk_holders(before, after), before, after).items():
+        if _may_rebuild_directory(heir, before):
+            disks.append(LateDisk(_job_of(heir), holder, heir.ID, _node_name(heir, after)))
+    return sorted(disks)
+
+
+def _may_rebuild_directory(heir: Alloc, now: Evidence) -> bool:
+    """Whether its client may empty its directory when it receives the allocation again.
+
+    A client that has forgotten an allocation repeats its migration, and starts afresh when that fails. It may also have
+    forgotten one that the servers still list. Source: client/allocrunner/migrate_hook.go in Nomad.
+    """
+    has_migrated = _disk(heir).Migrate and bool(heir.PreviousAllocation)
+    return has_migrated or heir.ID not in now.allocs_by_id
+
+
+def _heirs(holders: Iterable[Alloc], now: Evidence, restored: Evidence) -> dict[str, Alloc]:
+    """Return the restored allocation that should get the data of a holder, by its ID. Each gets only the newest."""
+    heirs: dict[str, Alloc] = {}
+    taken = set()
+    for holder in sorted(holders, key=lambda alloc: (alloc.is_live, alloc.CreateIndex), reverse=True):
+        for candidate in restored.allocs_of.get(_job_of(holder), ()):
+            is_same_replica = candidate.is_live and candidate.Name == holder.Name
+            if _job(holder).is_system:  # It has the same name on each node.
+                is_same_replica = is_same_replica and candidate.NodeID == holder.NodeID
+            is_free = candidate.ID not in taken and not _still_runs(candidate, now)
+            if is_same_replica and is_free and _is_sticky(candidate):
+                heirs[holder.ID] = candidate
+                taken.add(candidate.ID)
+                break
+    return heirs
 
 
 def _has_passed_data(alloc: Alloc, now: Evidence) -> bool:
@@ -277,23 +342,20 @@ def _has_passed_data(alloc: Alloc, now: Evidence) -> bool:
     return successor.NodeID == alloc.NodeID or _disk(successor).Migrate
 
 
-def _how_to_copy(alloc: Alloc, now: Evidence, restored: Evidence) -> str:
-    """Return the commands that save the data of an allocation, and that give it to the restored one."""
+def _how_to_copy(alloc: Alloc, heir: Alloc | None, now: Evidence, restored: Evidence) -> str:
+    """Return the commands that save the data of an allocation, and that give it to its heir if that is safe now."""
     save = save_disk_command(alloc.ID)
     node = _node_name(alloc, now)
-    heirs = []
-    for candidate in restored.allocs_of.get(_job_of(alloc), ()):
-        is_same_replica = candidate.is_live and candidate.Name == alloc.Name
-        if is_same_replica and _is_sticky(candidate) and not _still_runs(candidate, now):
-            heirs.append(candidate)
-    if not heirs:
+    if heir is None:
         return f"On {node}: `{save}`."
-    heir = max(heirs, key=lambda candidate: candidate.NodeID == alloc.NodeID)
-    hand_over = put_disk_command(alloc.ID, heir.ID)
-    if heir.NodeID == alloc.NodeID:
-        return f"On {node}: `{save} && {hand_over}`."
     target = _node_name(heir, restored)
-    return f"On {node}: `{save}`. Copy that file into SAVE_DIR of {target}. On {target}: `{hand_over}`."
+    transfer = "" if heir.NodeID == alloc.NodeID else f" Copy that file into SAVE_DIR of {target}."
+    if _may_rebuild_directory(heir, now):
+        return f"On {node}: `{save}`.{transfer}"
+    hand_over = put_disk_command(alloc.ID, heir.ID)
+    if not transfer:
+        return f"On {node}: `{save} && {hand_over}`."
+    return f"On {node}: `{save}`.{transfer} On {target}: `{hand_over}`."
 
 
 def _still_runs(alloc: Alloc, now: Evidence) -> bool:
@@ -324,7 +386,6 @@ def _agent_restarts(
 ) -> Iterator[Finding]:
     """Name the jobs whose replacements wait until a client reports the end of a ghost."""
     deploying = {deployment.job for deployment in deployments}
-    subject = "It" if is_certain else "If it was stopped or replaced since the backup, it"
     for job, allocs in _by_job(ghosts).items():
         with_ports = [alloc for alloc in allocs if _group(alloc).static_ports]
         if with_ports:
@@ -340,5 +401,7 @@ def _agent_restarts(
         else:
             continue
         nodes = _node_names(with_ports or allocs, restored)
-        message = f"{subject} {verb} be down until you restart the Nomad agent of {nodes} ({reason})."
+        message = f"It {verb} be down until you restart the Nomad agent of {nodes} ({reason})."
+        if not is_certain:  # New servers need one restart of all agents anyway.
+            message = f"If it was replaced since the backup, it may need a second restart of {nodes} ({reason})."
         yield CHECKS["preflight.needs-agent-restart"].finding(_place(job), message)

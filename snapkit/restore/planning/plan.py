@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import os
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
 from pathlib import Path
@@ -27,7 +27,7 @@ from snapkit.report.html import display, page, plain, render
 from snapkit.report.text import counted, format_time, listed
 from snapkit.restore.options import PreflightOptions, RestoreOptions
 from snapkit.restore.planning.impact import MANAGED, Effect, effects
-from snapkit.restore.planning.node_effects import DATA_LOST, NODE_CHECKS, groups_at_risk
+from snapkit.restore.planning.node_effects import DATA_LOST, NODE_CHECKS, disk_lines, groups_at_risk
 from snapkit.restore.planning.preflight import are_new_servers, run_checks
 from snapkit.restore.planning.preflight_inputs import PreflightInputs, collect_inputs
 from snapkit.snapshot import Snapshot
@@ -58,6 +58,13 @@ class PlanChangedError(RestoreError):
 
 class ConfirmationError(RestoreError):
     """The confirmation is not the first eight characters of the live cluster's ID. Nothing was sent."""
+
+    _lines: Sequence[str] = ()  # what a prompt shows, if the message is too long for one line
+
+
+def prompt_lines(error: ConfirmationError) -> Sequence[str]:
+    """Return what to show before a prompt for the missing confirmation."""
+    return error._lines or [as_sentence(error.message)]
 
 
 class PlannedArchive(TypedDict, total=False):
@@ -161,7 +168,11 @@ class Plan:
         yield f"Plan: restore {self.archive['source']} into {self.live['address']}"
         if errors := self.errors():
             yield "Errors that block the restore:"
-            yield from _grouped(errors)
+            yield from _grouped(error for error in errors if error.check != DATA_LOST)
+        if disks := [error for error in errors if error.check == DATA_LOST]:
+            preparation, *lines = disk_lines(disks)
+            yield f"  {DATA_LOST}: {preparation}"
+            yield from (f"  {line}" for line in lines)
         if warnings := self._warnings():
             yield "Warnings:"
             yield from _grouped(warnings)

@@ -6,6 +6,8 @@ is the state that was replaced.
 
 from __future__ import annotations
 
+import json
+import shlex
 import time
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
@@ -39,7 +41,7 @@ from snapkit.restore.options import TIMEOUT
 from snapkit.restore.planning.impact import MANAGED
 from snapkit.restore.planning.preflight import decreased_indexes
 from snapkit.restore.planning.preflight_inputs import AUTOPILOT, autopilot_settings, settings_text
-from snapkit.restore.wording import CHECKS, status_command
+from snapkit.restore.wording import CHECKS, nomad_command, status_command
 from snapkit.snapshot import Snapshot
 
 MAX_VARIABLES = 50  # variables read after a restore; at least one for each root key
@@ -186,7 +188,9 @@ def _set_autopilot(client: Client, settings: Mapping[str, Any]) -> Iterator[Find
             client.put(AUTOPILOT, settings)
     except ClusterError as error:
         message = f"{as_sentence(error.message)} The settings were: {settings_text(settings)}."
-        yield CHECKS["check.autopilot"].finding("Autopilot", message)
+        put = nomad_command("operator api", AUTOPILOT, X="PUT")
+        advice = f"Set them again: `echo {shlex.quote(json.dumps(dict(settings)))} | {put}`"
+        yield CHECKS["check.autopilot"].finding("Autopilot", message, advice)
 
 
 @phase("Waiting for clients and evaluations")
@@ -202,7 +206,7 @@ def _wait_for_clients(client: Client, before: Snapshot | None, deadline: float) 
             pending = client.get("/v1/evaluations", namespace="*", status="pending").value or []
             # Some are deliberately delayed. Others have no time, or `0001-01-01T00:00:00Z`.
             now = f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%S}Z"
-            due = [each for each in pending if str(each.get("WaitUntil") or "") < now]
+            due = [evaluation for evaluation in pending if str(evaluation.get("WaitUntil") or "") < now]
             return bool(due or expected - ready)
         return True
 

@@ -17,7 +17,7 @@ from snapkit.restore.clients.stubs import list_allocations, should_run
 from snapkit.restore.confirmation import confirms_rollback
 from snapkit.restore.journal import newest_restore
 from snapkit.restore.planning.impact import effects
-from snapkit.restore.planning.node_effects import about_data_loss, data_at_risk
+from snapkit.restore.planning.node_effects import about_data_loss, data_at_risk, disk_lines
 from snapkit.restore.planning.plan import ConfirmationError, Plan, RestoreError
 from snapkit.restore.planning.same_cluster import require_cluster_of_journal
 from snapkit.restore.run import RestoreRun
@@ -135,9 +135,11 @@ def _begin(replacement: Replacement, confirm: str | None, saved: Path) -> None:
         message = "A rollback of this restore has to be confirmed."
         if confirm is not None:
             message = f"The confirmation {confirm!r:.40} is wrong."
-        message = " ".join([message, *_losses(replacement)])
-        message += f" The current state will be saved to {saved} first."
-        raise ConfirmationError(message, "", remedy("confirm", text=run.plan.confirmation))
+        lines = [message, *_losses(replacement), f"The current state will be saved to {saved} first."]
+        advice = remedy("confirm", text=run.plan.confirmation)
+        error = ConfirmationError(" ".join(line.strip() for line in lines), "", advice)
+        error._lines = [*lines, f"To confirm, type {run.plan.confirmation}."]
+        raise error
     run.journal.write("rollback", "begun", confirmed=run.plan.confirmation)
 
 
@@ -157,8 +159,7 @@ def _losses(replacement: Replacement) -> list[str]:
         sentences.append(f"It reverts these changes since the restore: {listed(newer, MAX_LISTED)}.")
     if disks:
         sentences.append(about_data_loss(disks))
-    for disk in disks:
-        sentences.append(f"For {disk.place}: {disk.advice}")
+        sentences += disk_lines(disks)
     return sentences
 
 

@@ -80,7 +80,8 @@ def _deleted_data(replacement: Replacement) -> Iterator[Finding]:
     """Name the sticky disks that were deleted without acceptance: by a rollback, or after the last preflight check."""
     before = replacement.states.get("before")
     is_accepted = DATA_LOST in replacement.run.accepted and not replacement.is_rollback
-    if before is not None and not is_accepted:
+    was_reported = bool(replacement.done_since_upload("end"))
+    if before is not None and not is_accepted and not was_reported:
         yield from deleted_data(before, replacement.sent)
 
 
@@ -100,7 +101,7 @@ def journal_details(checked: Checked) -> dict[str, Any]:
     if workloads is not None:
         details["jobs"] = workloads.summary
         for state in ("lost", "unknown"):
-            details[state] = [each.id for each in workloads.allocations if each.state == state]
+            details[state] = [alloc.id for alloc in workloads.allocations if alloc.state == state]
     if checked.drift is not None:
         details["drift"] = checked.drift.headline
     return details
