@@ -12,6 +12,7 @@ from snapkit.report.html import escaped, plain
 
 #: The path of the task that a field belongs to, or else that of its group.
 _OWNER = re.compile(r'TaskGroups\["[^"]*"\](\.Tasks\["[^"]*"\])?(?=\.)')
+MIN_FIELDS = 3  # of a group. A heading for fewer would separate a removed argument from the one that replaces it
 Field = Mapping[Any, Any]  # a row of `ActionTable.changes()`
 
 
@@ -19,7 +20,7 @@ def field_groups(fields: Iterable[Field]) -> Iterator[tuple[str, list[Field]]]:
     """Yield a path and the fields below it, with relative paths. The path is empty for fields that stand alone."""
     for (path, _), consecutive in groupby(fields, key=_group_of):
         members = list(consecutive)
-        if path and len(members) > 1:
+        if path and len(members) >= MIN_FIELDS:
             yield path, [{**field, "Path": field["Path"].removeprefix(f"{path}.")} for field in members]
         else:
             yield "", members
