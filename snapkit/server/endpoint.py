@@ -199,7 +199,8 @@ class Endpoint:
         secret = _secret(request)
         if self._served.allow_anonymous or cluster.is_session_token(secret):
             return
-        if secret and await run_in_threadpool(cluster.knows, secret):
+        is_known = await run_in_threadpool(cluster.knows, secret) if secret else False
+        if is_known:
             return
         has_acls = await run_in_threadpool(cluster.has_acls) if secret else False
         if has_acls:  # Nomad rejects this token, too

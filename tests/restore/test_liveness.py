@@ -8,6 +8,7 @@ import pytest
 import snapkit
 from snapkit.client.cluster_errors import ClusterTimeoutError, ServerError
 from snapkit.restore.clients.dead_addresses import address_findings, dead_addresses, delete_addresses
+from snapkit.restore.clients.job_goals import Goals
 from snapkit.restore.clients.last_reports import LastReports, client_work, last_reports
 from snapkit.restore.clients.stubs import was_received_again
 from snapkit.restore.clients.workloads import JobWatch
@@ -115,6 +116,27 @@ def test_a_failing_readiness_check_does_not_make_a_job_down(mode, state, monkeyp
         cluster, "_on_client", lambda words, query: results if "checks" in words else respond(words, query)
     )
     assert JobWatch(cluster, cluster.goals()).look().jobs == {("default", "web"): state}
+
+
+@pytest.mark.parametrize(
+    ("service", "version", "state"),
+    [
+        ({"Provider": "nomad", "Checks": [{"Type": "http"}]}, 3, "starting"),
+        ({"Provider": "nomad"}, 2, "starting"),
+        ({"Provider": "nomad"}, 3, "running"),
+        ({"Provider": "consul", "Checks": [{"Type": "http"}]}, 3, "running"),
+    ],
+    ids=["Nomad's check", "an older version", "no check", "Consul's check"],
+)
+def test_checks_are_read_unless_the_version_is_known_to_have_none(service, version, state):
+    cluster = MockCluster()
+    (web,) = cluster.add_job("web", ["n0"])
+    cluster.allocs[web]["JobVersion"] = version
+    cluster.checks["web"] = "failure"  # It shows only if the client is asked.
+    group = {"Name": "g", "Count": 1, "Tasks": [{"Name": "t", "Services": [service]}]}
+    job = {"Namespace": "default", "ID": "web", "Type": "service", "Version": 3, "JobModifyIndex": 1}
+    with snapkit.open(samples.archive({"jobs": [job | {"TaskGroups": [group]}]})) as snapshot:
+        assert JobWatch(cluster, Goals(snapshot)).look().jobs == {("default", "web"): state}
 
 
 def test_checking_again_asks_only_about_what_can_change_without_a_report(monkeypatch):

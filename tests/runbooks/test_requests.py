@@ -11,7 +11,7 @@ from tests.runbooks.running import run_cells
 
 @pytest.mark.essential
 @pytest.mark.usefixtures("operator")
-def test_a_running_allocation_without_checks_costs_two_requests(monkeypatch):
+def test_a_running_allocation_without_checks_costs_one_request(monkeypatch):
     requests = Counter()
     answer = SimulatedCluster.answer
 
@@ -24,4 +24,7 @@ def test_a_running_allocation_without_checks_costs_two_requests(monkeypatch):
     run = run_cells("restore-cluster")
     running = [allocation.id for allocation in run.outcome.workloads.allocations if allocation.state == "running"]
     assert run._checked.repair.restarted, "without a repair, there is only one look"
-    assert {requests[allocation] for allocation in running} == {2}
+    # A replacement of a job that was written since may have checks.
+    untouched = set(running) & run._checked.watch._goals.started.keys()
+    assert {requests[allocation] for allocation in untouched} == {1}
+    assert max(requests[allocation] for allocation in running) <= 2

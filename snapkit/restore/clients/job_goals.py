@@ -48,6 +48,7 @@ class JobGoal:
     ran: int  # how many ran in the snapshot
     unproven: int = 0  # how many of these their deployment had not found healthy
     failed_version: int | None = None  # this version, if its deployment has failed and each replacement would run it
+    version_without_checks: int | None = None  # this version, if it is known to have none of Nomad's checks
 
     def count(self, existing: Iterable[Place], running: Sequence[Place], ready_nodes: Collection[str]) -> JobCount:
         """Count the running allocations. `existing` has all that should run, whether they do or not."""
@@ -103,7 +104,15 @@ def _goal(evidence: Evidence, job: Job, index: int) -> JobGoal:
     places = tuple((slot.group, slot.alloc.NodeID if slot.alloc and job.is_system else "") for slot in job_slots)
     working = [slot.alloc for slot in job_slots if slot.works and slot.alloc is not None]
     unproven = [alloc for alloc in working if alloc.DeploymentID and not alloc.was_healthy]
-    return JobGoal(index, job.is_system, places, len(working), len(unproven))
+    goal = JobGoal(index, job.is_system, places, len(working), len(unproven))
+    return goal if _has_nomad_checks(job) else replace(goal, version_without_checks=job.Version)
+
+
+def _has_nomad_checks(job: Job) -> bool:
+    for group in job.TaskGroups or ():
+        if any(service.Provider == "nomad" and service.Checks for service in group.all_services):
+            return True
+    return False
 
 
 def last_event_time(alloc: Alloc, event_type: str) -> int:

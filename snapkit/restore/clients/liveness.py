@@ -17,7 +17,7 @@ import copy
 import re
 import time
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from typing import Any, Literal, NamedTuple, TypeAlias, TypeVar
@@ -77,8 +77,13 @@ def for_each_node(title: str, function: Callable[[str], T], nodes: Iterable[str]
     return results
 
 
-def observe(client: Client, allocations: Iterable[Stub], ready_nodes: Mapping[str, Stub]) -> dict[str, Observation]:
-    """Return an observation for the ID of each allocation. A client that does not respond is asked only once."""
+def observe(
+    client: Client, allocations: Iterable[Stub], ready_nodes: Mapping[str, Stub], without_checks: Collection[str] = ()
+) -> dict[str, Observation]:
+    """Return an observation for the ID of each allocation. A client that does not respond is asked only once.
+
+    `without_checks` has the IDs of allocations that have none of Nomad's checks, which saves a request for each.
+    """
     by_node = defaultdict(list)
     for allocation in allocations:
         by_node[allocation["NodeID"]].append(allocation)
@@ -87,7 +92,7 @@ def observe(client: Client, allocations: Iterable[Stub], ready_nodes: Mapping[st
     def ask(node: str) -> dict[str, Observation]:
         if node in ready_nodes:
             with suppress(_SilentError):
-                return _NomadClient(client, ready_nodes[node]).observe(by_node[node])
+                return _NomadClient(client, ready_nodes[node]).observe(by_node[node], without_checks)
         return {allocation["ID"]: Observation("silent") for allocation in by_node[node]}
 
     observations: dict[str, Observation] = {}
@@ -131,7 +136,7 @@ class _NomadClient:
         self._client = client
         self._node = node
 
-    def observe(self, allocations: Sequence[Stub]) -> dict[str, Observation]:
+    def observe(self, allocations: Sequence[Stub], without_checks: Collection[str]) -> dict[str, Observation]:
         signs = {allocation["ID"]: self._socket_sign(allocation) for allocation in allocations}
         ended = [allocation for allocation in allocations if signs[allocation["ID"]] == "ended"]
         without_socket = [allocation for allocation in allocations if signs[allocation["ID"]] == "unknown"]
@@ -143,7 +148,13 @@ class _NomadClient:
                 signs[allocation["ID"]] = self._socket_sign(allocation)
             for allocation in without_socket:
                 signs[allocation["ID"]] = self._statistics_sign(allocation, host_before, host_now)
-        return {allocation: self._with_checks(allocation, sign) for allocation, sign in signs.items()}
+        observations = {}
+        for allocation_id, sign in signs.items():
+            if allocation_id in without_checks:
+                observations[allocation_id] = Observation(sign, checks={})
+            else:
+                observations[allocation_id] = self._with_checks(allocation_id, sign)
+        return observations
 
     @_noticing_silence()
     def _get(self, path: str, **query: str) -> Any:

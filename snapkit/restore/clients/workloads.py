@@ -285,7 +285,8 @@ class JobWatch:
         unsettled = {stub["ID"] for stub in listed_stubs} - judged.keys()
         details = [stub for stub in stubs.list_details(self._client) if stub["ID"] in unsettled] if unsettled else []
         started = [stub for stub in details if stub["ClientStatus"] != "pending"]
-        observations = observe(self._client, started, nodes)
+        without_checks = {stub["ID"] for stub in started if self._has_no_checks(stub)}
+        observations = observe(self._client, started, nodes, without_checks)
         for stub in details:
             observation = observations.get(stub["ID"], Observation("unknown"))
             judged[stub["ID"]] = self._judge(stub, jobs, observation)
@@ -295,6 +296,11 @@ class JobWatch:
                 self._settled[allocation.id, allocation.index] = allocation
         # Without details, it has ended between the two lists.
         return [judged.get(stub["ID"]) or _allocation(stub, jobs, "starting") for stub in listed_stubs]
+
+    def _has_no_checks(self, stub: Stub) -> bool:
+        """Whether an allocation runs a version that is known to have no checks. An older one may have had some."""
+        goal = self._job_goals.get(job_of(stub))
+        return goal is not None and goal.version_without_checks == stub["JobVersion"]
 
     def _judge(self, stub: Stub, jobs: Mapping[JobKey, Stub], observation: Observation) -> Allocation:
         sign = observation.sign

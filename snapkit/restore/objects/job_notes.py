@@ -125,4 +125,5 @@ def _required_volumes(obj: ApiObject) -> list[tuple[str, str]]:
 
 
 def _as_job(obj: ApiObject) -> Job | None:
-    return decoded(pack(as_record(obj.body, BY_TABLE["jobs"].type)), Job)
+    job: Job | None = decoded(pack(as_record(obj.body, BY_TABLE["jobs"].type)), Job)
+    return job
