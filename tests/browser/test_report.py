@@ -2,49 +2,58 @@
 
 from __future__ import annotations
 
+from contextlib import chdir
 from pathlib import Path
 from typing import Any
 
 import pytest
+from playwright.sync_api import expect
 
 import snapkit
 from snapkit.overview.page import handout
 from tests.browser.contrast import faint
 from tests.browser.driving import SCREEN, picture
 
-from ..conftest import path_of
+from ..conftest import DATA, path_of
 
 SCHEMES = ("light", "dark")
+OPEN_FOLDS = "document.querySelectorAll('details').forEach(fold => fold.open = true)"
+INK, INK_IN_THE_DARK = "rgb(27, 31, 39)", "rgb(236, 238, 242)"
 
 
 @pytest.fixture(scope="module")
 def report(tmp_path_factory: pytest.TempPathFactory) -> Path:
     path = tmp_path_factory.mktemp("report") / "report.html"
-    handout(path_of("v2.0.5/wednesday"), path_of("v2.0.5/thursday"), key="fixed").save(path)
+    days = ("monday", "tuesday", "wednesday", "thursday", "friday")
+    with chdir(DATA / "outage"):  # so that the commands in a screenshot have no path
+        handout(*(f"{day}.snap" for day in days), key="fixed").save(path)
     return path
 
 
 @pytest.mark.parametrize("scheme", SCHEMES)
 def test_the_report_is_readable_in_light_and_dark_mode(scheme: str, report: Path, browser: Any) -> None:
-    context = browser.new_context(viewport=SCREEN, color_scheme=scheme, java_script_enabled=False)
+    context = browser.new_context(
+        viewport={"width": 1440, "height": 900}, color_scheme=scheme, java_script_enabled=False
+    )
     asked: list[str] = []
     lines: list[str] = []
     context.on("request", lambda request: asked.append(request.url))
     page = context.new_page()
     page.on("console", lambda message: lines.append(message.text))
     page.goto(report.as_uri())
-    assert page.get_by_role("heading", level=1).inner_text().startswith("Nomad snapshots ")
-    assert page.get_by_role("navigation", name="Contents").get_by_role("link").count() == 12
-    page.get_by_role("link", name="Privileged tokens").click()
-    assert page.get_by_role("heading", name="Privileged tokens").is_visible()
+    assert page.get_by_role("heading", level=1).inner_text().startswith("Jobs checkout, search and storefront were")
+    assert page.get_by_text("A column is a snapshot").bounding_box()["y"] < 880  # The whole picture is on one screen.
+    assert page.locator("body").bounding_box()["height"] < 3 * 900
+    picture(page, {"light": "report", "dark": "report-dark"}[scheme])
     tokens = page.get_by_role("table", name="Tokens, workloads and anonymous access")
+    assert not tokens.is_visible()
+    page.goto(f"{report.as_uri()}#tokens")  # An anchor opens its fold.
+    expect(tokens).to_be_in_viewport()
     assert tokens.get_by_role("row").filter(has_text="Bootstrap Token").get_by_role("cell").nth(1).inner_text() == (
         "everything (management)"
     )
-    drawn = page.get_by_role("img", name="events by kind")
-    assert drawn.is_visible()
-    drawn.scroll_into_view_if_needed()
-    picture(page, {"light": "report", "dark": "report-dark"}[scheme])
+    page.evaluate(OPEN_FOLDS)
+    assert page.get_by_role("img", name="events by kind").is_visible()
     assert faint(page.locator("body")) == []
     context.close()
     assert lines == []
@@ -73,33 +82,39 @@ def test_the_report_follows_a_change_of_the_colour_scheme(report: Path, browser:
     page = context.new_page()
     page.goto(report.as_uri())
     ink = "getComputedStyle(document.body).color"
-    assert page.evaluate(ink) == "rgb(255, 255, 255)"
+    assert page.evaluate(ink) == INK_IN_THE_DARK
     page.emulate_media(color_scheme="light")
-    assert page.evaluate(ink) == "rgb(0, 0, 0)"
+    assert page.evaluate(ink) == INK
+    assert page.evaluate("document.documentElement.scrollWidth") == 480
     context.close()
 
 
-def test_the_printed_pdf_contains_all_text(report: Path, browser: Any) -> None:
+def test_the_pdf_is_short_and_has_the_folds_that_are_open(report: Path, browser: Any) -> None:
     pypdf = pytest.importorskip("pypdf")
     context = browser.new_context(viewport={"width": 688, "height": 1000}, color_scheme="dark")
     page = context.new_page()
     page.goto(report.as_uri())
     page.emulate_media(media="print")
-    assert page.evaluate("getComputedStyle(document.body).color") == "rgb(0, 0, 0)"  # black on white
+    assert page.evaluate("getComputedStyle(document.body).color") == INK  # black on white
     assert not page.get_by_role("navigation").is_visible()
+    target = report.with_suffix(".pdf")
+    page.pdf(path=target, format="A4", prefer_css_page_size=True)
+    first, second = (found.extract_text() for found in pypdf.PdfReader(target).pages)
+    assert "were down at 07:20" in first
+    assert "snapkit recover monday.snap" in second
+    page.evaluate(OPEN_FOLDS)
     assert page.evaluate(
         "[...document.querySelectorAll('table, svg')].every(t => t.getBoundingClientRect().right <= 688)"
     )
-    target = report.with_suffix(".pdf")
     page.pdf(path=target, format="A4", prefer_css_page_size=True)
     context.close()
     pages = [found.extract_text() for found in pypdf.PdfReader(target).pages]
     text = " ".join(" ".join(pages).replace("\N{LATIN SMALL LIGATURE FI}", "fi").split())
     for words in (
         "Is the backup intact?",
-        "svc-backup",
-        "metrics-agent",
-        "acl_token.deleted",
+        "Bootstrap Token",
+        "shared/reporting/*",
+        "snapshot.taken",
         "About this page",
     ):
         assert words in text

@@ -1,0 +1,291 @@
+"""The first screen of the report: what happened, how sure that is, and what to do."""
+
+import html
+import re
+import shutil
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from types import SimpleNamespace
+
+import pytest
+
+import snapkit
+from snapkit.analysis.triage.findings import Triage, TriageFinding
+from snapkit.analysis.triage.rotation_list import RotationRow
+from snapkit.analysis.why.explanation import Change, Explanation
+from snapkit.overview import next_steps, sections, story
+from snapkit.overview.evidence_files import EvidenceFile, usable_snapshots
+from snapkit.overview.headline import answers, headline
+from snapkit.overview.job_rows import job_rows
+from snapkit.overview.next_steps import Rotation, plans, what_to_do
+from snapkit.overview.story import JobStory, Story
+from snapkit.report.picture import State
+from snapkit.report.theme import tone_of
+from tests.cli import run
+from tests.conftest import DATA
+
+DAYS = ("monday", "tuesday", "wednesday", "thursday", "friday")
+OUTAGE = [DATA / f"outage/{day}.snap" for day in DAYS]
+INTRUSION = [DATA / f"v2.0.5/{day}.snap" for day in DAYS]
+INTACT = [EvidenceFile(name, name, "intact", None, 1, "", name) for name in ("a.snap", "b.snap")]
+DAMAGED = INTACT[0]._replace(verdict="damaged")
+
+# -- decisions
+
+
+def job(name, *words, role=None, cause="node a was drained", command="nomad node status a", is_service=True):
+    states = [State(*tone_of(word, word == "down")) for word in words]
+    last_down = max((position for position, word in enumerate(words) if word == "down"), default=None)
+    found = JobStory(("default", name), states, is_service, "exit code 1", last_down)
+    if role is not None:
+        change = Change(role, "", "", "", "", 1, "nodes/a")
+        change.headline = cause
+        found.explanation = Explanation(name, False, [], None, [change], 0, [], None, advice="Do it.", command=command)
+    return found
+
+
+def finding(severity, title="Policy p grants exec", place="acl_policies/p"):
+    texts = dict.fromkeys(("message", "also", "why", "innocent", "who", "when", "what"), "")
+    return TriageFinding(title, severity, place, advice="snapkit who", title=title, between=(1, 2), **texts)
+
+
+def told(*jobs, findings=(), **fields):
+    start = datetime(2026, 12, 26, 7, 0, tzinfo=UTC)
+    metas = [SimpleNamespace(source="a", taken=start + timedelta(hours=n), index=n + 1) for n in range(2)]
+    snapshots = [SimpleNamespace(meta=meta) for meta in metas]
+    return Story(snapshots, triage=Triage("a", tuple(findings)), jobs=list(jobs), **fields)
+
+
+FINE = job("blog", "healthy", "healthy")
+WEB = job("web", "healthy", "down", role="cause")
+UNTRACED = job("db", "healthy", "down")
+CALM = "No job was down at 08:00"
+
+
+@pytest.mark.parametrize(
+    ("case", "expected", "step"),
+    [
+        (told(FINE), f"{CALM}. No change was flagged for review.", "Nothing"),
+        (told(), "The cluster had no job at 08:00. No change was flagged for review.", "Nothing"),
+        (told(WEB), "Job web was down at 08:00, because node a was drained.", "Undo or repair the cause named"),
+        (
+            told(WEB, job("db", "down", "down", role="likely cause")),
+            "Jobs web and db were down at 08:00, probably because node a was drained.",
+            "Undo or repair the causes named below.",
+        ),
+        (
+            told(WEB, job("db", "down", "down", role="cause", cause="x")),
+            "Jobs web and db were down at 08:00.",
+            "Undo or repair",
+        ),
+        (told(WEB, UNTRACED), "Jobs web and db were down at 08:00.", "Undo or repair the causes named below, and"),
+        (told(*[UNTRACED] * 4, FINE), "4 of 5 jobs were down at 08:00.", "Follow up the symptoms of 4 jobs."),
+        (told(job("db", "down", "healthy")), "Job db was down at 07:00, and was back by the last snapshot.", "The out"),
+        (told(job("db", "down", "absent")), "Job db was down at 07:00. No job was down in the last snapshot.", "Check"),
+        (told(job("db", "scheduled", "failed")), f"{CALM}, but job db had failed.", "Follow up"),
+        (told(job("db", "healthy", "degraded")), f"{CALM}, but job db did not fully work.", "Follow up"),
+        (told(job("db", "healthy", "stopped")), f"{CALM}, but job db had been stopped.", "Check that job db was sto"),
+        (
+            told(FINE, job("run", "healthy", "absent", is_service=False), job("old", "stopped", "absent")),
+            f"{CALM}. No change was flagged for review.",
+            "Nothing",
+        ),
+        (told(FINE, lost_nodes=["n1"]), f"{CALM}, but 1 node was unreachable.", "Check 1 unreachable node: n1."),
+        (told(FINE, findings=[finding("note")]), f"{CALM}. No change was flagged for review.", "Nothing"),
+        (told(FINE, findings=[finding("warning")]), f"{CALM}. 1 change needs review.", "Ask who made change 1, and"),
+        (told(WEB, findings=[finding("error")]), "Policy p grants exec. 1 job was down at 08:00.", "Ask who made"),
+        (told(findings=[finding("error", title) for title in "AABC"]), "A. B.", "Ask who made changes 1 to 4"),
+        (told(jobs_problem="x"), "The health of the jobs is unknown.", "Read the errors"),
+        (told(FINE, triage_problem="x"), f"{CALM}. The changes could not be examined.", "Read the errors"),
+    ],
+)
+def test_the_headline_and_the_first_step(case, expected, step):
+    assert headline(case, INTACT) == expected
+    assert what_to_do(case, INTACT).startswith(step)
+
+
+@pytest.mark.parametrize(
+    ("verdict", "fact", "step"),
+    [
+        ("damaged", "1 file is damaged.", "Replace"),
+        ("errors", "1 file failed verification.", "Read the errors"),
+        ("foreign", "The files are from different clusters.", "Write one report"),
+    ],
+)
+def test_a_flaw_in_the_evidence_is_always_stated(verdict, fact, step):
+    files = [*INTACT, DAMAGED._replace(verdict=verdict)]
+    assert headline(told(WEB, findings=[finding("error")]), files).endswith(fact)
+    assert answers(told(), files)[-1].answer.startswith("1 of 3 files ")
+    assert what_to_do(told(), files).startswith(step)
+
+
+def test_without_an_intact_file_nothing_is_claimed():
+    assert headline(Story([]), [DAMAGED] * 2) == "No file is intact, so the state of the cluster is unknown."
+    assert [answer.answer for answer in answers(Story([]), [DAMAGED])[1:]] == ["Unknown", "Unknown"]
+    [plan] = plans(Story([]), [DAMAGED], Rotation(), 200)
+    assert [step.commands for step in plan.steps] == [["snapkit verify a.snap"]]
+
+
+def test_the_answer_counts_each_job_once_and_says_how_sure_it_is():
+    failed = job("a", "healthy", "failed", role="likely cause")
+    impaired = job("b", "healthy", "waiting", role="trigger")
+    jobs = answers(told(WEB, UNTRACED, failed, impaired, FINE, job("c", "healthy", "absent")), INTACT)[0]
+    assert jobs.question.startswith("5 jobs")
+    assert jobs.answer == "2 down, 1 failed, 1 impaired"
+    assert jobs.limit == "1 with a cause, 1 with a likely cause, 1 not traced, 1 not examined."
+
+
+def test_only_an_urgent_finding_opens_the_lockout():
+    rows = [RotationRow("rotate", "token", name, "", "", "", "", "Replace it.", f"del {name}", name) for name in "ab"]
+    for severity, is_open in (("warning", False), ("error", True)):
+        case = told(findings=[finding(severity)])
+        _, lockout = plans(case, INTACT, Rotation(rows), 200)
+        assert bool(lockout.open_count) == is_open == ("rotate the secrets" in what_to_do(case, INTACT))
+        [step] = lockout.steps
+        assert (step.commands, step.choices) == ((), [("a", "del a"), ("b", "del b")])  # never one block to paste
+    assert plans(told(findings=[finding("note")]), INTACT, Rotation(rows), 200) == []
+
+
+@pytest.mark.parametrize(("has_secrets", "limit"), [(False, 200), (True, 1)])
+def test_an_incomplete_rotation_names_the_call_for_the_rest(has_secrets, limit):
+    rotation = Rotation([RotationRow(*"abcdefghij")] * 2, has_secrets)
+    _, lockout = plans(told(findings=[finding("error")]), [*INTACT, DAMAGED], rotation, limit)[:2]
+    assert lockout.steps[-1].commands == ["snapkit.rotation_list('a.snap', 'b.snap')"]
+
+
+def test_a_flagged_job_is_not_missed():
+    case = told(job("miner", "healthy", "absent"), findings=[finding("warning", place="jobs/default/miner")])
+    assert what_to_do(case, INTACT) == "Ask who made change 1, and why."
+
+
+def test_jobs_with_one_remedy_share_a_step_and_names_are_quoted():
+    jobs = [WEB, job("api", "down", "down", role="cause"), job("a b", "down", "down")]
+    [plan] = plans(told(*jobs), INTACT, Rotation(), 200)
+    assert plan.steps[0].title == "web, api: node a was drained"
+    assert [step.commands for step in plan.steps] == [
+        ["nomad node status a"],
+        ["snapkit why 'default/a b' a.snap b.snap"],
+    ]
+    for key in (("-o", "web"), ("default", "a\nb")):
+        [plan] = plans(told(replace(UNTRACED, key=key)), INTACT, Rotation(), 200)
+        assert plan.steps[0].commands == []
+
+
+def test_the_fold_counts_what_the_first_screen_leaves_out():
+    rows = job_rows(told(*[UNTRACED] * 30, FINE, replace(FINE, is_followed=False)), 0, 5)
+    assert (len(rows.shown), len(rows.folded)) == (18, 5)
+    assert rows.fold_title == "14 more jobs, 12 of them down, failed or impaired (5 are listed)"
+
+
+def test_salvaged_and_stray_snapshots_are_left_out():
+    def source(cluster_id, index, damage=""):
+        snapshot = SimpleNamespace(meta=SimpleNamespace(cluster_id=cluster_id, index=index))
+        return SimpleNamespace(snapshot=snapshot, damage=damage)
+
+    sources = [source("a", 3), source("a", 1), source("a", 2, "truncated"), source("b", 4)]
+    assert [snapshot.meta.index for snapshot in usable_snapshots(sources)] == [1, 3]
+    assert [snapshot.meta.index for snapshot in usable_snapshots(sources[1:])] == [4]
+
+
+# -- real snapshots
+
+
+@pytest.fixture(autouse=True)
+def without_charts(monkeypatch):
+    """The charts of a folded section take most of the time."""
+    monkeypatch.setattr(sections, "overview_charts", lambda _: [])
+
+
+def above_the_evidence(page):
+    """Return the text of a page without its folded sections."""
+    top = page.partition("<body")[2].partition('<h2 id="evidence">')[0]
+    return " ".join(html.unescape(re.sub("<[^>]+>", " ", top)).split())
+
+
+def text_of(*sources, **options):
+    return above_the_evidence(snapkit.handout(*sources, **options).to_html())
+
+
+@pytest.mark.essential
+def test_an_outage_has_its_causes_and_the_commands_of_why():
+    text = text_of(*OUTAGE)
+    assert "Jobs checkout, search and storefront were down at 07:20." in text
+    assert f"{snapkit.health(OUTAGE[-1]).Down.sum()} down" in text
+    assert "Cause: policy checkout-db was changed (shared/* → shared/reporting/*)" in text
+    assert "Trigger: node a was drained · 07:19:44 · by token Bootstrap Token" in text
+    assert "catalog Stopped · 07:20:03 · token not recorded" in text
+    assert snapkit.why("checkout", *OUTAGE).command in text
+
+
+@pytest.mark.slow
+def test_an_intrusion_leads_with_its_findings_and_accuses_nobody():
+    text = text_of(*INTRUSION)
+    assert "Job metrics-agent looks like a cryptominer. Anonymous requests were granted write access." in text
+    assert "by token svc-backup (see 4) · may be benign: authorized mining" in text
+    assert text.index("Suspicious changes between") < text.index("Jobs in each snapshot")
+    assert "intruder" not in text.lower()
+    for command in filter(None, snapkit.rotation_list(*INTRUSION).Command):
+        assert command in text
+
+
+@pytest.mark.slow
+def test_a_quiet_period_has_no_steps():
+    text = text_of(*OUTAGE[:3])
+    assert "No job was down at 07:19. No change was flagged for review." in text
+    assert "Steps and commands" not in text
+
+
+@pytest.mark.slow
+def test_one_snapshot_has_the_count_of_health(monkeypatch):
+    monkeypatch.setattr(story, "MAX_BATCH_JOBS", 1)
+    path = DATA / "larger/larger.snap"
+    health = snapkit.health(path)
+    text = text_of(path)
+    assert f"{health.Down.sum()} of {(health.ParentID == '').sum()} jobs were down" in text
+    assert "One snapshot shows little history." in text
+
+
+@pytest.mark.slow
+def test_a_raft_log_adds_tokens_and_a_column_for_later_changes():
+    case = DATA / "who-did-it"
+    text = text_of(case / "monday.snap", log=case / "server")
+    assert "1 snapshot and a Raft log" in text
+    assert "Raft log afterwards" in text
+    assert "by token carol (contractor)" in text
+
+
+@pytest.mark.slow
+def test_a_log_of_another_cluster_gives_no_findings():
+    with snapkit.open_log(DATA / "who-did-it/server") as log:
+        page = snapkit.handout(OUTAGE[0], log=log)
+    assert not page.ok
+    assert "The changes could not be examined." in above_the_evidence(page.to_html())
+
+
+@pytest.mark.slow
+def test_a_damaged_file_is_named_and_causes_no_outage(tmp_path):
+    for path in OUTAGE[:2]:
+        shutil.copy(path, tmp_path)
+    (tmp_path / "cut.snap").write_bytes(OUTAGE[2].read_bytes()[:9_000])
+    with snapkit.Backups(tmp_path) as backups:
+        pages = [backups.handout().to_html(), run("report", tmp_path).out]
+    for text in map(above_the_evidence, pages):
+        assert "No job was down at 07:19. No change was flagged for review. 1 file is damaged." in text
+        assert "Left out of the answers: cut.snap." in text
+
+
+@pytest.mark.slow
+def test_the_order_of_three_files_does_not_matter():
+    def changes(*paths):
+        page = snapkit.handout(*paths, key="k").to_html()
+        return above_the_evidence(page), page.partition('<h2 id="changes">')[2].partition("</section>")[0]
+
+    assert changes(*OUTAGE[2:]) == changes(*sorted(OUTAGE[2:]))
+
+
+@pytest.mark.slow
+def test_large_snapshots_list_only_the_objects_to_review(monkeypatch):
+    monkeypatch.setattr(next_steps, "MAX_BYTES_FOR_SECRETS", 0)
+    text = text_of(*INTRUSION[1:3])
+    assert "Review 1 policy" in text
+    assert "too large for this page to list the secrets" in text
