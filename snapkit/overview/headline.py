@@ -52,7 +52,10 @@ def _facts(story: Story) -> list[str]:
     if story.triage_problem:
         return [trouble or _calm(story), "The changes could not be examined"]
     if count := len(story.to_review):
-        return [trouble or _calm(story), f"{counted(count, 'change')} {'needs' if count == 1 else 'need'} review"]
+        review = f"{counted(count, 'change')} {'needs' if count == 1 else 'need'} review"
+        if story.down and not story.leads_with_jobs:
+            return [review, trouble]
+        return [trouble or _calm(story), review]
     if trouble:
         return [trouble]
     return [_calm(story), "No change was flagged for review"]
@@ -73,7 +76,8 @@ def _trouble(story: Story) -> str:
     if story.jobs_problem:
         return "The health of the jobs is unknown"
     if story.down:
-        predicate = f"{_was(story.down)} down {moment(story)}"
+        when = "in every snapshot" if all(map(story.was_so_throughout, story.down)) else moment(story)
+        predicate = f"{_was(story.down)} down {when}"
         if story.urgent:  # The finding takes most of the line.
             return f"{counted(len(story.down), 'job')} {predicate}"
         return f"{_subject(story.down, len(story.present))} {predicate}{_shared_cause(story.down)}"
@@ -222,7 +226,8 @@ def _evidence(files: Sequence[EvidenceFile]) -> Answer:
     ):
         names = [file.name for file in files if file.verdict == verdict]
         if names:
-            answer = f"{len(names):,} of {counted(len(files), 'file')} {words}"
+            share = f"{len(names):,} of {len(files):,} files" if len(files) > 1 else "1 file"
+            answer = f"{share} {words}"
             return Answer("Evidence", answer, f"{limit}: {listed(names, 2)}.", "down")
     subject = {1: "The file is", 2: "Both files are"}.get(len(files), f"All {len(files):,} files are")
     return Answer("Evidence", f"{subject} intact", "Checksums rule out damage, but not forgery.")

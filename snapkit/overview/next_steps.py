@@ -100,13 +100,15 @@ def _for_jobs(story: Story) -> str:
 
 
 def _for_findings(story: Story) -> str:
-    count = len(story.to_review)
+    count = len(story.urgent or story.to_review)
     if not count:
         return ""
     changes = {1: "change 1", 2: "changes 1 and 2"}.get(count, f"changes 1 to {count:,}")
     sentence = f"Ask who made {changes}, and why."
     if story.urgent:
-        sentence += " If nobody can say, lock out and rotate the secrets."
+        sentence += " If nobody can say, revoke access and rotate the secrets."
+    if others := len(story.to_review) - count:
+        sentence += f" Then review {others:,} more."
     return sentence
 
 

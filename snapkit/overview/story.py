@@ -175,7 +175,12 @@ class Story:
         """Whether the jobs matter more than the findings."""
         if self.urgent:
             return False
-        return not self.to_review or bool(self.down or self.failed or self.down_earlier)
+        has_new_outage = any(not self.was_so_throughout(job) for job in (*self.down, *self.failed))
+        return not self.to_review or has_new_outage or bool(self.down_earlier)
+
+    def was_so_throughout(self, job: JobStory) -> bool:
+        """Whether several snapshots all show a job in the same tone, so that this is no news."""
+        return job.duration == len(self.snapshots) > 1
 
 
 @phase("Writing the report: What happened")

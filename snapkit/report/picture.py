@@ -183,7 +183,7 @@ class Axis:
 
 def key_of(lanes: Sequence[Sequence[Cell]]) -> list[str]:
     """Return the names of the shapes that some lanes have, in the order of the key."""
-    used = set()
+    used: set[str] = set()
     for lane in lanes:
         for cell in lane:
             used.update((cell.tone, cell.line))

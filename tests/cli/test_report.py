@@ -24,12 +24,12 @@ def test_the_page_replaces_a_file_only_with_overwrite(tmp_path: Path) -> None:
     assert stat.S_IMODE(page.stat().st_mode) == 0o600
     text = page.read_text("ascii")
     assert text.startswith("<!DOCTYPE html>")
-    assert f"<h1>Nomad snapshot {FRIDAY}</h1>" in text
+    assert ">friday.snap</th>" in text.partition('class="files"')[2].partition("</table>")[0]
     assert [path.name for path in tmp_path.iterdir()] == ["report.html"]
     assert "already exists" in failed(run("report", THURSDAY, "-o", page))
     assert page.read_text("ascii") == text
     output_of("report", THURSDAY, "-o", page, "--overwrite")
-    assert f"<h1>Nomad snapshot {THURSDAY}</h1>" in page.read_text("ascii")
+    assert ">thursday.snap</th>" in page.read_text("ascii")
 
 
 def test_a_report_about_differences_exits_with_0(tmp_path: Path) -> None:

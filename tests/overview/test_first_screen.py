@@ -59,6 +59,7 @@ def told(*jobs, findings=(), **fields):
 FINE = job("blog", "healthy", "healthy")
 WEB = job("web", "healthy", "down", role="cause")
 UNTRACED = job("db", "healthy", "down")
+CHRONIC = job("db", "down", "down")
 CALM = "No job was down at 08:00"
 
 
@@ -82,6 +83,13 @@ CALM = "No job was down at 08:00"
         (told(*[UNTRACED] * 4, FINE), "4 of 5 jobs were down at 08:00.", "Follow up the symptoms of 4 jobs."),
         (told(job("db", "down", "healthy")), "Job db was down at 07:00, and was back by the last snapshot.", "The out"),
         (told(job("db", "down", "absent")), "Job db was down at 07:00. No job was down in the last snapshot.", "Check"),
+        (told(CHRONIC), "Job db was down in every snapshot.", "Follow up the symptom of job db."),
+        (
+            told(CHRONIC, findings=[finding("warning")]),
+            "1 change needs review. Job db was down in every snapshot.",
+            "Ask who made change 1",
+        ),
+        (told(UNTRACED, findings=[finding("warning")]), "Job db was down at 08:00. 1 change needs review.", "Follow"),
         (told(job("db", "scheduled", "failed")), f"{CALM}, but job db had failed.", "Follow up"),
         (told(job("db", "healthy", "degraded")), f"{CALM}, but job db did not fully work.", "Follow up"),
         (told(job("db", "healthy", "stopped")), f"{CALM}, but job db had been stopped.", "Check that job db was sto"),
@@ -151,6 +159,12 @@ def test_an_incomplete_rotation_names_the_call_for_the_rest(has_secrets, limit):
     rotation = Rotation([RotationRow(*"abcdefghij")] * 2, has_secrets)
     _, lockout = plans(told(findings=[finding("error")]), [*INTACT, DAMAGED], rotation, limit)[:2]
     assert lockout.steps[-1].commands == ["snapkit.rotation_list('a.snap', 'b.snap')"]
+
+
+def test_urgent_findings_come_before_the_others():
+    step = what_to_do(told(findings=[finding("error"), finding("warning"), finding("warning")]), INTACT)
+    assert step.startswith("Ask who made change 1, and why.")
+    assert step.endswith("Then review 2 more.")
 
 
 def test_a_flagged_job_is_not_missed():
