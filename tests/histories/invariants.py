@@ -223,7 +223,8 @@ def a_saved_snapshot_verifies(claims, truth, state):
 
 def the_served_api_matches_the_real_one(claims, truth, state):
     # A served node has the address of the served cluster. The other fields are newer than some releases.
-    expected_to_differ = re.compile("HTTPAddr|RulesJSON|NextAllocation")
+    # So is JobACL in the list of policies.
+    expected_to_differ = re.compile(r"HTTPAddr|RulesJSON|NextAllocation|^\[\]\.JobACL$")
     with snapkit.serve(truth.folder / state.file, keystore=truth.keystore) as served, requests.Session() as session:
         session.trust_env = False
         for path, real in state.responses.items():
