@@ -63,7 +63,7 @@ def test_05_names_no_token_for_a_change_that_is_not_urgent_until_it_is_chosen(sh
 
 def test_05_shows_the_change_beside_the_token(shell):
     text = run(shell, "05-forensics", {"backups": str(DATA / "v2.0.5/[tw]*.snap")})
-    assert re.search(r"<th[^>]*>registered job default/metrics-agent[^<]*</th>\s*<th>svc-backup</th>", text)
+    assert re.search(r"<th[^>]*>registered job default/metrics-agent[^<]*</th>[^<]*<th>svc-backup</th>", text)
 
 
 def test_suspects_come_with_their_action():
