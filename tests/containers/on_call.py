@@ -75,8 +75,7 @@ class OnCall:
             command = command.replace(" --restart-lost", "") + " --raise-index"
         self._cluster_id = re.search(r"--confirm (\w+)", command)[1]
         outcome = self._paste(command)
-        swap = re.search(r"If your token no longer works.*: (export .*)", outcome.text)
-        if swap and self._paste("nomad acl token self >/dev/null").status:
+        if swap := re.search(r"Swap the two tokens: (export .*)", outcome.text):
             self._run(swap[1])
         return outcome
 
