@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Sequence
 from typing import Annotated
 
@@ -12,6 +11,7 @@ from snapkit.cli.app import app
 from snapkit.cli.inputs import opened_all, opened_log
 from snapkit.cli.options import FILE, Identity, Json, RaftLog, Reveal, argument
 from snapkit.cli.output import echo, print_json, print_prose
+from snapkit.report.shell import shell_line
 
 FILES = f"Snapshots of one cluster, from before the outage on. {FILE} The address in NOMAD_ADDR adds the live state."
 
@@ -49,6 +49,4 @@ def why(
 
 def why_command(job: Sequence[str], files: Sequence[str]) -> str:
     """Return the command that explains a job, for the output of other commands."""
-    name = "/".join(job)
-    separator = ["--"] if name.startswith("-") else []
-    return shlex.join(["snapkit", "why", *separator, name, *files])
+    return shell_line(["snapkit", "why", "--", "/".join(job), *files])

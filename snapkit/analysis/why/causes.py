@@ -61,21 +61,28 @@ def _with_failures(outage: Outage, suspects: list[Suspect]) -> list[Suspect]:
     """Add the suspects of each way in which the job fails, and what triggered the outage."""
     if Kind.AWAITS_PROMOTION in outage.now.kinds:
         return [*awaiting_promotion(outage), *suspects]
-    failures = _distinct_failures(outage, is_explained=any(each.rank == Rank.PROVEN for each in suspects))
+    is_proven = any(suspect.rank == Rank.PROVEN for suspect in suspects)
+    failures = _distinct_failures(outage, is_explained=is_proven)
     for failure in failures:
         suspects += _differences(outage, failure)
-    if any(each.rank < Rank.LATE and not outage.is_late(each.action) for each in suspects):
-        suspects = [each.at_best(Rank.LATE) if outage.is_late(each.action) else each for each in suspects]
-    suspects = ranked(suspects)
+    suspects = ranked(_with_late_as_obstacles(outage, suspects))
     is_stuck = outage.stalled is not None and not outage.is_deploying
     if outage.now.works is None and not outage.failures and not is_stuck:
         return suspects
-    if not any(each.rank < Rank.LATE for each in suspects):
+    if not any(suspect.rank < Rank.LATE for suspect in suspects):
         suspects = ranked([*suspects, *_restores(outage)])
-    if all(each.rank != Rank.TRIGGER for each in suspects):
+    if all(suspect.rank != Rank.TRIGGER for suspect in suspects):
         trigger = _trigger(outage, failures[0] if failures else Attempt(), suspects)
         suspects = _with_trigger(suspects, trigger)
     return suspects
+
+
+def _with_late_as_obstacles(outage: Outage, suspects: list[Suspect]) -> list[Suspect]:
+    """Call what came after the outage began a further obstacle, if an earlier change explains the outage."""
+    in_time = [suspect for suspect in suspects if not outage.is_late(suspect.action)]
+    if not any(suspect.rank < Rank.LATE for suspect in in_time):
+        return suspects
+    return [suspect.at_best(Rank.LATE) if outage.is_late(suspect.action) else suspect for suspect in suspects]
 
 
 def _distinct_failures(outage: Outage, *, is_explained: bool) -> list[Attempt]:

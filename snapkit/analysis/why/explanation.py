@@ -106,7 +106,7 @@ class Explanation:
         if cause.place == f"jobs/{self.job}" and cause.verb in ("stopped", "purged"):  # there is no doubt about these
             return f"{state}: somebody {cause.verb} it."
         if self.works is not False:
-            return f"{state}. The {cause.role} of its trouble: {reason}."
+            return f"{state}. A change needs attention: {reason}."
         return f"{state}, {'because' if cause.role == 'cause' else 'probably because'} {reason}."
 
     @property

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from snapkit.analysis.health.records import Job
 from snapkit.analysis.health.reverts import Revert, choose_revert, stored_versions
 from snapkit.analysis.why.outage import Outage
+from snapkit.analysis.why.readiness import missing_node, missing_variable
 from snapkit.analysis.why.recoveries import job_recovery_step
 from snapkit.analysis.why.series import JobEdit, is_off
 from snapkit.analysis.why.suspects import Rank, Step, Suspect
@@ -38,6 +39,11 @@ def job_step(outage: Outage, suspects: Sequence[Suspect]) -> Step | None:
         return _look(job, text)
     if is_blocked:
         return _look(job, _BLOCKED)
+    earlier = edits[0].before
+    if is_off(job) and earlier is not None:
+        lack = missing_node(changed, earlier) or missing_variable(changed, earlier)
+        if lack:
+            return _look(job, lack)
     if edits[0].version <= job.CreateIndex:  # a purge deletes the versions, so only a snapshot has those from before
         return job_recovery_step(changed, edits[0])
     return _scaling(changed, job, edits) or _revert(changed, job, edits)

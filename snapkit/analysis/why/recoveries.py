@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from snapkit.analysis.actions import Action
 from snapkit.analysis.health.records import Job, read
 from snapkit.analysis.why.outage import Outage
+from snapkit.analysis.why.readiness import missing_node
 from snapkit.analysis.why.reads import variables_read
 from snapkit.analysis.why.series import JobEdit, is_off
 from snapkit.analysis.why.suspects import Rank, Step, Suspect
@@ -119,10 +120,12 @@ def job_recovery_step(outage: Outage, cause: JobEdit) -> Step | None:
         seen = outage.last_good
     source = next(snapshot for snapshot in outage.series.snapshots if (snapshot.meta.index or 0) == seen.index)
     doubt = _doubt(outage, seen.index, cause)
+    if outage.now.spec is None:
+        doubt = doubt or missing_node(outage, seen.spec or outage.spec)
     if has_failed:
-        doubt = "It was failing before it was purged."
+        doubt = "It was failing before it was purged, so a recovery may not repair it."
     if doubt:
-        return Step(f"{doubt} Run a job file that works, or recover it. {_PREVIEW}", _preview(source, cause.action))
+        return Step(f"{doubt} {_PREVIEW}", _preview(source, cause.action))
     path = _path("jobs", outage.key)
     if outage.now.spec is not None:
         text = f"Fix this change, or recover the job as it was before the purge. {_ASKS}"

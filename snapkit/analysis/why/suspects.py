@@ -7,7 +7,7 @@ from enum import IntEnum, auto
 from typing import NamedTuple
 
 from snapkit.analysis.actions import Action
-from snapkit.analysis.why.shell import shell_line
+from snapkit.report.shell import shell_line
 
 
 class Rank(IntEnum):

@@ -6,7 +6,7 @@ import subprocess
 import pytest
 
 import snapkit
-from snapkit.analysis.why.shell import shell_line
+from snapkit.report.shell import shell_line
 from tests.conftest import path_of
 
 

@@ -158,3 +158,19 @@ def test_a_variable_without_its_root_key_gets_no_command():
     explanation = cluster.why()
     assert (explanation.cause.verb, explanation.command) == ("deleted", "")
     assert "--keystore" in explanation.advice
+
+
+@pytest.mark.parametrize(("event", "ending"), [("stop", HISTORY), ("purge", "--dry-run")])
+def test_a_job_that_fits_on_no_node_is_not_started_again(event, ending):
+    cluster = Cluster()
+    getattr(cluster, event)()
+    cluster.nodes[0]["NodeResources"] = {"Memory": {"MemoryMB": 100}}
+    explanation = cluster.why()
+    assert explanation.command.endswith(ending)
+    assert "No node" in explanation.advice
+
+
+def test_a_job_whose_variable_is_gone_is_not_started_again():
+    cluster = Cluster(Templates=[{"EmbeddedTmpl": '{{ with nomadVar "db" }}{{ end }}'}])
+    cluster.stop()
+    assert cluster.why().command == HISTORY
