@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 AA = 4.5  # WCAG level AA needs 4.5 to 1 for text of any size.
-#: Returns the visible texts in an element with their contrast. It counts `opacity`, but ignores pictures behind a text
-#: and elements in front of it. WCAG exempts disabled elements.
+#: Returns the visible texts in an element with their contrast. It counts `opacity` and the shapes of a chart behind a
+#: label, but ignores other pictures behind a text, and elements in front of it. WCAG exempts disabled elements.
 _MEASURE = """root => {
     const canvas = new OffscreenCanvas(1, 1).getContext("2d", {willReadFrequently: true});
     const known = new Map();
@@ -32,8 +32,22 @@ _MEASURE = """root => {
     }
     const light = rgb => rgb.map(v => v <= 0.03928 ? v / 12.92 : ((v + 0.055) / 1.055) ** 2.4)
         .reduce((sum, v, i) => sum + v * [0.2126, 0.7152, 0.0722][i], 0);
+    function behindLabel(node) {  // the shapes that were painted before it, and cover its centre
+        const box = node.getBoundingClientRect();
+        const centre = new DOMPoint(box.x + box.width / 2, box.y + box.height / 2);
+        let colour = behind(node);
+        for (const shape of node.closest("svg").querySelectorAll("path, rect")) {
+            if (shape.compareDocumentPosition(node) & Node.DOCUMENT_POSITION_PRECEDING) break;
+            const style = getComputedStyle(shape);
+            if (!style.fill.startsWith("rgb") || shape.closest("defs")) continue;
+            if (!shape.isPointInFill(centre.matrixTransform(shape.getScreenCTM().inverse()))) continue;
+            const [r, g, b, a] = parts(style.fill);
+            colour = over([r, g, b, a * style.fillOpacity * style.opacity], colour);
+        }
+        return colour;
+    }
     function contrast(node, colour, opacity) {
-        const below = behind(node);
+        const below = node.matches("svg[aria-label] *") ? behindLabel(node) : behind(node);
         const [r, g, b, a] = parts(colour);
         const [lighter, darker] = [light(over([r, g, b, a * opacity], below)), light(below)].sort((x, y) => y - x);
         return (lighter + 0.05) / (darker + 0.05);
