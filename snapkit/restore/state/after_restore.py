@@ -96,6 +96,7 @@ def check_cluster(
     replaced: Snapshot | None = None,
     work: ClientWork | None = None,
     following: Collection[str] = (),
+    may_have_newer: bool = False,
     autopilot: Mapping[str, Any] | None = None,
     timeout: float = TIMEOUT,
     now: datetime | None = None,
@@ -106,7 +107,7 @@ def check_cluster(
     `replaced` is the state that a rollback has replaced. `work` has each client's running allocations from just before
     the upload, if known. `autopilot` has the Autopilot settings from that time. They are reapplied, because a restore
     resets them. `on_live` receives the live state, so that other checks need no download. `following` has the IDs of
-    the clients that have accepted a probe since the upload.
+    the clients that have accepted a probe since the upload. For `may_have_newer`, see `job_findings()`.
     """
     deadline = time.monotonic() + timeout
     now = now or datetime.now(UTC)
@@ -143,7 +144,7 @@ def check_cluster(
             findings += blocked_findings(blocked)
             clients = _ready_clients(live)
         workloads = watch.look()
-        findings += job_findings(workloads)
+        findings += job_findings(workloads, may_have_newer=may_have_newer)
     except SnapshotError as error:
         advice = ""
         if isinstance(error, PermissionDeniedError):

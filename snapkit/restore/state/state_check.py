@@ -31,6 +31,7 @@ def compare_state(replacement: Replacement) -> Checked:
     run = replacement.run
     origins: list[StateOrigin] = []
     autopilot = _autopilot_to_reapply(replacement)
+    restart_advice = advice_to_restart(replacement)
     with run.journal.step(f"{replacement.prefix}check") as details:
         states = replacement.states
         checked = check_cluster(
@@ -40,6 +41,7 @@ def compare_state(replacement: Replacement) -> Checked:
             replaced=states.get("before"),
             work=work_before(replacement.saved),
             following=replacement.following,
+            may_have_newer=bool(restart_advice),
             autopilot=autopilot,
             timeout=run.timeout,
             now=run.options.get("now"),
@@ -51,7 +53,7 @@ def compare_state(replacement: Replacement) -> Checked:
             checked = replace(checked, report=replace(checked.report, finding_list=(other,)))
         else:
             findings = [*compare_named_servers(replacement), *_deleted_data(replacement)]
-            checked = checked.with_findings([*findings, *advice_to_restart(replacement)])
+            checked = checked.with_findings([*findings, *restart_advice])
         checked = checked.with_findings(_unsaved_writes(replacement))
         details |= journal_details(checked)
     return checked
