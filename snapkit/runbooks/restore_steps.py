@@ -122,6 +122,7 @@ class RestoreSteps(Runbook):
     _table_indexes: Mapping[str, int] = {}  # as last seen while the cluster had the expected state
     _checked: Checked  # what the steps after the upload have found so far
     _allows_changes = False
+    _may_unpack = False  # whether this run has uploaded, and has not yet listed the disks to unpack
     _awaits_data = False  # whether this run has uploaded the backup to new servers, and has not yet listed the steps
     _restart: Sequence[str] = ()  # the parameter `restart`, if it is known before its step
 
@@ -217,6 +218,7 @@ class RestoreSteps(Runbook):
         if procedure.replace_state(replacement, confirm) == "nothing":
             self.outcome = replacement.run.outcome()
             return
+        self._may_unpack |= not replacement.done_since_upload("end")
         self._awaits_data |= procedure.is_first_outcome(replacement)
         with procedure.after_upload(replacement):
             self._checked = procedure.check_state(replacement)
@@ -380,7 +382,16 @@ class RestoreSteps(Runbook):
         missing = expected - {probe.node for probe in probes if probe.responds}
         if missing and not todo:
             todo.append(f"Check the {counted(len(missing), 'client')} that did not respond.")
-        return self.ok(text, *details, warn=todo, outcome=text, todo=todo)
+        return self.ok(text, *self._disks_to_unpack(), *details, warn=todo, outcome=text, todo=todo)
+
+    def _disks_to_unpack(self) -> list[Detail]:
+        """Return the steps that must precede the repair. Stop for them once, unless the run is unattended."""
+        steps = numbered(step for step in self.outcome.next_steps if step.node)
+        if steps and self._may_unpack and self._confirm == "":
+            self._may_unpack = False
+            message = "Saved sticky data has to be unpacked before its jobs are restarted."
+            self.fail(message, "Follow the steps below. Then run this cell again.", *steps)
+        return steps
 
     def _findings_of(self, check: str) -> list[Finding]:
         return [finding for finding in self._findings if finding.check == check]

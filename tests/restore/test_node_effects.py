@@ -10,7 +10,7 @@ import pytest
 import snapkit
 from snapkit.restore.journal import read
 from snapkit.restore.planning import impact, preflight
-from snapkit.restore.planning.node_effects import DATA_LOST, about_possible_loss, late_disks, node_effects
+from snapkit.restore.planning.node_effects import DATA_LOST, about_possible_loss, disk_lines, late_disks, node_effects
 from snapkit.restore.planning.plan import prompt_lines
 from snapkit.restore.restore import ConfirmationError, PreflightError
 from snapkit.runbooks.verdict import StepFailedError
@@ -110,6 +110,9 @@ def test_a_disk_is_unpacked_after_the_upload_if_the_client_may_empty_the_directo
     (finding,) = of_check(effects(live, backup), DATA_LOST).values()
     assert finding.advice.count(" -xpf ") == (0 if is_late else 1)
     assert "Copy that file into SAVE_DIR of one." in finding.advice
+    lines = disk_lines([finding, finding])
+    assert max(line.count("`") for line in lines) == 2
+    assert (sum("Leave out" in line for line in lines), sum("accept=" in line for line in lines)) == (is_late, 1)
     with snapkit.open(live) as replaced, snapkit.open(backup) as restored:
         assert late_disks(replaced, restored) == ([(("default", "db"), "new", "old", "one")] if is_late else [])
 

@@ -18,6 +18,7 @@ from snapkit.raftlog.continuity import RAISED_INDEX
 from snapkit.restore.clients import raised_index
 from snapkit.restore.clients.client_probe import Probed
 from snapkit.restore.clients.job_goals import JobCount
+from snapkit.restore.clients.workloads import OperatorStep
 from snapkit.restore.journal import read
 from snapkit.runbooks.verdict import StepFailedError
 from snapkit.server.server import ServedCluster
@@ -118,6 +119,21 @@ def test_recipients_may_be_files_and_have_commas_between_them(tmp_path: Path, mo
     (tmp_path / "k.pub").write_text(str(first))
     for encrypt_to in (f"{first}, {second}", "~/k.pub", tmp_path / "k.pub", [tmp_path / "k.pub", str(second)]):
         assert snapkit.RestoreCluster.from_parameters({"practice": True, "encrypt_to": encrypt_to}).practice
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("confirm", ["", CONFIRM], ids=["prompt", "unattended"])
+def test_an_attended_run_stops_once_for_the_disks_to_unpack(cluster, monkeypatch, confirm) -> None:
+    unpack = OperatorStep("On client1, unpack the data.", "tar", node="client1")
+    monkeypatch.setattr("snapkit.restore.procedure.next_steps", lambda *_: [unpack])
+    monkeypatch.setattr("snapkit.restore.clients.client_probe.probe_clients", lambda *_: [Probed("c", "id", "accepts")])
+    monkeypatch.setattr("snapkit.runbooks.runbook.ask", lambda _: CONFIRM)
+    run = planned(cluster, confirm=confirm)
+    run.restore()
+    if not confirm:
+        with pytest.raises(SnapshotError, match="has to be unpacked"):
+            run.wait_for_clients()
+    assert f"1. {unpack.text}" in run.wait_for_clients().details
 
 
 # -- the raised index

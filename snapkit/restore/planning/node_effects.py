@@ -270,22 +270,26 @@ def _lost_disks(now: Evidence, restored: Evidence, *, can_be_accepted: bool = Tr
         sentences = [HOW_TO_SAVE]
         sentences += [_how_to_copy(alloc, heirs.get(alloc.ID), now, restored) for alloc in allocs]
         if any(_may_rebuild_directory(heirs[alloc.ID], now) for alloc in allocs if alloc.ID in heirs):
-            sentences.append(
-                "Don't have the lost jobs restarted in the same run: the outcome has the step that unpacks."
-            )
+            sentences.append(remedy("restart_after_unpacking"))
         if can_be_accepted:
             sentences.append(f"Then {remedy('accept_data_loss')}.")
         yield CHECKS[DATA_LOST].finding(place, message, " ".join(sentences))
 
 
 def disk_lines(findings: Iterable[Finding]) -> list[str]:
-    """Return errors about sticky disks for a terminal: the preparation once, and each command on its own line."""
+    """Return errors about sticky disks for a terminal: each command on its own line, and what they share only once."""
+    closings = (f"Then {remedy('accept_data_loss')}.", remedy("restart_after_unpacking"))  # the last one first
     lines = [HOW_TO_SAVE]
+    shared = set()
     for finding in findings:
-        lines.append(f"  {finding.located}")
         advice = finding.advice.removeprefix(HOW_TO_SAVE).strip()
-        lines += [f"    {part}" for part in re.split(r"(?<=`\.) ", advice)]
-    return lines
+        for closing in closings:
+            if advice.endswith(closing):
+                shared.add(closing)
+                advice = advice.removesuffix(closing).strip()
+        lines.append(f"  {finding.located}")
+        lines += [f"    {part}" for part in re.split(r"(?<=`\.) |(?<=\.) (?=On \S+: `)", advice)]
+    return lines + [f"  {closing}" for closing in reversed(closings) if closing in shared]
 
 
 class LateDisk(NamedTuple):
