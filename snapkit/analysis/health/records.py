@@ -331,6 +331,7 @@ class Eval(msgspec.Struct, gc=False):
     StatusDescription: str = ""
     TriggeredBy: str = ""
     CreateIndex: int = 0
+    JobModifyIndex: int = 0
     CreateTime: int = 0
     WaitUntil: msgspec.Raw = NIL
     FailedTGAllocs: msgspec.Raw = NIL

@@ -40,12 +40,13 @@ class _Version:
     counts: Mapping[str, int]  # by task group
     is_off: bool  # whether it is stopped or scaled to 0, or its schedule is disabled
     is_stable: bool
+    has_worked: bool
     has_deployments: bool  # if not, it is never stable
     has_canaries: bool  # that need a manual promotion
 
     @property
     def has_not_passed(self) -> bool:
-        return self.has_deployments and not self.is_stable
+        return self.has_deployments and not self.is_stable and not self.has_worked
 
 
 def stored_versions(snapshot: Snapshot, jobs: Collection[JobKey]) -> dict[JobKey, list[Record]]:
@@ -57,14 +58,15 @@ def stored_versions(snapshot: Snapshot, jobs: Collection[JobKey]) -> dict[JobKey
     return versions
 
 
-def choose_revert(versions: Iterable[Record], causes: Collection[int] = ()) -> Revert:
+def choose_revert(versions: Iterable[Record], causes: Collection[int] = (), worked: Collection[int] = ()) -> Revert:
     """Return the newest version before the causes that runs and has passed, unless a revert would lose other work.
 
     Args:
         versions: All versions that Nomad retains of a job, with the current one: whole records, in any order.
         causes: The numbers of the versions to undo. Default: the current version, whose deployment has not succeeded.
+        worked: The numbers of versions that are known to have worked. The next one may have cancelled their deployment.
     """
-    history = _history(versions)
+    history = _history(versions, worked)
     if not history:
         return Revert(None, "Nomad retains no version of the job.")
     causes = causes or _unfinished(history)
@@ -118,7 +120,7 @@ def _lost_release(versions: Sequence[_Version], causes: Collection[int]) -> str:
             return f"version {version.number}, which was registered while the job was off"
         if version.is_stable:
             return f"version {version.number}, which Nomad has marked as stable"
-        if not version.has_deployments:
+        if not version.has_not_passed:
             return f"version {version.number}, which may be good"
     return ""
 
@@ -188,15 +190,15 @@ def _other_counts(target: _Version, current: _Version) -> str:
 # -- reading versions
 
 
-def _history(records: Iterable[Record]) -> list[_Version]:
+def _history(records: Iterable[Record], worked: Collection[int]) -> list[_Version]:
     """Return the versions of a job, oldest first."""
     ordered = sorted(records, key=lambda record: record.get("Version") or 0)
     # System jobs have deployments since Nomad 1.11, and a record does not name its release.
     was_ever_stable = any(record.get("Stable") for record in ordered)
-    return [_version(record, was_ever_stable=was_ever_stable) for record in ordered]
+    return [_version(record, worked, was_ever_stable=was_ever_stable) for record in ordered]
 
 
-def _version(job: Record, *, was_ever_stable: bool) -> _Version:
+def _version(job: Record, worked: Collection[int], *, was_ever_stable: bool) -> _Version:
     groups = [group for group in job.get("TaskGroups") or () if group]
     counts = {group.get("Name") or "": group.get("Count") or 0 for group in groups}
     updates = [group.get("Update") or {} for group in groups]
@@ -208,6 +210,7 @@ def _version(job: Record, *, was_ever_stable: bool) -> _Version:
         counts=counts,
         is_off=bool(job.get("Stop")) or not any(counts.values()) or is_disabled,
         is_stable=bool(job.get("Stable")),
+        has_worked=(job.get("Version") or 0) in worked,
         has_deployments=is_rolling and (job.get("Type") == "service" or was_ever_stable),
         has_canaries=any(update.get("Canary") and not update.get("AutoPromote") for update in updates),
     )

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from snapkit.analysis.health.records import Job
 from snapkit.analysis.health.reverts import Revert, choose_revert, stored_versions
-from snapkit.analysis.why.outage import Outage
+from snapkit.analysis.why.outage import MARGIN, Outage
 from snapkit.analysis.why.readiness import missing_node, missing_variable
 from snapkit.analysis.why.recoveries import job_recovery_step
 from snapkit.analysis.why.series import JobEdit, is_off
@@ -113,7 +113,7 @@ def _would_run(changed: Outage, version: Job) -> bool:
 def _revert(changed: Outage, job: Job, edits: Sequence[JobEdit]) -> Step:
     versions = stored_versions(changed.evidence.snapshot, [job.key])[job.key]
     causes = [edit.after.Version for edit in edits if edit.after is not None]
-    revert = choose_revert(versions, causes)
+    revert = choose_revert(versions, causes, _worked(changed, job))
     if revert.version is None:
         return _look(job, f"{revert.remark} {_EDIT_FILE}")
     target = next(version for version in versions if (version.get("Version") or 0) == revert.version)
@@ -123,6 +123,20 @@ def _revert(changed: Outage, job: Job, edits: Sequence[JobEdit]) -> Step:
     if edits[-1].action.action == Verb.STOPPED or (len(edits) == 1 and is_off(edits[0].after)):
         lead = "Unless it was turned off on purpose, revert"
     return _revert_step(job, revert, lead)
+
+
+def _worked(changed: Outage, job: Job) -> list[int]:
+    """Return the numbers of the versions whose processes ran until they were replaced, and never failed."""
+    ran = {attempt.version for attempt in changed.attempts if attempt.length > MARGIN}
+    ran.update(attempt.version for attempt in changed.successes)
+    failed = {attempt.version for attempt in changed.attempts if attempt.fault is not None}
+    # An update in place gives a later version to a process that started with an earlier one.
+    first_failed = changed.failures[0].version if changed.failures else job.JobModifyIndex
+    numbers = []
+    for edit in changed.edits:
+        if edit.after is not None and job.CreateIndex <= edit.version < first_failed and edit.version in ran - failed:
+            numbers.append(edit.after.Version)
+    return numbers
 
 
 def _has_failed(changed: Outage, version: int) -> bool:

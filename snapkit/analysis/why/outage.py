@@ -217,7 +217,8 @@ class Outage:
     # -- attempts
 
     @cached_property
-    def _attempts(self) -> list[Attempt]:
+    def attempts(self) -> list[Attempt]:
+        """The attempts in all snapshots."""
         attempts = []
         for seen in self.observations:
             attempts += seen.attempts
@@ -228,7 +229,7 @@ class Outage:
         """The failures since the job last worked, and the earlier ones of the allocations that ran then."""
         good = self.last_good
         failures: dict[object, Attempt] = {}
-        for each in self._attempts:
+        for each in self.attempts:
             is_recent = good is None or each.ended > good.time or each.alloc in good.allocs
             if each.fault is not None and is_recent:
                 failures.setdefault((each.alloc, each.task, each.ended), each)  # several snapshots can have it
@@ -252,9 +253,9 @@ class Outage:
         failing_tasks = {each.task for each in self._recent_failures}
         # A snapshot can catch an allocation between two crashes.
         flapping = {each.alloc for each in self._recent_failures if each.length}
-        flapping -= {each.alloc for each in self._attempts if each.task in failing_tasks and each.length > enough}
+        flapping -= {each.alloc for each in self.attempts if each.task in failing_tasks and each.length > enough}
         successes = []
-        for each in self._attempts:
+        for each in self.attempts:
             is_telling = each.is_accepted and (each.task in failing_tasks or not failing_tasks)
             has_lasted = is_telling and each.length > enough + MARGIN and not self.spec.is_batch
             if has_lasted or (each.is_confirmed and each.alloc not in flapping):

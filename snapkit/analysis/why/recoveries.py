@@ -143,11 +143,25 @@ def _doubt(outage: Outage, since: int, cause: JobEdit) -> str:
         is_switch = all(change.path == "Stop" or change.path.endswith(".Enabled") for change in edit.action.changes)
         if edit.before is None or not is_switch:
             return "It has changed since the last snapshot in which it ran, and a recovery undoes that too."
+    if _has_lost_writes(outage, since):
+        return "It was changed after the last snapshot in which it ran, and no snapshot has that version."
     if cause.before is not None and cause.after is not None and outage.now.spec is not None:
         was, now = ({group.Name: group.Count for group in job.TaskGroups or ()} for job in (cause.before, cause.after))
         if was != now:
             return "A recovery also brings back the counts from before the purge."
     return ""
+
+
+def _has_lost_writes(outage: Outage, since: int) -> bool:
+    """Whether a release or a scaling that may have been good left only its evaluation. A purge deletes the version."""
+    known = {edit.version for edit in outage.edits} | {failure.version for failure in outage.failures}
+    for evaluation in outage.evidence.evals_of.get(outage.key, ()):
+        # `nomad job eval` has the same trigger as a registration, but writes no version.
+        is_release = evaluation.TriggeredBy == "job-register" and evaluation.JobModifyIndex == evaluation.CreateIndex
+        is_write = is_release or evaluation.TriggeredBy == "job-scaling"
+        if is_write and evaluation.JobModifyIndex > since and evaluation.JobModifyIndex not in known:
+            return True
+    return False
 
 
 def _deleted_needs(outage: Outage, source: Snapshot, job: Job) -> list[str]:

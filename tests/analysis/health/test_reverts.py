@@ -21,13 +21,13 @@ def batch(release, **fields):
     return version(release, type="batch", **fields)
 
 
-def chosen(past, causes=()):
+def chosen(past, causes=(), worked=()):
     """Number the versions as Nomad does. None stands for one that it has deleted."""
     records = []
     for number, record in enumerate(past):
         if record is not None:
             records.append({**record, "Version": number, "JobModifyIndex": 10 + number, "SubmitTime": number})
-    return choose_revert(reversed(records), causes)
+    return choose_revert(reversed(records), causes, worked)
 
 
 NEVER_STABLE = {"MaxParallel": 0}
@@ -96,6 +96,12 @@ def test_it_says_what_else_the_revert_undoes():
     assert "undoes versions 1, 2" in chosen([good(), good("b"), good("c")], [1, 2]).remark.replace(" and", ",")
     assert "group app from 3 to 1" in chosen([good(), version("b", count=3)], [1]).remark
     assert "group app from 3 to 1" in chosen([good(), good(count=3)]).remark
+
+
+def test_a_version_that_worked_needs_no_flag():
+    past = [good(), version("b"), version("c")]
+    assert chosen(past, [2], worked=[1]).version == 1
+    assert chosen(past, [1], worked=[2]).version is None
 
 
 def test_only_manual_canaries_need_a_promotion():

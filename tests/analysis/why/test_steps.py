@@ -174,3 +174,25 @@ def test_a_job_whose_variable_is_gone_is_not_started_again():
     cluster = Cluster(Templates=[{"EmbeddedTmpl": '{{ with nomadVar "db" }}{{ end }}'}])
     cluster.stop()
     assert cluster.why().command == HISTORY
+
+
+def test_a_version_that_ran_is_the_target_although_the_next_one_cancelled_its_deployment():
+    cluster = Cluster()
+    cluster.release("r/web:2")
+    cluster.run()
+    cluster.versions[-1]["Stable"] = False
+    cluster.save()
+    cluster.release("r/web:3")
+    cluster.run(EXIT)
+    assert cluster.why().command == revert(1)
+
+
+@pytest.mark.parametrize(
+    ("trigger", "is_preview"), [("job-register", True), ("job-scaling", True), ("alloc-stop", False)]
+)
+def test_a_write_that_only_its_evaluation_shows_prevents_a_recovery(trigger, is_preview):
+    cluster = Cluster()
+    evaluation = {"ID": "e1", "Namespace": "default", "JobID": "web", "TriggeredBy": trigger} | cluster.write()
+    cluster.tables["evals"] = [evaluation | {"JobModifyIndex": cluster.index}]
+    cluster.purge()
+    assert cluster.why().command.endswith("--dry-run") is is_preview
