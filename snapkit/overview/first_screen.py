@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from snapkit.analysis.triage.display import MAX_OPEN, finding_rows, fold_title
+from snapkit.analysis.triage.display import MAX_OPEN, finding_rows, fold_title, split_rows
 from snapkit.overview.evidence_files import EvidenceFile
 from snapkit.overview.headline import answers, headline
 from snapkit.overview.job_rows import job_rows
@@ -54,7 +54,7 @@ def _picture(story: Story, limit: int | None) -> str:
     if story.is_dense:
         room = 1 if story.leads_with_jobs else MAX_OPEN_WHEN_DENSE
     open_count = min(len(story.to_review), room)
-    findings = finding_rows(story.findings, story.axis, None if limit is None else open_count + limit)
+    shown, folded = split_rows(finding_rows(story.findings, story.axis), open_count)
     jobs = job_rows(story, 2 * open_count, limit)
     longest_name = max((len(row.job.name) for row in jobs.shown), default=30)
     narrowest, widest = NAME_WIDTHS
@@ -63,11 +63,11 @@ def _picture(story: Story, limit: int | None) -> str:
         story=story,
         axis=story.axis,
         name_width=min(max(8 * longest_name + 12, narrowest), widest),
-        open_findings=findings[:open_count],
-        folded_findings=findings[open_count:],
-        findings_title=fold_title(story.findings[open_count:]),
+        open_findings=shown,
+        folded_findings=folded[:limit],
+        findings_title=fold_title(folded),
         jobs=jobs,
-        shapes=key_of([row.lane for row in findings[:open_count]] + [row.lane for row in jobs.shown]),
+        shapes=key_of([row.lane for row in shown] + [row.lane for row in jobs.shown]),
     )
 
 

@@ -10,6 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 import snapkit
+from snapkit.analysis.triage.display import finding_rows, fold_title, split_rows
 from snapkit.analysis.triage.findings import Triage, TriageFinding
 from snapkit.analysis.triage.rotation_list import RotationRow
 from snapkit.analysis.why.explanation import Change, Explanation
@@ -189,6 +190,13 @@ def test_the_fold_counts_what_the_first_screen_leaves_out():
     rows = job_rows(told(*[UNTRACED] * 30, FINE, replace(FINE, is_followed=False)), 0, 5)
     assert (len(rows.shown), len(rows.folded)) == (18, 5)
     assert rows.fold_title == "14 more jobs, 12 of them down, failed or impaired (5 are listed)"
+
+
+def test_many_findings_of_one_rule_do_not_hide_another():
+    case = told(findings=[*[finding("error", "A")] * 6, finding("error", "B"), finding("note", "C")])
+    shown, folded = split_rows(finding_rows(case.findings, case.axis), 5)
+    assert [row.number for row in shown] == [1, 2, 3, 4, 7]
+    assert fold_title(folded) == "2 more changes to review and 1 minor change"
 
 
 def test_salvaged_and_stray_snapshots_are_left_out():

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from collections import Counter
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -14,7 +15,8 @@ if TYPE_CHECKING:
     from snapkit.analysis.triage.findings import Event, Triage, TriageFinding
 
 MAX_OPEN = 5  # findings before the fold
-MAX_ROWS = 50  # findings in a notebook
+MAX_OF_ONE_RULE = 3  # of these, unless there are no others
+MAX_FOLDED = 45  # findings in a notebook
 MAX_LINES = 200  # objects with other actions
 
 
@@ -32,16 +34,16 @@ def triage_html(triage: Triage) -> str:
     """Return the findings as HTML for a notebook."""
     columns = [Column(*snapshot) for snapshot in triage.snapshots] or [Column(triage.source, None)]
     axis = Axis([*columns, *log_columns(triage.finding_list)])
-    rows = finding_rows(triage.finding_list, axis, MAX_ROWS)
+    rows = finding_rows(triage.finding_list, axis)
     to_review = sum(finding.severity != "note" for finding in triage.finding_list)
-    shown = rows[: min(to_review or len(rows), MAX_OPEN)]
+    shown, folded = split_rows(rows, min(to_review or len(rows), MAX_OPEN))
     body = render(
         "suspicious.html",
         triage=triage,
         axis=axis,
         shown=shown,
-        folded=rows[len(shown) :],
-        fold_title=fold_title(triage.finding_list[len(shown) :]),
+        folded=folded[:MAX_FOLDED],
+        fold_title=fold_title(folded),
         others=[line for line in triage.lines if line.number is None],
         max_lines=MAX_LINES,
         shapes=key_of([row.lane for row in shown]),
@@ -58,15 +60,15 @@ def log_columns(findings: Sequence[TriageFinding]) -> list[Column]:
     return []
 
 
-def finding_rows(findings: Sequence[TriageFinding], axis: Axis, limit: int | None) -> list[FindingRow]:
-    """Return the rows of the first findings."""
+def finding_rows(findings: Sequence[TriageFinding], axis: Axis) -> list[FindingRow]:
+    """Return a row for each finding."""
     token_findings: dict[str, int] = {}
-    for number, finding in enumerate(findings[:limit], 1):
+    for number, finding in enumerate(findings, 1):
         for action in finding.actions:
             if action.table == "acl_tokens" and action.key and finding.severity != "note":
                 token_findings.setdefault(str(action.key[0]), number)
     rows = []
-    for number, finding in enumerate(findings[:limit], 1):
+    for number, finding in enumerate(findings, 1):
         start = finding.start
         if start is None:
             rows.append(FindingRow(number, finding, finding.when, axis.blank_lane(), None))
@@ -79,12 +81,24 @@ def finding_rows(findings: Sequence[TriageFinding], axis: Axis, limit: int | Non
     return rows
 
 
-def fold_title(findings: Sequence[TriageFinding]) -> str:
+def split_rows(rows: Sequence[FindingRow], count: int) -> tuple[list[FindingRow], list[FindingRow]]:
+    """Return the rows before the fold, and those in it. Many findings of one rule do not hide those of the others."""
+    seen: Counter[str] = Counter()
+    priorities = {}
+    for row in rows:
+        seen[row.finding.check] += 1
+        is_repeat = seen[row.finding.check] > MAX_OF_ONE_RULE
+        priorities[row.number] = row.finding.severity == "note", is_repeat, row.number
+    shown = set(sorted(priorities, key=priorities.__getitem__)[:count])
+    return [row for row in rows if row.number in shown], [row for row in rows if row.number not in shown]
+
+
+def fold_title(rows: Sequence[FindingRow]) -> str:
     """Return what a fold contains: `2 more changes to review and 6 minor changes`."""
-    minor = sum(finding.severity == "note" for finding in findings)
+    minor = sum(row.finding.severity == "note" for row in rows)
     parts = []
-    if len(findings) > minor:
-        parts.append(f"{counted(len(findings) - minor, 'more change')} to review")
+    if len(rows) > minor:
+        parts.append(f"{counted(len(rows) - minor, 'more change')} to review")
     if minor:
         parts.append(counted(minor, "minor change"))
     return " and ".join(parts)
