@@ -124,7 +124,7 @@ def _show_root_keys(snapshot: Snapshot, keystore: Path | None, json_: bool, limi
 def _record(snapshot: Snapshot, table: str, key: list[str], reveal: bool, metadata: bool) -> dict[str, Any]:
     """Return one object as Nomad's API has it."""
     full_key = snapshot.find(table, *key)
-    record = snapshot.get(table, full_key, reveal=reveal, metadata=metadata)
+    record: dict[str, Any] = snapshot.get(table, full_key, reveal=reveal, metadata=metadata)
     if table == "host_volumes":
         from snapkit.snapshot.volumes import allocations_of_volume
 
