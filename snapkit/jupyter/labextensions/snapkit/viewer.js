@@ -380,7 +380,7 @@
     };
   }
 
-  /** After Run All, JupyterLab shows the last cell. In a notebook that asks for it, select the failed one instead. */
+  /** In a notebook that asks for it, show the failed cell after Run All, or else the last one, which has the summary. */
   async function makeErrorPlugin() {
     const { NotebookActions } = await shared("@jupyterlab/notebook");
     const running = new WeakSet(); // the notebooks whose latest run has had no error yet
@@ -394,13 +394,21 @@
       notebook.scrollToItem(notebook.activeCellIndex, "start").catch(() => {});
     }
 
+    // A script in the output can't do this: JupyterLab does not render a cell that is far from the view.
+    function goToSummary(_, { notebook, cell, success }) {
+      if (!success || !running.has(notebook) || !notebook.model?.getMetadata("snapkit")?.scroll_to_errors) return;
+      const last = notebook.widgets.length - 1;
+      if (cell === notebook.widgets[last]) notebook.scrollToItem(last, "start").catch(() => {});
+    }
+
     return {
       id: "snapkit:errors",
-      description: "Scrolls to the failed step of a runbook.",
+      description: "Scrolls to the failed step of a runbook, or to its summary.",
       autoStart: true,
       activate() {
         NotebookActions.executionScheduled.connect((_, { notebook }) => running.add(notebook));
         NotebookActions.executed.connect(goToError);
+        NotebookActions.executed.connect(goToSummary);
       },
     };
   }
