@@ -196,7 +196,8 @@ def _show_actions(changes: Changes, done: list[Action], snapshots: list[Snapshot
     """Print the default output: the verdict, then the user actions."""
     different = changes.managed_objects
     newest = max(snapshots, key=lambda snapshot: snapshot.meta.index or 0)
-    between, later = [], []
+    between: list[Action] = []
+    later: list[Action] = []
     for action in done:
         is_later = newest.meta.index is not None and action.latest_index > newest.meta.index
         (later if is_later else between).append(action)
