@@ -79,7 +79,10 @@ def test_an_earlier_snapshot_has_the_first_failure(explain):
     ("job", "command"),
     [
         ("check", "nomad job revert -namespace=default check 4"),
-        ("grown", "nomad job revert -namespace=default grown 4"),  # Nomad refuses to scale during its deployment
+        (
+            "grown",
+            "nomad job history -p -namespace=default grown",
+        ),  # a revert would undo a release that runs  # Nomad refuses to scale during its deployment
         ("hung", "nomad alloc logs -stderr -namespace=default "),
         ("large", "nomad node status -verbose "),
         ("outside", "nomad alloc logs -stderr -namespace=default "),
