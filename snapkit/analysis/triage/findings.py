@@ -24,7 +24,6 @@ if TYPE_CHECKING:
     from snapkit.analysis.triage.outcomes import Outcome
 
 
-
 class ExaminedSnapshot(NamedTuple):
     """A snapshot that triage examined."""
 
