@@ -43,7 +43,6 @@ class OnCall:
         self._incident = incident
         self._nodes = nodes
         self._backup = ""
-        self._cluster_id = ""
         self._done = set()  # sections of the manual
 
     def plan(self, backup):
@@ -73,7 +72,6 @@ class OnCall:
         command = last_line[last_line.index("snapkit restore") :]
         if raise_index:  # as the manual says for sticky data
             command = command.replace(" --restart-lost", "") + " --raise-index"
-        self._cluster_id = re.search(r"--confirm (\w+)", command)[1]
         outcome = self._paste(command)
         if swap := re.search(r"Swap the two tokens: (export .*)", outcome.text):
             self._run(swap[1])
@@ -84,10 +82,9 @@ class OnCall:
         command = re.search(r"snapkit restore --rollback .*", outcome.text)[0]
         prompt = self._paste(command)
         self.save_data(prompt)
-        cluster_id = re.search(r"(?:type|--confirm) ([0-9a-f]{8})\b", prompt.text)
-        if cluster_id is None:
-            self.problems.append("the prompt of the rollback does not say what to type")
-        return self._paste(command, answer=cluster_id[1] if cluster_id else self._cluster_id)
+        cluster_id = re.search(r"type ([0-9a-f]{8})\b", prompt.text)
+        assert cluster_id, f"the prompt does not say what to type:\n{prompt.text}"
+        return self._paste(command, answer=cluster_id[1])
 
     def follow(self, outcome):
         """Do the numbered steps up to the first command of snapkit, and return its outcome, which has a new list."""
