@@ -13,10 +13,8 @@ from tests.containers.world import all_tasks, observe
 pytestmark = pytest.mark.nomad
 
 KEPT = Job("kept-sticky", "raw_exec", sticky=True)
-RELEASED = (
-    Job("ingress", "raw_exec", "system", port=8080),
-    Job("db", sticky=True, migrate=False, port=5432, node="node-c"),
-)
+#: Static ports are left to the busy day, because their steps take another round of restarts.
+RELEASED = (Job("agent", "raw_exec", "system"), Job("db", sticky=True, migrate=False, node="node-c"))
 JOBS = (KEPT, *RELEASED, *moves.MOVED, moves.SWAPPED)
 #: The release of each job in the backup, and at the end of the day.
 IN_BACKUP = {job.name: 1 for job in JOBS}
