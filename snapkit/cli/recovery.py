@@ -8,6 +8,7 @@ import sys
 import warnings
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -140,24 +141,24 @@ def recover(
 @contextmanager
 def _last_with(file: str, requested: list[tuple[str, ...]], identity: str | None) -> Iterator[Snapshot]:
     """Open a snapshot. For a directory, use the latest one that has all the objects, or else the newest."""
-    from snapkit.restore.objects.sources import has_objects
+    from snapkit.restore.objects.sources import open_first_with
 
     files: list[str] = []
     if requested and Path(file).is_dir():
         files, _ = expanded([file], identity)
-    if len(files) > 1:
-        files.sort(key=lambda path: time_taken(path, identity), reverse=True)
-        for candidate in files:
-            with opened(candidate, identity) as snapshot:
-                if has_objects(snapshot, requested):
-                    what = "/".join(requested[0])
-                    if len(requested) > 1:
-                        what = f"all {len(requested)} objects"
-                    note(f"{candidate} is the latest of {len(files)} snapshots that contains {what}.")
-                    yield snapshot
-                    return
-        note(f"{files[0]} is the newest of {len(files)} snapshots in the directory.")
-    with opened(files[0] if files else file, identity) as snapshot:
+    if len(files) < 2:
+        with opened(files[0] if files else file, identity) as snapshot:
+            yield snapshot
+        return
+    newest_first = sorted(files, key=lambda path: time_taken(path, identity), reverse=True)
+    with open_first_with(newest_first, requested, partial(opened, identity=identity)) as (snapshot, has_all):
+        source = snapshot.meta.source
+        if not has_all:
+            note(f"{source} is the newest of {len(files)} snapshots in the directory.")
+        elif len(requested) == 1:
+            note(f"{source} is the latest of {len(files)} snapshots that contains {'/'.join(requested[0])}.")
+        else:
+            note(f"{source} is the latest of {len(files)} snapshots that contains all {len(requested)} objects.")
         yield snapshot
 
 

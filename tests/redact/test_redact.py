@@ -291,7 +291,11 @@ def test_redacted_archives_have_the_same_findings_as_the_originals(
     target, _ = redacted(path_of(archive), profile, tmp_path)
     assert stat.S_IMODE(target.stat().st_mode) == 0o600
     before, after = (snapkit.verify(src).findings for src in (path_of(archive), target))
-    counts = [f[f["Check"] != "archive.mode"].groupby(["Check", "Severity"]).size() for f in (before, after)]
+    assert "archive.copy" in set(after["Check"])
+    counts = [
+        f[~f["Check"].isin(["archive.mode", "archive.copy"])].groupby(["Check", "Severity"]).size()
+        for f in (before, after)
+    ]
     pd.testing.assert_series_equal(counts[0], counts[1])
     with snapkit.open(path_of(archive)) as one, snapkit.open(target) as other:
         pd.testing.assert_series_equal(one.tables["Count"].sort_index(), other.tables["Count"].sort_index())

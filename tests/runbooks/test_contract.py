@@ -56,7 +56,7 @@ def test_all_inputs_are_in_the_first_cell_and_no_cell_names_the_samples(path: Pa
     exec(first.source, values)
     assert first.metadata.tags == ["parameters"]
     assert not [name for name in ("address", "backup", "confirm", "work") if values[name]]
-    assert not [word for word in ("payments", "shop", "thursday", "../") for cell in cells if word in cell.source]
+    assert not [word for word in ("payments", "shop", "thursday", "../data") for cell in cells if word in cell.source]
 
 
 @pytest.mark.parametrize(

@@ -17,6 +17,7 @@ import snapkit
 from snapkit.errors import LimitError, RecordError, SnapshotError
 from snapkit.schema import types as schema
 from snapkit.schema.types import BY_TABLE, INTEGER_TIMES, TYPES, RecordType
+from snapkit.snapshot.csi_health import FROM_PLUGIN
 from tests.conftest import path_of
 from tests.support import forge, samples
 from tests.support.samples import GO_TIME, MOMENT, NANOSECONDS, SECONDS
@@ -54,6 +55,8 @@ SHOWN = {
     "uint": 2**64 - 1,
     "uint64": 2**64 - 1,
 }
+#: The columns that don't show the stored value, because Nomad's API does not either.
+DERIVED = {"csi_volumes": FROM_PLUGIN}
 each_table = pytest.mark.parametrize("kind", TYPES, ids=lambda kind: kind.table)
 
 
@@ -89,7 +92,7 @@ def test_a_table_has_all_fields_with_their_types_and_values(kind: RecordType, op
 
     cells: dict[Any, Any] = frame.reset_index().iloc[0].to_dict()
     for name, value in cells.items():
-        if name == "index":
+        if name == "index" or name in DERIVED.get(kind.table, ()):
             continue
         expected = SHOWN[flat_fields(kind)[name]]
         if INTEGER_TIMES.get(f"{kind.struct}.{name}") == "s":
@@ -115,7 +118,7 @@ def test_nil_becomes_a_missing_value_of_the_same_type(kind: RecordType, open_: O
     value = samples.struct(kind.struct)
     nil = {name: value[name] if name in kind.key else None for name in value}
     frame = open_(samples.archive({kind.table: [nil]})).table(kind.table)
-    assert frame.isna().all(axis=None)
+    assert frame.drop(columns=list(DERIVED.get(kind.table, ()))).isna().all(axis=None)
     assert dtypes(frame) == {name: dtype(kind, name) for name in flat_fields(kind)}
 
 

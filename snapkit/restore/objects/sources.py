@@ -1,9 +1,10 @@
-"""Tells whether a snapshot is a good source for some objects: it has them, and it is no redacted or salvaged copy."""
+"""Chooses the snapshot from which to recover some objects, and warns if it is a redacted or salvaged copy."""
 
 from __future__ import annotations
 
 import warnings
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager
 
 from snapkit.archive.copy_marks import describe_copy, kind_of_copy
 from snapkit.errors import NotInSnapshotError
@@ -17,7 +18,23 @@ class CopyWarning(UserWarning):
     """Objects are written from a redacted or salvaged copy."""
 
 
-def has_objects(snapshot: Snapshot, objects: Iterable[tuple[str, ...]]) -> bool:
+@contextmanager
+def open_first_with(
+    files: Sequence[str],
+    objects: Sequence[tuple[str, ...]],
+    open_file: Callable[[str], AbstractContextManager[Snapshot]],
+) -> Iterator[tuple[Snapshot, bool]]:
+    """Open the first of some files that has all the objects, or else the very first. Also yield whether it has them."""
+    for file in files:
+        with open_file(file) as snapshot:
+            if _has_objects(snapshot, objects):
+                yield snapshot, True
+                return
+    with open_file(files[0]) as snapshot:  # it may still have traces, such as a deleted job in an allocation
+        yield snapshot, False
+
+
+def _has_objects(snapshot: Snapshot, objects: Iterable[tuple[str, ...]]) -> bool:
     """Whether a snapshot has each of some objects, and a match for each pattern."""
     for table, *key in objects:
         try:

@@ -7,7 +7,7 @@ import pytest
 
 import snapkit
 from snapkit.analysis.triage.next_steps import _in_python
-from snapkit.analysis.triage.rule_files import load_rules
+from snapkit.analysis.triage.rule_files import PLACEHOLDERS, load_rules
 
 from ...conftest import DATA
 
@@ -42,7 +42,7 @@ def test_the_next_steps_run(found):
 
 def test_every_rule_has_a_step_in_python_in_which_names_stay_text():
     hostile = "x'\"); import os  # {files}\n"
-    values = dict.fromkeys(("first", "last", "file", "table", "key", "name", "token", "log"), hostile)
+    values = dict.fromkeys([*(PLACEHOLDERS - {"files"}), "log"], hostile)
     for rule in load_rules():
         code = _in_python(rule.next, values, [hostile, hostile], (hostile, hostile))
         assert code.startswith(("snapkit.", "events = snapkit.")), rule.id
