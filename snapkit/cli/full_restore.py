@@ -20,6 +20,7 @@ from snapkit.cli.options import Identity, Json, Keystore, Overwrite, argument, o
 from snapkit.cli.output import echo, print_json, print_text, prompt, write_document
 from snapkit.errors import SnapshotError
 from snapkit.progress import phase
+from snapkit.report.text import listed
 
 if TYPE_CHECKING:
     from snapkit.client.client import Client
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
     from snapkit.restore.restore import Outcome, Plan
 
 MAX_LINES = 20  # findings of one check in an outcome
+MIN_REPEATS = 4  # findings with one text, which then share a line
 
 
 @app.subcommand(
@@ -108,7 +110,7 @@ def restore(
     """Restore a snapshot, replacing the entire state of the cluster at NOMAD_ADDR.
 
     It saves the current state first. Afterwards it checks the state, and wakes the clients with a job that runs
-    nothing. It exits with 1 if a check finds an error, such as a job that worked in the snapshot and is down. If your
+    nothing. It exits with 1 if a check finds an error, such as a job that worked in the snapshot, but not now. If your
     token is not in the snapshot, set SNAPKIT_TOKEN_AFTER to one that is.
     """
     modes = {"--apply": apply_, "--plan": plan_, "--resume": resume_, "--rollback": rollback}
@@ -385,12 +387,28 @@ def _finding_lines(outcome: Outcome) -> Iterator[str]:
     from snapkit.restore.run import findings_to_read
     from snapkit.restore.wording import FOLLOW_STEPS
 
-    for findings in by_kind(findings_to_read(outcome)):
+    for of_one_check in by_kind(findings_to_read(outcome)):
+        findings = _without_repeats(of_one_check)
         for finding in findings[:MAX_LINES]:
             # The list follows, so it needs no pointer in each line.
             yield str(replace(finding, advice="") if finding.advice == FOLLOW_STEPS else finding)
         if others := findings[MAX_LINES:]:
             yield f"{others[0].severity}: {others[0].check}: {len(others):,} more. The journal and --json have all."
+
+
+def _without_repeats(findings: Sequence[Finding]) -> list[Finding]:
+    """Return one finding with all their places for those that say the same. After a total loss, most do."""
+    by_text: dict[tuple[str, str], list[Finding]] = {}
+    for finding in findings:
+        by_text.setdefault((finding.message, finding.advice), []).append(finding)
+    result = []
+    for same in by_text.values():
+        if len(same) < MIN_REPEATS:
+            result += same
+            continue
+        places = listed([finding.place for finding in same], MAX_LINES)
+        result.append(replace(same[0], place=places))
+    return result
 
 
 def _to_json(outcome: Outcome) -> dict[str, Any]:

@@ -18,8 +18,10 @@ import pytest
 
 import snapkit
 from snapkit import Client
+from snapkit.cli.full_restore import _without_repeats
 from snapkit.client import connection
 from snapkit.client.cluster_errors import PermissionDeniedError, RestoreUnclearError
+from snapkit.report.findings import Finding
 from snapkit.restore.journal import read
 from snapkit.server.server import Faults, ServedCluster
 from tests.support import damage, forge
@@ -392,3 +394,13 @@ def test_a_plan_without_a_permanent_token_explains_how_to_continue(
     assert "Errors that block the restore:\n  preflight.token-lost: " in ran.out
     again = f"snapkit restore {THURSDAY} --plan -o plan.json --overwrite"
     assert ran.out.endswith(f"Fix the errors that block the restore, then create a new plan: {again}\n")
+
+
+def test_findings_that_say_the_same_share_a_line() -> None:
+    def lost(job: str, message: str = "It has ended.") -> Finding:
+        return Finding("check.job-lost", "error", f"job {job}", message, "")
+
+    few = [lost("a"), lost("b"), lost("c"), lost("x", "It is pending.")]
+    assert _without_repeats(few) == few
+    merged = _without_repeats([*few, lost("d")])
+    assert [finding.place for finding in merged] == ["job a, job b, job c, job d", "job x"]
