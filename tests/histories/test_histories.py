@@ -63,4 +63,6 @@ def test_the_claims_about_a_new_history_are_true(each_release, tmp_path):
     changed = {each.verb for each in truth.operations if each.verb in NODE_CHANGES and each.had_effect}
     assert changed == ({"reconfigure"} if each_release == "1.4.9" else set(NODE_CHANGES))  # 1.4 has no dynamic metadata
     senders = {operation.sender for operation in truth.operations if operation.had_effect} - {""}
-    assert senders == (set() if each_release == "1.4.9" else {"task of default/deployer", "node spare"})
+    # 1.4 has neither kind of sender. With ACLs, 1.7.7 denies a client's request to drain itself.
+    of_old_releases = {"1.4.9": set(), "1.7.7": {"task of default/deployer"}}
+    assert senders == of_old_releases.get(each_release, {"task of default/deployer", "node spare"})
