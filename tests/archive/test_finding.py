@@ -10,11 +10,13 @@ import random
 import tarfile
 import zipfile
 from datetime import timedelta
+from types import SimpleNamespace
 
 import pyarrow as pa
 import pytest
 
 import snapkit
+from snapkit.archive.copy_marks import without_copies
 from snapkit.archive.finding import find_backups
 from snapkit.archive.locations import BackupAccess, Location
 from snapkit.archive.sniffing import HEAD, sniff
@@ -156,3 +158,13 @@ def test_backups_that_only_their_content_identifies_take_no_part_in_retention(tm
     assert sorted(path.name for path in tmp_path.iterdir()) == ["2.snap", "3.snap.gz", "4.snap.gz"]
     check(snapkit.Catalog(f"{tmp_path}/*.snap*"), **options)
     assert [path.name for path in tmp_path.iterdir()] == ["4.snap.gz"]
+
+
+@pytest.mark.parametrize(
+    ("path", "cluster_id", "counts"),
+    [("/prod/z.snap", "other", False), ("/shared/z.snap", HERE, False), ("/shared/z.snap", "other", True)],
+)
+def test_a_copy_counts_only_if_neither_its_directory_nor_its_cluster_has_an_original(path, cluster_id, counts):
+    original = SimpleNamespace(path="/prod/1.snap", cluster_id=HERE, copy="")
+    copy = SimpleNamespace(path=path, cluster_id=cluster_id, copy="redacted copy")
+    assert without_copies([original, copy]) == ([original, copy] if counts else [original])

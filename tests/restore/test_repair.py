@@ -224,6 +224,20 @@ def test_a_version_whose_deployment_has_failed_replaces_no_older_one(journal):
     assert time.monotonic() - started < 30
 
 
+def test_a_failed_version_replaces_no_allocation_that_its_client_has_forgotten(journal, monkeypatch):
+    cluster = MockCluster(1)
+    (ghost,) = cluster.add_job("web", ["n0"])
+    cluster.ended.add(ghost)
+    monkeypatch.setattr("snapkit.restore.clients.liveness._NomadClient._socket_sign", lambda *_: "forgotten")
+    goals = cluster.goals()
+    goals.jobs["default", "web"] = replace(goals.jobs["default", "web"], failed_version=1)
+    cluster.goals = lambda: goals
+    cluster.places_missing = False
+    repaired(cluster, journal)
+    assert cluster.allocs[ghost]["DesiredStatus"] == "stop"
+    assert list(cluster.allocs) == [ghost]
+
+
 def test_a_client_that_ignores_the_scheduler_gets_no_shared_port_and_is_not_waited_for(journal, monkeypatch):
     cluster = MockCluster(1)
     cluster.ended.update(cluster.add_job("db", ["n0"], port=5432))

@@ -15,6 +15,7 @@ import pytest
 import snapkit
 from snapkit import Client, SnapshotError
 from snapkit.raftlog.continuity import RAISED_INDEX
+from snapkit.restore import procedure
 from snapkit.restore.clients import raised_index
 from snapkit.restore.clients.client_probe import Probed
 from snapkit.restore.clients.job_goals import JobCount
@@ -23,6 +24,7 @@ from snapkit.restore.journal import read
 from snapkit.runbooks.verdict import StepFailedError
 from snapkit.server.server import ServedCluster
 from tests.conftest import path_of
+from tests.fleet.series import HERE, THERE, made
 from tests.restore.restoring import CONFIRM, FRIDAY, THURSDAY, client_of, late, state, state_of
 from tests.support import samples
 
@@ -206,3 +208,43 @@ def test_without_the_option_new_servers_get_one_upload_and_the_advice_to_restart
         ]
         steps = [entry.step for entry in read(outcome.journal) if entry.event == "done"]
         assert steps == ["begin", "preflight", "safety-save", "upload", "check", "end"]
+
+
+@pytest.fixture
+def after_total_loss(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[snapkit.RestoreCluster]:
+    """A run that has restored a small backup to new servers."""
+    monkeypatch.chdir(tmp_path)
+    backup = tmp_path / "backup.snap"
+    backup.write_bytes(made(HERE))
+    with snapkit.serve(made(THERE)) as cluster:
+        monkeypatch.setenv("NOMAD_TOKEN", cluster.token)
+        run = planned(cluster, backup=backup, confirm=THERE[:8])
+        run.restore()
+        yield run
+
+
+@pytest.mark.essential
+def test_no_rollback_to_new_servers_is_offered_although_their_state_was_saved(
+    after_total_loss: snapkit.RestoreCluster,
+) -> None:
+    outcome = after_total_loss.outcome
+    assert outcome.status == "restored"
+    assert Path(outcome.safety).exists()
+    assert not outcome.can_roll_back
+
+
+@pytest.mark.essential
+def test_only_the_first_repair_on_new_servers_waits_for_sticky_data(
+    after_total_loss: snapkit.RestoreCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    waits = []
+    repair_jobs = procedure.repair_jobs
+
+    def recording(*arguments: Any, awaits_data: bool) -> Any:
+        waits.append(awaits_data)
+        return repair_jobs(*arguments, awaits_data=awaits_data)
+
+    monkeypatch.setattr(procedure, "repair_jobs", recording)
+    after_total_loss.restart_jobs()
+    after_total_loss.restart_jobs()
+    assert waits == [True, False]

@@ -8,9 +8,12 @@ import msgpack
 import pytest
 
 import snapkit
+from snapkit.analysis.actions.merge import _combined
+from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.log import Log, audit
 from snapkit.raftlog.entries import Entries, Entry
 from snapkit.raftlog.requests import REQUESTS
+from snapkit.raftlog.verbs import Verb
 from tests.analysis.timeline.test_timeline import archive
 from tests.cli import output_of
 from tests.histories.series import series_named
@@ -74,6 +77,13 @@ def test_a_creation_is_not_reduced_to_a_write():
 def test_a_certain_action_of_a_server_stays_and_names_nomad():
     requests = {15: ("NodeBatchDeregister", BY_SERVER | {"NodeIDs": ["n1"]})}
     assert merged({"nodes": [NODE]}, {}, requests) == [("removed", 15, "Nomad")]
+
+
+def test_an_automatic_rollback_does_not_get_the_token_of_the_request_that_caused_it():
+    job = ("default", "web")
+    shown = Action(Verb.ROLLED_BACK, "jobs", job, (10, 20), index=15)
+    logged = Action(Verb.ROLLED_BACK, "jobs", job, (10, 20), index=15, accessor="a-admin")
+    assert _combined(logged, shown).accessor == ""
 
 
 def test_only_a_log_that_covers_a_guess_settles_it():

@@ -268,6 +268,7 @@ def test_the_next_step_for_a_variable_names_its_namespace():
         ((policy("read"), policy("write"), policy("read")), "undone", 2),
         ((variable(a="x y"), variable(a="z z"), variable(a="x y")), "undone", 2),
         ((variable(a="x y"), variable(a="z z"), variable(a="w w")), "changed again", 2),
+        ((variable(a="x", b="y"), variable(a="z", b="z"), variable(a="x", b="z")), "changed again", 2),
         ((variable(a="b"), gone(variable(a="b")), []), "", None),
     ],
 )

@@ -160,6 +160,32 @@ def test_a_variable_without_its_root_key_gets_no_command():
     assert "--keystore" in explanation.advice
 
 
+@pytest.mark.parametrize(("is_stopped", "fact"), [(False, "also default/other."), (True, "No other running job")])
+def test_only_running_jobs_count_as_other_readers_of_a_variable(is_stopped, fact, monkeypatch):
+    monkeypatch.setattr("snapkit.analysis.why.recoveries._can_decrypt", lambda *_: True)
+    cluster = Cluster(Templates=[{"EmbeddedTmpl": '{{ with nomadVar "db" }}{{ end }}'}])
+    cluster.others = [cluster.versions[0] | {"ID": "other", "Stop": is_stopped}]
+    variable = {"Namespace": "default", "Path": "db", "KeyID": "k1", "CreateIndex": 1, "ModifyIndex": 1, "Data": b"a"}
+    cluster.tables["variables"] = [variable]
+    cluster.save()
+    cluster.write()
+    changed = {"Data": b"b", "ModifyIndex": cluster.index, "ModifyTime": at(cluster.index)}
+    cluster.tables["variables"] = [variable | changed]
+    cluster.run(EXIT)
+    assert fact in cluster.why().advice
+
+
+@pytest.mark.parametrize(("is_deleted", "needs"), [(False, []), (True, ["namespaces/default"])])
+def test_the_namespace_of_a_purged_job_is_recovered_only_if_it_is_gone(is_deleted, needs):
+    cluster = Cluster()
+    cluster.tables["namespaces"] = [{"Name": "default", "CreateIndex": 1, "ModifyIndex": 1}]
+    cluster.save()
+    cluster.purge()
+    if is_deleted:
+        cluster.tables["namespaces"] = []
+    assert shlex.split(cluster.why().command)[3:] == [*needs, "jobs/default/web"]
+
+
 @pytest.mark.parametrize(("event", "ending"), [("stop", HISTORY), ("purge", "--dry-run")])
 def test_a_job_that_fits_on_no_node_is_not_started_again(event, ending):
     cluster = Cluster()
