@@ -67,6 +67,12 @@ def _lazy_flat_tables(request: pytest.FixtureRequest) -> Iterator[None]:
         yield
 
 
+@pytest.fixture
+def eager_flat_tables(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Compute flat tables in advance, as the product does, for a test that reads the store without snapkit."""
+    monkeypatch.setattr("snapkit.fleet.catalog.Inventory", Inventory)
+
+
 @pytest.fixture(scope="session")
 def _s3() -> Iterator[Storage]:
     pytest.importorskip("s3fs")

@@ -97,6 +97,7 @@ def test_the_store_has_the_same_records_as_the_snapshots(tmp_path: Path) -> None
     assert distinct < catalog.sql("SELECT count(*) AS n FROM jobs")["n"][0]
 
 
+@pytest.mark.usefixtures("eager_flat_tables")
 def test_the_store_can_be_opened_with_duckdb(tmp_path: Path) -> None:
     Catalog(WEEK, store=tmp_path).refresh()
     with duckdb.connect(str(tmp_path / FILE), read_only=True) as connection:
@@ -409,6 +410,7 @@ def test_another_duckdb_file_is_refused_and_not_changed(tmp_path: Path) -> None:
     assert (tmp_path / FILE).read_bytes() == before
 
 
+@pytest.mark.usefixtures("eager_flat_tables")
 def test_a_store_of_format_2_is_migrated_without_reading_its_backups_again(tmp_path: Path) -> None:
     backups, store = tmp_path / "b", tmp_path / "store"
     backups.mkdir()
