@@ -20,7 +20,7 @@ EXPECTED = {
     "02-explore-state": ["recommender", "137", "node-exporter", "Bootstrap Token"],
     "03-compare-snapshots": ["warm caches", "shop-deploy", "AddedMB"],
     "04-restore-runbook": ["Restore plan", "rolled back", "psp/credentials"],
-    "05-forensics": ["svc-backup", 'namespace "*" { policy = "write" }', "break glass", "DB_PASSWORD"],
+    "05-forensics": ["svc-backup", "Anonymous requests were granted write access", "break glass", "DB_PASSWORD"],
     "06-fleet": ["2026-11-28.snap", "No recent good backup", "shop"],
     "07-who-did-it": ["carol (contractor)", "svc-metrics"],
     "08-why-is-it-down": ["default/checkout", "trigger"],

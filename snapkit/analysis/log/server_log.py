@@ -7,9 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from functools import cached_property
 from pathlib import Path
-from typing import Any, NamedTuple, Self, TypeAlias, overload
-
-import pandas as pd
+from typing import TYPE_CHECKING, Any, NamedTuple, Self, TypeAlias, overload
 
 from snapkit.analysis.log.authors import SERVER, UNKNOWN, Author, Authors, is_user_write
 from snapkit.analysis.log.frames import frame_of, is_token
@@ -33,6 +31,9 @@ from snapkit.schema.types import ANY, BY_TABLE, Type
 from snapkit.snapshot import Snapshot, open_snapshot
 from snapkit.snapshot.ids import key_named
 from snapkit.snapshot.secrets import masker
+
+if TYPE_CHECKING:
+    import pandas as pd
 
 #: The limitations of every Raft log, as text for reports.
 LIMITS = (
