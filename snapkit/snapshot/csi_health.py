@@ -5,13 +5,14 @@ A record has these values as of the volume's last write. Source: `CSIVolumeDenor
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping
+from itertools import islice, repeat
 from typing import TYPE_CHECKING, Any
 
 from snapkit.errors import RecordError
 
 if TYPE_CHECKING:
-    import pandas as pd
+    import pyarrow as pa
 
     from snapkit.snapshot.snapshot import Snapshot
 
@@ -29,25 +30,30 @@ def plugin_health(plugin: Mapping[str, Any] | None) -> dict[str, Any]:
     return health | {"Schedulable": has_controller and health["NodesHealthy"] > 0}
 
 
-def update_from_plugins(snapshot: Snapshot, volumes: pd.DataFrame) -> None:
-    """Replace the stored values in the columns of `FROM_PLUGIN`. `volumes` has one row for each record."""
-    import pandas as pd
+def with_plugin_health(snapshot: Snapshot, batches: Iterable[pa.Table]) -> Iterator[pa.Table]:
+    """Replace the stored values in the columns of `FROM_PLUGIN`. Together, the batches have one row for each volume."""
+    import pyarrow as pa
 
-    names = [name for name in FROM_PLUGIN if name in volumes]
-    if not names:
-        return
-    healths = _healths(snapshot, len(volumes))
-    for name in names:
-        values = [health.get(name, stored) for health, stored in zip(healths, volumes[name], strict=True)]
-        volumes[name] = pd.Series(values, index=volumes.index, dtype=volumes[name].dtype)
+    remaining = _healths(snapshot)
+    for batch in batches:
+        healths = list(islice(remaining, batch.num_rows))
+        updated = batch
+        for position, column in enumerate(batch.schema):
+            if column.name not in FROM_PLUGIN:
+                continue
+            stored = batch.column(position).to_pylist()
+            current = [health.get(column.name, value) for health, value in zip(healths, stored, strict=True)]
+            updated = updated.set_column(position, column, pa.array(current, column.type))
+        yield updated
 
 
-def _healths(snapshot: Snapshot, count: int) -> Sequence[Mapping[str, Any]]:
+def _healths(snapshot: Snapshot) -> Iterator[Mapping[str, Any]]:
     """Return the health of each volume's plugin."""
     try:
         records = snapshot.objects("csi_plugins", dict.fromkeys(("ID", "ControllerRequired", *_COUNTS)))
         plugins = {plugin.get("ID"): plugin for plugin in records}
         volumes = snapshot.objects("csi_volumes", {"PluginID": None})
-        return [plugin_health(plugins.get(volume.get("PluginID"))) for volume in volumes]
+        healths = [plugin_health(plugins.get(volume.get("PluginID"))) for volume in volumes]
     except RecordError:  # a damaged plugin does not hide the volumes
-        return [dict.fromkeys(FROM_PLUGIN)] * count
+        return repeat(dict.fromkeys(FROM_PLUGIN))
+    return iter(healths)

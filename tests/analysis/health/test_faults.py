@@ -313,3 +313,6 @@ def test_a_csi_volume_has_the_health_of_its_plugin(plugin, is_schedulable):
         row = snapshot.table("csi_volumes").iloc[0]
         assert (row.Schedulable, row.NodesHealthy) == (is_schedulable, plugin["NodesHealthy"])
         assert snapshot.table("csi_volumes", ["Schedulable"]).Schedulable.tolist() == [is_schedulable]
+        assert snapshot.arrow("csi_volumes")["Schedulable"].to_pylist() == [is_schedulable]
+        [exported] = snapshot.arrow_batches("csi_volumes")
+        assert exported["Schedulable"].to_pylist() == [is_schedulable]
