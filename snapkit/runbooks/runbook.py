@@ -535,7 +535,6 @@ class Runbook(StepRunner):
         if summary.status == "failed":
             show(summary)
             raise step_failure("Summary", summary, is_shown=True)
-        scroll_here()  # Otherwise the view stays at the top, or at the last prompt.
         return summary
 
 
