@@ -43,7 +43,7 @@ def find_set_aside(backups: Sequence[Backup], dated: Sequence[Backup]) -> dict[s
     for backup in existing:
         if _is_in_keep(backup.path):
             reasons[backup.path] = IN_KEEP
-        elif marks[backup.path] - usual:
+        elif dated and marks[backup.path] - usual:  # Without dated backups, nothing shows what is usual.
             reasons[backup.path] = LOOKS_SET_ASIDE
     return reasons
 
