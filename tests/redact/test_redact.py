@@ -554,7 +554,7 @@ def test_the_added_token_is_the_newest(tmp_path: Path) -> None:
             assert (token["SecretID"], token["Type"]) == (done.token.secret_id, "management")
             assert set(token) == set(next(was.objects("acl_tokens")))
         before, after = (snapkit.verify(src).findings["Check"].tolist() for src in (path_of(archive), target))
-        assert sorted(set(after)) == sorted(set(before) - {"archive.mode"})
+        assert set(after) == (set(before) - {"archive.mode"}) | {"archive.copy"}
     secret = "0b0b0b0b-1111-2222-3333-444444444444"
     assert redacted(FRIDAY, "share", tmp_path, token=secret)[1].token == (
         redacted(FRIDAY, "share", tmp_path, token=secret)[1].token
