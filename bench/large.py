@@ -273,7 +273,7 @@ def main() -> None:
         for size, directory in zip(sizes, inputs, strict=True):
             create_inputs(size, directory)
         headings = [f"{heading}, {size:g} MB" for size in sizes for heading in ("seconds", "share")]
-        print(f"| operation | {' | '.join(headings)} | peak MB | temporary MB |\n{'| --- ' * 7}|")
+        print(f"| operation | {' | '.join(headings)} | peak MB | share | temporary MB |\n{'| --- ' * 8}|")
         for name, operation in chosen.items():
             codes = [baseline, ROOT] if is_comparable(name, baseline) else [ROOT]
             cells = []
@@ -282,6 +282,7 @@ def main() -> None:
                 cells.append(f"{now.seconds:.2f}")
                 cells.append(f"{ratio(now, earlier[0]):.2f}" if earlier else "")
             cells.append(f"{now.peak_bytes / 1e6:.0f}")
+            cells.append(f"{now.peak_bytes / earlier[0].peak_bytes:.2f}" if earlier else "")
             cells.append(f"{now.temporary_bytes / 1e6:.0f}" if now.temporary_bytes else "")
             print(f"| {name} | {' | '.join(cells)} |", flush=True)
 
