@@ -142,10 +142,13 @@ def _lost_scaling(versions: Sequence[_Version], causes: Collection[int]) -> str:
     """
     scaled_by: dict[str, int] = {}  # the last scaling of each group
     for previous, version in pairwise(versions):
-        if version.release != previous.release or version.is_off:
+        # A job file can scale too. That counts if it came after a cause, as a reaction to the outage would.
+        is_later = version.number > min(causes) and version.number not in causes
+        may_scale = version.release == previous.release or is_later
+        if not may_scale or version.is_off:
             continue
         for group, count in version.counts.items():
-            if count != previous.counts.get(group):
+            if count != previous.counts.get(group, count):
                 scaled_by[group] = version.number
     last_running = [version for version in versions if not version.is_off][-1]
     for group, count in last_running.counts.items():

@@ -159,5 +159,7 @@ def _was_rescheduling(changed: Outage, edits: Sequence[JobEdit], version: int) -
 def _revert_step(job: Job, revert: Revert, lead: str) -> Step:
     text = f"{lead} {job.ID} to version {revert.version}"
     text += f". {revert.remark}" if revert.remark else ":"
-    flags = ["-detach"] if revert.has_canaries else []  # the command would wait for the promotion
+    # Otherwise the command waits for the promotion. For a system job, Nomad 1.11.3 monitors the failed deployment of
+    # the bad version, and exits with 1 although the revert has worked.
+    flags = ["-detach"] if revert.has_canaries or job.is_system else []
     return Step(text, _command("revert", job, str(revert.version), flags=flags))

@@ -145,6 +145,11 @@ class Outage:
         stable: set[int] = set()
         for seen in self.observations:
             stable.update(version for version, is_stable in seen.versions.items() if is_stable)
+        # The deployment of one group marks the whole job as stable. That of another group can fail afterwards.
+        latest = self.evidence.deployments.get(self.key)
+        current = self.spec.CreateIndex, self.spec.Version
+        if latest is not None and latest.Status == "failed" and (latest.JobCreateIndex, latest.JobVersion) == current:
+            stable.discard(self.spec.JobModifyIndex)
         return stable - {edit.version for edit in self.edits if edit.action.action in _COPY_STABLE}
 
     @cached_property

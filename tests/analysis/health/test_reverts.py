@@ -60,6 +60,7 @@ TARGETS = {
 }  # fmt: skip
 OBSTACLES = {
     "a later scaling": ([good(), version("b"), version("b", count=3)], [1], "the scaling of group app to 3"),
+    "a later release that scales": ([good(), version("b"), version("c", count=3)], [1], "scaling of group app to 3"),
     "an unfinished scaling of a bad release": ([good(), version("b"), version("b", count=3)], [], "the scaling"),
     "a scaling between bad releases": (
         [good(), version("b"), version("b", count=3), version("c", count=3)],

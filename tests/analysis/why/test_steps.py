@@ -104,6 +104,27 @@ def test_a_revert_does_not_wait_for_a_promotion():
     assert "promote" in explanation.advice
 
 
+def test_the_revert_of_a_system_job_does_not_monitor_the_failed_deployment():
+    cluster = Cluster()
+    cluster.release("r/web:2")
+    for version in cluster.versions:
+        version["Type"] = "system"
+    cluster.run(EXIT)
+    assert cluster.why().command == "nomad job revert -detach -namespace=default web 0"
+
+
+@pytest.mark.parametrize(("status", "is_blamed"), [("failed", True), ("successful", False)])
+def test_a_stable_version_whose_last_deployment_failed_is_not_cleared(status, is_blamed):
+    cluster = Cluster()
+    cluster.release("r/web:2")
+    job = cluster.versions[-1]
+    job["Stable"] = True
+    deployment = {"ID": "d1", "Namespace": "default", "JobID": "web", "Status": status, "JobVersion": 1}
+    cluster.tables["deployments"] = [deployment | {"JobCreateIndex": job["CreateIndex"]} | cluster.write()]
+    cluster.run(EXIT)
+    assert (cluster.why().cause is not None) == is_blamed
+
+
 def test_nomad_does_not_scale_during_a_deployment():
     cluster = Cluster()
     cluster.scale(0)
