@@ -72,8 +72,13 @@ def test_a_command_on_one_snapshot_takes_the_newest_original(command):
     assert f"{COPY} (redacted copy)" in ran.err
 
 
-def test_the_report_leaves_out_the_copy(tmp_path):
-    run("report", "b", "-o", tmp_path / "report.html")
+def test_the_list_of_a_fleet_names_the_copy():
+    assert f"{COPY} is a redacted copy." in run("fleet", "list", "b").err
+
+
+@pytest.mark.parametrize("source", ["b", "b/*.snap"])
+def test_the_report_leaves_out_the_copy(source, tmp_path):
+    run("report", source, "-o", tmp_path / "report.html")
     page = (tmp_path / "report.html").read_text()
     assert "friday.snap" in page
     assert Path(COPY).name not in page

@@ -1,4 +1,4 @@
-"""The command line. Each subcommand calls one function of the library.
+"""The command line. A subcommand reads its arguments, calls the library, and prints the result.
 
 Results go to stdout, progress and errors to stderr. Exit status 0: success. 1: findings that need attention,
 such as an error that `verify` found. 2: the command failed.

@@ -166,6 +166,9 @@ def list_(
     """List the backups with their cluster, time, size and errors."""
     with catalog_of(backups, store, workers, name, identity) as catalog:
         frame = catalog.backups
+        for backup in catalog.mine:
+            if backup.copy and not backup.gone:
+                note(f"{backup.file} is a {backup.copy}.")
     errors = frame["Error"]
     unread = errors[frame["Verdict"] == "unread"]
     if json_:

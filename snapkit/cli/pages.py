@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import glob
 import os
 import shlex
 import sys
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
@@ -44,13 +45,10 @@ def report(
     if output is None and not json_ and sys.stdout.isatty():
         name = shlex.join(["snapkit", "report", *files, "-o", "report.html"])
         raise SnapshotError("The report is an HTML page.", advice=f"Write it to a file: `{name}`")
-    names = []
+    require_free(overwrite, output, inputs=files)
+    sources = []
     for file in files:
-        matches = matching([file], identity)
-        if len(matches) > 1:
-            matches.sort(key=lambda path: _time_or_zero(path, identity))
-        names += matches
-    require_free(overwrite, output, inputs=names)
+        sources += _sources_of(file, identity)
     from snapkit.overview.page import handout
     from snapkit.overview.sections import ROWS
 
@@ -59,7 +57,7 @@ def report(
         rows = limit or None  # None: all
     with opened_log(log) as raft_log:
         page = handout(
-            *(sys.stdin.buffer if name == "-" else name for name in names),
+            *sources,
             log=raft_log,
             now=moment_of(now),
             key=os.environ.get(KEY) or None,
@@ -76,10 +74,27 @@ def report(
         echo(f"{output}: {page.headline}")
     note(*page.problems)
     if damage := [reason for reason in page.damage if reason]:
-        echo(f"snapkit: {damage[0]}; {output or 'the report'} covers the readable part", err=True)
+        echo(f"snapkit: {damage[0].rstrip('.')}; {output or 'the report'} covers the readable part", err=True)
         raise typer.Exit(2)
     if not page.ok:
         raise typer.Exit(1)
+
+
+def _sources_of(file: str, identity: str | None) -> list[Any]:
+    """Return the files of a pattern, the oldest first. A directory stands for its newest backup."""
+    if file == "-":
+        return [sys.stdin.buffer]
+    matches = matching([file], identity)
+    if len(matches) == 1:
+        return [*matches]
+    if not Path(file).is_dir():
+        return sorted(matches, key=lambda path: _time_or_zero(path, identity))
+    # Scheduled reports rely on this: an old file changes neither their exit status nor their duration.
+    newest = max(matches, key=lambda path: time_taken(path, identity))
+    suffix = Path(newest).suffix
+    pattern = shlex.quote(str(Path(glob.escape(file), f"*{suffix}")))
+    note(f"{newest} is the newest of {len(matches)} snapshots in the directory. To report on all, pass {pattern}.")
+    return [newest]
 
 
 def _time_or_zero(file: str, identity: str | None) -> int:

@@ -120,3 +120,12 @@ def test_mistakes_are_explained_in_one_line(
     monkeypatch.chdir(tmp_path)
     assert told in failed(run("report", *arguments))
     assert list(tmp_path.iterdir()) == []
+
+
+def test_a_directory_stands_for_its_newest_backup(tmp_path):
+    (tmp_path / "friday.snap").write_bytes(FRIDAY.read_bytes())
+    (tmp_path / "thursday.snap").write_bytes(THURSDAY.read_bytes()[:20_000])
+    ran = run("report", tmp_path, "--json")
+    assert ran.status == 0
+    assert [Path(row["source"]).name for row in json.loads(ran.out)["snapshots"]] == ["friday.snap"]
+    assert f"To report on all, pass '{tmp_path}/*.snap'." in ran.err
