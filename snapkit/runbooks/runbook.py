@@ -263,7 +263,9 @@ class Runbook(StepRunner):
         given = "" if prompt else self._confirm
         method = "at the prompt" if given == "" else "by the parameter `confirm`"
         if given == "":
-            entered = ask(_prompt(question, expected))
+            # JupyterLab wraps a verdict, but not a prompt.
+            lines = textwrap.fill(question, 100, break_long_words=False, break_on_hyphens=False)
+            entered = ask(_prompt(lines, expected))
             if entered is None:
                 advice = f'To confirm, set the parameter `confirm` to "{expected}".'
                 raise ConfirmationError(f"{question} This was not confirmed, so nothing was written.", "", advice)
@@ -539,8 +541,7 @@ class Runbook(StepRunner):
 
 
 def _prompt(question: str, expected: str) -> str:
-    lines = textwrap.fill(question, 100, break_long_words=False, break_on_hyphens=False)
-    return f"{lines}\nTo confirm, type {expected}. To stop, press Enter: "
+    return f"{question}\nTo confirm, type {expected}. To stop, press Enter: "
 
 
 def _close(stack: ExitStack) -> None:
