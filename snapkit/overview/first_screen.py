@@ -62,7 +62,7 @@ def _picture(story: Story, limit: int | None) -> str:
         "incident.html",
         story=story,
         axis=story.axis,
-        name_width=min(max(8 * longest_name + 12, narrowest), widest),
+        name_width=min(max(9 * longest_name + 20, narrowest), widest),
         open_findings=shown,
         folded_findings=folded[:limit],
         findings_title=fold_title(folded),

@@ -34,7 +34,7 @@ def headline(story: Story, files: Sequence[EvidenceFile]) -> str:
     facts = _facts(story)[:2]
     verdicts = Counter(file.verdict for file in files)
     if damaged := verdicts["damaged"]:
-        facts.append(f"{counted(damaged, 'file')} {'is' if damaged == 1 else 'are'} damaged")
+        facts.append(f"{counted(damaged, 'snapshot file')} {'is' if damaged == 1 else 'are'} damaged")
     if verdicts["errors"]:
         facts.append(f"{counted(verdicts['errors'], 'file')} failed verification")
     if verdicts["foreign"]:
@@ -143,7 +143,8 @@ def _was(subjects: Sequence[object]) -> str:
 
 def how_ended(jobs: Sequence[JobStory]) -> str:
     """Return `stopped`, or `removed or stopped`."""
-    return " or ".join(sorted({_ending_word(job) for job in jobs}))
+    *others, last = sorted({_ending_word(job) for job in jobs})
+    return f"{', '.join(others)} or {last}" if others else last
 
 
 def _ending_word(job: JobStory) -> str:
@@ -183,9 +184,13 @@ def _jobs(story: Story) -> Answer:
     if story.in_trouble:
         colour = "down" if story.down or story.failed else "impaired"
         return Answer(question, answer, _certainty(story.in_trouble), colour)
-    earlier = {"down": len(story.down_earlier), **Counter(map(_ending_word, story.ended))}
-    if words := _counted_words(earlier):
-        return Answer(question, answer, f"Earlier: {', '.join(words)}.", "impaired" if story.down_earlier else "rule")
+    # Alone, "None down" would hide that a service is gone.
+    endings = Counter(map(_ending_word, story.ended))
+    answer = ", ".join([answer, *_counted_words(endings)])
+    if story.down_earlier:
+        return Answer(question, answer, f"Earlier: {len(story.down_earlier):,} down.", "impaired")
+    if endings:
+        return Answer(question, answer, "A job that was turned off does not count as down.")
     return Answer(question, answer, "A snapshot has no results of health checks.")
 
 
@@ -210,7 +215,7 @@ def _changes(story: Story) -> Answer:
         counts = {"urgent": len(story.urgent), others: len(story.to_review) - len(story.urgent)}
         limit = "Flagged by rules. A snapshot can't show intent."
         return Answer(question, ", ".join(_counted_words(counts)), limit, "change")
-    limit = "Rules miss some attacks, and what was undone in between."
+    limit = "Rules miss some attacks, and undone changes."
     if story.log is not None:
         limit = "Rules miss an attack that looks like ordinary work."
     elif len(story.snapshots) == 1:

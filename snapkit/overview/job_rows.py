@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from snapkit.analysis.why.display import leading_changes, marks_of
 from snapkit.analysis.why.explanation import Change
-from snapkit.overview.headline import moment
+from snapkit.overview.headline import how_ended, moment
 from snapkit.overview.story import MAX_EXPLAINED, JobStory, Story
 from snapkit.report.picture import Cell, Mark
 from snapkit.report.text import counted
@@ -35,14 +35,11 @@ class JobRows(NamedTuple):
 
 def job_rows(story: Story, lines_used: int, limit: int | None) -> JobRows:
     """Return the outages, and as many other jobs as fit on the first screen. `limit`: the rows of the fold."""
-    findings: dict[str, list[int]] = {}
-    for number, finding in enumerate(story.to_review, 1):
-        findings.setdefault(finding.place, []).append(number)
 
     def interest(job: JobStory) -> tuple[bool, ...]:
         was_in_trouble = any(state.tone in ("down", "impaired") for state in job.states)
         was_taken_out = job.has_ended and (job.is_service or job.ending is not None)
-        return not was_taken_out, job.place not in findings, not was_in_trouble, job.now.tone == "absent"
+        return not was_taken_out, job.place not in story.flagged, not was_in_trouble, job.now.tone == "absent"
 
     outages = [*story.in_trouble, *story.down_earlier]
     others = sorted((job for job in story.jobs if not _is_outage(job)), key=interest)
@@ -53,8 +50,8 @@ def job_rows(story: Story, lines_used: int, limit: int | None) -> JobRows:
     unlisted = [job for job in story.jobs if not job.is_followed]
     if len(jobs) == count + 1 and not unlisted:  # A fold would take the room of this job.
         count += 1
-    shown = [_row(story, job, findings) for job in jobs[:count]]
-    folded = [_row(story, job, findings) for job in jobs[count:][:limit]]
+    shown = [_row(story, job) for job in jobs[:count]]
+    folded = [_row(story, job) for job in jobs[count:][:limit]]
     return JobRows(shown, folded, _fold_title(jobs[count:] + unlisted, len(folded), is_first=not shown))
 
 
@@ -64,16 +61,20 @@ def _is_outage(job: JobStory) -> bool:
 
 def _fold_title(jobs: Sequence[JobStory], listed: int, *, is_first: bool) -> str:
     title = counted(len(jobs), "job" if is_first else "more job")
-    if in_trouble := sum(job.is_in_trouble for job in jobs):
+    in_trouble = sum(job.is_in_trouble for job in jobs)
+    ended = [job for job in jobs if job.is_service and job.has_ended]
+    if in_trouble:
         title += f", {in_trouble:,} of them down, failed or impaired"
-    else:
+    if ended:
+        title += f", {len(ended):,} of them {how_ended(ended)}"
+    if not in_trouble and not ended:
         title += ", none down or impaired in the last snapshot"
     if listed < len(jobs):
         title += f" ({listed:,} are listed)"
     return title
 
 
-def _row(story: Story, job: JobStory, findings: dict[str, list[int]]) -> JobRow:
+def _row(story: Story, job: JobStory) -> JobRow:
     changes: Sequence[Change] = ()
     marks = []
     if job.explanation is not None:
@@ -82,7 +83,7 @@ def _row(story: Story, job: JobStory, findings: dict[str, list[int]]) -> JobRow:
         action = job.ending.action
         marks.append(Mark(story.axis.position(action.latest_index), action.action.value, is_open=bool(marks)))
     lane = story.axis.job_lane(job.states, marks)
-    return JobRow(job, lane, _is_outage(job), _text(story, job), changes, findings.get(job.place, ()))
+    return JobRow(job, lane, _is_outage(job), _text(story, job), changes, story.flagged.get(job.place, ()))
 
 
 def _text(story: Story, job: JobStory) -> str:

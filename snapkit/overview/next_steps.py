@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+from collections import Counter
 from collections.abc import Sequence
 from itertools import cycle
 from string import ascii_lowercase
@@ -11,13 +12,14 @@ from typing import NamedTuple
 from snapkit.analysis.triage.rotation_list import RotationRow, review_rows, rotation_list
 from snapkit.errors import SnapshotError
 from snapkit.overview.evidence_files import EvidenceFile
-from snapkit.overview.headline import how_ended, named_jobs
+from snapkit.overview.headline import MAX_CLAUSE, how_ended, named_jobs
 from snapkit.overview.story import JobStory, Story
 from snapkit.report.picture import capitalized
 from snapkit.report.text import counted, key_text, listed
 
 MAX_OPEN = 5  # steps of a plan before its fold
 MAX_NAMES = 4  # in one step
+MIN_SHARING = 3  # jobs with one problem, which is then the place to start
 #: Listing the secrets decodes every version of every job, which would double the time of a large report.
 MAX_BYTES_FOR_SECRETS = 50_000_000  # of all states together
 
@@ -63,7 +65,8 @@ def rotation_of(story: Story) -> Rotation:
 
 def what_to_do(story: Story, files: Sequence[EvidenceFile]) -> str:
     """Return the steps in a few words."""
-    sentences = [_for_jobs(story), _for_findings(story)]
+    for_jobs = f"{_shared_problem(story)} {_for_jobs(story)}".strip()
+    sentences = [for_jobs, _for_findings(story)]
     if not story.leads_with_jobs:
         sentences.reverse()
     if not story.snapshots:
@@ -79,6 +82,23 @@ def what_to_do(story: Story, files: Sequence[EvidenceFile]) -> str:
     return "Nothing, as far as the snapshots show. If you suspect an attack, read the changes under Evidence."
 
 
+def _shared_problem(story: Story) -> str:
+    """Say where to start among many outages: with the cause or the symptom that most of them share."""
+    if not story.is_dense or not story.down:
+        return ""
+    problems: Counter[tuple[str, str]] = Counter()
+    for job in story.down:
+        cause = job.explanation.cause if job.explanation else None
+        if cause is None:
+            problems["", job.reason] += 1
+        else:  # The place tells the `version 1` of one job from that of another.
+            problems[cause.place, cause.headline] += 1
+    [((_, problem), count)] = problems.most_common(1)
+    if count < MIN_SHARING or len(problem) > MAX_CLAUSE:
+        return ""
+    return f"Start with what {count:,} jobs share: {problem}."
+
+
 def _for_jobs(story: Story) -> str:
     jobs = story.in_trouble
     traced = [job for job in jobs if job.explanation and job.explanation.cause]
@@ -89,8 +109,7 @@ def _for_jobs(story: Story) -> str:
         return f"Undo or repair the causes named below, and follow up the symptoms of {others}."
     if jobs:
         return f"Follow up the {'symptom' if len(jobs) == 1 else 'symptoms'} of {named_jobs(jobs)}."
-    flagged = {finding.place for finding in story.to_review}
-    if ended := [job for job in story.ended if job.place not in flagged]:
+    if ended := [job for job in story.ended if job.place not in story.flagged]:
         return f"Check that {named_jobs(ended)} {'was' if len(ended) == 1 else 'were'} {how_ended(ended)} on purpose."
     if story.lost_nodes:
         return f"Check {counted(len(story.lost_nodes), 'unreachable node')}: {listed(story.lost_nodes, 3)}."
@@ -106,7 +125,8 @@ def _for_findings(story: Story) -> str:
     changes = {1: "change 1", 2: "changes 1 and 2"}.get(count, f"changes 1 to {count:,}")
     sentence = f"Ask who made {changes}, and why."
     if story.urgent:
-        sentence += " If nobody can say, revoke access and rotate the secrets."
+        lock_out = "revoke access" if story.has_tokens else "enable ACLs"
+        sentence += f" If nobody can say, {lock_out} and rotate the secrets."
     if others := len(story.to_review) - count:
         sentence += f" Then review {others:,} more."
     return sentence
@@ -118,9 +138,7 @@ def plans(story: Story, files: Sequence[EvidenceFile], rotation: Rotation, limit
     repair = Plan("Bring the jobs back", "Suggestions. Check each against the live cluster.", _repairs(story, used))
     ordered = [Plan("Find out who made each change, and why", "", _inquiries(story, limit))]
     if story.to_review:
-        title = "If nobody can account for a change: lock out, in this order"
-        steps = _lettered(_lockout(story, used, rotation, limit))
-        ordered.append(Plan(title, "Assumes that a management token leaked.", steps, len(steps) if story.urgent else 0))
+        ordered.append(_lockout_plan(story, _lockout(story, used, rotation, limit)))
     ordered.insert(0 if story.leads_with_jobs else len(ordered), repair)
     ordered.append(Plan("Check the evidence", "", _file_checks(files)))
     return [plan for plan in ordered if plan.steps]
@@ -159,6 +177,17 @@ def _inquiries(story: Story, limit: int | None) -> list[Step]:
         commands = [finding.advice] if finding.advice else []
         steps.append(Step(f"{number}. {capitalized(finding.subject)}", finding.why, commands))
     return steps
+
+
+def _lockout_plan(story: Story, steps: Sequence[Step]) -> Plan:
+    """Return the plan against an attack. It is folded unless a finding is urgent."""
+    assumption = "Assumes that a management token leaked."
+    if not story.has_tokens:
+        assumption = "No snapshot has an ACL token."
+        text = "Without ACLs, anybody who reaches the API can run jobs, and read the new secrets too."
+        steps = [Step("Restrict access to the API, and enable ACLs", text), *steps]
+    title = "If nobody can account for a change: lock out, in this order"
+    return Plan(title, assumption, _lettered(steps), len(steps) if story.urgent else 0)
 
 
 def _lettered(steps: Sequence[Step]) -> list[Step]:

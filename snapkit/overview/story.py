@@ -22,6 +22,7 @@ from snapkit.analysis.records.one_cluster import require_one_cluster
 from snapkit.analysis.triage import triage
 from snapkit.analysis.triage.display import log_columns
 from snapkit.analysis.triage.findings import Triage, TriageFinding
+from snapkit.analysis.triage.lines import Line
 from snapkit.analysis.why import explain
 from snapkit.analysis.why.explanation import Explanation
 from snapkit.analysis.why.series import SnapshotSeries
@@ -112,6 +113,7 @@ class Story:
     workload: ClusterHealth | None = None  # of the last snapshot
     node_count: int = 0
     lost_nodes: list[str] = field(default_factory=list)  # the names of those that are down or disconnected
+    has_tokens: bool = True  # False: no snapshot has an ACL token, so there is none to name or to revoke
 
     @cached_property
     def axis(self) -> Axis:
@@ -128,6 +130,23 @@ class Story:
     def to_review(self) -> list[TriageFinding]:
         """The findings that are more than a note, including the urgent ones."""
         return [finding for finding in self.findings if finding.severity != "note"]
+
+    @cached_property
+    def flagged(self) -> dict[str, list[int]]:
+        """The numbers of the findings to review, by the place of each object. One finding can be about several."""
+        numbers: dict[str, list[int]] = {}
+        for number, finding in enumerate(self.to_review, 1):
+            places = {key_text((action.table, *action.key)) for action in finding.actions}
+            for place in places | {finding.place}:
+                numbers.setdefault(place, []).append(number)
+        return numbers
+
+    @property
+    def unflagged(self) -> list[Line]:
+        """A line for each object with changes that are not routine, and that no finding describes."""
+        if self.triage is None:
+            return []
+        return [line for line in self.triage.lines if line.number is None]
 
     @property
     def urgent(self) -> list[TriageFinding]:
@@ -189,6 +208,7 @@ def tell(snapshots: Sequence[Snapshot], log: Log | None, found: Triage | None) -
     story = Story(snapshots)
     if not snapshots:
         return story
+    story.has_tokens = any(snapshot.records("acl_tokens") for snapshot in snapshots)
     try:
         require_one_cluster(snapshots, log)
         story.log = log

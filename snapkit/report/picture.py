@@ -102,8 +102,8 @@ class Axis:
         if format_time(earliest) == format_time(latest):
             return self._clock(earliest)
         if earliest.date() == latest.date():
-            return f"{self._clock(earliest)} to {latest:%H:%M:%S}"
-        return f"{format_time(earliest)} to {format_time(latest)}"
+            return f"between {self._clock(earliest)} and {latest:%H:%M:%S}"
+        return f"between {format_time(earliest)} and {format_time(latest)}"
 
     def _clock(self, time: datetime) -> str:
         if self.is_one_day and time.date() == self._times[0].date():

@@ -116,7 +116,7 @@ def test_the_headline_and_the_first_step(case, expected, step):
 @pytest.mark.parametrize(
     ("verdict", "fact", "step"),
     [
-        ("damaged", "1 file is damaged.", "Replace"),
+        ("damaged", "1 snapshot file is damaged.", "Replace"),
         ("errors", "1 file failed verification.", "Read the errors"),
         ("foreign", "The files are from different clusters.", "Write one report"),
     ],
@@ -171,6 +171,40 @@ def test_urgent_findings_come_before_the_others():
 def test_a_flagged_job_is_not_missed():
     case = told(job("miner", "healthy", "absent"), findings=[finding("warning", place="jobs/default/miner")])
     assert what_to_do(case, INTACT) == "Ask who made change 1, and why."
+
+
+def test_each_job_of_a_shared_finding_refers_to_it():
+    actions = tuple(SimpleNamespace(table="jobs", key=("default", name)) for name in "ab")
+    miners = replace(finding("warning", place="jobs/default/a"), actions=actions)
+    case = told(job("a", "healthy", "absent"), job("b", "healthy", "absent"), findings=[miners])
+    assert [row.findings for row in job_rows(case, 0, None).shown] == [[1], [1]]
+    assert what_to_do(case, INTACT) == "Ask who made change 1, and why."
+
+
+@pytest.mark.parametrize("has_tokens", [True, False])
+def test_an_open_cluster_is_closed_before_any_rotation(has_tokens):
+    case = told(findings=[finding("error")], has_tokens=has_tokens)
+    _, lockout = plans(case, INTACT, Rotation([RotationRow(*"abcdefghij")]), 200)
+    assert ("enable ACLs" in lockout.steps[0].title) != has_tokens
+    assert ("enable ACLs" in what_to_do(case, INTACT)) != has_tokens
+    assert ("token leaked" in lockout.remark) == has_tokens
+
+
+def test_the_fold_does_not_hide_that_services_were_turned_off():
+    ended = [job("a", "healthy", "stopped"), job("b", "healthy", "absent")]
+    rows = job_rows(told(*[UNTRACED] * 18, *ended, FINE), 0, None)
+    assert rows.fold_title == "3 more jobs, 2 of them removed or stopped"
+
+
+def test_none_down_does_not_hide_a_stopped_service():
+    assert answers(told(FINE, job("db", "healthy", "stopped")), INTACT)[0].answer == "None down, 1 stopped"
+
+
+def test_many_outages_begin_with_what_most_of_them_share():
+    shared = told(*[UNTRACED] * 3, *[WEB] * 4)
+    assert what_to_do(shared, INTACT).startswith("Start with what 4 jobs share: node a was drained. Undo")
+    separate = told(*(job(name, "healthy", "down", role="cause", cause=name) for name in "abcdefg"))
+    assert what_to_do(separate, INTACT).startswith("Undo")
 
 
 def test_jobs_with_one_remedy_share_a_step_and_names_are_quoted():
@@ -251,6 +285,16 @@ def test_an_intrusion_leads_with_its_findings_and_accuses_nobody():
 
 
 @pytest.mark.slow
+def test_the_report_has_the_changes_that_no_rule_flagged():
+    others = [line for line in snapkit.triage(*INTRUSION).lines if line.number is None]
+    page = snapkit.handout(*INTRUSION).to_html()
+    assert f"+ {len(others)} objects with changes that no rule flagged" in above_the_evidence(page)
+    table = page.partition('id="other-changes"')[2].partition("</table>")[0]
+    assert table.count('scope="row"') == len(others)
+    assert others[0].what in html.unescape(table)
+
+
+@pytest.mark.slow
 def test_a_quiet_period_has_no_steps():
     text = text_of(*OUTAGE[:3])
     assert "No job was down at 07:19. No change was flagged for review." in text
@@ -290,9 +334,9 @@ def test_a_damaged_file_is_named_and_causes_no_outage(tmp_path):
         shutil.copy(path, tmp_path)
     (tmp_path / "cut.snap").write_bytes(OUTAGE[2].read_bytes()[:9_000])
     with snapkit.Backups(tmp_path) as backups:
-        pages = [backups.handout().to_html(), run("report", tmp_path).out]
+        pages = [backups.handout().to_html(), run("report", tmp_path / "*.snap").out]
     for text in map(above_the_evidence, pages):
-        assert "No job was down at 07:19. No change was flagged for review. 1 file is damaged." in text
+        assert "No job was down at 07:19. No change was flagged for review. 1 snapshot file is damaged." in text
         assert "Left out of the answers: cut.snap." in text
 
 

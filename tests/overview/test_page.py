@@ -256,7 +256,8 @@ def test_the_validity_of_tokens_depends_on_the_given_time() -> None:
     assert {row[0]: row[4] for row in page.tables["Tokens, workloads and anonymous access"][1:]}[
         "shop deployer"
     ] == "expired"
-    assert "expired" not in read("friday").text
+    when_taken = read("friday").tables["Tokens, workloads and anonymous access"]
+    assert "expired" not in [row[4] for row in when_taken]
 
 
 # -- secrets and hostile text

@@ -22,8 +22,8 @@ def test_a_write_belongs_to_the_first_snapshot_that_has_it():
     ("earliest", "latest", "text"),
     [
         (START, START, "03:00:00"),
-        (START, START + timedelta(seconds=2), "03:00:00 to 03:00:02"),
-        (START - timedelta(days=1), START, "2026-12-20 03:00:00 to 2026-12-21 03:00:00"),
+        (START, START + timedelta(seconds=2), "between 03:00:00 and 03:00:02"),
+        (START - timedelta(days=1), START, "between 2026-12-20 03:00:00 and 2026-12-21 03:00:00"),
         (START - timedelta(days=1), None, "after 2026-12-20 03:00:00"),
         (None, START, "before 03:00:00"),
         (None, None, "time unknown"),

@@ -48,7 +48,7 @@ class FindingWriter:
         if others:
             names = [name_of(other, cluster.tokens) for other in others]
             subject += f" and {len(others):,} more"
-            named_title += f" (and {len(others):,} more)"
+            named_title += f" (and {len(others):,} like it)"
             message += f" The same change was made to {listed(names, MAX_NAMES)}."
             what += f"\nsame change: {texts.names_with_times(others, actions[0])}"
 

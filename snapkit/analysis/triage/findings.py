@@ -73,7 +73,7 @@ class TriageFinding(Finding):
     trail: str = ""  # a suspect token's actions and grants, one line each
     #: Whether the actions that give its severity happened up to the first of several snapshots.
     in_baseline: bool = False
-    named_title: str = ""  # the title with the name of the object: `Job shop/web was stopped (and 2 more)`
+    named_title: str = ""  # the title with the name of the object: `Job shop/web was stopped (and 2 like it)`
     benign: str = ""  # `innocent` as a short clause, without a capital letter and a full stop
     tokens: tuple[RecordedToken, ...] = ()  # those that Nomad recorded for `actions`
     start: Event | None = None  # the change that gives the title. For a revert, the change that it undid

@@ -281,7 +281,7 @@ def test_a_finding_claims_no_outcome_that_only_one_of_its_objects_had():
     second = job("second", sh="xmrig --donate-level 1")
     both = triage([], [MINER, second], []).finding_list[0]
     assert (both.named_title, both.outcome) == (
-        "Job miner looks like a cryptominer (and 1 more)",
+        "Job miner looks like a cryptominer (and 1 like it)",
         "no later change seen",
     )
     mixed = triage([], [MINER, second], scaled(1, 2, name="second")).finding_list[0]
