@@ -59,7 +59,8 @@ class CompressedState:
                 raise SnapshotError("The snapshot is closed.", advice="Open it again.")
             self._file.seek(self._stored[number])
             compressed = self._file.read(self._stored[number + 1] - self._stored[number])
-        return bytes(cramjam.zstd.decompress(compressed))
+        size = self._starts[number + 1] - self._starts[number]  # Without it, the buffer grows in many steps.
+        return bytes(cramjam.zstd.decompress(compressed, output_len=size))
 
     def close(self) -> None:
         """Free the memory and the file."""

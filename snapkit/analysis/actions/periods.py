@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache, cached_property
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
+from weakref import WeakKeyDictionary
 
 from snapkit.analysis.actions.releases import is_from_upgrade
 from snapkit.analysis.actions.selection import ALL, Selection
@@ -31,6 +32,8 @@ _RESTORE_TABLES = (
 )  # fmt: skip
 #: The rows of the Index table that every deletion of a job updates (state_store.go, DeleteJobTxn).
 _ROWS_OF_JOBS = ("jobs", "job_summaries", "scaling_events")
+#: `Period.restored` by the later and the earlier snapshot. It reads all jobs, and each selection has its own periods.
+_RESTORED: WeakKeyDictionary[Snapshot, WeakKeyDictionary[Snapshot, list[int]]] = WeakKeyDictionary()
 
 
 def periods(snapshots: Sequence[Snapshot], selection: Selection = ALL) -> Iterator[Period]:
@@ -136,6 +139,12 @@ class Period:
         """The indexes of the older versions that a restore reverted to. Empty if there was no restore."""
         if self.before is None or self.before.salvage is not None:
             return []  # missing records may have been in the damaged parts
+        by_earlier = _RESTORED.setdefault(self.after, WeakKeyDictionary())
+        if self.before not in by_earlier:
+            by_earlier[self.before] = self._find_restored()
+        return by_earlier[self.before]
+
+    def _find_restored(self) -> list[int]:
         indexes = []
         for table in _RESTORE_TABLES:
             for key, old, new in self.differing(table):

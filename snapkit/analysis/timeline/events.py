@@ -414,8 +414,8 @@ def _deletions(period: Period, events: Sequence[Event]) -> Iterator[Event]:
         return
     if period.restored:
         yield _restore(period)
-    first_events = {(event.table, event.key): event for event in reversed(events)}
     deletions = {kind.table: period.deletions(kind.table) for kind in TYPES if kind.event}
+    first_events = {(event.table, event.key): event for event in reversed(events) if deletions.get(event.table)}
     jobs = {deletion.key for deletion in deletions["jobs"]}
     for table, deleted in deletions.items():
         for deletion in deleted:
