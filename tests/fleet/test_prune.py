@@ -21,7 +21,7 @@ from snapkit.fleet.schedule import Schedule
 from tests.cli import run
 from tests.conftest import DATA
 
-from .series import HERE, START, THERE, damaged, made, written
+from .series import HERE, START, THERE, damaged, hourly, made, written
 
 pytestmark = pytest.mark.essential
 
@@ -169,3 +169,13 @@ def test_a_damaged_file_with_nomads_default_name_fills_its_gap():
     assert (
         find_gaps(dated, [replace(named(9), created=None)], schedule, datetime(2026, 12, 12, 1, tzinfo=UTC), None) == []
     )
+
+
+def test_nothing_is_pruned_after_a_storage_error(tmp_path, monkeypatch):
+    files = hourly(tmp_path, 3)
+    catalog = Catalog(tmp_path)
+    options = {"keep": {"last": 1}, "now": START + timedelta(hours=3)}
+    assert len(check(catalog, **options).would_remove) == 2
+    monkeypatch.setattr(Catalog, "errors", ["The storage has failed."])
+    assert check(catalog, prune=True, **options).status == 2
+    assert sorted(tmp_path.iterdir()) == files

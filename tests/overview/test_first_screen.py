@@ -10,6 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 import snapkit
+from snapkit.analysis.actions import Action
 from snapkit.analysis.triage.display import finding_rows, fold_title, split_rows
 from snapkit.analysis.triage.findings import Triage, TriageFinding
 from snapkit.analysis.triage.rotation_list import RotationRow
@@ -20,6 +21,7 @@ from snapkit.overview.headline import answers, headline
 from snapkit.overview.job_rows import job_rows
 from snapkit.overview.next_steps import Rotation, plans, what_to_do
 from snapkit.overview.story import JobStory, Story
+from snapkit.raftlog.verbs import Verb
 from snapkit.report.picture import State
 from snapkit.report.theme import tone_of
 from tests.cli import run
@@ -205,6 +207,17 @@ def test_many_outages_begin_with_what_most_of_them_share():
     assert what_to_do(shared, INTACT).startswith("Start with what 4 jobs share: node a was drained. Undo")
     separate = told(*(job(name, "healthy", "down", role="cause", cause=name) for name in "abcdefg"))
     assert what_to_do(separate, INTACT).startswith("Undo")
+
+
+@pytest.mark.parametrize("doubt", [{}, {"is_unclear": True}, {"doubt": "it may have failed"}])
+def test_only_a_certain_purge_is_given_as_the_end_of_a_job(doubt, monkeypatch):
+    purge = Action(Verb.PURGED, "jobs", ("default", "db"), (1, 2), **doubt)
+    monkeypatch.setattr(story, "ledger", lambda *_, **__: [purge])
+    times = SimpleNamespace(windows=lambda actions: [(None, None)] * len(actions))
+    series = SimpleNamespace(snapshots=told().snapshots, tokens={}, times=times)
+    ended = job("db", "healthy", "absent")
+    story._add_endings([ended], series, None)
+    assert (ended.ending is None) == bool(doubt)
 
 
 def test_jobs_with_one_remedy_share_a_step_and_names_are_quoted():

@@ -185,6 +185,20 @@ def test_the_restart_of_a_client_that_never_accepted_a_probe_is_not_called_harml
     assert "deletes their directories" in restart.text
 
 
+def test_a_restart_of_several_clients_is_not_called_harmless_if_one_may_have_newer_tasks(recovery):
+    recovery.lose("ingress", ["n0", "n1"], kind="system", port=443)
+    recovery.upload()
+    (restart, _) = recovery.look(("accepts", "not probed"))
+    assert restart.restart_nodes == ("n0", "n1")
+    assert "deletes their directories" in restart.text
+
+
+def test_the_old_servers_lock_no_client_out(recovery):
+    recovery.has_new_servers = False
+    recovery.upload()
+    assert recovery.look(silent={"n1"}) == []
+
+
 def test_a_silent_client_is_not_restarted_with_the_others(recovery):
     recovery.upload()
     restart, silent, _ = recovery.look(silent={"n1"})

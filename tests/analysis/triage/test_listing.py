@@ -76,6 +76,12 @@ def test_one_new_trait_ends_the_routine(last, value):
     assert value in line
 
 
+def test_a_release_after_a_deleted_version_is_not_routine():
+    deleted = gone(put("job_versions", Namespace="default", ID="web", Version=4))
+    [line] = listed(*releases(0, 1, 2, 3), [*releases(4, 5), deleted])
+    assert "one of versions 4 to 5" in line
+
+
 def test_a_token_does_not_share_the_routine_of_its_namesake():
     twin = token("twin", "deploy", Name="ci")
     [line] = listed([release(0), twin], *releases(1, 2, 3), release(4, by="twin"))
