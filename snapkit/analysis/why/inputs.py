@@ -17,7 +17,7 @@ import msgspec
 from snapkit.analysis.actions import Action
 from snapkit.analysis.health.faults import Kind
 from snapkit.analysis.health.records import Job, Variable, decoded
-from snapkit.analysis.why.job_fields import BEFORE_START, reads_templates
+from snapkit.analysis.why.job_fields import BEFORE_START, paths_in, reads_templates
 from snapkit.analysis.why.observations import Attempt, TaskKey
 from snapkit.analysis.why.outage import Outage
 from snapkit.analysis.why.reads import Policy, Read, has_token, may_read, named_in, rules_for, tasks_of, variables_read
@@ -85,7 +85,8 @@ class InputComparison:
             if read.kind == "required" and not self._can_get(self._spec, read):
                 rank = Rank.PROVEN if read.key in reported else Rank.FITS
                 for action, link in self._blocked_by(read):
-                    yield Suspect(action, rank, link)
+                    fields = paths_in(action.changes, "Templates", "Secrets") if action.table == "jobs" else ()
+                    yield Suspect(action, rank, link, fields)
 
     @cached_property
     def _policies(self) -> dict[tuple[str, ...], Buffer | None] | None:

@@ -85,6 +85,11 @@ def is_in(change: FieldChange, fields: Sequence[str]) -> bool:
     return any(f"{field}.".startswith(f"{each}.") for each in fields)
 
 
+def paths_in(changes: Sequence[FieldChange], *fields: str) -> tuple[str, ...]:
+    """Return the paths of the changes in some fields. A release has others too, such as its number."""
+    return tuple(change.path for change in changes if is_in(change, fields))
+
+
 def replaces_allocations(edit: JobEdit) -> bool:
     """Whether a version needs new allocations. Nomad applies other changes in place."""
     return any(not is_in(change, _NOT_FOR_TASKS) for change in edit.action.changes)

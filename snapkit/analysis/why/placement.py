@@ -291,7 +291,8 @@ class PlacementComparison:
             return self._obstacles.capacity.could_preempt(job.Priority, node, resource, shortage)
 
         if edit := self._outage.introduced(lambda job: not could_preempt(job)):
-            yield Suspect(edit.action, Rank.FITS, f"its priority is now too low to get {resource} on {node.Name}")
+            link = f"its priority is now too low to get {resource} on {node.Name}"
+            yield Suspect(edit.action, Rank.FITS, link, ("Priority",))
         flag = f"PreemptionConfig.{_SCHEDULERS.get(self._job.Type)}SchedulerEnabled"
         if could_preempt(self._job) and (switch := self._outage.switched(flag, to=False)):
             yield Suspect(switch, Rank.PROVEN, f"it needs preemption to get {resource}")

@@ -10,6 +10,7 @@ from typing import NamedTuple
 from snapkit.analysis.health.evidence import JobKey
 from snapkit.analysis.health.records import CsiVolume, Job, JobGroup
 from snapkit.analysis.why.inputs import may_explain
+from snapkit.analysis.why.job_fields import paths_in
 from snapkit.analysis.why.observations import Attempt, observe
 from snapkit.analysis.why.outage import Outage
 from snapkit.analysis.why.reads import services_read, tasks_of
@@ -97,7 +98,8 @@ class ProviderComparison:
             key = outage.spec.Namespace, request.first_source
             edit = outage.introduced(partial(_requests, request.Source))
             if edit is not None and edit.version > outage.passed_version:
-                yield Suspect(edit.action, Rank.FITS, f"this version of it mounts the volume {request.Source}")
+                link = f"this version of it mounts the volume {request.Source}"
+                yield Suspect(edit.action, Rank.FITS, link, paths_in(edit.action.changes, "Volumes"))
             volume = outage.evidence.csi_volumes.get(key)
             if volume is None:
                 deletions = [action for action in outage.actions("csi_volumes", key) if action.action == Verb.DELETED]

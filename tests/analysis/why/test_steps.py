@@ -125,6 +125,15 @@ def test_a_stable_version_whose_last_deployment_failed_is_not_cleared(status, is
     assert (cluster.why().cause is not None) == is_blamed
 
 
+def test_a_release_that_reads_a_missing_variable_shows_its_template():
+    cluster = Cluster()
+    cluster.release("r/web:2", Templates=[{"EmbeddedTmpl": '{{ with nomadVar "db" }}{{ end }}'}])
+    cluster.hang([{"Type": "Template", "DisplayMessage": "Missing: nomad.var.block(db@default.global)"}])
+    cause = cluster.why().cause
+    assert "reads the missing variable db" in cause.link
+    assert "Templates" in cause.difference
+
+
 def test_nomad_does_not_scale_during_a_deployment():
     cluster = Cluster()
     cluster.scale(0)
