@@ -40,9 +40,10 @@ def triage(
     Exits 1 if a finding has the severity error, such as anonymous write access or a reverse shell. With several
     snapshots, only what happened after the first one counts.
     """
-    from snapkit.analysis.health.workload import NOT_FINE, ClusterHealth, headline, ranked
+    from snapkit.analysis.health.workload import NOT_FINE, ClusterHealth, ranked
     from snapkit.analysis.triage import triage as run_triage
     from snapkit.analysis.triage.rule_files import load_rules
+    from snapkit.report.headline import cluster_headline
 
     added = load_rules(add_rules) if add_rules else []
     chosen = list({rule.id: rule for rule in (*load_rules(rules), *added)}.values())
@@ -53,9 +54,9 @@ def triage(
         jobs = []
         with suppress(SnapshotError):  # a damaged record
             if not json_:
-                health = ClusterHealth(newest).jobs
-                jobs = [f"Jobs: {headline(job.state for job in health.values())}"]
-                down = [key for key, job in ranked(health) if job.state in NOT_FINE and not job.parent]
+                health = ClusterHealth(newest)
+                jobs = [f"In the last snapshot: {cluster_headline(health.jobs.values(), health.nodes.values())}."]
+                down = [key for key, job in ranked(health.jobs) if job.state in NOT_FINE and not job.parent]
                 jobs += [f"For the cause of an outage: {why_command(key, files)}" for key in down[:1]]
     if json_:
         print_json(report.findings.to_dict("records"))

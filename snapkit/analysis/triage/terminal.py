@@ -130,7 +130,8 @@ class _Text:
 def _fitting(lines: Sequence[Line], limit: int) -> tuple[list[Line], list[Line]]:
     """Return the lines that fit into a limit, and the others, each in their order.
 
-    The first lines and the errors come first. Then the kinds take turns, so that a frequent one can't hide a rare one.
+    The first lines and one of each kind come first, so that a frequent kind can't hide a rare one. The other errors
+    follow, and then the kinds take turns.
     """
     seen: Counter[str] = Counter()
     priorities = []
@@ -138,8 +139,8 @@ def _fitting(lines: Sequence[Line], limit: int) -> tuple[list[Line], list[Line]]
         kind = line.title or line.steps[0].kind
         seen[kind] += 1
         turn = 0 if position < ALWAYS_LISTED else seen[kind]
-        priorities.append((line.severity != "error", turn, position))
-    fitting = {position for _, _, position in sorted(priorities)[:limit]}
+        priorities.append((turn > 1, line.severity != "error", turn, position))
+    fitting = {position for *_, position in sorted(priorities)[:limit]}
     shown = [line for position, line in enumerate(lines) if position in fitting]
     left_out = [line for position, line in enumerate(lines) if position not in fitting]
     return shown, left_out

@@ -22,6 +22,7 @@ from tests.analysis.triage.stories import (
     variable,
 )
 from tests.cli import run
+from tests.conftest import path_of
 from tests.support import samples
 
 MINER = job("miner", sh="xmrig --donate-level 1")
@@ -228,6 +229,22 @@ def test_what_does_not_fit_is_counted_and_a_rare_kind_stays(monkeypatch):
     assert "created variable default/new" in text
     assert "Not listed: the actions on 2 more objects. registered job (2)" in text
     assert "Not listed" not in found.to_text()
+
+
+def test_many_errors_of_one_rule_do_not_hide_a_warning(monkeypatch):
+    monkeypatch.setattr(terminal, "ALWAYS_LISTED", 1)
+    monkeypatch.setattr(terminal, "MAX_FINDING_LINES", 2)
+    miners = [job(name, by=by, sh="xmrig --donate-level 1") for name, by in (("a", "ci"), ("b", "root"))]
+    text = triage([], [*miners, token("new")]).to_text(details=False)
+    assert "A management token was created: created token new" in text
+    assert "Not listed: 1 more finding. A job looks like a cryptominer (1)" in text
+
+
+def test_the_command_counts_the_jobs_that_are_down_as_the_overview_does():
+    friday = path_of("outage/friday")
+    headline = run("overview", friday).out.splitlines()[0]
+    assert "3 of 6 jobs are down" in headline
+    assert headline in run("triage", friday).out
 
 
 def test_a_long_line_counts_its_other_actions_and_keeps_the_odd_one():
