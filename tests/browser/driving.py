@@ -189,5 +189,6 @@ def picture(page: Any, name: str) -> None:
         return
     from PIL import Image
 
+    folder.mkdir(parents=True, exist_ok=True)
     seen = Image.open(BytesIO(page.screenshot())).convert("RGB")
     seen.quantize(COLOURS).save(folder / f"{name}.png", optimize=True)
