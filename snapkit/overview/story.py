@@ -237,7 +237,9 @@ def _add_jobs(story: Story, series: SnapshotSeries) -> None:
     if not story.is_dense:
         _explain_earlier_outages(story)
     with suppress(SnapshotError):  # Triage reads the same actions, and reports the error.
-        _add_endings([job for job in story.jobs if job.has_ended], series, story.log)
+        # A batch job that had finished does not count as ended, but a finding can be about its purge.
+        ended = [job for job in story.jobs if job.has_ended or (job.now == ABSENT and job.place in story.flagged)]
+        _add_endings(ended, series, story.log)
 
 
 def _job_stories(series: SnapshotSeries, flagged: Container[str]) -> list[JobStory]:

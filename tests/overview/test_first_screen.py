@@ -308,6 +308,12 @@ def test_the_report_has_the_changes_that_no_rule_flagged():
 
 
 @pytest.mark.slow
+def test_a_flagged_batch_job_shows_its_purge():
+    files = sorted(DATA.parent.glob("tests/analysis/triage/incidents/hijacker/*.snap"))
+    assert "data/backfill-2026-12-13 Purged" in text_of(*files)
+
+
+@pytest.mark.slow
 def test_a_quiet_period_has_no_steps():
     text = text_of(*OUTAGE[:3])
     assert "No job was down at 07:19. No change was flagged for review." in text
