@@ -17,6 +17,8 @@ from snapkit.runbooks.verdict import StepFailedError
 from tests.restore.restoring import CONFIRM, THURSDAY, client_of
 from tests.support import samples
 
+pytestmark = pytest.mark.essential
+
 WRITTEN = {"CreateIndex": 1, "ModifyIndex": 1}
 
 
@@ -259,7 +261,6 @@ def test_a_restore_needs_acceptance_and_a_rollback_only_warns(friday, tmp_path):
     assert "check.data-lost" in set(outcome.to_frame()["Check"])
 
 
-@pytest.mark.essential
 @pytest.mark.usefixtures("all_sticky")
 def test_a_resume_that_has_sent_nothing_needs_the_acceptance_too(runs, monkeypatch):
     with monkeypatch.context() as killed, pytest.raises(KeyboardInterrupt):  # noqa: PT012
