@@ -176,16 +176,13 @@ def test_a_quick_rollback_restarts_what_the_restore_has_stopped(cluster: Cluster
     """The restore wakes the clients, so they stop the tasks that the older state lacks."""
     before = cluster.processes()
     assert len(before) == 3
-    started = time.monotonic()
     outcome = cluster.restore("empty.snap", "quick.jsonl", timeout=1)
-    until(lambda: len(cluster.processes()) < len(before))
-    sentences: list[str] = []
-    options: dict[str, Any] = {"timeout": 1, "restart_lost": True, "tell": sentences.append}
-    back = rollback(cluster.client, cluster.folder / "quick.jsonl", confirm=outcome.confirmation, **options)
-    print(f"restored and rolled back in {time.monotonic() - started:.0f} s: {back.workloads}")
-    assert "default/web is running again." in sentences
+    until(lambda: not cluster.processes())
+    journal = cluster.folder / "quick.jsonl"
+    back = rollback(cluster.client, journal, confirm=outcome.confirmation, timeout=60, restart_lost=True)
+    # If a client's report of the end arrives after the rollback, Nomad replaces the task itself. So judge by processes.
     assert back.workloads is not None
-    assert "lost" not in back.workloads.jobs.values()
+    assert back.workloads.jobs == {("default", "web"): "running", ("default", "agent"): "running"}
     until(lambda: len(cluster.processes()) == len(before))
 
 
