@@ -371,7 +371,7 @@ def test_no_file_contains_a_local_path(path: str) -> None:
     assert [name for name, text in texts() if str(ROOT) in text] == []
 
 
-@pytest.mark.parametrize("host", HOSTS)
+@pytest.mark.parametrize("host", HOSTS, ids=range(len(HOSTS)))  # durations.tsv has the IDs
 def test_no_file_contains_the_host_of_a_registry(host: str) -> None:
     assert [name for name, text in texts() if host in text.lower()] == []
 

@@ -64,7 +64,7 @@ def on(source: Path, command: list[str]) -> list[str]:
     return [command[0], str(source), *command[1:]]
 
 
-@pytest.mark.parametrize("command", READING, ids=" ".join)
+@pytest.mark.parametrize("command", READING, ids=lambda words: " ".join(Path(word).name for word in words))
 def test_an_encrypted_snapshot_gives_the_same_output_as_the_plain_one(
     command: list[str], sealed: Path, key: Path
 ) -> None:
