@@ -91,8 +91,8 @@ def _sources_of(file: str, identity: str | None) -> list[Any]:
         return sorted(matches, key=lambda path: _time_or_zero(path, identity))
     # Scheduled reports rely on this: an old file changes neither their exit status nor their duration.
     newest = max(matches, key=lambda path: time_taken(path, identity))
-    suffix = Path(newest).suffix
-    pattern = shlex.quote(str(Path(glob.escape(file), f"*{suffix}")))
+    suffixes = sorted({Path(path).suffix for path in matches})
+    pattern = shlex.join(str(Path(glob.escape(file), f"*{suffix}")) for suffix in suffixes)
     note(f"{newest} is the newest of {len(matches)} snapshots in the directory. To report on all, pass {pattern}.")
     return [newest]
 

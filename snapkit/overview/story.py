@@ -146,7 +146,9 @@ class Story:
         """A line for each object with changes that are not routine, and that no finding describes."""
         if self.triage is None:
             return []
-        return [line for line in self.triage.lines if line.number is None]
+        # A finding about many objects gives most of them lines of their own.
+        in_findings = {action for finding in self.findings for action in finding.actions}
+        return [line for line in self.triage.lines if not in_findings.issuperset(line.actions)]
 
     @property
     def urgent(self) -> list[TriageFinding]:

@@ -220,6 +220,12 @@ def test_only_a_certain_purge_is_given_as_the_end_of_a_job(doubt, monkeypatch):
     assert (ended.ending is None) == bool(doubt)
 
 
+def test_an_object_of_a_finding_is_not_counted_as_unflagged():
+    flagged, other = (SimpleNamespace(number=None, actions=(name,)) for name in "ab")
+    found = Triage("a", (replace(finding("error"), actions=("a",)),), lines=(flagged, other))
+    assert Story([], triage=found).unflagged == [other]
+
+
 def test_jobs_with_one_remedy_share_a_step_and_names_are_quoted():
     jobs = [WEB, job("api", "down", "down", role="cause"), job("a b", "down", "down")]
     [plan] = plans(told(*jobs), INTACT, Rotation(), 200)

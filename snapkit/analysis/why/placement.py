@@ -16,7 +16,7 @@ from snapkit.analysis.health.equipment import HOST_VOLUME, WRITABLE
 from snapkit.analysis.health.records import HostVolume, Job, JobGroup, Node, decoded
 from snapkit.analysis.health.resources import capacity
 from snapkit.analysis.why.capacity import Taker
-from snapkit.analysis.why.job_fields import PLACEMENT, is_in, replaces_allocations
+from snapkit.analysis.why.job_fields import PLACEMENT, paths_in, replaces_allocations
 from snapkit.analysis.why.nodes import EVACUATIONS, NodeChange, differing, properties
 from snapkit.analysis.why.obstacles import Check, Obstacle, Obstacles
 from snapkit.analysis.why.outage import Outage
@@ -325,7 +325,7 @@ class PlacementComparison:
 
 
 def _placement_paths(edit: JobEdit) -> tuple[str, ...]:
-    return tuple(change.path for change in edit.action.changes if is_in(change, PLACEMENT))
+    return paths_in(edit.action.changes, *PLACEMENT)
 
 
 def _taken(taker: Taker, resource: str, node: Node) -> Suspect:
