@@ -20,6 +20,7 @@ from snapkit.restore.restore import Outcome, PlanChangedError, RestoreError, app
 from tests.restore.restoring import errors, found, late
 from tests.restore.test_restore_workloads import sleeping
 from tests.support.agents import RealServer, bootstrap, real_client, servers, until, wait_for_key, wait_for_leader
+from tests.support.reports import wait_for_last_reports
 
 pytestmark = [pytest.mark.nomad, pytest.mark.skipif(os.geteuid() != 0, reason="a client needs root")]
 
@@ -178,9 +179,11 @@ def test_a_quick_rollback_restarts_what_the_restore_has_stopped(cluster: Cluster
     assert len(before) == 3
     outcome = cluster.restore("empty.snap", "quick.jsonl", timeout=1)
     until(lambda: not cluster.processes())
-    journal = cluster.folder / "quick.jsonl"
-    back = rollback(cluster.client, journal, confirm=outcome.confirmation, timeout=60, restart_lost=True)
-    # If a client's report of the end arrives after the rollback, Nomad replaces the task itself. So judge by processes.
+    wait_for_last_reports(cluster.client, cluster.folder)
+    sentences: list[str] = []
+    options: dict[str, Any] = {"timeout": 60, "restart_lost": True, "tell": sentences.append}
+    back = rollback(cluster.client, cluster.folder / "quick.jsonl", confirm=outcome.confirmation, **options)
+    assert "default/web is running again." in sentences
     assert back.workloads is not None
     assert back.workloads.jobs == {("default", "web"): "running", ("default", "agent"): "running"}
     until(lambda: len(cluster.processes()) == len(before))

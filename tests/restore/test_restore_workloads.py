@@ -18,6 +18,7 @@ from snapkit.restore.journal import Journal, not_seen_running
 from snapkit.restore.restore import Outcome, apply, plan, resume, rollback
 from tests.conftest import path_of
 from tests.support.agents import bootstrap, real_client, servers, until, wait_for_key
+from tests.support.reports import wait_for_last_reports
 
 TYPES = {"kept": "service", "web": "service", "stopped": "service", "agent": "system", "report": "batch"}
 
@@ -107,8 +108,7 @@ def test_lost_jobs_are_reported_and_restarted(cluster: Cluster, tmp_path: Path) 
         cluster.stop(name, purge=True)
     cluster.stop("stopped", purge=False)
     until(lambda: cluster.processes() == cluster.listed() == {"kept"})
-    # Until the client has deleted a purged allocation, its last report can still arrive after the restore.
-    until(lambda: len(list((tmp_path / "client9" / "alloc").iterdir())) == len(TYPES) - len(gone))
+    wait_for_last_reports(client, tmp_path)
 
     def restore(journal: Path) -> Outcome:
         planned = plan(client, archive)
@@ -157,6 +157,7 @@ def test_a_restore_stops_removed_jobs_and_its_rollback_restarts_them(cluster: Cl
     apply(client, planned, tmp_path / "without-jobs.snap", **options)
     assert cluster.listed() == set()
     until(lambda: cluster.processes() == set())
+    wait_for_last_reports(client, tmp_path)
     sentences: list[str] = []
     back = rollback(
         client, tmp_path / "j", confirm=planned.confirmation, timeout=1, restart_lost=True, tell=sentences.append
