@@ -6,6 +6,7 @@ import io
 import json
 import os
 import re
+import signal
 import subprocess
 import sys
 import threading
@@ -66,6 +67,7 @@ from tests.restore.restoring import (
     errors,
     failing,
     found,
+    late,
     serving,
     state,
     state_of,
@@ -1284,13 +1286,18 @@ def test_a_real_client_disappears_and_returns(tmp_path: Path) -> None:
         client = Client(server.address, token=bootstrap(server.address))
         until(lambda: client.get("/v1/operator/keyring/keys").value)
         client.save(tmp_path / "before.snap")
-        with real_client(tmp_path, client.leader()):
+        with real_client(tmp_path, client.leader()) as agent:
             until(lambda: [node for node in client.nodes() if node["Status"] == "ready"])
             planned = plan(client, tmp_path / "before.snap")
             (named,) = found(planned.report, "preflight.node-vanishes")
             assert named.endswith("The client client9 is ready, and not in the backup.")
             options: dict[str, Any] = {"confirm": planned.confirmation, "timeout": 0}
-            outcome = apply(client, planned, tmp_path / "before.snap", journal=tmp_path / "j", **options)
+            # The agent is paused, because a heartbeat right after the upload would bring it back before the check.
+            pausing = late(client, last=lambda: agent.send_signal(signal.SIGSTOP))
+            try:
+                outcome = apply(pausing, planned, tmp_path / "before.snap", journal=tmp_path / "j", **options)
+            finally:
+                agent.send_signal(signal.SIGCONT)
             assert outcome.ok
             assert outcome.report is not None
             (place,) = found(outcome.report, "check.node-vanished")

@@ -291,7 +291,9 @@ def test_the_log_has_the_version_to_which_nomad_rolled_back(tmp_path: Path) -> N
             person.put("/v1/jobs", release("broken", "/missing"))
             rollbacks = [version(2)]  # in a DeploymentStatusUpdate
             until(lambda: successful(2))
-            person.put("/v1/jobs", release("rejected"))
+            rejected = release("rejected")
+            rejected["Job"]["Update"]["HealthCheck"] = "manual"  # Otherwise it can succeed before it is rejected.
+            person.put("/v1/jobs", rejected)
             (alloc,) = until(lambda: [a for a in person.get("/v1/job/web/allocations") if a["JobVersion"] == 3])
             failing = person.get("/v1/job/web/deployment")["ID"]
             health = {"DeploymentID": failing, "UnhealthyAllocationIDs": [alloc["ID"]]}
