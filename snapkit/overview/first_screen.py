@@ -11,10 +11,9 @@ from snapkit.overview.job_rows import job_rows
 from snapkit.overview.next_steps import plans, rotation_of, what_to_do
 from snapkit.overview.sections import Section
 from snapkit.overview.story import Story
-from snapkit.report.html import as_ascii, render, style_sheet
+from snapkit.report.html import as_ascii, page_style, render, style_sheet
 from snapkit.report.picture import key_of
 from snapkit.report.text import counted
-from snapkit.report.theme import page_css
 from snapkit.version import __version__
 
 MAX_OPEN_WHEN_DENSE = 3  # findings before the fold, if they lead although many jobs are in trouble
@@ -25,7 +24,7 @@ def page_html(
     story: Story, files: Sequence[EvidenceFile], sections: Sequence[tuple[Section, str]], limit: int | None
 ) -> str:
     """Return the report. `sections` have their HTML, and `limit` is the number of rows of a fold."""
-    style = page_css() + style_sheet("snapkit.report", "display.css") + style_sheet("snapkit.overview", "page.css")
+    style = page_style() + style_sheet("snapkit.overview", "page.css")
     rotation = rotation_of(story)
     page = render(
         "handout.html",
@@ -65,7 +64,7 @@ def _picture(story: Story, limit: int | None) -> str:
         name_width=min(max(9 * longest_name + 20, narrowest), widest),
         open_findings=shown,
         folded_findings=folded[:limit],
-        findings_title=fold_title(folded),
+        findings_title=fold_title(folded, limit),
         jobs=jobs,
         shapes=key_of([row.lane for row in shown] + [row.lane for row in jobs.shown]),
     )

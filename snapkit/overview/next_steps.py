@@ -176,6 +176,8 @@ def _inquiries(story: Story, limit: int | None) -> list[Step]:
     for number, finding in enumerate(story.to_review[:limit], 1):
         commands = [finding.advice] if finding.advice else []
         steps.append(Step(f"{number}. {capitalized(finding.subject)}", finding.why, commands))
+    if unlisted := len(story.to_review) - len(steps):
+        steps.append(Step(f"{counted(unlisted, 'more change')} to review", "To see all, use the option --limit 0."))
     return steps
 
 

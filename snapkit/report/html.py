@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 from snapkit.report.picture import capitalized
 from snapkit.report.text import counted, format_time
-from snapkit.report.theme import notebook_css, text_colour
+from snapkit.report.theme import notebook_css, page_css, text_colour
 
 if TYPE_CHECKING:
     from jinja2 import Environment
@@ -133,7 +133,12 @@ def table(rows: Iterable[Sequence[str]], names: Sequence[str] = (), numbers: Col
 
 def page(title: str, parts: Iterable[str], style: str = "") -> str:
     """Return an ASCII HTML page from parts that are already HTML, with an optional style sheet."""
-    return as_ascii(render("page.html", title=title, parts=parts, style=style))
+    return as_ascii(render("page.html", title=title, parts=parts, style=page_style() + style))
+
+
+def page_style() -> str:
+    """Return the style sheet of a page. Its parts must not come from `display()`, which follows a notebook's theme."""
+    return page_css() + style_sheet("snapkit.report", "display.css") + style_sheet("snapkit.report", "base.css")
 
 
 def as_ascii(text: str) -> str:

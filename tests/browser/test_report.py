@@ -11,6 +11,8 @@ from playwright.sync_api import expect
 
 import snapkit
 from snapkit.overview.page import handout
+from snapkit.restore.journal import journal_html
+from snapkit.restore.restore import apply, plan
 from tests.browser.contrast import faint
 from tests.browser.driving import SCREEN, picture
 
@@ -60,20 +62,36 @@ def test_the_report_is_readable_in_light_and_dark_mode(scheme: str, report: Path
     assert asked == [report.as_uri()]  # It loads nothing else.
 
 
-PAGES = {
-    "verify": lambda: snapkit.verify(path_of("v2.0.5/thursday"), target="1.6.2").to_html(),
-    "diff": lambda: snapkit.compare(path_of("v2.0.5/tuesday"), path_of("v2.0.5/wednesday"), key="fixed").to_html(),
-}
+@pytest.fixture(scope="module")
+def pages(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
+    folder = tmp_path_factory.mktemp("pages")
+    wednesday, thursday = path_of("v2.0.5/wednesday"), path_of("v2.0.5/thursday")
+    with snapkit.serve(thursday) as cluster:
+        client = snapkit.Client(cluster.address, token=cluster.token)
+        planned = plan(client, wednesday)
+        apply(client, planned, wednesday, journal=folder / "restore.jsonl", confirm=planned.confirmation, timeout=0)
+    case = snapkit.Case(folder / "leak.jsonl")
+    with snapkit.open(thursday) as snapshot:
+        case.add(snapshot, "jobs", "shop", "web", note="Who released this?")
+    return {
+        "verify": snapkit.verify(thursday, target="1.6.2").to_html(),
+        "diff": snapkit.compare(path_of("v2.0.5/tuesday"), wednesday, key="fixed").to_html(),
+        "plan": planned.to_html(),
+        "case": case.to_html(),
+        "journal": journal_html(folder / "restore.jsonl"),
+    }
 
 
-@pytest.mark.parametrize("name", PAGES)
-def test_other_pages_are_readable_in_light_and_dark_mode(name: str, browser: Any) -> None:
-    for scheme in SCHEMES:
+@pytest.mark.parametrize("name", ["verify", "diff", "plan", "case", "journal"])
+def test_other_pages_are_readable_in_light_and_dark_mode(name: str, pages: dict[str, str], browser: Any) -> None:
+    for scheme, ink in zip(SCHEMES, (INK, INK_IN_THE_DARK), strict=True):
         context = browser.new_context(viewport=SCREEN, color_scheme=scheme)
         page = context.new_page()
-        page.set_content(PAGES[name]())
+        page.set_content(pages[name])
         picture(page, f"page-{name}" if scheme == "light" else f"page-{name}-dark")
+        page.evaluate(OPEN_FOLDS)
         assert faint(page.locator("body")) == []
+        assert page.evaluate("getComputedStyle(document.body).color") == ink
         context.close()
 
 

@@ -249,7 +249,8 @@ def test_many_findings_of_one_rule_do_not_hide_another():
     case = told(findings=[*[finding("error", "A")] * 6, finding("error", "B"), finding("note", "C")])
     shown, folded = split_rows(finding_rows(case.findings, case.axis), 5)
     assert [row.number for row in shown] == [1, 2, 3, 4, 7]
-    assert fold_title(folded) == "2 more changes to review and 1 minor change"
+    assert fold_title(folded, 3) == "2 more changes to review and 1 minor change"
+    assert fold_title(folded, 2) == "2 more changes to review and 1 minor change (2 are listed)"
 
 
 def test_salvaged_and_stray_snapshots_are_left_out():

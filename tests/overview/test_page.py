@@ -333,6 +333,16 @@ def test_a_large_snapshot_has_a_small_page_that_says_what_is_omitted() -> None:
     assert len(in_sections) < 22_000
 
 
+def test_the_folds_and_the_steps_count_the_rows_that_they_leave_out() -> None:
+    files = [path_of("v2.0.5/monday"), FRIDAY]
+    whole, limited = (Page(handout(*files, rows=rows).to_html()) for rows in (None, 1))
+    assert "--limit 0" not in whole.text
+    _heading, _first, *others = whole.tables["If nobody can account for a change"]
+    assert f"{len(others)} more rows. To see all, use the option --limit 0." in limited.text
+    to_review = (snapkit.triage(*files).findings["Severity"] != "note").sum()
+    assert re.search(rf"{to_review - 1} more changes? to review\s*To see all", limited.text)
+
+
 # -- damaged snapshots
 
 

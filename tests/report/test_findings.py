@@ -311,7 +311,7 @@ def test_the_html_page_is_complete_and_loads_nothing() -> None:
     tags = {tag for tag, _ in found.tags}
     assert not tags & {"script", "link", "img", "iframe", "object", "a"}
     attributes = {name for _, attributes in found.tags for name in attributes}
-    assert attributes <= {"lang", "charset", "name", "content", "http-equiv", "style"}
+    assert attributes <= {"lang", "charset", "name", "content", "http-equiv", "style", "class"}
     text = page([REPORT])
     assert "default-src 'none'" in text
     assert "color-scheme:light dark" in text

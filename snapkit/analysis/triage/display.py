@@ -43,7 +43,7 @@ def triage_html(triage: Triage) -> str:
         axis=axis,
         shown=shown,
         folded=folded[:MAX_FOLDED],
-        fold_title=fold_title(folded),
+        fold_title=fold_title(folded, MAX_FOLDED),
         others=[line for line in triage.lines if line.number is None],
         max_lines=MAX_LINES,
         shapes=key_of([row.lane for row in shown]),
@@ -93,15 +93,18 @@ def split_rows(rows: Sequence[FindingRow], count: int) -> tuple[list[FindingRow]
     return [row for row in rows if row.number in shown], [row for row in rows if row.number not in shown]
 
 
-def fold_title(rows: Sequence[FindingRow]) -> str:
-    """Return what a fold contains: `2 more changes to review and 6 minor changes`."""
+def fold_title(rows: Sequence[FindingRow], limit: int | None) -> str:
+    """Return what a fold contains: `2 more changes to review and 6 minor changes`. It lists `limit` rows."""
     minor = sum(row.finding.severity == "note" for row in rows)
     parts = []
     if len(rows) > minor:
         parts.append(f"{counted(len(rows) - minor, 'more change')} to review")
     if minor:
         parts.append(counted(minor, "minor change"))
-    return " and ".join(parts)
+    title = " and ".join(parts)
+    if limit is not None and limit < len(rows):
+        title += f" ({limit:,} are listed)"
+    return title
 
 
 def _lane(finding: TriageFinding, start: Event, axis: Axis) -> list[Cell]:

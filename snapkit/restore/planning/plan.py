@@ -237,11 +237,15 @@ class Plan:
         return page("Restore plan", [self._fragment(None)])
 
     def _repr_html_(self) -> str:
-        return self._fragment(MAX_ROWS)
+        return self._display(MAX_ROWS)
+
+    def _display(self, limit: int | None) -> str:
+        """Return the fragment with the style sheet for a notebook."""
+        return display(self._fragment(limit))
 
     def _fragment(self, limit: int | None) -> str:
         """Return the plan as an HTML fragment, with at most `limit` objects, or all for None."""
-        body = render(
+        return render(
             "plan.html",
             plan=self,
             answer=answer(self),
@@ -251,7 +255,6 @@ class Plan:
             most=limit,
             report=fragment(self.report, limit),
         )
-        return display(body)
 
     def to_json(self) -> dict[str, Any]:
         """Return JSON-serializable data. `schema` is `snapkit.plan/1`."""
@@ -354,7 +357,7 @@ def _by_advice(findings: Iterable[Finding]) -> dict[tuple[str, str], list[Findin
     """Group findings by their check and their advice."""
     groups: dict[tuple[str, str], list[Finding]] = {}
     for finding in findings:
-        groups.setdefault((finding.check, finding.advice), []).append(finding)
+        groups.setdefault((finding.check, as_sentence(finding.advice)), []).append(finding)
     return groups
 
 
@@ -374,13 +377,13 @@ def _grouped(findings: Iterable[Finding]) -> Iterator[str]:
     """Return one line for each check, with its first locations. Effects on nodes and volumes are all listed."""
     for (check, advice), group in _by_advice(findings).items():
         if check in (*NODE_CHECKS, "preflight.volumes") and len(group) > 1:
-            yield f"  {check}: {as_sentence(advice)}"
+            yield f"  {check}: {advice}"
             yield from (f"    {line}" for line in _by_message(group))
             continue
         locations = [finding.located.removesuffix(".") for finding in group[:MAX_LISTED]]
         if len(group) > MAX_LISTED:
             locations.append(f"and {len(group) - MAX_LISTED:,} more")
-        yield f"  {check}: {as_sentence('; '.join(locations))} {as_sentence(advice)}"
+        yield f"  {check}: {as_sentence('; '.join(locations))} {advice}"
 
 
 def _utc(timestamp: Any) -> str:
