@@ -39,9 +39,14 @@ def source_of(file: str, identity: str | None = None) -> Any:
     files = _snapshots_in(file, identity)
     if not files:
         return file
+    return newest_of(files, identity)
+
+
+def newest_of(files: Sequence[str], identity: str | None, advice: str = "") -> str:
+    """Return the newest of a directory's backups. If it has several, say so in a note that ends with the advice."""
     newest = max(files, key=lambda path: time_taken(path, identity))
     if len(files) > 1:
-        note(f"{newest} is the newest of {len(files)} snapshots in the directory.")
+        note(f"{newest} is the newest of {len(files)} snapshots in the directory. {advice}".rstrip())
     return newest
 
 

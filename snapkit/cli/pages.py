@@ -12,7 +12,7 @@ from typing import Annotated, Any
 import typer
 
 from snapkit.cli.app import app
-from snapkit.cli.inputs import matching, moment_of, opened, opened_log, require_free, time_taken
+from snapkit.cli.inputs import matching, moment_of, newest_of, opened, opened_log, require_free, time_taken
 from snapkit.cli.options import FILE, Identity, Json, Now, Output, Overwrite, RaftLog, argument, option
 from snapkit.cli.output import echo, note, print_json, print_prose, print_text
 from snapkit.errors import SnapshotError
@@ -89,12 +89,10 @@ def _sources_of(file: str, identity: str | None) -> list[Any]:
         return [*matches]
     if not Path(file).is_dir():
         return sorted(matches, key=lambda path: _time_or_zero(path, identity))
-    # Scheduled reports rely on this: an old file changes neither their exit status nor their duration.
-    newest = max(matches, key=lambda path: time_taken(path, identity))
     suffixes = sorted({Path(path).suffix for path in matches})
     pattern = shlex.join(str(Path(glob.escape(file), f"*{suffix}")) for suffix in suffixes)
-    note(f"{newest} is the newest of {len(matches)} snapshots in the directory. To report on all, pass {pattern}.")
-    return [newest]
+    # Scheduled reports rely on this: an old file changes neither their exit status nor their duration.
+    return [newest_of(matches, identity, f"To report on all, pass {pattern}.")]
 
 
 def _time_or_zero(file: str, identity: str | None) -> int:

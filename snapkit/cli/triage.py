@@ -41,6 +41,7 @@ def triage(
     snapshots, only what happened after the first one counts.
     """
     from snapkit.analysis.health.workload import NOT_FINE, ClusterHealth, ranked
+    from snapkit.analysis.records.packed import has_tokens
     from snapkit.analysis.triage import triage as run_triage
     from snapkit.analysis.triage.rule_files import load_rules
     from snapkit.report.headline import cluster_headline
@@ -50,7 +51,7 @@ def triage(
     with opened_all(files, identity) as snapshots, opened_log(log, snapshots) as raft_log:
         report = run_triage(*snapshots, log=raft_log, rules=chosen, reveal=reveal)
         newest = max(snapshots, key=lambda snapshot: snapshot.meta.index or 0)
-        has_tokens = any(snapshot.records("acl_tokens") for snapshot in snapshots)
+        log_would_help = log is None and has_tokens(snapshots)
         jobs = []
         with suppress(SnapshotError):  # a damaged record
             if not json_:
@@ -68,7 +69,7 @@ def triage(
         print_prose(report.to_text(details=all_, hint="see --all"))
         echo("", *jobs, f"For job health, run `snapkit {shlex.quote(newest.meta.source)}`.")
         steps = [step for line in report.lines for step in line.steps]
-        if log is None and has_tokens and not all(step.who for step in steps):
+        if log_would_help and not all(step.who for step in steps):
             echo("Some authors are unknown. A server's Raft log records the token of each action: add --log DIR.")
         if report.lines and not reveal:
             echo("--reveal shows the values that changed, secrets included.")

@@ -32,16 +32,17 @@ def why(
 
     Exits 1 if the job does not work in the last snapshot, or if a change can explain an outage.
     """
+    from snapkit.analysis.records.packed import has_tokens
     from snapkit.analysis.why import why as explain
 
     with opened_all(files, identity) as snapshots, opened_log(log, snapshots) as raft_log:
         explanation = explain(job, *snapshots, log=raft_log, reveal=reveal)
-        has_tokens = any(snapshot.records("acl_tokens") for snapshot in snapshots)
+        log_would_help = log is None and has_tokens(snapshots)
     if json_:
         print_json(explanation.to_json())
     else:
         print_prose(explanation.to_text())
-        if log is None and has_tokens and any(change.token == "unknown" for change in explanation.changes):
+        if log_would_help and any(change.token == "unknown" for change in explanation.changes):
             echo("", "Some authors are unknown. A server's Raft log records the token of most actions: add --log DIR.")
     if explanation.needs_attention:
         raise typer.Exit(1)

@@ -19,6 +19,7 @@ from snapkit.analysis.health.words import JobHealth
 from snapkit.analysis.health.workload import ClusterHealth, ranked
 from snapkit.analysis.log import Log
 from snapkit.analysis.records.one_cluster import require_one_cluster
+from snapkit.analysis.records.packed import has_tokens
 from snapkit.analysis.triage import triage
 from snapkit.analysis.triage.display import log_columns
 from snapkit.analysis.triage.findings import Triage, TriageFinding
@@ -210,7 +211,7 @@ def tell(snapshots: Sequence[Snapshot], log: Log | None, found: Triage | None) -
     story = Story(snapshots)
     if not snapshots:
         return story
-    story.has_tokens = any(snapshot.records("acl_tokens") for snapshot in snapshots)
+    story.has_tokens = has_tokens(snapshots)
     try:
         require_one_cluster(snapshots, log)
         story.log = log

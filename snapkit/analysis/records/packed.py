@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import base64
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import cache, lru_cache
 from itertools import chain
@@ -149,6 +149,11 @@ def was_restored(was: int, now: int, since: int) -> bool:
     So a lower one indicates a restore, and so does a version from before the first snapshot that this snapshot lacks.
     """
     return now < was or (now != was and 0 < now <= since)
+
+
+def has_tokens(snapshots: Iterable[Snapshot]) -> bool:
+    """Whether any snapshot has an ACL token. Otherwise there is none to name or to revoke."""
+    return any(snapshot.records("acl_tokens") for snapshot in snapshots)
 
 
 def replicates_acls(snapshot: Snapshot) -> bool:
