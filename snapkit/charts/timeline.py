@@ -10,6 +10,7 @@ from snapkit.charts.canvas import GAP, LABEL, LEFT, RIGHT, SMALL, Canvas, Key
 from snapkit.charts.chart import Chart, canvas_chart, empty_chart
 from snapkit.charts.labels import capitalized, short, snapshot_name
 from snapkit.charts.time_axis import AXIS_HEIGHT, NAMES_HEIGHT, TimePlot
+from snapkit.errors import SnapshotError
 from snapkit.report.text import counted, key_text
 
 if TYPE_CHECKING:
@@ -57,6 +58,9 @@ def timeline_chart(events: pd.DataFrame, title: str = DEFAULT_TITLE) -> Chart:
         events: The result of `timeline()`, or a frame with its columns Kind, Time, TimeEarliest and TimeLatest.
         title: The title. With the default, the title states the finding.
     """
+    if not hasattr(events, "reset_index"):
+        message = f"timeline_chart() does not support the type {type(events).__name__}."
+        raise SnapshotError(message, advice="Pass the result of snapkit.timeline(FILE, ...).")
     shown = _selected(events.reset_index(drop=True))
     snapshots = _snapshots(shown)
     periods = _periods(shown[shown["Kind"] != SNAPSHOT])

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from snapkit.charts.canvas import GAP, LABEL, LEFT, LINE, PAINT, POINT, RIGHT, ROW, SMALL, Canvas, Key
 from snapkit.charts.chart import Chart, canvas_chart
 from snapkit.charts.labels import capitalized, snapshot_name
+from snapkit.errors import SnapshotError
 from snapkit.report.frames import TIME, typed_frame
 from snapkit.report.theme import tone_of
 
@@ -27,6 +28,9 @@ def why_chart(explanation: Explanation) -> Chart:
     Args:
         explanation: The result of `why()`.
     """
+    if not hasattr(explanation, "moments"):
+        message = f"why_chart() does not support the type {type(explanation).__name__}."
+        raise SnapshotError(message, advice="Pass the result of snapkit.why(JOB, FILE, ...).")
     moments, changes = explanation.moments, explanation.changes
     step = min((RIGHT - LANE - 24) / len(moments), MAX_STEP)
 

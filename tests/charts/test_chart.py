@@ -10,10 +10,13 @@ from xml.etree import ElementTree as ET
 import pandas as pd
 import pytest
 
+import snapkit
 from snapkit.charts.chart import DARK
+from snapkit.charts.why import why_chart
 from snapkit.errors import SnapshotError, TargetExistsError
 from snapkit.jupyter import Chart, bar_chart, growth_chart, timeline_chart
 from snapkit.report.theme import LIGHT
+from tests.conftest import path_of
 
 INK = LIGHT["ink"]
 TIMES = pd.DatetimeIndex(["2026-11-23T22:00:00Z", "2026-11-23T22:05:00Z", pd.NaT])
@@ -201,3 +204,13 @@ def test_a_timeline_counts_the_events_that_it_does_not_draw():
     chart = timeline_chart(pd.DataFrame({"Kind": kinds, "Time": times, "TimeEarliest": times, "TimeLatest": times}))
     assert "Not drawn: 1 event long after the snapshot" in " ".join(texts(chart))
     assert len(chart.to_frame()) == 3
+
+
+@pytest.mark.parametrize(("draw", "needed"), [(why_chart, "why"), (timeline_chart, "timeline")])
+def test_a_snapshot_in_place_of_a_result_gets_advice(draw, needed) -> None:
+    """Other charts take a snapshot, so this mistake is likely."""
+    path = path_of("v2.0.5/monday")
+    with snapkit.open(path) as snapshot:
+        for source in (path, str(path), snapshot):
+            with pytest.raises(SnapshotError, match=f"Pass the result of snapkit.{needed}"):
+                draw(source)
