@@ -13,7 +13,7 @@ from snapkit.overview.sections import Section
 from snapkit.overview.story import Story
 from snapkit.report.html import as_ascii, page_style, render, style_sheet
 from snapkit.report.picture import key_of
-from snapkit.report.text import counted
+from snapkit.report.text import counted, listed
 from snapkit.version import __version__
 
 MAX_OPEN_WHEN_DENSE = 3  # findings before the fold, if they lead although many jobs are in trouble
@@ -65,9 +65,19 @@ def _picture(story: Story, limit: int | None) -> str:
         open_findings=shown,
         folded_findings=folded[:limit],
         findings_title=fold_title(folded, limit),
+        harmed=_harmed_jobs(story),
         jobs=jobs,
         shapes=key_of([row.lane for row in shown] + [row.lane for row in jobs.shown]),
     )
+
+
+def _harmed_jobs(story: Story) -> dict[int, str]:
+    """Return the names of the jobs that have a finding as their cause, by the number of the finding."""
+    names: dict[int, list[str]] = {}
+    for job in story.jobs:
+        if number := story.flagged_causes.get(job.key):
+            names.setdefault(number, []).append(job.name)
+    return {number: listed(jobs, 3) for number, jobs in names.items()}
 
 
 def _cluster(story: Story) -> str:

@@ -24,7 +24,8 @@ class JobRow(NamedTuple):
     is_outage: bool  # whether the job is in trouble, or was down earlier
     text: str  # its symptom, or how it ended
     changes: Sequence[Change]  # the cause and the triggers
-    findings: Sequence[int]  # the numbers of those about this job
+    cause_finding: int | None  # the number of the finding that is its cause
+    findings: Sequence[int]  # the numbers of the other findings about this job
 
 
 class JobRows(NamedTuple):
@@ -83,7 +84,9 @@ def _row(story: Story, job: JobStory) -> JobRow:
         action = job.ending.action
         marks.append(Mark(story.axis.position(action.latest_index), action.action.value, is_open=bool(marks)))
     lane = story.axis.job_lane(job.states, marks)
-    return JobRow(job, lane, _is_outage(job), _text(story, job), changes, story.flagged.get(job.place, ()))
+    cause_finding = story.flagged_causes.get(job.key)
+    others = [number for number in story.flagged.get(job.place, ()) if number != cause_finding]
+    return JobRow(job, lane, _is_outage(job), _text(story, job), changes, cause_finding, others)
 
 
 def _text(story: Story, job: JobStory) -> str:

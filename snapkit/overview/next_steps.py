@@ -22,6 +22,12 @@ MAX_NAMES = 4  # in one step
 MIN_SHARING = 3  # jobs with one problem, which is then the place to start
 #: Listing the secrets decodes every version of every job, which would double the time of a large report.
 MAX_BYTES_FOR_SECRETS = 50_000_000  # of all states together
+TOKEN_FILE = "incident-token.txt"
+#: It appends to the file, so that a second attempt can't destroy the only token. Nomad 1.4 has no `-json` here.
+SWITCH_TOKEN = (
+    f"(umask 077 && nomad acl token create -type=management -global -name=incident >>{TOKEN_FILE})"
+    f" && export NOMAD_TOKEN=$(awk '/^Secret ID/ {{print $4}}' {TOKEN_FILE} | tail -n 1)"
+)
 
 
 class Step(NamedTuple):
@@ -126,7 +132,7 @@ def _for_findings(story: Story) -> str:
     sentence = f"Ask who made {changes}, and why."
     if story.urgent:
         lock_out = "revoke access" if story.has_tokens else "enable ACLs"
-        sentence += f" If nobody can say, {lock_out} and rotate the secrets."
+        sentence += f" If nobody can say, {lock_out}, undo the damage, and rotate the secrets."
     if others := len(story.to_review) - count:
         sentence += f" Then review {others:,} more."
     return sentence
@@ -207,7 +213,15 @@ def _lockout(story: Story, files: Sequence[EvidenceFile], rotation: Rotation, li
     groups: dict[tuple[str, str], list[RotationRow]] = {}
     for row in rotation.rows:
         groups.setdefault((row.step, row.kind), []).append(row)
-    steps = [_lockout_step(group, limit) for group in groups.values()]
+    access = []
+    secrets = []
+    for (step, kind), group in groups.items():
+        if step == "review" or kind == "token":
+            access.append(_lockout_step(group, limit))
+        else:
+            secrets.append(_lockout_step(group, limit))
+    # An intruder with access can start a job again, and a job that still runs can read the new secrets.
+    steps = [*_with_own_token(access), *_flagged_jobs(story), *secrets]
     arguments = [repr(file.source) for file in files]
     if story.log is not None:
         arguments.append(f"log={story.log.source!r}")
@@ -218,6 +232,26 @@ def _lockout(story: Story, files: Sequence[EvidenceFile], rotation: Rotation, li
     elif limit is not None and len(rotation.rows) > limit:
         steps.append(Step("Work through the whole list", "This page has only its first rows. In Python:", [call]))
     return steps
+
+
+def _with_own_token(revocations: Sequence[Step]) -> list[Step]:
+    """Begin with a token that none of these steps deletes, so that readers do not lock themselves out."""
+    if not revocations:
+        return []
+    text = (
+        f"The next steps can delete your token. This saves a new one in {TOKEN_FILE}. Go on only if it works."
+        " Other management tokens can read it, so replace it again when they are deleted."
+    )
+    return [Step("Switch to a new management token", text, [SWITCH_TOKEN]), *revocations]
+
+
+def _flagged_jobs(story: Story) -> list[Step]:
+    """Return a step for the flagged jobs that can still run. It has no command, because only a person can decide."""
+    jobs = [job for job in story.present if job.place in story.flagged and job.now.word != "stopped"]
+    if not jobs:
+        return []
+    text = "Revoking access stops no job. Save the evidence. Then stop a job that nobody knows, or revert its change."
+    return [Step(f"Decide on {counted(len(jobs), 'flagged job')}", text, names=_names(jobs))]
 
 
 def _lockout_step(rows: Sequence[RotationRow], limit: int | None) -> Step:

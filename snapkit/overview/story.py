@@ -142,6 +142,21 @@ class Story:
                 numbers.setdefault(place, []).append(number)
         return numbers
 
+    @cached_property
+    def flagged_causes(self) -> dict[JobKey, int]:
+        """For each job whose cause is also a finding to review: the number of that finding."""
+        numbers: dict[tuple[str, int], int] = {}
+        for number, finding in enumerate(self.to_review, 1):
+            for action in finding.actions:
+                place = key_text((action.table, *action.key))
+                numbers.setdefault((place, action.latest_index), number)
+        flagged = {}
+        for job in self.jobs:
+            cause = job.explanation.cause if job.explanation else None
+            if cause is not None and (cause.place, cause.raft_index) in numbers:
+                flagged[job.key] = numbers[cause.place, cause.raft_index]
+        return flagged
+
     @property
     def unflagged(self) -> list[Line]:
         """A line for each object with changes that are not routine, and that no finding describes."""

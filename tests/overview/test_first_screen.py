@@ -152,7 +152,8 @@ def test_only_an_urgent_finding_opens_the_lockout():
         case = told(findings=[finding(severity)])
         _, lockout = plans(case, INTACT, Rotation(rows), 200)
         assert bool(lockout.open_count) == is_open == ("rotate the secrets" in what_to_do(case, INTACT))
-        [step] = lockout.steps
+        own_token, step = lockout.steps
+        assert own_token.commands == [next_steps.SWITCH_TOKEN]
         assert (step.commands, step.choices) == ((), [("a", "del a"), ("b", "del b")])  # never one block to paste
     assert plans(told(findings=[finding("note")]), INTACT, Rotation(rows), 200) == []
 
@@ -162,6 +163,23 @@ def test_an_incomplete_rotation_names_the_call_for_the_rest(has_secrets, limit):
     rotation = Rotation([RotationRow(*"abcdefghij")] * 2, has_secrets)
     _, lockout = plans(told(findings=[finding("error")]), [*INTACT, DAMAGED], rotation, limit)[:2]
     assert lockout.steps[-1].commands == ["snapkit.rotation_list('a.snap', 'b.snap')"]
+
+
+def test_flagged_jobs_are_dealt_with_after_the_tokens_and_before_the_other_secrets():
+    rows = [RotationRow("rotate", kind, "a", "", "", "", "", "", "", kind) for kind in ("token", "variable")]
+    jobs = [job("miner", "absent", "healthy"), job("off", "healthy", "stopped"), job("gone", "healthy", "absent")]
+    case = told(*jobs, FINE, findings=[finding("error", place=each.place) for each in jobs])
+    _, lockout = plans(case, INTACT, Rotation(rows), 200)
+    assert [step.names for step in lockout.steps] == ["", "token", "miner", "variable"]
+    assert not lockout.steps[2].commands
+
+
+@pytest.mark.parametrize(("index", "expected"), [(7, 1), (6, None)])
+def test_a_cause_is_flagged_only_if_the_finding_has_the_same_write(index, expected):
+    web = job("web", "healthy", "down", role="cause")
+    web.explanation.cause.raft_index = 7
+    drain = replace(finding("warning"), actions=(Action(Verb.DRAINED, "nodes", ("a",), (1, 9), index=index),))
+    assert told(web, findings=[drain]).flagged_causes.get(web.key) == expected
 
 
 def test_urgent_findings_come_before_the_others():
@@ -176,7 +194,7 @@ def test_a_flagged_job_is_not_missed():
 
 
 def test_each_job_of_a_shared_finding_refers_to_it():
-    actions = tuple(SimpleNamespace(table="jobs", key=("default", name)) for name in "ab")
+    actions = tuple(SimpleNamespace(table="jobs", key=("default", name), latest_index=2) for name in "ab")
     miners = replace(finding("warning", place="jobs/default/a"), actions=actions)
     case = told(job("a", "healthy", "absent"), job("b", "healthy", "absent"), findings=[miners])
     assert [row.findings for row in job_rows(case, 0, None).shown] == [[1], [1]]
@@ -291,6 +309,8 @@ def test_an_outage_has_its_causes_and_the_commands_of_why():
     assert "Trigger: node a was drained · 07:19:44 · by token Bootstrap Token" in text
     assert "catalog Stopped · 07:20:03 · token not recorded" in text
     assert snapkit.why("checkout", *OUTAGE).command in text
+    assert "Job catalog was stopped 07:20:03 · token not recorded · can explain the trouble of storefront" in text
+    assert "no longer needed" not in text
 
 
 @pytest.mark.slow

@@ -69,7 +69,7 @@ def rotation_list(
 ) -> pd.DataFrame:
     """List what locks an intruder out, in order. No secret is shown.
 
-    The rows have three steps:
+    The list can include your own token, so switch to a new management token first. The rows have three steps:
 
     - `review`: the auth methods, binding rules, policies, roles and tokens that were created or changed after the
       oldest snapshot, and still exist. An intruder's own objects survive the rotation of all secrets.

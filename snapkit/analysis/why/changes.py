@@ -47,6 +47,7 @@ def described_changes(outage: Outage, suspects: Sequence[Suspect], actions: Sequ
         if latest is not None and latest != earliest:
             latest += 10**9 - 1  # round up, as in `when`
         change.earliest, change.latest = _time(earliest), _time(latest)
+        change.raft_index = action.latest_index
         change.by_nomad = action.action in BY_NOMAD
         if not change.by_nomad:
             change.token_name = token_names.get(action.accessor) or action.accessor[:8]

@@ -63,6 +63,7 @@ class Change(_ChangeFields):
     latest: datetime | None = None  # equal to `earliest` if the time is exact
     token_name: str = ""  # empty unless Nomad recorded the token
     by_nomad: bool = False  # whether Nomad itself made the change
+    raft_index: int = 0  # of the write, or the highest possible one
 
 
 @dataclass(frozen=True, repr=False)
