@@ -14,7 +14,8 @@ from snapkit.errors import SnapshotError
 from snapkit.overview.evidence_files import EvidenceFile
 from snapkit.overview.headline import MAX_CLAUSE, how_ended, named_jobs
 from snapkit.overview.story import JobStory, Story
-from snapkit.report.picture import capitalized
+from snapkit.raftlog.verbs import Verb
+from snapkit.report.picture import capitalized, short_job_name
 from snapkit.report.text import counted, key_text, listed
 
 MAX_OPEN = 5  # steps of a plan before its fold
@@ -221,7 +222,7 @@ def _lockout(story: Story, files: Sequence[EvidenceFile], rotation: Rotation, li
         else:
             secrets.append(_lockout_step(group, limit))
     # An intruder with access can start a job again, and a job that still runs can read the new secrets.
-    steps = [*_with_own_token(access), *_flagged_jobs(story), *secrets]
+    steps = [*_revoke_access(access), *_flagged_jobs(story), *secrets]
     arguments = [repr(file.source) for file in files]
     if story.log is not None:
         arguments.append(f"log={story.log.source!r}")
@@ -234,24 +235,33 @@ def _lockout(story: Story, files: Sequence[EvidenceFile], rotation: Rotation, li
     return steps
 
 
-def _with_own_token(revocations: Sequence[Step]) -> list[Step]:
-    """Begin with a token that none of these steps deletes, so that readers do not lock themselves out."""
+def _revoke_access(revocations: Sequence[Step]) -> list[Step]:
+    """Begin with a token that none of these steps deletes, and end with a look at the tokens that are left."""
     if not revocations:
         return []
     text = (
         f"The next steps can delete your token. This saves a new one in {TOKEN_FILE}. Go on only if it works."
         " Other management tokens can read it, so replace it again when they are deleted."
     )
-    return [Step("Switch to a new management token", text, [SWITCH_TOKEN]), *revocations]
+    switch = Step("Switch to a new management token", text, [SWITCH_TOKEN])
+    text = "This page lacks the tokens that were created after its evidence. Delete each one that nobody knows."
+    newer = Step("Look for newer tokens", text, ["nomad acl token list"])
+    return [switch, *revocations, newer]
 
 
 def _flagged_jobs(story: Story) -> list[Step]:
     """Return a step for the flagged jobs that can still run. It has no command, because only a person can decide."""
-    jobs = [job for job in story.present if job.place in story.flagged and job.now.word != "stopped"]
-    if not jobs:
+    names = {job.name for job in story.present if job.place in story.flagged and job.now.word != "stopped"}
+    last_index = story.snapshots[-1].meta.index or 0
+    for finding in story.to_review:
+        for action in finding.actions:
+            is_only_in_log = action.latest_index > last_index  # So no snapshot shows whether the job runs.
+            if action.table == "jobs" and action.action == Verb.REGISTERED and is_only_in_log:
+                names.add(short_job_name(key_text(action.key)))
+    if not names:
         return []
-    text = "Revoking access stops no job. Save the evidence. Then stop a job that nobody knows, or revert its change."
-    return [Step(f"Decide on {counted(len(jobs), 'flagged job')}", text, names=_names(jobs))]
+    text = "A job outlives its author's token. Save the evidence. Then stop an unknown job, or revert its change."
+    return [Step(f"Decide on {counted(len(names), 'flagged job')}", text, names=listed(sorted(names), MAX_NAMES))]
 
 
 def _lockout_step(rows: Sequence[RotationRow], limit: int | None) -> Step:

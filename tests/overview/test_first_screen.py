@@ -152,7 +152,8 @@ def test_only_an_urgent_finding_opens_the_lockout():
         case = told(findings=[finding(severity)])
         _, lockout = plans(case, INTACT, Rotation(rows), 200)
         assert bool(lockout.open_count) == is_open == ("rotate the secrets" in what_to_do(case, INTACT))
-        own_token, step = lockout.steps
+        own_token, step, newer = lockout.steps
+        assert newer.commands == ["nomad acl token list"]
         assert own_token.commands == [next_steps.SWITCH_TOKEN]
         assert (step.commands, step.choices) == ((), [("a", "del a"), ("b", "del b")])  # never one block to paste
     assert plans(told(findings=[finding("note")]), INTACT, Rotation(rows), 200) == []
@@ -170,8 +171,16 @@ def test_flagged_jobs_are_dealt_with_after_the_tokens_and_before_the_other_secre
     jobs = [job("miner", "absent", "healthy"), job("off", "healthy", "stopped"), job("gone", "healthy", "absent")]
     case = told(*jobs, FINE, findings=[finding("error", place=each.place) for each in jobs])
     _, lockout = plans(case, INTACT, Rotation(rows), 200)
-    assert [step.names for step in lockout.steps] == ["", "token", "miner", "variable"]
-    assert not lockout.steps[2].commands
+    assert [step.names for step in lockout.steps] == ["", "token", "", "miner", "variable"]
+    assert not lockout.steps[3].commands
+
+
+@pytest.mark.parametrize(("index", "expected"), [(3, ["shop/miner"]), (2, [])])
+def test_a_flagged_job_that_is_newer_than_the_last_snapshot_gets_a_step(index, expected):
+    registered = Action(Verb.REGISTERED, "jobs", ("shop", "miner"), (1, 3), index=index)
+    case = told(findings=[replace(finding("error"), actions=(registered,))])
+    steps = [step for plan in plans(case, INTACT, Rotation(), 200) for step in plan.steps]
+    assert [step.names for step in steps if "flagged job" in step.title] == expected
 
 
 @pytest.mark.parametrize(("index", "expected"), [(7, 1), (6, None)])
